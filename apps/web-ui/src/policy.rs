@@ -1,9 +1,9 @@
 //! Describes clean room attestation policies in plain language.
 
 use askama::{Template, filters::Safe};
-use attestation::{EvidenceKind, trusted_verifiers, uvm::AZURE_ISSUER};
+use attestation::{EvidenceKind, TrustedOperator, trusted_verifiers, uvm::AZURE_ISSUER};
 use serde_json::{Map, Value};
-use workflows::policy_lint::{HOST_DATA, NO_HOST_DATA, allows_everything, check_claim};
+use workflows::policy_lint::{HOST_DATA, NO_HOST_DATA, allows_everything, check_claim, describe_trusted_hosts};
 
 use crate::text::{escape, hash};
 
@@ -84,6 +84,9 @@ fn describe_claims(policy: &Map<String, Value>) -> Vec<PolicyRequirement> {
             proof: proof("x-ms-sevsnpvm-is-debuggable", values),
         });
     }
+    let operators = describe_operators(policy);
+    let has_operators = operators.is_some();
+    claims.extend(operators);
     let endorsement = describe_endorsement(policy);
     let has_endorsement = endorsement.is_some();
     let release = describe_software(policy);
@@ -93,6 +96,7 @@ fn describe_claims(policy: &Map<String, Value>) -> Vec<PolicyRequirement> {
     let told = [HOST_DATA, "x-ms-sevsnpvm-is-debuggable"];
     let is_told = |name: &str| {
         told.contains(&name)
+            || (has_operators && name == TrustedOperator::CLAIM)
             || (has_endorsement && ENDORSEMENT_CLAIMS.contains(&name))
             || (has_release && SOFTWARE_CLAIM_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)))
     };
@@ -104,6 +108,18 @@ fn describe_claims(policy: &Map<String, Value>) -> Vec<PolicyRequirement> {
         proof: proof(name, values),
     }));
     claims
+}
+
+/// Describes who may run a clean room on a trusted host.
+fn describe_operators(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
+    let warning = describe_trusted_hosts(policy)?;
+    let mut letters = warning.chars();
+    Some(PolicyRequirement {
+        name: TrustedOperator::CLAIM.into(),
+        sentence: format!("{}{}.", letters.next()?.to_uppercase(), letters.as_str()),
+        is_bad: true,
+        proof: proof(TrustedOperator::CLAIM, policy.get(TrustedOperator::CLAIM)?),
+    })
 }
 
 /// Describes which containers may run. Some container policies allow any container.
@@ -154,6 +170,7 @@ pub(crate) fn warnings(policy: &Map<String, Value>) -> Vec<String> {
     let told: Vec<String> = open
         .into_iter()
         .flat_map(|value| check_claim(HOST_DATA, value))
+        .chain(describe_trusted_hosts(policy))
         .collect();
     let mut warnings = workflows::policy_lint::check_policy(policy);
     warnings.retain(|warning| !told.contains(warning));
@@ -232,7 +249,9 @@ fn describe_claim(name: &str, values: &Value) -> String {
             "The clean room does not share processor cores with other workloads.".into()
         }
         "vm-configuration-secure-boot" if value == "true" => "The machine boots only signed software.".into(),
-        "container-nonce-bound" | "machine-nonce-bound" => "The evidence is freshly generated for each request.".into(),
+        "container-nonce-bound" | "machine-nonce-bound" | "trusted-host-nonce-bound" => {
+            "The evidence is freshly generated for each request.".into()
+        }
         "uvm_endorsements-ledgers" => {
             format!("The underlying virtual machine's signature is registered with {value}.")
         }
@@ -297,6 +316,24 @@ mod tests {
 
     fn describe(policy: &Value) -> Vec<PolicyRequirement> {
         describe_claims(policy.as_object().unwrap())
+    }
+
+    #[test]
+    fn trusted_host_is_flagged_and_its_operator_is_escaped() {
+        let policy = json!({ TrustedOperator::CLAIM: [format!("{} <b>Uni</b>\u{202e}", "ab".repeat(32))] });
+        let requirements = describe(&policy);
+        assert_eq!((requirements.len(), requirements[0].is_bad), (1, true));
+        let page = html(policy.as_object().unwrap()).unwrap().0;
+        assert!(
+            page.contains("No hardware protects the data") && page.contains("Uni"),
+            "{page}"
+        );
+        assert!(!page.contains("<b>Uni") && !page.contains('\u{202e}'), "{page}");
+        assert_eq!(
+            warnings(policy.as_object().unwrap()),
+            [""; 0],
+            "the requirement already says it"
+        );
     }
 
     #[test]

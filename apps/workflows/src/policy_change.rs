@@ -1,7 +1,7 @@
 //! Builds the clean room policy changes that members propose. The command line and the web UI share these rules.
 
 use attestation::{
-    EvidenceKind,
+    EvidenceKind, Platform, TrustedOperator,
     policy::Kind,
     statement::Statement,
     uvm::{AZURE_FEED, AZURE_ISSUER},
@@ -62,6 +62,16 @@ impl PolicyChange {
             operation: Operation::Add,
             kind: Kind::Caci.name().to_owned(),
             claims: Map::from_iter([(HOST_DATA.to_owned(), json!([host_data]))]),
+        }
+    }
+
+    /// Creates a change that admits the trusted host of `operator`.
+    #[must_use]
+    pub fn for_trusted_host(operator: &TrustedOperator) -> Self {
+        Self {
+            operation: Operation::Add,
+            kind: Platform::TrustedHost.name().to_owned(),
+            claims: Map::from_iter([(TrustedOperator::CLAIM.to_owned(), json!([operator.to_policy_value()]))]),
         }
     }
 

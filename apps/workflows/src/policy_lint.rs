@@ -6,7 +6,7 @@ pub mod container_policy;
 
 use std::sync::LazyLock;
 
-use attestation::{ClaimForm, EvidenceKind, policy::Kind};
+use attestation::{ClaimForm, EvidenceKind, TrustedOperator, policy::Kind};
 use base64::prelude::*;
 use client::{Action, protection::ALLOW_ALL_HOST_DATA};
 use serde_json::{Map, Value};
@@ -101,6 +101,9 @@ fn permissiveness_warning(kind: &EvidenceKind, part: &Map<String, Value>) -> Opt
              data";
         return Some(text.to_owned());
     }
+    if kind.has(TrustedOperator::CLAIM) {
+        return describe_trusted_hosts(part);
+    }
     // Do not warn about policies for bearer tokens (the kind with an `oid` claim). Tokens identify users and programs,
     // and only permit writing events.
     if kind.has("oid") || part.keys().any(|claim| identifies_software(kind, claim)) {
@@ -111,6 +114,29 @@ fn permissiveness_warning(kind: &EvidenceKind, part: &Map<String, Value>) -> Opt
          releases",
         kind.holders
     ))
+}
+
+/// If a policy admits trusted hosts, states that no hardware protects the data and lists their operators.
+#[must_use]
+pub fn describe_trusted_hosts(policy: &Map<String, Value>) -> Option<String> {
+    let operators = TrustedOperator::listed_in(policy);
+    let operators: Vec<String> = operators.iter().map(ToString::to_string).collect();
+    let text = format!(
+        "no hardware protects the data on a trusted host. Its operator, {}, can run any program there, and can read \
+         all data and secrets whose owners allow trusted hosts",
+        operators.join(" or ")
+    );
+    (!operators.is_empty()).then(|| one_line(&text).into_owned())
+}
+
+/// Tells reviewers and recipients that a result comes from the trusted host of `operator`.
+#[must_use]
+pub fn describe_trusted_host_result(operator: &str) -> String {
+    let text = format!(
+        "This result comes from a trusted host run by {operator:?}. No hardware protected the data, and the software \
+         was not attested."
+    );
+    one_line(&text).into_owned()
 }
 
 fn identifies_software(kind: &EvidenceKind, claim: &str) -> bool {
@@ -289,6 +315,9 @@ pub fn check_claim(claim: &str, values: &Value) -> Vec<String> {
             (Some(NO_HOST_DATA), _) if claim == HOST_DATA && values.len() > 1 => return None,
             _ if claim == HOST_DATA && allows_everything(value) => {
                 "is the digest of an allow-all container policy, so any program can run".to_owned()
+            }
+            _ if claim == TrustedOperator::CLAIM && TrustedOperator::from_policy_value(value).is_none() => {
+                "can never match: expected the SHA-256 hash of the operator's public key, a space and a name".to_owned()
             }
             _ if claim.ends_with("debuggable") && *value == true => {
                 "allows machines in debug mode, whose memory the host can read".to_owned()

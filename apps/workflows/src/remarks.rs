@@ -1,3 +1,4 @@
+use attestation::TrustedOperator;
 use client::{Action, Member, MemberContracts, PersonalValue, PersonalValueState, Write};
 use crypto::certificates_from_pem;
 use protocol::{JsonFields as _, tables};
@@ -89,6 +90,9 @@ fn policy_remarks(write: &Write) -> Vec<String> {
             let policy = Map::from_iter([(claim.to_owned(), values.clone())]);
             policy_lint::describe_trusted_parties(&policy).into_iter().collect()
         }
+        (Some(claim @ TrustedOperator::CLAIM), Some(values)) if is_policy => {
+            policy_lint::check_policy(&Map::from_iter([(claim.to_owned(), values.clone())]))
+        }
         (Some(claim), Some(values)) if is_policy => policy_lint::check_claim(claim, values),
         (Some(_), Some(next)) if write.table == tables::NEXT_POLICIES => scheduled_policy_remarks(next),
         _ => Vec::new(),
@@ -104,6 +108,7 @@ fn scheduled_policy_remarks(next: &Value) -> Vec<String> {
     let mistakes = claims.map(policy_lint::check_claims).unwrap_or_default();
     std::iter::once(one_line(&stop).into_owned())
         .chain(trust)
+        .chain(claims.and_then(policy_lint::describe_trusted_hosts))
         .chain(mistakes)
         .collect()
 }

@@ -294,7 +294,7 @@ fn summary(report: &Report, args: &ReportArgs) -> serde_json::Value {
         "recomputed": report.recomputed, "ledger": report.ledger, "budgets": report.budgets,
         "vouched": report.vouched(), "file": args.files.first(), "files": args.files,
         "checklists": report.checklists, "protection": report.protection.level, "nodes": report.protection.nodes,
-        "protectionLimits": report.protection.limits,
+        "protectionLimits": report.protection.limits, "trustedHosts": report.trusted_hosts,
     })
 }
 
@@ -319,6 +319,9 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
         describe_member_coverage(report.vouched(), report.transactions()),
     );
     table.pair("protection", describe_protection(&report.protection, verbose));
+    for host in &report.trusted_hosts {
+        table.pair("trusted host", host.describe());
+    }
     for budget in &report.budgets {
         table.pair("budget", describe_budget(budget, report.contract.is_none()));
     }

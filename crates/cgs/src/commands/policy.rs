@@ -85,6 +85,11 @@ pub(crate) enum PolicyCommand {
 /// the same product line, provided that they are registered in the same transparency ledger. Members
 /// must trust that ledger with `cgs software trust`. Any party can withdraw a version.
 ///
+/// --trusted-host admits a machine without a TEE, whose operator all parties trust. No hardware protects
+/// the data there: the operator can run any program and read whatever the clean room receives. A trusted
+/// host receives only the data and secrets that their owners store with --allow-trusted-host. The
+/// operator creates its key pair with `cgs room keygen`.
+///
 ///   cgs policy propose trial \
 ///       --host-data 2c7b0a1d3f5e4c6b8a9d0e1f2a3b4c5d6e7f8091a2b3c4d5e6f708192a3b4c5d
 ///   cgs policy propose trial --container-policy template.json --vote
@@ -92,6 +97,7 @@ pub(crate) enum PolicyCommand {
 ///   cgs policy propose trial --evidence attestation.json
 ///   cgs policy propose trial --evidence quote.dat --collateral collateral.json
 ///   cgs policy propose trial --statement room.cose
+///   cgs policy propose trial --trusted-host operator.key.pub --operator "Elm University"
 ///   cgs policy propose trial --file old.json --remove
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
@@ -162,6 +168,9 @@ pub(crate) struct InitialPolicyArgs {
 struct Claims {
     #[command(flatten)]
     source: ClaimSource,
+    /// Name of the trusted host's operator, which appears in votes, tokens, results and audits
+    #[arg(long, value_name = "NAME")]
+    operator: Option<String>,
     #[command(flatten)]
     beside: SupportingFiles,
 }
@@ -185,6 +194,9 @@ struct ClaimSource {
     /// Publisher's signed statement for the software, including a ledger receipt
     #[arg(long, value_name = "FILE")]
     statement: Option<PathBuf>,
+    /// Public key of the operator of a machine without a TEE, from `cgs room keygen`. No hardware protects the data
+    #[arg(long, value_name = "FILE", requires = "operator")]
+    trusted_host: Option<PathBuf>,
 }
 
 /// Returns an argument parser for the kinds of evidence that attestation policies can admit.
@@ -386,6 +398,7 @@ impl InitialPolicyArgs {
         };
         let from = Claims {
             source,
+            operator: None,
             beside: SupportingFiles::default(),
         };
         let kind = EvidenceKind::of_unnamed().name;

@@ -353,6 +353,9 @@ fn text(contract: &str, result: &CleanRoomResult, people: &MemberDirectory) -> S
     table.pair("size", format!("{} bytes", description.size));
     table.pair("SHA-256", &description.digest);
     table.pair("summary", &description.summary);
+    if let Some(operator) = &description.trusted_host {
+        table.pair("origin", workflows::policy_lint::describe_trusted_host_result(operator));
+    }
     if let Some(location) = &description.location {
         table.pair("location", location);
     }

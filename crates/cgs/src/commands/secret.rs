@@ -10,7 +10,7 @@ use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD},
 };
-use client::{ChangeKind, ClientError};
+use client::{ChangeKind, ClientError, SecretOptions};
 use crypto::Zeroizing;
 use serde_json::{Value, json};
 
@@ -67,6 +67,10 @@ pub(crate) enum SecretCommand {
 /// If the secret already exists with a different value, the command stores nothing and exits with
 /// code 5 unless you pass --replace. Storing the same value again is allowed.
 ///
+/// A trusted host, which has no TEE, receives the secret only if you pass --allow-trusted-host. Its
+/// operator can then read the secret. To withdraw this permission, store the secret again without the
+/// flag.
+///
 ///   cgs secret put trial password                    # prompts for the value
 ///   cgs secret put trial key --file key.bin --base64
 ///   cgs secret put trial key --file new.bin --base64 --replace
@@ -90,6 +94,9 @@ pub(crate) struct PutArgs {
     /// Replace the existing value. Clean rooms will no longer be able to decrypt data that needs the old value
     #[arg(long)]
     replace: bool,
+    /// Also release the secret to the trusted hosts in the contract's policy, where no hardware protects it
+    #[arg(long)]
+    allow_trusted_host: bool,
 }
 
 impl PutArgs {
@@ -146,21 +153,26 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
         ));
     }
     let value = value(args, context)?;
-    let id = if args.base64 {
-        let service = &session.service;
-        let stored = service.put_encoded_secret(contract, &args.name, &value, args.replace);
-        stored
-            .await
-            .map_err(|why| explain_conflict(contract, &args.name, why))?
-    } else {
-        store(contract, &args.name, &value, args.replace, session).await?
-    };
+    let allowed_before = session.trusted_host_secrets(contract).await?;
+    let options = SecretOptions::default()
+        .replace(args.replace)
+        .base64(args.base64)
+        .allow_trusted_host(args.allow_trusted_host);
+    let id = store_with(contract, &args.name, &value, options, session).await?;
+    if args.allow_trusted_host {
+        warn_about_trusted_hosts(contract, session, context).await?;
+    } else if allowed_before.contains(&id) {
+        context.note("note: trusted hosts can no longer receive this secret, because --allow-trusted-host was omitted");
+    }
     let was_there = before.contains(&id);
     let is_replaced = was_there && args.replace;
     if is_replaced && !(is_there && args.is_typed()) {
         context.note("note: the previous value of this secret was replaced");
     }
-    let printed = json!({ "secretId": id, "replaced": is_replaced });
+    let printed = with_permission(
+        json!({ "secretId": id, "replaced": is_replaced }),
+        args.allow_trusted_host,
+    );
     context.show(&printed, || {
         let again = if was_there && !is_replaced {
             "(value unchanged)"
@@ -178,21 +190,36 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
     Ok(())
 }
 
-/// Stores a secret and returns its ID. An existing secret with a different value is replaced only if `is_replacing` is
-/// set.
-pub(crate) async fn store(
+/// Stores a secret with the given options and returns its ID.
+pub(crate) async fn store_with(
     contract: &str,
     name: &str,
     value: &str,
-    is_replacing: bool,
+    options: SecretOptions,
     session: &Session,
 ) -> Result<String> {
-    let stored = if is_replacing {
-        session.put_secret(contract, name, value).await
-    } else {
-        session.put_new_secret(contract, name, value).await
-    };
+    let stored = session.put_secret_with(contract, name, value, options).await;
     stored.map_err(|why| explain_conflict(contract, name, why))
+}
+
+/// Tells an owner who has allowed trusted hosts which operators can now read its secret.
+pub(crate) async fn warn_about_trusted_hosts(contract: &str, session: &Session, context: &Context) -> Result {
+    let policy = session.policy(contract).await?.claims;
+    context.note(match workflows::policy_lint::describe_trusted_hosts(&policy) {
+        Some(warning) => format!("warning: {warning}"),
+        None => format!(
+            "note: the policy of {contract} admits no trusted host yet. If the parties vote for one, its operator can \
+             read this secret"
+        ),
+    });
+    Ok(())
+}
+
+fn with_permission(mut secret: Value, allows_trusted_host: bool) -> Value {
+    if allows_trusted_host {
+        files::extend(&mut secret, "", json!({ "allowTrustedHost": true }));
+    }
+    secret
 }
 
 fn explain_conflict(contract: &str, name: &str, why: ClientError) -> CliError {
@@ -224,16 +251,21 @@ async fn list(contract: &str, session: &Session, context: &Context) -> Result {
     let dates = ChangeDates::fetch(session, ChangeKind::Secrets(contract.to_owned())).await?;
     dates.sort(&mut ids, |id| id);
     let people = MemberDirectory::new(session.members().await?);
+    let allowed = session.trusted_host_secrets(contract).await?;
     let value: Vec<Value> = ids
         .iter()
-        .map(|id| dates.with_change(&json!({ "secretId": id }), id))
+        .map(|id| dates.with_change(&with_permission(json!({ "secretId": id }), allowed.contains(id)), id))
         .collect();
     context.show(&value, || match ids.as_slice() {
         [] => context.complete(&format!(
             "{contract} has no secrets. To store one, run: cgs secret put {contract} NAME --file FILE"
         )),
         ids => dates.format_ids("SECRET", ids, people.names()),
-    })
+    })?;
+    for id in &allowed {
+        context.note(format!("note: trusted hosts can receive {}", one_line(id)));
+    }
+    Ok(())
 }
 
 fn value(args: &PutArgs, context: &Context) -> Result<Zeroizing<String>> {

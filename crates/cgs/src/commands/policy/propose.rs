@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use ::attestation::{Rejection, Trail, Verifier};
+use ::attestation::{Rejection, Trail, TrustedOperator, Verifier};
 use client::Action;
+use crypto::PublicKey;
 use serde_json::{Map, Value};
 use workflows::{
     policy_change::{Operation, PolicyChange},
@@ -73,6 +74,9 @@ pub(super) struct ProposedClaims {
 impl ProposedClaims {
     /// Reads the claims. `kind` is the evidence kind to assume if a claims file does not specify one.
     pub(super) fn read(from: &Claims, kind: &str, operation: Operation) -> Result<Self> {
+        if from.operator.is_some() && from.source.trusted_host.is_none() {
+            return Err(argument!("--operator can only be used with --trusted-host"));
+        }
         if let Some(file) = &from.source.evidence {
             return claims_from_evidence(file, &from.beside, operation);
         }
@@ -80,6 +84,14 @@ impl ProposedClaims {
             return Err(argument!("--chain and --collateral can only be used with --evidence"));
         }
         let source = &from.source;
+        if let (Some(file), Some(name)) = (&source.trusted_host, &from.operator) {
+            let change = PolicyChange::for_trusted_host(&read_operator(file, name)?);
+            return Ok(Self {
+                change: PolicyChange { operation, ..change },
+                is_host_data: false,
+                note: None,
+            });
+        }
         if let Some(file) = &source.statement {
             let change = PolicyChange::from_statement(&files::bytes(file)?);
             let change = change.map_err(|why| usage!("{} {why}", file.display()))?;
@@ -101,7 +113,7 @@ impl ProposedClaims {
             (None, None, Some(file)) => container_policy_host_data(file)?,
             (None, None, None) => {
                 return Err(argument!(
-                    "one of --file, --host-data, --container-policy, --evidence or --statement is required"
+                    "one of --file, --host-data, --container-policy, --evidence, --statement or --trusted-host is required"
                 ));
             }
         };
@@ -115,6 +127,17 @@ impl ProposedClaims {
             note,
         })
     }
+}
+
+fn read_operator(file: &Path, name: &str) -> Result<TrustedOperator> {
+    let key = PublicKey::from_pem(&files::text(file)?).map_err(|why| {
+        usage!(
+            "--trusted-host: cannot use {}: {why}. Use the operator's public key, which `cgs room keygen` writes to a \
+             file that ends in .pub",
+            file.display()
+        )
+    })?;
+    Ok(TrustedOperator::new(&key, name.trim()))
 }
 
 /// Computes the host data for a container policy file, with a note on how the file was interpreted.
@@ -250,6 +273,7 @@ mod tests {
             };
             let from = Claims {
                 source,
+                operator: None,
                 beside: SupportingFiles::default(),
             };
             let wanted = ProposedClaims::read(&from, "snp-caci", Operation::Add)?;

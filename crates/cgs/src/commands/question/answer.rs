@@ -17,14 +17,14 @@ use crate::{
 };
 
 pub(crate) async fn show(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
-    let content = read(contract, result, session).await?;
+    let content = read(contract, result, session, context).await?;
     let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
     print(&asked, &content, None, context)
 }
 
 /// Prints an answer for review, and records that the caller has read it.
 pub(crate) async fn review(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
-    let content = read(contract, result, session).await?;
+    let content = read(contract, result, session, context).await?;
     let id = &result.id;
     let asked = AskedAnalysis::fetch(contract, id, session).await?;
     session.remember_review(contract, result)?;
@@ -41,7 +41,7 @@ pub(crate) async fn save(
     session: &Session,
     context: &Context,
 ) -> Result {
-    let content = read(contract, result, session).await?;
+    let content = read(contract, result, session, context).await?;
     let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
     write_new(to, |output| {
         std::io::Write::write_all(output, content.trim_ascii_end()).map_err(CliError::file(to))
@@ -87,7 +87,7 @@ impl AskedAnalysis {
 }
 
 /// Fetches and decrypts an answer's content. The content is accepted only if it matches what the clean room announced.
-async fn read(contract: &str, result: &CleanRoomResult, session: &Session) -> Result<Vec<u8>> {
+async fn read(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result<Vec<u8>> {
     let id = &result.id;
     let encrypted = session.result_content(contract, id).await?;
     let key = session.result_key(contract, result).await?;
@@ -106,6 +106,12 @@ async fn read(contract: &str, result: &CleanRoomResult, session: &Session) -> Re
         ))
     })?;
     check_content(id, &description, &read)?;
+    if let Some(operator) = &description.trusted_host {
+        context.note(format!(
+            "note: {}",
+            workflows::policy_lint::describe_trusted_host_result(operator)
+        ));
+    }
     Ok(content)
 }
 
