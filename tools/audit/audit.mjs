@@ -19,12 +19,14 @@ import { Report } from "./report.mjs";
 import { checkResults } from "./results.mjs";
 import { checkSoftware } from "./software.mjs";
 import { checkStatements } from "./statements.mjs";
+import { TrustedHosts } from "./trusted-hosts.mjs";
 import { ONLY, State, jsonOf } from "./state.mjs";
 
 export class Audit {
   #state = new State();
   #outside = new Outside();
   #charges = new Charges();
+  #trustedHosts = new TrustedHosts();
   #evidence;
   #protection;
   #report = new Report();
@@ -43,6 +45,7 @@ export class Audit {
       await this.#take(entry);
     }
     this.#report.budgets = this.#charges.budgets(this.#state);
+    this.#report.trustedHosts = this.#trustedHosts.summary();
     this.#report.evidence = this.#evidence?.summary();
     this.#report.protection = this.#protection.summary(this.#state, this.#report.agrees());
     this.#report.caveats = this.#protection.caveats();
@@ -54,6 +57,7 @@ export class Audit {
     const root = this.#tree?.root();
     this.#checkRoot(entry, root);
     this.#protection.take(entry);
+    this.#trustedHosts.take(entry);
     if (entry.tables.has(PROPOSALS_INFO)) {
       const given = { entry, state: this.#state, report: this.#report, root };
       if (!(await isDecidedAgain(given))) {
@@ -79,9 +83,10 @@ export class Audit {
     const outside = (...given) => this.#outside.check(...given);
     const charges = (...given) => this.#charges.check(...given);
     const evidence = (...given) => this.#evidence?.check(...given);
+    const trustedHosts = (...given) => this.#trustedHosts.check(...given);
     const earlierRules = (...given) => flagEarlierRules(...given, this.#evidence);
     const ofContracts = [charges, checkConsent, checkResults, checkQuestions, checkRemovals, checkSoftware, checkStatements];
-    for (const check of [outside, ...ofContracts, checkOwnerAccess, evidence, earlierRules]) {
+    for (const check of [outside, ...ofContracts, checkOwnerAccess, evidence, trustedHosts, earlierRules]) {
       try {
         check(entry, this.#state, this.#report);
       } catch (error) {

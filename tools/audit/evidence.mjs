@@ -2,7 +2,7 @@
 // the clean room must have the digest in the record, must verify up to the root of the processor's maker, and must prove what the
 // policy of that moment demanded.
 //
-// Evidence of AMD SEV-SNP is verified here. Other kinds are counted, and nothing is said about them.
+// Evidence of AMD SEV-SNP and of trusted hosts is verified here. Other kinds are counted, and nothing is said about them.
 
 import { readFileSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { NotChecked, check } from "./evidence-certificates.mjs";
 import { verifyEndorsement } from "./evidence-endorsement.mjs";
 import { checkUserDataDocument, verifyMachine } from "./evidence-machine.mjs";
+import { OPERATOR, operatorOf, proveTrustedHost } from "./evidence-operator.mjs";
 import { verifyReport } from "./evidence-report.mjs";
 import { NotReadable, sha256 } from "./ledger.mjs";
 import { addedClaims, isUnderEarlierRules, listedClaims } from "./policies.mjs";
@@ -22,7 +23,7 @@ const NAME = /^[a-z][a-z0-9-]{0,40}$/;
 
 // The kinds that are verified here. Each function verifies the `attestation` of a request, and returns the claims and the digests of
 // all that was signed.
-const KINDS = { "snp-caci": proveContainer, "snp-cvm": proveMachine };
+const KINDS = { "snp-caci": proveContainer, "snp-cvm": proveMachine, "trusted-host": proveTrustedHost };
 
 // Claims that the evidence alone does not prove: that it binds a nonce of the service, and what statements beside it say, which
 // makers or ledgers have signed.
@@ -234,6 +235,9 @@ const firmwareClaims = (prefix, { firmware }) => ({
 });
 
 function isAccepted(claim, accepted, found) {
+  if (claim === OPERATOR) {
+    return found !== undefined && accepted.some((value) => operatorOf(value)?.key === found);
+  }
   if (!MINIMUM.test(claim)) {
     return accepted.includes(found);
   }

@@ -28,6 +28,8 @@ export const POLICY_KINDS = {
     stages: ["pcr4", "pcr9", "pcr11"],
     settings: /^pcr(?:5|8|10|1[2-9]|2\d)$/,
   },
+  // Its evidence identifies no workload, and it cannot be a delegate.
+  "trusted-host": { claims: /^trusted-host-/, stages: [], settings: /^$/ },
 };
 
 export const isUnderEarlierRules = (record) => record.policyRules === undefined;

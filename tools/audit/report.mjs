@@ -12,6 +12,7 @@ export class Report {
   // The last transaction that a member has signed by acknowledging a Merkle root.
   signedByMembers = 0;
   budgets = [];
+  trustedHosts = [];
   // What the files of `--evidence` have proven, if that was asked for.
   evidence;
   // The level of the service and of its nodes, and what the level depends on.
@@ -90,6 +91,7 @@ export class Report {
       signedByMembers: this.signedByMembers,
       budgets: this.budgets,
       ownerAccess: this.ownerAccess(),
+      trustedHosts: this.trustedHosts,
       evidence: this.evidence,
       ...this.protection,
       protectionCaveats: this.caveats,
@@ -113,6 +115,7 @@ export class Report {
       ...Object.entries(this.taken).map(([table, count]) => `  taken from the ledger: ${table} (${count})`),
       `members have signed transactions 1 to ${this.signedByMembers}; only the service vouches for the rest`,
       ...describeProtection(this.protection, this.caveats),
+      ...this.trustedHosts.map(describeTrustedHost),
       ...this.budgets.map(describeBudget),
       ...this.ownerAccess().map(describeAccess),
       ...(this.evidence === undefined ? [] : describeEvidence(this.evidence)),
@@ -135,6 +138,16 @@ function describeProtection({ protection, nodes, protectionLimits }, caveats) {
     ...nodes.map((node) => `  node ${JSON.stringify(node.nodeId.slice(0, 12))}: ${LABELS[node.protection]}, because ${node.reason}`),
     ...[...protectionLimits.map(({ reason }) => reason), ...caveats].map((text) => `  ${text}`),
   ];
+}
+
+function describeTrustedHost({ contract, operator, records }) {
+  const place = `contract ${quoted(contract)} on the trusted host run by ${quoted(operator)}`;
+  return `trusted host: no hardware protects the data of ${place} (key releases and charges: ${records})`;
+}
+
+// Members write these names, so invisible characters and changes of direction are shown as escapes.
+function quoted(text) {
+  return JSON.stringify(text).replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (hidden) => `\\u{${hidden.codePointAt(0).toString(16)}}`);
 }
 
 function describeBudget({ contract, name, agreed, spent, left, charges }) {

@@ -6,8 +6,8 @@ import { CHARGES, CURRENT_SOFTWARE, RELEASES, SOFTWARE_RULES } from "./tables.mj
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
 
 const DELEGATES = "public:policies.cleanroom-delegates-";
-// Claims of evidence that never says which software runs: of tokens, dstack, and pods for trials.
-const WITHOUT_SOFTWARE = /^(?:dstack-.*|sample-.*|oid|appid|tid|sub|iss)$/;
+// Claims of evidence that never says which software runs: of tokens, dstack, trusted hosts, and pods for trials.
+const WITHOUT_SOFTWARE = /^(?:dstack-.*|sample-.*|trusted-host-.*|oid|appid|tid|sub|iss)$/;
 
 export function checkSoftware(entry, state, report) {
   const rulesOf = (contract) => jsonOf(state.get(SOFTWARE_RULES, contract));

@@ -345,6 +345,12 @@ fn check_retention(evidence: &ChecklistEvidence, days: u32) -> (ChecklistAnswer,
 }
 
 fn check_evidence_verified(report: &Report) -> (ChecklistAnswer, String) {
+    // An operator's signature can be verified, but it is not attestation.
+    let used = report.trusted_hosts.iter().filter(|host| host.records > 0);
+    let unattested: Vec<String> = used.map(|host| host.describe()).collect();
+    if !unattested.is_empty() {
+        return (ChecklistAnswer::NotShown, unattested.join("; "));
+    }
     let none = ChecklistFact::Proven.no_case_reason();
     match report.evidence {
         None if report.recomputed.releases + report.recomputed.charges == 0 => (ChecklistAnswer::NoCase, none.into()),

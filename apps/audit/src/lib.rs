@@ -59,6 +59,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod trusted_hosts;
 mod ungoverned_writes;
 mod vouched;
 mod walk;
@@ -84,7 +85,8 @@ pub use page::{TimeZone, UnknownTimeZone, page};
 pub use people::{PortalAuditLog, PortalSigner};
 pub use report::{
     Budget, ContractSummary, ContractVote, Contradiction, Detail, EvidenceCounts, Fact, Kind, LedgerCoverage, Member,
-    Remark, ReplayCounts, Report, Service, Signature, Signatures, Spender, TimelineEntry, Verdict, VoteChoice, Witness,
+    Remark, ReplayCounts, Report, Service, Signature, Signatures, Spender, TimelineEntry, TrustedHost, Verdict,
+    VoteChoice, Witness,
 };
 pub use vouched::AcknowledgedHistory;
 

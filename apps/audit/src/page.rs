@@ -314,6 +314,7 @@ mod tests {
             contradictions: Vec::new(),
             more_contradictions: 0,
             contract: Some(contract),
+            trusted_hosts: Vec::new(),
             evidence: Some(EvidenceCounts {
                 verified: 1,
                 records: 3,

@@ -23,6 +23,9 @@ pub struct Report {
     /// Statistics on the clean room attestation evidence, if any was supplied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evidence: Option<EvidenceCounts>,
+    /// The clean rooms without a TEE that were used or are admitted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub trusted_hosts: Vec<TrustedHost>,
     /// The requested checklists, with their answers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checklists: Vec<ChecklistAnswers>,
@@ -119,6 +122,28 @@ pub enum VoteChoice {
     For,
     /// The member did not approve.
     Against,
+}
+
+/// A machine without a TEE that a contract's policy admits or has admitted as a clean room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct TrustedHost {
+    pub contract: String,
+    /// The operator's name in the policy, as a member wrote it.
+    pub operator: String,
+    /// Number of key releases and charges for this operator.
+    pub records: u64,
+}
+
+impl TrustedHost {
+    /// States that no hardware protects the data, and names the operator.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        format!(
+            "no hardware protects the data of contract {:?} on the trusted host run by {:?} (key releases and charges: \
+             {})",
+            self.contract, self.operator, self.records
+        )
+    }
 }
 
 /// Counts from verifying the clean rooms' attestation evidence.

@@ -40,6 +40,7 @@ use crate::{
     steps::{self, BATCH_ENTRIES, ReplayState, WalkStep},
     summary::ReportBuilder,
     timeline::Description,
+    trusted_hosts::TrustedHosts,
     ungoverned_writes,
 };
 
@@ -140,6 +141,7 @@ struct AuditState<'a> {
     /// Counters of the restarts whose recorded Merkle root matched the preceding ledger.
     restarts: Vec<u64>,
     spending: BudgetSpending,
+    trusted_hosts: TrustedHosts,
     evidence: Option<EvidenceChecker<'a>>,
     earlier_rules: LegacyRuleRemarks,
     facts: FactCollector<'a>,
@@ -161,6 +163,7 @@ impl<'a> AuditState<'a> {
             verified_ids: BTreeSet::new(),
             restarts: Vec::new(),
             spending: BudgetSpending::default(),
+            trusted_hosts: TrustedHosts::default(),
             evidence: None,
             earlier_rules: LegacyRuleRemarks::default(),
             facts: FactCollector::default(),
@@ -241,6 +244,7 @@ impl<'a> AuditState<'a> {
             self.recomputed.releases += self.count_writes_in_scope(entry, RELEASES);
             self.recomputed.charges += self.count_writes_in_scope(entry, CHARGES);
             self.spending.add(entry, self.scope);
+            self.trusted_hosts.add(entry, self.scope);
             if let Some(evidence) = &mut self.evidence {
                 self.report
                     .contradict(entry.tx_id, evidence.check(base, entry, self.scope));
@@ -404,6 +408,7 @@ impl<'a> AuditState<'a> {
         let shown = self.facts.into_evidence(state, protected, &members, input.names);
         let application = self.application;
         let budgets = self.spending.into_budgets(state, self.scope);
+        let trusted_hosts = self.trusted_hosts.into_report(state, self.scope);
         let evidence = self.evidence.map(EvidenceChecker::into_checked);
         let mut report =
             self.report
@@ -421,6 +426,7 @@ impl<'a> AuditState<'a> {
             protection,
             budgets,
             evidence,
+            trusted_hosts,
             ..report
         };
         let checklists = input.checklists.iter();
