@@ -6,7 +6,7 @@ use crypto::Zeroizing;
 use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use signer::{AccessToken, FederatedApplication};
+use signer::{AccessToken, FederatedApplication, SignerError};
 
 use crate::{Cause, Endpoint, Network, OwnerError, Result, Step, request};
 
@@ -73,6 +73,19 @@ impl EntraApplication {
             }),
             None => Err(self.refusal(step, status, &body, id_token)),
         }
+    }
+
+    /// Returns the owner's own access token for the application's tenant, from this machine's Azure sign-in.
+    pub(crate) async fn owner_token(&self, step: Step, scope: &str) -> Result<Zeroizing<String>> {
+        let tenant = &self.tenant;
+        signer::azure_token_in_tenant(scope, tenant).await.map_err(|why| {
+            let cause = match why {
+                SignerError::Unreachable { .. } | SignerError::Overloaded { .. } => Cause::Unavailable,
+                _ => Cause::Refused,
+            };
+            let fix = format!("Your Azure sign-in must be valid in the tenant {tenant}.");
+            OwnerError::new(step, cause, why.to_string(), fix)
+        })
     }
 
     fn refusal(&self, step: Step, status: StatusCode, body: &Value, id_token: &str) -> OwnerError {

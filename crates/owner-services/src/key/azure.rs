@@ -181,18 +181,10 @@ impl ReleasableKey {
     }
 
     async fn owner_token(&self, vault: &KeyVault) -> Result<Zeroizing<String>> {
-        let Some(scope) = vault.azure_scope else {
-            return Ok(Zeroizing::new(EMULATOR_TOKEN.to_owned()));
-        };
-        let tenant = &self.application.tenant;
-        signer::azure_token_in_tenant(scope, tenant).await.map_err(|why| {
-            let cause = match why {
-                signer::SignerError::Unreachable { .. } | signer::SignerError::Overloaded { .. } => Cause::Unavailable,
-                _ => Cause::Refused,
-            };
-            let fix = format!("Check your sign-in to the tenant {tenant}.");
-            OwnerError::new(Step::KeySignIn, cause, why.to_string(), fix)
-        })
+        match vault.azure_scope {
+            Some(scope) => self.application.owner_token(Step::KeySignIn, scope).await,
+            None => Ok(Zeroizing::new(EMULATOR_TOKEN.to_owned())),
+        }
     }
 
     /// Returns the public key in a vault's key bundle as PEM, after checking that a clean room can obtain the private key.

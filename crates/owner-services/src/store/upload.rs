@@ -19,7 +19,6 @@ use reqwest::{
     Method, Response, StatusCode,
     header::{HeaderMap, HeaderValue, RANGE},
 };
-use signer::SignerError;
 
 use super::{
     Store,
@@ -132,7 +131,9 @@ impl OwnerSession {
                     region: s3.region.clone(),
                 }
             }
-            Store::AzureBlob(store) => Credential::Azure(azure_token(&store.application.tenant).await?),
+            Store::AzureBlob(store) => {
+                Credential::Azure(store.application.owner_token(Step::StoreSignIn, blob::SCOPE).await?)
+            }
             Store::Https { .. } => Credential::None,
         };
         Ok(Self { access, credential })
@@ -195,17 +196,6 @@ impl OwnerSession {
         let fix = "Check that nothing else writes to this name, and upload the file again.";
         Err(OwnerError::new(Step::Upload, Cause::Refused, detail, fix))
     }
-}
-
-async fn azure_token(tenant: &str) -> Result<crypto::Zeroizing<String>> {
-    signer::azure_token_in_tenant(blob::SCOPE, tenant).await.map_err(|why| {
-        let cause = match why {
-            SignerError::Unreachable { .. } | SignerError::Overloaded { .. } => Cause::Unavailable,
-            _ => Cause::Refused,
-        };
-        let fix = format!("Your Azure sign-in must be valid in the tenant {tenant}.");
-        OwnerError::new(Step::StoreSignIn, cause, why.to_string(), fix)
-    })
 }
 
 /// Returns the `object_store` client for an upload, and the path at which it reaches the URL that a clean room reads.
