@@ -43,7 +43,7 @@ pub(crate) use input::AttestedRequest;
 pub use release::{AttestedOutput, AttestedResult, PendingRelease, ReleaseRecord};
 pub(crate) use release::{
     ReleasedItem, charge_digest, policy_difference, record_attestation, record_charge, release, release_public,
-    release_result, report_consent,
+    release_result, release_with_transaction, report_consent,
 };
 pub(crate) use request::{AdmittedRequest, KeyBinding, SessionProof, authorise_or_verify, is_clean_room};
 pub use statements::{CheckedStatement, UnverifiedStatement};

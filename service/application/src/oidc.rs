@@ -1,6 +1,7 @@
 //! The service's OpenID Connect issuer, which issues ID tokens to clean rooms and with which cloud providers can
 //! federate. This module covers the discovery documents and issuer URLs.
 
+mod owner_tokens;
 mod rotation;
 mod token;
 
@@ -17,6 +18,7 @@ use crate::{
     records::{self, MEMBERS_INFO, USERS_INFO},
     service_key::{GeneratedKey, ServiceKey},
 };
+pub use owner_tokens::{access_grant, get_owner_identity};
 pub use rotation::generate_key;
 pub use token::issue_token;
 pub(crate) use token::{FEDERATION, update_subject_index};

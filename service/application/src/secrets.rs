@@ -4,6 +4,8 @@
 //! A secret's ID is its owner's ID, an underscore and its name. Clients store secrets before they create the contract,
 //! so the contract does not have to exist (D26).
 
+pub(crate) mod grants;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -20,7 +22,7 @@ use crate::{
         is_clean_room, matching::DelegateName, release,
     },
     authorisation::{authorise, authorise_write},
-    drafts, oidc,
+    drafts,
     records::{self, DELETED_SECRETS, JsonFields, add_some},
     terms, trusted_host, unconfirmed_members,
     withdrawals::{Grant, Precondition},
@@ -274,7 +276,7 @@ pub fn get_secret(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Att
     let (table, record) = find(tx, &verified, id)?;
     let value = record.text("value");
     let value = value.ok_or_else(|| records::invalid_record(&table, "value is missing"))?;
-    oidc::require_plain_secret(id, value)?;
+    grants::require_plain_secret(id, value)?;
     let value = Zeroizing::new(value.as_bytes().to_vec());
     let item = ReleasedItem {
         kind: "secret",

@@ -21,7 +21,6 @@ use serde_json::{Value, json};
 use crate::{
     attested::{AdmittedRequest, matching::DelegateName},
     drafts::MEMBER_DOCUMENT,
-    oidc,
     records::{self, JsonFields},
     secrets,
     terms::{self, Owners},
@@ -238,7 +237,7 @@ fn read_secret(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<Loade
     let (table, record) = secrets::find(tx, request, id)?;
     let value = record.text("value");
     let value = value.ok_or_else(|| records::invalid_record(&table, "value is missing"))?;
-    oidc::require_plain_secret(id, value)?;
+    secrets::grants::require_plain_secret(id, value)?;
     let is_encoded = record.text("encoding") == Some(secrets::BASE64);
     let bytes = if is_encoded {
         STANDARD

@@ -10,8 +10,8 @@ use crypto::{Zeroizing, sha256};
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId};
 use protocol::owner_access::{
-    AWS_AUDIENCE, AccessPurpose, KEY_LINE, OwnGrant, OwnerIdentity, RENEWAL_KIND, STORE_LINE, TOKEN_SECONDS, claim,
-    code, grant_line, owner_subject,
+    AWS_AUDIENCE, AccessPurpose, OwnGrant, OwnerIdentity, RENEWAL_KIND, STORE_LINE, TOKEN_SECONDS, claim, code,
+    grant_line, owner_subject,
 };
 use serde_json::{Map, Value, json};
 
@@ -26,7 +26,10 @@ use crate::{
     },
     authorisation::authorise,
     records::{self, ACCEPTED_CONTRACTS, JsonFields, add_some, invalid},
-    secrets,
+    secrets::{
+        self,
+        grants::{OwnerService, key_service, owner_of, owner_service},
+    },
     service_key::KeyPair,
     terms, trusted_host,
 };
@@ -150,22 +153,6 @@ fn own_grants(tx: &mut Tx, contract: &str, owner: &str) -> Result<Vec<OwnGrant>>
         .collect())
 }
 
-/// Refuses to release a grant as a plain secret if its key is held by the owner's key service. The clean room could not
-/// use the grant without a token, and an older sidecar would report it only as an invalid key.
-///
-/// # Errors
-/// 400 `GrantNeedsKeyService`
-pub(crate) fn require_plain_secret(id: &str, value: &str) -> Result {
-    if key_service(id, value).is_none() {
-        return Ok(());
-    }
-    let message = format!(
-        "The key of the grant '{id}' is held by its owner's key service, so it cannot be requested as a secret. Read \
-         the data through the sidecar's /data route. If that is what failed, upgrade the sidecar."
-    );
-    Err(ApiError::bad_request(code::NEEDS_KEY_SERVICE, message))
-}
-
 fn parse_purpose(input: &Input) -> Result<AccessPurpose> {
     let name = input.query.get("purpose").unwrap_or(AccessPurpose::Store.name());
     let purpose = AccessPurpose::ALL.into_iter().find(|purpose| purpose.name() == name);
@@ -174,11 +161,6 @@ fn parse_purpose(input: &Input) -> Result<AccessPurpose> {
             "Value for purpose '{name}' is invalid: use store, key or renew."
         ))
     })
-}
-
-/// Returns the ID of a secret's owner, which never contains an underscore.
-fn owner_of(id: &str) -> &str {
-    id.split_once('_').map_or(id, |(owner, _)| owner)
 }
 
 /// Returns the ID of the first contract in a chain of replacements.
@@ -195,24 +177,6 @@ fn voted_issuer(tx: &mut Tx) -> Option<String> {
 
 fn is_prefix_reserved(tx: &mut Tx) -> bool {
     records::format_level(tx) >= RESERVING_LEVEL
-}
-
-/// One of an owner's services, as far as the node needs to understand it.
-struct OwnerService {
-    /// The audience of the token that the service accepts, or `None` if it needs no sign-in.
-    audience: Option<String>,
-}
-
-/// Parses a service's line in a grant. A secret that a clean room stored has no owner, and therefore no services.
-fn owner_service(id: &str, grant: &str, prefix: &str) -> Option<OwnerService> {
-    let line = grant_line(grant, prefix).filter(|_| owner_of(id) != secrets::CLEAN_ROOM)?;
-    let fields: Map<String, Value> = serde_json::from_str(line).ok()?;
-    let audience = fields.get("audience").and_then(Value::as_str).map(str::to_owned);
-    Some(OwnerService { audience })
-}
-
-fn key_service(id: &str, grant: &str) -> Option<OwnerService> {
-    owner_service(id, grant, KEY_LINE).filter(|service| service.audience.is_some())
 }
 
 /// The services that one request gives access to.

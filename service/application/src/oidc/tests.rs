@@ -14,7 +14,7 @@ use crate::{
 
 const NOW_SECONDS: u64 = NOW / 1000;
 
-fn with_issuer_enabled() -> Tx {
+pub(super) fn with_issuer_enabled() -> Tx {
     let mut tx = with_policy();
     vote(&mut tx, "1");
     tx.put(KEY.settings, "issuerUrl", "https://issuer.example.com");
@@ -31,7 +31,7 @@ fn vote(tx: &mut Tx, request: &'static str) {
     }
 }
 
-fn generate(tx: &mut Tx) -> Result<Value> {
+pub(super) fn generate(tx: &mut Tx) -> Result<Value> {
     let caller = member("active");
     run_attested(tx, |tx, context| generate_key(tx, &caller, &Input::default(), context))
         .map(|outcome| body(outcome.output()))
@@ -45,7 +45,7 @@ fn keys_at(now: u64, tx: &mut Tx) -> Vec<Value> {
     body(outcome.output())["keys"].as_array().unwrap().clone()
 }
 
-fn request_token(tx: &mut Tx, query: &str) -> Result<String> {
+pub(super) fn request_token(tx: &mut Tx, query: &str) -> Result<String> {
     let clean_room = container();
     let input = Input {
         query: Query::parse(query),
@@ -55,7 +55,7 @@ fn request_token(tx: &mut Tx, query: &str) -> Result<String> {
     Ok(clean_room.unwrap_response(outcome))
 }
 
-fn token_query(change: &[(&str, &str)]) -> String {
+pub(super) fn token_query(change: &[(&str, &str)]) -> String {
     let exp = (NOW_SECONDS + 300).to_string();
     let iat = NOW_SECONDS.to_string();
     let all = [
@@ -83,7 +83,7 @@ fn token_query(change: &[(&str, &str)]) -> String {
     all.collect::<Vec<_>>().join("&")
 }
 
-fn decode_token(token: &str) -> (Value, String) {
+pub(super) fn decode_token(token: &str) -> (Value, String) {
     let parts: Vec<&str> = token.split('.').collect();
     let part = |at: usize| String::from_utf8(URL_SAFE_NO_PAD.decode(parts[at]).unwrap()).unwrap();
     (serde_json::from_str(&part(0)).unwrap(), part(1))

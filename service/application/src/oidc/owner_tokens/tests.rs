@@ -7,6 +7,7 @@ use super::*;
 use crate::{
     oidc::tests::{decode_token, generate, request_token, token_query, with_issuer_enabled},
     records::RELEASES,
+    secrets::grants::require_plain_secret,
     testing::{CleanRoom, NOW, body, commit, container, machine, member, refused, run_attested_at},
 };
 

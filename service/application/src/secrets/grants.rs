@@ -1,0 +1,46 @@
+//! Recognises the secrets that are data grants with an owner's own key service or storage.
+
+use handler::{ApiError, Result};
+use protocol::owner_access::{KEY_LINE, code, grant_line};
+use serde_json::{Map, Value};
+
+use super::CLEAN_ROOM;
+
+/// One of an owner's services, as far as the node needs to understand it.
+pub(crate) struct OwnerService {
+    /// The audience of the token that the service accepts, or `None` if it needs no sign-in.
+    pub(crate) audience: Option<String>,
+}
+
+/// Parses a service's line in a grant. A secret that a clean room stored has no owner, and therefore no services.
+pub(crate) fn owner_service(id: &str, grant: &str, prefix: &str) -> Option<OwnerService> {
+    let line = grant_line(grant, prefix).filter(|_| owner_of(id) != CLEAN_ROOM)?;
+    let fields: Map<String, Value> = serde_json::from_str(line).ok()?;
+    let audience = fields.get("audience").and_then(Value::as_str).map(str::to_owned);
+    Some(OwnerService { audience })
+}
+
+pub(crate) fn key_service(id: &str, grant: &str) -> Option<OwnerService> {
+    owner_service(id, grant, KEY_LINE).filter(|service| service.audience.is_some())
+}
+
+/// Returns the ID of a secret's owner, which never contains an underscore.
+pub(crate) fn owner_of(id: &str) -> &str {
+    id.split_once('_').map_or(id, |(owner, _)| owner)
+}
+
+/// Refuses to release a grant as a plain secret if its key is held by the owner's key service. The clean room could not
+/// use the grant without a token, and an older sidecar would report it only as an invalid key.
+///
+/// # Errors
+/// 400 `GrantNeedsKeyService`
+pub(crate) fn require_plain_secret(id: &str, value: &str) -> Result {
+    if key_service(id, value).is_none() {
+        return Ok(());
+    }
+    let message = format!(
+        "The key of the grant '{id}' is held by its owner's key service, so it cannot be requested as a secret. Read \
+         the data through the sidecar's /data route. If that is what failed, upgrade the sidecar."
+    );
+    Err(ApiError::bad_request(code::NEEDS_KEY_SERVICE, message))
+}
