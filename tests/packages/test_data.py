@@ -184,6 +184,11 @@ for call in (
         call()
     except (FileNotFoundError, NotImplementedError) as error:
         print(type(error).__name__, error)
+files = fsspec.filesystem("cgs")
+for path in ("ada/zip", "ada/replaced"):
+    before = files.ukey(path), files.checksum(path)
+    files.invalidate_cache(path)
+    print(before[0] == files.ukey(path), before[1] == files.checksum(path))
 """
 TABLE = """
 import pyarrow, pyarrow.parquet
@@ -199,7 +204,8 @@ def test_libraries_read_data_in_any_order(installed: tools.Installed, tmp_path: 
         files.writestr("first", CONTENT)
         files.writestr("second", "2")
     table = File((tmp_path / "table").read_bytes())
-    with shelf(zip=File(archive.getvalue()), table=table) as settings:
+    replaced = File(b"same length", is_exchanged=True)
+    with shelf(zip=File(archive.getvalue()), table=table, replaced=replaced) as settings:
         said = installed.run(LIBRARIES, "python", tmp_path, settings).splitlines()
     sums = 50_000 * 49_999 // 2, 50_000 * 50_001 // 2
     assert said[:3] == ["b'2'", *map(str, sums)]
@@ -207,5 +213,6 @@ def test_libraries_read_data_in_any_order(installed: tools.Installed, tmp_path: 
     assert said[8].startswith("FileNotFoundError DataNotFound: ")
     assert said[9].endswith("cgs://OWNER/NAME")
     assert said[10].endswith("Use `submit` to export a result from the clean room")
+    assert said[11:] == ["True True", "False False"]
     # One for `open`, and one for all that the URL stands for.
     assert table.releases == 2

@@ -53,6 +53,11 @@ class SharedFile(io.BufferedIOBase):
         """The size of the data in bytes, or `None` if the sidecar does not know it."""
         return self._data.size
 
+    @property
+    def version(self) -> str | None:
+        """A string that changes whenever the data is replaced, or `None` if the sidecar does not provide one."""
+        return self._data.version
+
     def readable(self) -> bool:
         """Returns true."""
         return True
@@ -145,12 +150,17 @@ class CleanRoomFileSystem(AbstractFileSystem):  # type: ignore[misc]
             raise FileNotFoundError(str(why)) from why
 
     def info(self, path: str, **_: Any) -> dict[str, Any]:
-        """Returns a file's name and size. Raises `FileNotFoundError` if the file does not exist."""
+        """Returns a file's name, size and version. Raises `FileNotFoundError` if the file does not exist.
+
+        `ukey` and `checksum` are derived from this result, so they change whenever the data is replaced.
+        """
         path = self._strip_protocol(path)
         opening = self._opening(path)
         if opening.about is None:
             with self._open(path) as data:
-                opening.about = {"name": path, "size": data.size, "type": "file"}
+                # If the sidecar reports no version, the data may differ each time that it is opened.
+                version = data.version or opening.id
+                opening.about = {"name": path, "size": data.size, "type": "file", "version": version}
         return dict(opening.about)
 
     def exists(self, path: str, **_: Any) -> bool:
