@@ -144,13 +144,19 @@ def test_who_has_asked_reads_why_a_colleague_declines(people: People) -> None:
 
 
 def test_a_table_is_signed_by_two_people_and_restored_by_consent(people: People) -> None:
-    """The second person reads the description as the first one edited it. A newer file alone gives no consent."""
+    """The second person reads the description as the first one edited it. A newer file alone gives no consent.
+
+    The file is uploaded only once both have signed, and a failed upload is repeated without choosing the file again.
+    """
     lea, lou, me, name = people.lea, people.lou, "ada-hospital", "Ada Hospital"
     terms = ["--party", name, "--budget", "privacy: 8", "--reviewer", name, "--recipient", name]
     people.consortium.cgs(me, "contract", "create", "wards", "--file", "-", "--text", *terms, stdin="1. Purpose.\n")
     people.consortium.cgs(me, "contract", "propose", "wards", "--vote")
     file = people.consortium.directory.parent / "export.csv"
     file.write_text("email,ward\n" + "".join(f"p{n}@ada.example,{('heart', 'lungs')[n % 2]}\n" for n in range(200)))
+    store = people.consortium.directory.parent / "store"
+    store.mkdir()
+    people.consortium.cgs(me, "data", "store", store)
 
     lea.goto("/ui/contracts/wards")
     lea.get_by_label("To add a table").set_input_files(file)
@@ -160,20 +166,37 @@ def test_a_table_is_signed_by_two_people_and_restored_by_consent(people: People)
     lea.get_by_role("button", name="Sign: publish patients").click()
     expect(lea.get_by_text("once a second person has reviewed")).to_be_visible()
     lou.goto(lea.url)
-    expect(lou.get_by_role("heading", level=1)).to_have_text("Lea wants to publish the table patients in wards.")
+    wants = f"Lea wants to publish the table patients in wards, upload it to {store}."
+    expect(lou.get_by_role("heading", level=1)).to_have_text(wants)
+    assert not list(store.iterdir())
     expect(lou.get_by_role("main").locator("div.sheet")).to_contain_text("patients contains")
     lou.get_by_text("Confirm", exact=True).click()
     lou.get_by_role("button", name=re.compile("^Sign: publish")).click()
 
+    expect(lou.get_by_role("heading", level=1)).to_have_text("patients")
+    (uploaded,) = store.iterdir()
+    expect(lou.get_by_text(str(uploaded))).to_be_visible()
+
     lou.goto("/ui/contracts/wards/tables/patients")
     lou.get_by_text("Withdraw", exact=True).click()
     lou.get_by_role("button", name="Sign: withdraw the table patients").click()
+    expect(lou.get_by_text("You have withdrawn this table.")).to_be_visible()
+    # The withdrawal has emptied the folder. A file in its place makes the next upload fail.
+    store.rmdir()
+    store.touch()
     lou.get_by_label("Drop a CSV file here").set_input_files(file)
     lou.get_by_role("button", name="Restore the table").click()
+    expect(lou.get_by_role("alert")).to_contain_text(f"The encrypted file did not reach {store}")
+    assert "patients" not in people.consortium.cgs(me, "secret", "list", "wards")
+    store.unlink()
+    lou.get_by_role("button", name="Try again with export.csv").click()
     expect(lou.get_by_role("heading", name="Give consent again")).to_be_visible()
     expect(lou.get_by_text("You have withdrawn this table.")).to_be_visible()
     lou.get_by_role("button", name="Sign: allow questions about patients again").click()
     expect(lou.get_by_text("You have published this table")).to_be_visible()
+    log = (store.parent / "desk/desk/record.jsonl").read_text()
+    assert f"replace the file of the table patients in wards, upload it to {store}" in log
+    people.consortium.cgs(me, "data", "store", "--remove")
 
 
 def test_what_waits_for_a_new_sign_in_is_kept(people: People, browser: Browser) -> None:

@@ -280,6 +280,13 @@ impl Agent {
         self.0.workspace().caller.is_some()
     }
 
+    /// Returns the location and name of the profile that the agent acts for, or `None` if the agent has no service or
+    /// was configured through `POST /configure`.
+    #[must_use]
+    pub fn profile(&self) -> Option<(Profiles, String)> {
+        self.0.workspace().service.as_ref()?.user_profile()
+    }
+
     /// Returns a session with the configured service, connecting first if necessary. The service's ledger must contain
     /// every transaction that this agent has seen.
     ///

@@ -74,6 +74,12 @@ impl ServiceLink {
         &self.live.source().url
     }
 
+    /// Returns the location and name of the profile, if the user created it with `cgs login`.
+    pub(crate) fn user_profile(&self) -> Option<(Profiles, String)> {
+        let source = self.live.source();
+        matches!(source.owner, Owner::User).then(|| (source.profiles.clone(), source.name.clone()))
+    }
+
     /// Returns the service certificate discovery settings, if any.
     pub(crate) fn discovery(&self) -> Option<&Discovery> {
         self.live.source().discovery.as_ref()

@@ -276,6 +276,10 @@ pub(crate) fn segment(id: &str) -> Result<&str, Failure> {
 /// Authorises requests that commit the member to something, and observes their outcome. A multi-user web UI creates one
 /// guard per browser request.
 pub trait SigningGuard: Debug + Send + Sync {
+    /// Called before [`Self::before`] by a form whose choices only its handler can read, such as a file upload. `action`
+    /// is a phrase such as `store the key claims`.
+    fn describe(&self, _action: &str) {}
+
     /// Called before the member's identity is used. If this returns an error, nothing is sent and the error becomes the
     /// response.
     fn before(&self) -> Pin<Box<dyn Future<Output = Result<(), Failure>> + Send + '_>>;

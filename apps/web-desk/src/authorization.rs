@@ -53,6 +53,8 @@ pub(crate) struct FormAuthorization {
     session: Arc<Session>,
     /// Template for this request's audit log entries. Its `act` is `None` for a page view, which signs nothing.
     noted: AuditEntry,
+    /// The handler's description of what is being signed, which replaces the description on the form's page.
+    described: Mutex<Option<String>>,
     /// Whether the form only stops processing, such as withdrawing consent. Such forms never need a second approver.
     only_stops: bool,
     /// Whether the requested action is still among those that its page offers for signing, as rendered for the second
@@ -72,6 +74,7 @@ impl FormAuthorization {
             desk: desk.clone(),
             noted: AuditEntry::new(AuditEvent::Signing, Some(&session.who)),
             session: session.clone(),
+            described: Mutex::default(),
             only_stops: false,
             is_reviewable: false,
             began: Instant::now(),
@@ -144,6 +147,7 @@ impl FormAuthorization {
     pub(crate) fn entry(&self, event: AuditEvent) -> AuditEntry {
         AuditEntry {
             event,
+            about: self.described.lock().clone().or_else(|| self.noted.about.clone()),
             ..self.noted.clone()
         }
     }
@@ -292,6 +296,10 @@ fn only_stops(desk: &Desk, act: FormPermission, form: &str, fields: &[Field]) ->
 }
 
 impl SigningGuard for FormAuthorization {
+    fn describe(&self, action: &str) {
+        *self.described.lock() = Some(action.to_owned());
+    }
+
     fn before(&self) -> Pin<Box<dyn Future<Output = Result<(), Failure>> + Send + '_>> {
         Box::pin(self.admit())
     }

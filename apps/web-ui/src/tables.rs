@@ -2,30 +2,30 @@
 //! descriptions, and a page for each table.
 
 mod consent;
+mod delivery;
 mod describe;
 mod fields;
+mod owner_view;
 mod problem;
 mod sign;
 mod store;
 mod summary;
+mod update;
 mod uploads;
 
 use std::{
     fs::File,
     io::{self, Read as _},
-    path::PathBuf,
-    sync::Arc,
 };
 
 use askama::{Template, filters::Safe};
 use axum::{
     Extension,
     body::{Body, Bytes},
-    extract::{Multipart, Path},
-    response::Response,
+    extract::Path,
 };
-use client::{Precondition, TermsStatus, with_precondition};
-use futures_util::{future::join, stream};
+use client::{Precondition, TermsStatus};
+use futures_util::stream;
 use http::StatusCode;
 use protocol::terms::Terms;
 use tabular::TableWarning;
@@ -35,18 +35,17 @@ use crate::{
     FormPermission,
     context::PageContext,
     drafts::TextPages as _,
-    error_page::{Refusal, Result, user_message as words_of},
-    form::{EmptyForm, Form},
-    page::{PageLayout, Section, download, redirect_to, render},
+    error_page::{Refusal, Result},
+    page::{PageLayout, Section, download, render},
     questions::catalog::{self, DescribedTable},
     routes::Routes,
     text::{attachment, segment},
     user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
+use delivery::{Delivery, Destination, FileStatus};
+use owner_view::{OwnerView, WaitingFile, is_undelivered};
 use problem::Problem;
-use sign::{TableName, VersionKey};
-use store::Store;
-use uploads::{MAX_UPLOAD_BYTES, PendingUploads, disk_refusal};
+use uploads::{Attempt, MAX_UPLOAD_BYTES, PendingUploads, disk_refusal};
 
 /// Size of each chunk of a file download, in bytes. `QUEUE` is the number of chunks buffered for the browser.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -78,7 +77,12 @@ pub(crate) fn routes() -> Routes {
             "/ui/contracts/{id}/tables/{name}/newer",
             FormPermission::Keys,
             MAX_UPLOAD_BYTES,
-            replace,
+            update::replace,
+        )
+        .form(
+            "/ui/contracts/{id}/tables/{name}/retry",
+            FormPermission::Keys,
+            update::retry,
         )
         .form(
             "/ui/contracts/{id}/tables/{name}/consent",
@@ -88,7 +92,7 @@ pub(crate) fn routes() -> Routes {
         .form(
             "/ui/contracts/{id}/tables/{name}/take-back",
             FormPermission::Keys,
-            take_back,
+            update::take_back,
         )
         .with_extension(PendingUploads::default())
 }
@@ -135,6 +139,8 @@ struct TableRow {
     time: Option<i64>,
     /// Whether clean rooms may currently use the table.
     is_allowed: bool,
+    /// Whether the viewer owns the table and may still have to deliver its file. Set only for the contract page.
+    is_undelivered: bool,
 }
 
 impl TableRow {
@@ -147,6 +153,7 @@ impl TableRow {
             words: summary::describe_table(&one.table),
             time: one.time,
             is_allowed: one.is_allowed,
+            is_undelivered: false,
         }
     }
 }
@@ -179,18 +186,22 @@ pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<
         Some(_) => Vec::new(),
         None => catalog::tables(visit.service(), contract).await?,
     };
+    let mut rows = Vec::new();
+    for table in &tables {
+        let mut row = TableRow::new(contract, table, visit);
+        if row.is_mine && row.is_allowed {
+            let delivery = Delivery::new(visit.site.agent(), contract, &table.owner, &table.name)?;
+            row.is_undelivered = is_undelivered(visit.service(), contract, &table.name, &delivery).await?;
+        }
+        rows.push(row);
+    }
     let section = TablesSection {
         frame: visit.frame(Section::Contracts),
         address: tables_url(contract),
         begun: format!("/ui/contracts/{}/new-tables", segment(contract)),
         missing,
-        has_own: tables
-            .iter()
-            .any(|table| visit.session.member_id() == Some(&table.owner)),
-        tables: tables
-            .iter()
-            .map(|table| TableRow::new(contract, table, visit))
-            .collect(),
+        has_own: rows.iter().any(|row| row.is_mine),
+        tables: rows,
         is_member: crate::proposals::create::require_membership(visit).is_ok(),
     };
     let upload = (missing.is_none() && section.is_member).then(|| FormAction::new(&section.address, "upload"));
@@ -214,10 +225,9 @@ struct TablePage<'a> {
     made_up: Vec<Vec<String>>,
     /// URL of the signed table description.
     document: String,
-    file: Option<CurrentTableFile>,
-    /// Whether clean rooms read the table's encrypted file from where this web UI writes it, so that the owner need not
-    /// copy a new file to their storage.
-    is_delivered: bool,
+    /// The state of the file and the key, if the viewer owns the table.
+    own: Option<OwnerView>,
+    waiting: Option<WaitingFile>,
     problem: Option<Problem>,
     /// Warnings about the file that has just replaced the previous one.
     warnings: &'a [TableWarning],
@@ -228,7 +238,19 @@ impl TablePage<'_> {
     /// Returns whether the viewer owns this withdrawn table and has stored a new file for it, so that only the viewer's
     /// consent is needed to restore the table.
     fn awaits_consent(&self) -> bool {
-        self.row.is_mine && !self.row.is_allowed && self.file.is_some()
+        let has_key = |own: &OwnerView| own.file.is_some() || own.has_key_service;
+        !self.row.is_allowed && self.own.as_ref().is_some_and(has_key)
+    }
+
+    /// Returns the sentence about who holds the key of a table that is in use.
+    fn key_holder(&self) -> &'static str {
+        match &self.own {
+            Some(own) if own.has_key_service => {
+                "Your key service holds its key, and the service lets only this contract's clean rooms sign in to it."
+            }
+            Some(_) => "The service holds its key, and releases the key only to this contract's clean rooms.",
+            None => "The service gives only this contract's clean rooms access to its key.",
+        }
     }
 }
 
@@ -255,16 +277,6 @@ impl ApprovalPage for TablePage<'_> {
     }
 }
 
-/// The current encrypted file of a table, stored on the owner's machine.
-struct CurrentTableFile {
-    /// Time at which the file was encrypted, in seconds since the Unix epoch.
-    time: i64,
-    path: PathBuf,
-    /// Whether clean rooms read the file directly from `path`. If not, the owner must copy the file to the storage that
-    /// the clean rooms read.
-    is_read: bool,
-}
-
 /// A table, and the ledger position from just before it was fetched. Consent forms submit that position as their
 /// precondition, so that they cannot override a later withdrawal.
 struct LoadedTable(DescribedTable, Precondition);
@@ -289,63 +301,76 @@ impl LoadedTable {
         Err(Refusal::new(StatusCode::FORBIDDEN, "No changes were made.", why))
     }
 
-    fn store(&self, visit: &PageContext, contract: &str) -> Result<Store> {
-        Ok(Store::new(visit.site.agent(), contract, &self.0.owner, &self.0.name)?)
+    /// Returns the ID of the secret that holds the table's key.
+    fn secret_id(&self) -> String {
+        format!("{}_{}", self.0.owner, self.0.name)
     }
 
-    /// Returns the table's encrypted file on this machine, if the current member owns the table.
-    fn file(&self, visit: &PageContext, contract: &str) -> Option<CurrentTableFile> {
-        let is_mine = visit.session.member_id() == Some(&self.0.owner);
-        let store = is_mine.then(|| self.store(visit, contract).ok()).flatten()?;
-        let (time, path) = store.latest()?;
-        Some(CurrentTableFile {
-            time,
-            path,
-            is_read: store.is_read,
-        })
+    fn delivery(&self, visit: &PageContext, contract: &str) -> Result<Delivery> {
+        Ok(Delivery::new(
+            visit.site.agent(),
+            contract,
+            &self.0.owner,
+            &self.0.name,
+        )?)
     }
 
-    fn page(
+    async fn page(
         &self,
         visit: &PageContext,
+        files: &PendingUploads,
         contract: &str,
         problem: Option<Problem>,
         warnings: &[TableWarning],
-    ) -> Response {
-        approval_page(
+    ) -> Result {
+        let row = TableRow::new(contract, &self.0, visit);
+        let own = if row.is_mine {
+            let delivery = self.delivery(visit, contract)?;
+            Some(OwnerView::read(visit.service(), contract, &row.name, &self.secret_id(), delivery).await?)
+        } else {
+            None
+        };
+        let waiting = files.for_current_user(contract, Some(&row.name));
+        Ok(approval_page(
             StatusCode::OK,
             &TablePage {
                 frame: visit.frame(Section::Contracts),
                 contract,
                 back: workflows::TextKind::Contract.address(contract),
-                row: TableRow::new(contract, &self.0, visit),
+                row,
                 people: summary::people(&self.0.table),
                 columns: summary::columns(&self.0.table),
                 made_up: summary::synthetic_rows(&self.0.table),
                 document: workflows::TextKind::UserDocument.address(&self.0.document),
-                file: self.file(visit, contract),
-                is_delivered: visit.site.agent().data_store().is_some(),
+                own,
+                waiting: waiting.first().map(|file| WaitingFile::new(file)),
                 problem,
                 warnings,
                 read_at: self.1,
             },
-        )
+        ))
     }
 }
 
-async fn show(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
+async fn show(
+    visit: PageContext,
+    Extension(files): Extension<PendingUploads>,
+    Path((contract, name)): Path<(String, String)>,
+) -> Result {
     let found = LoadedTable::read(&visit, &contract, &name).await?;
-    Ok(found.page(&visit, &contract, None, &[]))
+    found.page(&visit, &files, &contract, None, &[]).await
 }
 
 /// Serves the encrypted file as a download, for an owner whose clean room reads from a different location.
 async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
     let found = LoadedTable::read(&visit, &contract, &name).await?;
-    let present = found.file(&visit, &contract).ok_or_else(|| {
+    let delivery = found.delivery(&visit, &contract)?;
+    let current = delivery.current().filter(|_| found.check_owner(&visit).is_ok());
+    let current = current.ok_or_else(|| {
         let why = "The encrypted file for this table is not stored on this machine.";
         Refusal::new(StatusCode::NOT_FOUND, "File not found.", why)
     })?;
-    let mut file = File::open(&present.path).map_err(|why| disk_refusal(&why))?;
+    let mut file = File::open(delivery.files.path_of(&current)).map_err(|why| disk_refusal(&why))?;
     let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(QUEUE);
     tokio::task::spawn_blocking(move || {
         loop {
@@ -360,72 +385,4 @@ async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String
     let parts = stream::unfold(receiver, async |mut parts| Some((parts.recv().await?, parts)));
     let name = attachment(&format!("{name}.age"));
     Ok(download("application/octet-stream", name, Body::from_stream(parts)))
-}
-
-/// Replaces a table's data with a newer file that has the same description. This also restores a withdrawn table.
-async fn replace(
-    visit: PageContext,
-    Extension(files): Extension<PendingUploads>,
-    Path((contract, name)): Path<(String, String)>,
-    form: Multipart,
-) -> Result {
-    let (file, found) = join(
-        files.receive(&visit.site, &contract, form),
-        LoadedTable::read(&visit, &contract, &name),
-    )
-    .await;
-    let again = table_url(&contract, &name);
-    let file = file.map_err(|why| why.with_next_step(again, "Choose another file"))?;
-    files.remove(&file.id);
-    let found = found?;
-    found.check_owner(&visit)?;
-    let _one = files.changing.lock().await;
-    let store = found.store(&visit, &contract)?;
-    let version = match describe::encrypt_file(&store, found.0.table.clone(), &file, file.leaves_out).await? {
-        Ok(version) => version,
-        Err(problem) => return Ok(found.page(&visit, &contract, Some(problem), &[])),
-    };
-    let key = Arc::new(VersionKey::new(version.grant.clone()));
-    let sent = Arc::clone(&key);
-    let of = TableName {
-        contract: contract.clone(),
-        name: name.clone(),
-    };
-    let read_at = file.read_at;
-    let signing = visit
-        .session
-        .signed(|service| async move { with_precondition(read_at, sign::replace(&of, &sent, &service)).await });
-    if let Err(why) = signing.await {
-        if !key.may_be_stored() {
-            Store::discard(&version);
-        }
-        let problem = Problem::new(words_of(&why));
-        return Ok(found.page(&visit, &contract, Some(problem), &[]));
-    }
-    store.keep_only(Some(&version.file));
-    if version.warnings.is_empty() {
-        return Ok(redirect_to(&table_url(&contract, &name)));
-    }
-    let found = LoadedTable::read(&visit, &contract, &name).await?;
-    Ok(found.page(&visit, &contract, None, &version.warnings))
-}
-
-/// Withdraws a table, along with its key and its encrypted file.
-async fn take_back(
-    visit: PageContext,
-    Extension(files): Extension<PendingUploads>,
-    Path((contract, name)): Path<(String, String)>,
-    _: Form<EmptyForm>,
-) -> Result {
-    let found = LoadedTable::read(&visit, &contract, &name).await?;
-    found.check_owner(&visit)?;
-    let _one = files.changing.lock().await;
-    let of = contract.clone();
-    let table = name.clone();
-    visit
-        .session
-        .signed(|service| async move { workflows::tables::take_back(&of, &table, &service).await })
-        .await?;
-    found.store(&visit, &contract)?.keep_only(None);
-    Ok(redirect_to(&table_url(&contract, &name)))
 }

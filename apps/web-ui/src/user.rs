@@ -83,6 +83,14 @@ pub(crate) fn current_user() -> Option<Arc<PortalUser>> {
     CURRENT_USER.try_with(Arc::clone).ok()
 }
 
+/// Tells a team portal's audit log what the current request signs. The portal cannot read the fields of a form that
+/// uploads a file, so the handler must report the choices that matter.
+pub(crate) fn describe_signature(action: &str) {
+    if let Some(person) = current_user() {
+        person.guard.describe(&text_diff::visible(action));
+    }
+}
+
 /// Returns whether the current user can submit forms that require the permission `act`. Templates call this to decide
 /// whether to show each form.
 ///

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
-use client::{CleanRoomResult, Event, Events, LogEntry, LogFilter, Names, Range, Release, ResultState};
+use client::{CleanRoomResult, Event, Events, LogEntry, LogFilter, Names, Range, ReleaseDetails, ResultState};
+use protocol::owner_access::RENEWAL_KIND;
 use serde::Deserialize;
 
 use super::phrase::{self, LogPhrase};
@@ -112,7 +113,7 @@ pub(super) async fn show_earlier_runs(
 #[derive(Default)]
 struct LogRecords {
     /// Key releases, by transaction ID.
-    releases: BTreeMap<String, Release>,
+    releases: BTreeMap<String, ReleaseDetails>,
     /// Events, by sequence number.
     events: BTreeMap<u64, Event>,
     results: BTreeMap<String, CleanRoomResult>,
@@ -185,14 +186,14 @@ async fn records(view: ContractContext<'_>, entries: &[LogEntry], range: Range) 
     let about_results = entries.iter().filter(|entry| entry.kind == "result");
     let result_ids: Vec<&str> = about_results.filter_map(|entry| entry.subject.as_deref()).collect();
     let (releases, events, results) = tokio::join!(
-        collect_pages(service.releases(view.contract, range)?),
+        collect_pages(service.release_details(view.contract, range)?),
         events(view, entries, range),
         service.results_with_ids(view.contract, &result_ids)
     );
     Ok(LogRecords {
         releases: releases?
             .into_iter()
-            .map(|release| (release.transaction_id.clone(), release))
+            .map(|details| (details.release.transaction_id.clone(), details))
             .collect(),
         events: events?.into_iter().map(|event| (event.seqno, event)).collect(),
         results: results?.into_iter().map(|result| (result.id.clone(), result)).collect(),
@@ -323,7 +324,9 @@ impl RunsBuilder {
             phrase,
         };
         let is_of_member = matches!(line.phrase, LogPhrase::Act(..));
-        let item = (entry.kind == "release").then(|| format!("{:?} {:?}", entry.text, entry.subject));
+        // One run can renew its tokens for an owner's services any number of times.
+        let is_renewal = entry.kind == "release" && entry.text.as_deref() == Some(RENEWAL_KIND);
+        let item = (entry.kind == "release" && !is_renewal).then(|| format!("{:?} {:?}", entry.text, entry.subject));
         let is_next = self.runs.last().is_none_or(|run| {
             let last = run.lines.iter().rev().find_map(|line| line.at);
             let has_paused = last
@@ -340,7 +343,7 @@ impl RunsBuilder {
         // Member actions before the first run do not belong to any run.
         let Some(run) = self.runs.last_mut() else { return };
         run.is_over |= entry.kind == "consent";
-        run.is_proven |= item.is_some() || entry.kind == "charge";
+        run.is_proven |= item.is_some() || is_renewal || entry.kind == "charge";
         run.items.extend(item);
         // Only clean room entries set the run's result state, because a member's entry can be about reviewing or
         // opening the result of a previous run.
@@ -394,6 +397,12 @@ mod tests {
         assert_eq!(lengths(&twice), [4, 4]);
         assert!(twice.iter().all(|run| run.is_proven));
         assert_eq!(twice.first().and_then(Run::first), Some(4));
+    }
+
+    #[test]
+    fn token_renewals_continue_the_run() {
+        let renewal = ("release", RENEWAL_KIND, 900);
+        assert_eq!(lengths(&runs(&[("release", "secret", 0), renewal, renewal])), [3]);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Describes clean room log entries in plain language.
 
 use askama::filters::Safe;
-use client::{LogEntry, Names, Release};
+use client::{LogEntry, Names, ReleaseDetails};
+use protocol::owner_access::{RENEWAL_KIND, describe_access};
 use serde_json::Value;
 use workflows::log;
 
@@ -31,12 +32,29 @@ impl LogPhrase {
     }
 }
 
-pub(super) fn release(kind: &str, item: &str, details: Option<&Release>) -> LogPhrase {
+pub(super) fn release(kind: &str, item: &str, details: Option<&ReleaseDetails>) -> LogPhrase {
+    let access = details
+        .and_then(|details| details.access.as_deref())
+        .map(describe_access);
+    let details = details.map(|details| &details.release);
     let subject = details.and_then(|details| details.subject.as_deref());
     LogPhrase::Fact(match (kind, subject) {
         ("consent", _) => "confirmed that all parties consent".into(),
         ("document-consent", _) => format!("confirmed that it has consent to use {item}"),
-        ("secret", _) => format!("received the key for {}", secret_name(item)),
+        ("secret", _) => match access {
+            Some(access) => format!(
+                "received access to {} at its owner’s services ({access})",
+                secret_name(item)
+            ),
+            None => format!("received the key for {}", secret_name(item)),
+        },
+        (RENEWAL_KIND, _) => {
+            let access = access.map_or_else(String::new, |access| format!(" ({access})"));
+            format!(
+                "renewed its access to {} at its owner’s services{access}",
+                secret_name(item)
+            )
+        }
         ("token", Some(subject)) => match details.and_then(|details| details.audience.as_deref()) {
             Some(audience) => format!("received a token for {audience} with the subject {subject}"),
             None => format!("received a token with the subject {subject}"),
@@ -139,6 +157,30 @@ mod tests {
             LogPhrase::Fact("received the key for vitals_2025".into())
         );
         assert_eq!(got("db_key"), LogPhrase::Fact("received the key for db_key".into()));
+    }
+
+    #[test]
+    fn access_to_owner_services_lists_what_is_accessed() {
+        let item = format!("{}_vitals", "a".repeat(64));
+        for (kind, access, expected) in [
+            (
+                "secret",
+                "wrapped-key kek data",
+                "received access to vitals at its owner’s services (wrapped key, KEK and data)",
+            ),
+            (
+                RENEWAL_KIND,
+                "data",
+                "renewed its access to vitals at its owner’s services (data)",
+            ),
+        ] {
+            let record = json!({
+                "seqno": 1, "transactionId": "2.1", "kind": kind, "item": item, "subject": "urn:cgs:owner:a:c",
+                "access": access, "evidenceDigest": "", "policy": "contract", "policyVersion": "",
+            });
+            let details = serde_json::from_value(record).unwrap();
+            assert_eq!(release(kind, &item, Some(&details)), LogPhrase::Fact(expected.into()));
+        }
     }
 
     #[test]

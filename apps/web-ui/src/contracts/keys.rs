@@ -3,9 +3,10 @@
 use askama::Template;
 use axum::extract::Path;
 use base64::prelude::*;
-use client::ClientError;
+use client::{ClientError, SecretOptions};
 use crypto::{ExposedKey, Zeroizing};
 use http::StatusCode;
+use protocol::owner_access::OwnGrant;
 use workflows::TextKind;
 
 use crate::{
@@ -13,6 +14,8 @@ use crate::{
     drafts::TextPages as _,
     error_page::Result,
     form::MultipartForm,
+    host_permission::{self, HostPermission},
+    own_grant::own_grant,
     page::{PageLayout, Section, page_with, redirect_to},
     text::segment,
 };
@@ -32,6 +35,7 @@ struct ContractsKeysPage<'a> {
     is_private_key: bool,
     /// Whether the user confirmed that storing a private key is intended.
     is_meant: bool,
+    host: &'a HostPermission,
 }
 
 /// Stores a data key. The key is sent only to the service and is never displayed again.
@@ -39,6 +43,11 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
     let name = form.text("name").trim().to_owned();
     let is_replacing = !form.text("replace").is_empty();
     let may_be_private_key = !form.text("private").is_empty();
+    // Check that the contract exists. The service accepts keys for unknown contracts, where no clean room would find
+    // them.
+    visit.service().contract(&id).await?;
+    let mut host = HostPermission::read(visit.service(), &id).await?;
+    let choice = host.choose(form.text(host_permission::FIELD));
     let again = |problem: String, is_taken: bool, is_private_key: bool| {
         let storing = ContractsKeysPage {
             frame: visit.frame(Section::Contracts),
@@ -49,12 +58,13 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
             is_taken,
             is_private_key,
             is_meant: may_be_private_key,
+            host: &host,
         };
         Ok(page_with(StatusCode::UNPROCESSABLE_ENTITY, &storing))
     };
-    // Check that the contract exists. The service accepts keys for unknown contracts, where no clean room would find
-    // them.
-    visit.service().contract(&id).await?;
+    if let Err(why) = choice {
+        return again(why.into(), false, may_be_private_key);
+    }
     let value = match secret_value(&form) {
         Ok(value) => value,
         Err(why) => return again(why, false, may_be_private_key),
@@ -84,25 +94,39 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
     }
     let contract = id.clone();
     let stored = name.clone();
-    let sent = visit.session.signed(|service| async move {
-        if is_replacing {
-            service.put_secret(&contract, &stored, &value).await
-        } else {
-            service.put_new_secret(&contract, &stored, &value).await
-        }
-    });
+    crate::user::describe_signature(&format!("store the key {name} in {id}{}", host.intent_suffix()));
+    let options = SecretOptions::default()
+        .replace(is_replacing)
+        .allow_trusted_host(host.is_allowed);
+    let sent = visit
+        .session
+        .signed(|service| async move { service.put_secret_with(&contract, &stored, &value, options).await });
     match sent.await {
         Ok(_) => {
             let back = format!("{}?stored={}#secrets", TextKind::Contract.address(&id), segment(&name));
             Ok(redirect_to(&back))
         }
-        Err(why) if why.code().as_deref() == Some("SecretExists") => {
-            let problem = "You have already stored a different key with this name. If you replace it, clean rooms \
-                 will no longer be able to decrypt data that was encrypted with the old key.";
-            again(problem.into(), true, may_be_private_key)
-        }
+        Err(why) if why.code().as_deref() == Some("SecretExists") => again(
+            replacement_warning(&own_grant(visit.service(), &id, &name).await?),
+            true,
+            may_be_private_key,
+        ),
         Err(why) => again(crate::error_page::user_message(&why), false, may_be_private_key),
     }
+}
+
+/// Explains what is lost by replacing the stored key that `grant` describes.
+fn replacement_warning(grant: &OwnGrant) -> String {
+    let mut warning = "You have already stored a different key with this name. If you replace it, clean rooms will no \
+         longer be able to decrypt data that was encrypted with the old key."
+        .to_owned();
+    if grant.has_key_service {
+        warning += " Your key service holds the old key, but the service would hold the new key.";
+    }
+    if let Some(file) = &grant.file {
+        warning = format!("{warning} Clean rooms would also no longer read {file} from your storage.");
+    }
+    warning
 }
 
 /// Returns whether a value is a private key other than a data decryption key.

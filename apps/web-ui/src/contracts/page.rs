@@ -32,6 +32,7 @@ use crate::{
     drafts::{self, Discussions, DraftChanges, TextPage as _, TextPages as _, UnsuccessfulProposal},
     error_page::Result,
     findings,
+    host_permission::HostPermission,
     page::{PageLayout, Section, page, render},
     policy,
     proposals::change::ChangeSection,
@@ -102,6 +103,8 @@ struct ContractPage<'a> {
     all_secrets: usize,
     /// Whether the viewer is a member, and so can store keys and propose a policy or deployment.
     is_member: bool,
+    /// The trusted hosts that the viewer can allow to receive a new key.
+    host: HostPermission,
     /// Name of the key that was just stored.
     stored: Option<&'a str>,
     /// Advice for the key's owner on using the stored key in pods.
@@ -231,6 +234,7 @@ pub(super) async fn show(
         whole: read.render_text(&now, &discussions.beside, &signatures),
         annexes: annexes?,
         ended: read.ended,
+        host: HostPermission::from_policy(&policy),
         policy: AgreedPolicy::from_status(policy, is_agreed, visit.site.runs_without_tee(service).await?)?,
         outputs,
         changes,

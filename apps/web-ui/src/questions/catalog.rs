@@ -6,18 +6,22 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use client::{ChangeKind, ClientError, ContractState, Service, Switch, UserBallot, UserDocument};
+use client::{ChangeKind, ClientError, ContractState, QuestionState, Service, Switch, UserBallot, UserDocument};
 use futures_util::future::join_all;
 use serde::Deserialize as _;
 use serde_json::Value;
 use supervisor::Mutex;
 use tabular::{Table, is_name};
+use workflows::answers::AnalysisText;
 
 use super::analysis::Analysis;
 use crate::context::MAX_CONCURRENT_FETCHES;
 
 /// Maximum number of draft and proposed documents searched for analyses.
 const MAX_OPEN: usize = 20;
+
+/// Maximum number of recent questions searched for one that used a table.
+const MAX_RECENT_QUESTIONS: usize = 200;
 
 /// A table whose description its data owner has accepted.
 #[derive(Debug, Clone, PartialEq)]
@@ -108,6 +112,31 @@ pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Res
     }
     found.sort_by(|first, other| first.name.cmp(&other.name));
     Ok(found)
+}
+
+/// Returns whether a clean room has recently answered a question about a table, and started on that question after
+/// `time`, in Unix seconds.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn was_read_since(service: &Service, contract: &str, table: &str, time: i64) -> client::Result<bool> {
+    let mut questions = service
+        .newest_questions(contract, MAX_RECENT_QUESTIONS, None)
+        .await?
+        .items;
+    questions.retain(|question| {
+        let begun = question.begun.as_deref().and_then(crate::text::parse);
+        question.state == QuestionState::Answered && begun.is_some_and(|begun| begun > time)
+    });
+    if questions.is_empty() {
+        return Ok(false);
+    }
+    let documents = accepted_documents(service, contract).await?;
+    Ok(questions.iter().any(|question| {
+        let agreed = documents.iter().find(|agreed| agreed.document.id == question.analysis);
+        let analysis = agreed.and_then(|agreed| AnalysisText::from_document(&agreed.document.data));
+        analysis.is_some_and(|analysis| analysis.tables_of_question(&question.parameters).contains(table))
+    }))
 }
 
 /// Returns a contract's approved plain-language analyses, newest first.

@@ -16,25 +16,32 @@ use tokio::task::spawn_blocking;
 use workflows::tables::{NewTable, Progress};
 
 use super::{
+    delivery::{Delivery, Destination},
     fields::{ColumnFieldKind, TableFields},
     new_table_url,
     problem::Problem,
-    sign::{self, TableName, VersionKey},
-    store::{Store, Version},
+    sign::{NewVersion, UPLOAD_FAILED},
+    store::Version,
     summary, table_url,
-    uploads::{LEAVE_OUT, PendingUpload, PendingUploads, disk_refusal},
+    uploads::{Attempt, LEAVE_OUT, PendingUpload, PendingUploads, disk_refusal},
 };
 use crate::{
     context::PageContext,
     drafts::TextPages as _,
     error_page::{Refusal, Result, user_message as words_of},
     form::{Form, seen},
+    host_permission::{self, HostPermission},
+    own_grant::own_grant,
     page::{PageLayout, Section, redirect_to},
     rich_text::RichText,
     state::Site,
     text::{count, escape, list, name},
     user::{ApprovalPage, FormAction, approval_page},
 };
+
+const KEY_IS_IN_KEY_SERVICE: &str = "Your key service holds the key for a table with this name, and the web UI would \
+     replace it with a key that is stored in the service. Choose a different name, or replace the file on that table's \
+     page.";
 
 /// The table description form, with a preview of what would be signed.
 #[derive(Template)]
@@ -50,6 +57,8 @@ struct DescribePage<'a> {
     rows: String,
     fields: &'a TableFields,
     budgets: &'a [Budget],
+    destination: &'a Destination,
+    host: &'a HostPermission,
     /// Preview of the description that the fields specify, or a validation error.
     described: Result<DescriptionPreview, String>,
     problem: Option<Problem>,
@@ -72,7 +81,13 @@ impl ApprovalPage for DescribePage<'_> {
         let Ok(sheet) = &self.described else {
             return Vec::new();
         };
-        let wants = format!("publish the table {} in {}", self.fields.name, self.contract);
+        let wants = format!(
+            "publish the table {} in {}{}{}",
+            self.fields.name,
+            self.contract,
+            self.destination.intent_suffix(),
+            self.host.intent_suffix()
+        );
         vec![FormAction::new(format!("{}/describe", self.here), &wants).with_digest(&sheet.seen)]
     }
 }
@@ -90,13 +105,13 @@ struct DescriptionPreview {
 }
 
 impl DescriptionPreview {
-    fn new(table: &Table, doubts: Vec<String>) -> Self {
+    fn new(table: &Table, seen: String, doubts: Vec<String>) -> Self {
         let document = table.to_document();
         Self {
             people: summary::people(table),
             columns: summary::columns(table),
             made_up: summary::synthetic_rows(table),
-            seen: seen(&document),
+            seen,
             doubts,
             document: serde_json::to_string_pretty(&document).unwrap_or_default(),
         }
@@ -114,7 +129,7 @@ pub(super) async fn upload(
         let tables = format!("{}#tables", workflows::TextKind::Contract.address(&contract));
         why.with_next_step(tables, "Choose another file")
     };
-    let file = files.receive(&site, &contract, form).await.map_err(again)?;
+    let file = files.receive(&site, &contract, None, form).await.map_err(again)?;
     // Check now that the file can be parsed as a table, so that the error appears on upload rather than on the
     // description form.
     if let Err(why) = infer_structure(&file, None).await {
@@ -191,9 +206,14 @@ pub(super) async fn unsigned_uploads(
 ) -> Html<String> {
     let link = |file: &Arc<PendingUpload>| {
         let address = escape(&new_table_url(&contract, &file.id));
-        format!(r#"<a href="{address}">{}</a>"#, name(&file.name))
+        let state = if file.attempt() == Attempt::Running {
+            " (being published)"
+        } else {
+            ""
+        };
+        format!(r#"<a href="{address}">{}</a>{state}"#, name(&file.name))
     };
-    let links: Vec<String> = files.for_current_user(&contract).iter().map(link).collect();
+    let links: Vec<String> = files.for_current_user(&contract, None).iter().map(link).collect();
     Html(if links.is_empty() {
         String::new()
     } else {
@@ -212,6 +232,10 @@ struct DescriptionDraft<'a> {
     guess: Arc<Guess>,
     budgets: Vec<Budget>,
     fields: TableFields,
+    destination: Destination,
+    host: HostPermission,
+    /// Why the submitted permission for trusted hosts does not apply, if it does not.
+    host_problem: Option<&'static str>,
 }
 
 impl<'a> DescriptionDraft<'a> {
@@ -223,11 +247,14 @@ impl<'a> DescriptionDraft<'a> {
         form: &[(String, String)],
     ) -> Result<Self> {
         crate::proposals::create::require_membership(visit)?;
-        let file = files.get(contract, file)?;
+        let file = files.get(contract, None, file)?;
         let guess = infer_structure(&file, TableFields::chosen_person(form)).await?;
         let budgets = own_budgets(visit, contract).await?;
         let mut fields = TableFields::new(&guess, &file.name, &budgets);
         fields.fill(form);
+        let mut host = HostPermission::read(visit.service(), contract).await?;
+        let choice = form.iter().find(|(field, _)| field == host_permission::FIELD);
+        let host_problem = host.choose(choice.map_or("", |(_, value)| value)).err();
         Ok(Self {
             visit,
             contract,
@@ -235,7 +262,16 @@ impl<'a> DescriptionDraft<'a> {
             guess,
             budgets,
             fields,
+            destination: Destination::read(visit.site.agent()),
+            host,
+            host_problem,
         })
+    }
+
+    /// Returns the digest of what the page shows for signing. It covers the trusted hosts that the checkbox lists, but
+    /// not the checkbox's state, which the browser shows without a new preview.
+    fn digest(&self, table: &Table) -> String {
+        seen(&(table.to_document(), self.destination.address(), self.host.digest()))
     }
 
     fn table(&self) -> Result<Table, String> {
@@ -246,7 +282,8 @@ impl<'a> DescriptionDraft<'a> {
         let described = match self.table() {
             Ok(table) => {
                 let warnings = dry_run_conversion(&self.file, &table).await?;
-                warnings.map(|warnings| DescriptionPreview::new(&table, self.fields.doubts(&warnings)))
+                warnings
+                    .map(|warnings| DescriptionPreview::new(&table, self.digest(&table), self.fields.doubts(&warnings)))
             }
             Err(why) => Err(why),
         };
@@ -261,6 +298,8 @@ impl<'a> DescriptionDraft<'a> {
                 rows: count(usize::try_from(self.guess.rows).unwrap_or(usize::MAX)),
                 fields: &self.fields,
                 budgets: &self.budgets,
+                destination: &self.destination,
+                host: &self.host,
                 described,
                 problem,
             },
@@ -309,7 +348,11 @@ pub(super) async fn show(
     Path((contract, file)): Path<(String, String)>,
 ) -> Result {
     let described = DescriptionDraft::read(&visit, &files, &contract, &file, &[]).await?;
-    described.page(None).await
+    let problem = match described.file.attempt() {
+        Attempt::Failed(why) => Some(Problem::new(why)),
+        _ => None,
+    };
+    described.page(problem).await
 }
 
 /// Shows the form again, with a preview of the submitted field values.
@@ -323,7 +366,7 @@ pub(super) async fn preview(
     described.page(None).await
 }
 
-/// Validates and encrypts the rows, then signs the table description.
+/// Validates, encrypts and uploads the rows, then signs the table description.
 pub(super) async fn sign_for(
     visit: PageContext,
     Extension(files): Extension<PendingUploads>,
@@ -336,52 +379,62 @@ pub(super) async fn sign_for(
         Ok(table) => table,
         Err(why) => return again(why).await,
     };
+    if let Some(why) = described.host_problem {
+        return again(why.into()).await;
+    }
     let shown = form.iter().find(|(field, _)| field == "seen");
-    if shown.is_none_or(|(_, shown)| *shown != seen(&table.to_document())) {
+    if shown.is_none_or(|(_, shown)| *shown != described.digest(&table)) {
         return again(
             "The description has changed since the last preview. Review the updated version below before you sign."
                 .into(),
         )
         .await;
     }
+    let pending = Arc::clone(&described.file);
+    let attempt = pending.begin_attempt();
     let _one = files.changing.lock().await;
     let name = described.fields.name.clone();
     let owner = visit.session.member_id().unwrap_or_default();
     let new = NewTable::new(&contract, &name, owner, &table);
+    let read_at = visit.service().precondition(&contract).await?;
     let progress = match new.progress(visit.service()).await? {
         Progress::Taken(why) => return again(format!("{why} Choose a different name for the table.")).await,
         progress => progress,
     };
-    let store = Store::new(visit.site.agent(), &contract, owner, &name)?;
+    if own_grant(visit.service(), &contract, &name).await?.has_key_service {
+        return again(KEY_IS_IN_KEY_SERVICE.into()).await;
+    }
+    let mut delivery = Delivery::new(visit.site.agent(), &contract, owner, &name)?;
+    // Upload to the store that the page showed, even if the setting has changed while this request was waiting.
+    delivery.destination = described.destination.clone();
     let leaves_out = form.iter().any(|(field, _)| field == LEAVE_OUT);
-    let version = match encrypt_file(&store, table, &described.file, leaves_out).await? {
+    let version = match encrypt_file(&delivery, table, &described.file, leaves_out).await? {
         Ok(version) => version,
         Err(problem) => {
             described.fields.flag_ambiguous_columns(&problem.misfits);
             return described.page(Some(problem)).await;
         }
     };
-    let key = Arc::new(VersionKey::new(version.grant.clone()));
-    let sent = Arc::clone(&key);
-    let of = TableName {
-        contract: contract.clone(),
-        name: name.clone(),
+    let version = NewVersion {
+        contract: &contract,
+        name: &name,
+        version: &version,
+        delivery: &delivery,
+        allows_trusted_host: described.host.is_allowed,
+        read_at,
     };
-    let signing = visit
-        .session
-        .signed(|service| async move { sign::sign(&new, progress, &of, &sent, &service).await });
-    if let Err(why) = signing.await {
-        if !key.may_be_stored() {
-            Store::discard(&version);
+    if let Err(why) = version.publish(&new, progress, &visit.session).await {
+        let mut text = words_of(&why);
+        if why.code().as_deref() == Some(UPLOAD_FAILED) {
+            text += " You can then sign again without choosing the file again.";
+            attempt.end(Some(text.clone()));
         }
-        return again(words_of(&why)).await;
+        return again(text).await;
     }
-    store.keep_only(Some(&version.file));
     files.remove(&described.file.id);
-    Ok(redirect_to(&if store.is_read {
-        format!("{}#tables", workflows::TextKind::Contract.address(&contract))
-    } else {
-        table_url(&contract, &name)
+    Ok(redirect_to(&match delivery.destination {
+        Destination::SharedFolder => format!("{}#tables", workflows::TextKind::Contract.address(&contract)),
+        _ => table_url(&contract, &name),
     }))
 }
 
@@ -390,12 +443,13 @@ pub(super) async fn sign_for(
 /// # Errors
 /// Fails on disk I/O errors.
 pub(super) async fn encrypt_file(
-    store: &Store,
+    delivery: &Delivery,
     table: Table,
     file: &Arc<PendingUpload>,
     leaves_out: bool,
 ) -> Result<Result<Version, Problem>> {
-    let store = store.clone();
+    delivery.prepare();
+    let store = delivery.files.clone();
     let source = Arc::clone(file);
     let added = spawn_blocking(move || store.add(&table, &source, leaves_out)).await;
     match added.map_err(|why| disk_refusal(&io::Error::other(why)))? {
@@ -406,11 +460,15 @@ pub(super) async fn encrypt_file(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::user::request_view;
+    use workflows::owner_store::ProfileStore;
 
-    #[test]
-    fn approval_view_shows_description_without_its_fields() {
+    use super::*;
+    use crate::{
+        host_permission::tests::trusted_host_of,
+        user::{ApprovalView, request_view},
+    };
+
+    fn approval_view(destination: &Destination, host: &HostPermission) -> ApprovalView {
         let rows: Vec<String> = (0..60).map(|number| format!("p{number}@ada.example,heart")).collect();
         let file = format!("email,ward\n{}\n", rows.join("\n"));
         let budgets = [serde_json::from_value(serde_json::json!({"name": "privacy", "most": 8000})).unwrap()];
@@ -425,12 +483,19 @@ mod tests {
             rows: "60".into(),
             fields: &fields,
             budgets: &budgets,
-            described: Ok(DescriptionPreview::new(&table, Vec::new())),
+            destination,
+            host,
+            described: Ok(DescriptionPreview::new(&table, "ab12".into(), Vec::new())),
             problem: None,
         };
-        let view = request_view(|| approval_page(StatusCode::OK, &page)).unwrap();
+        request_view(|| approval_page(StatusCode::OK, &page)).unwrap()
+    }
+
+    #[test]
+    fn approval_view_shows_description_without_its_fields() {
+        let view = approval_view(&Destination::Unset, &HostPermission::default());
         assert_eq!(view.headline, "Describe the data in wards.csv.");
-        assert!(view.has_digest(&seen(&table.to_document())));
+        assert!(view.has_digest("ab12"));
         let intent = view.intent("/ui/t/describe", &[]).unwrap();
         assert_eq!(intent.wants, "publish the table wards in trial");
         assert!(view.content.contains("<bdi>wards</bdi> contains"), "{}", view.content);
@@ -439,5 +504,24 @@ mod tests {
             "{}",
             view.content
         );
+    }
+
+    #[test]
+    fn approval_view_shows_store_and_trusted_host_choice() {
+        let store = Destination::Store(ProfileStore::Folder("/srv/tables".into()));
+        let mut host = trusted_host_of("Uni Lab");
+        let withheld = approval_view(&store, &host);
+        let wants = "publish the table wards in trial, upload it to /srv/tables";
+        assert_eq!(withheld.intent("/ui/t/describe", &[]).unwrap().wants, wants);
+        assert!(withheld.content.contains("will not receive the key"));
+
+        host.is_allowed = true;
+        let allowed = approval_view(&store, &host);
+        assert_eq!(
+            allowed.intent("/ui/t/describe", &[]).unwrap().wants,
+            format!("{wants}, and allow the trusted host of Uni Lab to read the data")
+        );
+        assert!(allowed.content.contains("No hardware protects the data"));
+        assert!(allowed.content.contains("<code>/srv/tables</code>") && !allowed.content.contains("<input"));
     }
 }

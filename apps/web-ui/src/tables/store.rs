@@ -1,8 +1,8 @@
 //! Stores tables as encrypted files, whose keys are released only to clean rooms.
 //!
 //! Each version has its own key and file. The secret in the service switches atomically from one key to the next, and a
-//! sidecar uses whichever file its key decrypts. No key is retained on this machine. If clean rooms do not read this
-//! folder directly, they cannot open any version between the switch and the owner's delivery of the new file.
+//! sidecar uses whichever file its key decrypts. No key is retained on this machine. If the owner delivers the files by
+//! hand, clean rooms cannot open any version between the switch and the delivery of the new file.
 
 use std::{
     fs,
@@ -16,21 +16,19 @@ use agent::{Agent, Failure};
 use crypto::{
     Zeroizing,
     age::{Encryptor, Identity},
-    dataset::{DataGrant, DataLabel, GrantedFiles},
+    dataset::{DataLabel, GrantedFiles},
 };
+use owner_services::{Grant, StoredFile};
 use tabular::{FileError, Table, TableWarning, convert, convert_leaving_out};
 
 use super::uploads::PendingUpload;
 
 const FILE_SUFFIX: &str = ".age";
 
-/// The encrypted files of one table.
+/// The encrypted files of one table on this machine.
 #[derive(Debug, Clone)]
 pub(super) struct Store {
     folder: PathBuf,
-    /// Whether clean rooms read `folder` directly. If not, the owner must copy each encrypted file to the storage that
-    /// the clean rooms read.
-    pub(super) is_read: bool,
     name: String,
     /// Common prefix of the table's file names.
     prefix: String,
@@ -40,10 +38,23 @@ pub(super) struct Store {
 #[derive(Debug)]
 pub(super) struct Version {
     pub(super) file: PathBuf,
+    /// The file's name, which no other version has.
+    pub(super) name: String,
     /// The key to release to clean rooms. It decrypts only this version.
-    pub(super) grant: Zeroizing<String>,
+    key_file: Zeroizing<String>,
+    granted: GrantedFiles,
     /// Warnings about the rows, for the table's owner.
     pub(super) warnings: Vec<TableWarning>,
+}
+
+impl Version {
+    /// Returns the secret to store for clean rooms. `stored` is the file's location in the owner's storage, if any.
+    ///
+    /// # Errors
+    /// See [`Grant::write`].
+    pub(super) fn grant(&self, stored: Option<StoredFile>) -> owner_services::Result<Zeroizing<String>> {
+        Grant { key: None, stored }.write(&self.key_file, &self.granted)
+    }
 }
 
 impl Store {
@@ -53,7 +64,6 @@ impl Store {
         let mark = hex::encode(crypto::sha256(format!("{contract}\n{owner}").as_bytes()));
         let shared = agent.data_store().map(Path::to_owned);
         Ok(Self {
-            is_read: shared.is_some(),
             folder: match shared {
                 Some(folder) => folder,
                 None => agent.page_files()?,
@@ -101,20 +111,23 @@ impl Store {
             left_out = converted.left_out,
             "encrypted a table"
         );
-        let path = self.folder.join(format!("{}{number}{FILE_SUFFIX}", self.prefix));
+        let name = format!("{}{number}{FILE_SUFFIX}", self.prefix);
+        let path = self.path_of(&name);
         begun
             .persist_noclobber(&path)
             .map_err(|why| FileError::Write(why.error))?;
-        let text = key
+        let key_file = key
             .to_key_file()
             .map_err(|why| FileError::Write(io::Error::other(why)))?;
-        let files = GrantedFiles::Since {
+        let granted = GrantedFiles::Since {
             first: label,
             is_asked: true,
         };
         Ok(Version {
             file: path,
-            grant: DataGrant::write(&text, &files),
+            name,
+            key_file,
+            granted,
             warnings: converted.warnings,
         })
     }
@@ -124,11 +137,7 @@ impl Store {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
             let entry = entry?;
-            let name = entry.file_name();
-            let name = name
-                .to_str()
-                .and_then(|name| name.strip_prefix(&self.prefix)?.strip_suffix(FILE_SUFFIX));
-            if let Some(number) = name.and_then(|number| number.parse().ok()) {
+            if let Some(number) = entry.file_name().to_str().and_then(|name| self.number_of(name)) {
                 found.push((number, entry.path()));
             }
         }
@@ -144,10 +153,24 @@ impl Store {
         Ok(now.max(latest.saturating_add(1)))
     }
 
-    /// Returns the creation time, in seconds since the Unix epoch, and the path of the latest version.
-    pub(super) fn latest(&self) -> Option<(i64, PathBuf)> {
-        let (number, path) = self.files().ok()?.pop()?;
-        Some((i64::try_from(number / 1000).ok()?, path))
+    /// Returns the version number in the name of one of the table's files.
+    pub(super) fn number_of(&self, file: &str) -> Option<u64> {
+        file.strip_prefix(&self.prefix)?.strip_suffix(FILE_SUFFIX)?.parse().ok()
+    }
+
+    /// Returns the time at which one of the table's files was encrypted, in seconds since the Unix epoch.
+    pub(super) fn time_of(&self, file: &str) -> Option<i64> {
+        i64::try_from(self.number_of(file)? / 1000).ok()
+    }
+
+    pub(super) fn path_of(&self, file: &str) -> PathBuf {
+        self.folder.join(file)
+    }
+
+    /// Returns the name of the latest file.
+    pub(super) fn latest(&self) -> Option<String> {
+        let (_, path) = self.files().ok()?.pop()?;
+        Some(path.file_name()?.to_str()?.to_owned())
     }
 
     /// Deletes a version whose key was never shared.
@@ -172,16 +195,16 @@ impl Store {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::io::Read as _;
 
-    use crypto::age::Decryptor;
+    use crypto::{age::Decryptor, dataset::DataGrant};
     use serde_json::json;
 
     use super::*;
     use crate::tables::uploads::tests::pending_upload;
 
-    fn table() -> Table {
+    pub(in crate::tables) fn table() -> Table {
         let document = json!({"table": {
             "data": "ada/patients", "budget": "privacy", "person": {"column": "email", "kind": "email"}, "rows": "one",
             "columns": {"age": {"type": "integer", "least": 0, "most": 110}},
@@ -194,7 +217,6 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let store = Store {
             folder: folder.path().to_owned(),
-            is_read: true,
             name: "patients".into(),
             prefix: "patients.0a1b2c3d.".into(),
         };
@@ -209,7 +231,7 @@ mod tests {
             .unwrap();
         assert!(first.file < second.file);
         let opened = |version: &Version, key: &Version| {
-            let grant = DataGrant::read(&key.grant).unwrap();
+            let grant = DataGrant::read(&key.grant(None).unwrap()).unwrap();
             let mut text = String::new();
             let mut content = Decryptor::new(&grant.keys, fs::File::open(&version.file).unwrap()).ok()?;
             let label = content.label().and_then(DataLabel::from_bytes).unwrap();
@@ -225,7 +247,7 @@ mod tests {
             Some("email\tage\nann@ada.example\t41\n")
         );
         assert_eq!(opened(&second, &first), None);
-        assert_eq!(store.latest().unwrap().1, second.file);
+        assert_eq!(store.path_of(&store.latest().unwrap()), second.file);
         store.keep_only(Some(&second.file));
         assert!(!first.file.exists() && second.file.exists() && others.exists());
     }
@@ -235,7 +257,6 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let store = Store {
             folder: folder.path().to_owned(),
-            is_read: true,
             name: "patients".into(),
             prefix: "patients.0a1b2c3d.".into(),
         };

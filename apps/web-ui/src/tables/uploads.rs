@@ -1,5 +1,5 @@
-//! Uploaded files whose table descriptions are not signed yet. They are encrypted on disk, with keys that only this
-//! process holds.
+//! Uploaded files that have not become a table's data yet, because the description is unsigned or an attempt failed.
+//! They are encrypted on disk, with keys that only this process holds.
 
 use std::{
     collections::VecDeque,
@@ -26,6 +26,7 @@ use tokio::sync::mpsc;
 use crate::{
     error_page::{Refusal, Result},
     form::check_token,
+    host_permission,
     state::Site,
     user::current_user,
 };
@@ -37,6 +38,8 @@ pub(super) const MAX_UPLOAD_BYTES: usize = 16 << 30;
 
 /// Form field that requests omitting values that do not match the description.
 pub(super) const LEAVE_OUT: &str = "leave-out";
+/// Form field that confirms storing the new key in the service although the owner's key service holds the current key.
+const MOVE_KEY: &str = "move-key";
 /// Name of the form field that carries the ledger position at which a consent form was rendered. A withdrawal of
 /// consent after that position invalidates the form.
 const READ_AT: &str = "read_at";
@@ -69,6 +72,8 @@ pub(super) struct PendingUpload {
     /// Original file name on the user's machine.
     pub(super) name: String,
     pub(super) contract: String,
+    /// Name of the table whose data the file replaces, or `None` if the file is for a new table.
+    replaces: Option<String>,
     /// ID of the user who uploaded the file. Empty in single-user mode.
     person: String,
     content: SealedFile,
@@ -77,11 +82,70 @@ pub(super) struct PendingUpload {
     /// The ledger position at which the upload form was rendered, if the form submitted one. It is the precondition for
     /// giving consent to the table.
     pub(super) read_at: Option<Precondition>,
+    /// The submitted value of the checkbox that allows trusted hosts, which is empty if the box was not ticked.
+    pub(super) host_choice: String,
+    /// Whether the owner accepts that the service will hold a key that the owner's key service has held so far.
+    pub(super) moves_key: bool,
+    attempt: Mutex<Attempt>,
     /// The file's inferred structure, computed with the most recently selected person column.
     pub(super) guess: Mutex<Option<Arc<Guess>>>,
     /// Warnings from the last dry-run conversion.
     pub(super) warnings: Mutex<Option<(DryRunKey, Vec<TableWarning>)>>,
     used: Mutex<Instant>,
+}
+
+/// The state of the latest attempt to make an uploaded file a table's data. An attempt can outlast the browser's
+/// request, so later pages report it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) enum Attempt {
+    #[default]
+    Idle,
+    Running,
+    /// The attempt failed for the given reason.
+    Failed(String),
+}
+
+/// Marks an attempt as running until it ends or is dropped.
+pub(super) struct RunningAttempt<'a> {
+    file: &'a PendingUpload,
+    failure: Option<String>,
+}
+
+impl RunningAttempt<'_> {
+    /// Ends the attempt, with the reason for its failure if later pages should report it.
+    pub(super) fn end(mut self, failure: Option<String>) {
+        self.failure = failure;
+    }
+}
+
+impl Drop for RunningAttempt<'_> {
+    fn drop(&mut self) {
+        *self.file.attempt.lock() = self.failure.take().map_or(Attempt::Idle, Attempt::Failed);
+        *self.file.used.lock() = Instant::now();
+    }
+}
+
+/// The fields that precede the file in an upload form.
+#[derive(Default)]
+struct UploadFields {
+    leaves_out: bool,
+    moves_key: bool,
+    host_choice: String,
+    read_at: Option<Precondition>,
+}
+
+impl UploadFields {
+    fn set(&mut self, name: &str, value: String) -> Result<()> {
+        let invalid = || upload_refusal("The form data is invalid. Reload the page and choose the file again.");
+        match name {
+            LEAVE_OUT => self.leaves_out = true,
+            MOVE_KEY => self.moves_key = true,
+            host_permission::FIELD => self.host_choice = value,
+            READ_AT => self.read_at = Some(value.parse().map_err(|_| invalid())?),
+            _ => return Err(invalid()),
+        }
+        Ok(())
+    }
 }
 
 /// An encrypted temporary file that is deleted when its last reference is dropped.
@@ -99,6 +163,23 @@ impl fmt::Debug for PendingUpload {
 }
 
 impl PendingUpload {
+    pub(super) fn attempt(&self) -> Attempt {
+        self.attempt.lock().clone()
+    }
+
+    pub(super) fn begin_attempt(&self) -> RunningAttempt<'_> {
+        *self.attempt.lock() = Attempt::Running;
+        RunningAttempt {
+            file: self,
+            failure: None,
+        }
+    }
+
+    /// Returns whether the file is for this contract, and replaces the given table's data or is for a new table.
+    fn is_for(&self, contract: &str, table: Option<&str>) -> bool {
+        self.contract == contract && self.replaces.as_deref() == table
+    }
+
     /// Returns a reader that decrypts the file's contents as they are read.
     pub(super) fn open(&self) -> io::Result<Decryptor<fs::File>> {
         let file = fs::File::open(&self.content.path)?;
@@ -132,13 +213,15 @@ impl PendingUploads {
         Ok(file)
     }
 
-    /// Looks up a pending upload for a contract.
+    /// Looks up a pending upload that replaces the data of `table`, or that is for a new table.
     ///
     /// # Errors
     /// Returns 404 if the upload has already been signed or discarded.
-    pub(super) fn get(&self, contract: &str, id: &str) -> Result<Arc<PendingUpload>> {
+    pub(super) fn get(&self, contract: &str, table: Option<&str>, id: &str) -> Result<Arc<PendingUpload>> {
         let all = self.files.lock();
-        let found = all.iter().find(|upload| upload.id == id && upload.contract == contract);
+        let found = all
+            .iter()
+            .find(|upload| upload.id == id && upload.is_for(contract, table));
         let found = found.ok_or_else(|| {
             let why = "Uploads are removed when you sign them, after two hours of inactivity, or when the web UI \
                  restarts. Upload the file again from the contract page.";
@@ -148,13 +231,13 @@ impl PendingUploads {
         Ok(Arc::clone(found))
     }
 
-    /// Returns the current user's unsigned uploads for a contract, newest first.
-    pub(super) fn for_current_user(&self, contract: &str) -> Vec<Arc<PendingUpload>> {
+    /// Returns the current user's pending uploads for `table`, or for new tables, newest first.
+    pub(super) fn for_current_user(&self, contract: &str, table: Option<&str>) -> Vec<Arc<PendingUpload>> {
         let reader = current_user_id();
         let all = self.files.lock();
         let own = all.iter().rev();
         let own = own.filter(|upload| {
-            upload.contract == contract && upload.person == reader && upload.used.lock().elapsed() < MAX_IDLE
+            upload.is_for(contract, table) && upload.person == reader && upload.used.lock().elapsed() < MAX_IDLE
         });
         own.cloned().collect()
     }
@@ -163,11 +246,23 @@ impl PendingUploads {
         self.files.lock().retain(|upload| upload.id != id);
     }
 
-    /// Receives the file from a multipart form. The contents are encrypted before they reach the disk.
+    /// Discards every user's pending replacement for a table, so that a retry cannot undo a later change.
+    pub(super) fn remove_replacements(&self, contract: &str, table: &str) {
+        self.files.lock().retain(|upload| !upload.is_for(contract, Some(table)));
+    }
+
+    /// Receives the file from a multipart form, as new data for `table` or as a new table. The contents are encrypted
+    /// before they reach the disk.
     ///
     /// # Errors
     /// Returns 400 if the form has no file and 413 if the file is too large. Also fails on disk I/O errors.
-    pub(super) async fn receive(&self, site: &Site, contract: &str, mut form: Multipart) -> Result<Arc<PendingUpload>> {
+    pub(super) async fn receive(
+        &self,
+        site: &Site,
+        contract: &str,
+        table: Option<&str>,
+        mut form: Multipart,
+    ) -> Result<Arc<PendingUpload>> {
         let token = form
             .next_field()
             .await
@@ -178,16 +273,12 @@ impl PendingUploads {
             None => None,
         };
         check_token(site, token.as_deref())?;
-        let mut leaves_out = false;
-        let mut read_at = None;
+        let mut fields = UploadFields::default();
         let chosen = loop {
             match form.next_field().await.map_err(|why| incomplete_upload(&why))? {
-                Some(field) if field.name() == Some(LEAVE_OUT) => leaves_out = true,
-                Some(field) if field.name() == Some(READ_AT) => {
-                    let text = field.text().await.map_err(|why| incomplete_upload(&why))?;
-                    let invalid =
-                        |_| upload_refusal("The form data is invalid. Reload the page and choose the file again.");
-                    read_at = Some(text.parse::<Precondition>().map_err(invalid)?);
+                Some(field) if field.file_name().is_none() && field.name() != Some("file") => {
+                    let name = field.name().unwrap_or_default().to_owned();
+                    fields.set(&name, field.text().await.map_err(|why| incomplete_upload(&why))?)?;
                 }
                 field => break field,
             }
@@ -228,10 +319,14 @@ impl PendingUploads {
             id: hex::encode(id),
             name,
             contract: contract.to_owned(),
+            replaces: table.map(str::to_owned),
             person: current_user_id(),
             content,
-            leaves_out,
-            read_at,
+            leaves_out: fields.leaves_out,
+            read_at: fields.read_at,
+            host_choice: fields.host_choice,
+            moves_key: fields.moves_key,
+            attempt: Mutex::default(),
             guess: Mutex::default(),
             warnings: Mutex::default(),
             used: Mutex::new(Instant::now()),
@@ -315,6 +410,10 @@ pub(super) mod tests {
             content: seal(directory, receiver).unwrap(),
             leaves_out: false,
             read_at: None,
+            replaces: None,
+            host_choice: String::new(),
+            moves_key: false,
+            attempt: Mutex::default(),
             guess: Mutex::default(),
             warnings: Mutex::default(),
             used: Mutex::new(Instant::now()),
@@ -332,15 +431,16 @@ pub(super) mod tests {
         // The last upload exceeded the per-user limit and evicted the first.
         let count = || fs::read_dir(directory.path()).unwrap().count();
         assert_eq!(count(), MAX_UPLOADS_PER_USER);
-        assert!(files.get("trial", "1").is_err() && files.get("other", "5").is_err());
+        assert!(files.get("trial", None, "1").is_err() && files.get("other", None, "5").is_err());
+        assert!(files.get("trial", Some("patients"), "5").is_err());
         let begun: Vec<String> = files
-            .for_current_user("trial")
+            .for_current_user("trial", None)
             .iter()
             .map(|upload| upload.id.clone())
             .collect();
         assert_eq!(begun, ["5", "4", "3", "2"]);
-        assert!(files.for_current_user("other").is_empty());
-        let last = files.get("trial", "5").unwrap();
+        assert!(files.for_current_user("other", None).is_empty());
+        let last = files.get("trial", None, "5").unwrap();
         let mut text = String::new();
         last.open().unwrap().read_to_string(&mut text).unwrap();
         assert_eq!(text, "abcde");

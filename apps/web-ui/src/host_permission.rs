@@ -1,0 +1,149 @@
+//! The checkbox with which an owner allows a contract's trusted hosts to receive a key. A trusted host has no TEE, so
+//! the service withholds every key from it unless the key's owner has allowed it.
+
+use askama::filters::Safe;
+use attestation::TrustedOperator;
+use client::{PolicyStatus, Service};
+
+use crate::{
+    form::seen,
+    text::{escape, list},
+};
+
+/// Name of the checkbox. Its value is a digest of the operators that the form listed.
+pub(crate) const FIELD: &str = "allow-trusted-host";
+
+const OPERATORS_CHANGED: &str = "The contract's trusted hosts have changed since you loaded the form. Check which \
+     operators it lists now, and try again.";
+
+/// The trusted hosts that a contract's policy admits, and whether the owner allows them to receive a key.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct HostPermission {
+    /// Each operator's name and key ID.
+    operators: Vec<(String, String)>,
+    pub(crate) is_allowed: bool,
+}
+
+impl HostPermission {
+    /// Reads a contract's trusted hosts. The permission is not given.
+    ///
+    /// # Errors
+    /// Fails if the request to the service fails.
+    pub(crate) async fn read(service: &Service, contract: &str) -> client::Result<Self> {
+        Ok(Self::from_policy(&service.policy_status(contract).await?))
+    }
+
+    /// Lists the operators of the current policy and of a scheduled policy, because the permission applies to both.
+    pub(crate) fn from_policy(policy: &PolicyStatus) -> Self {
+        let scheduled = policy.next.iter().map(|next| &next.claims);
+        let listed = scheduled
+            .chain([&policy.present.claims])
+            .flat_map(TrustedOperator::listed_in);
+        let mut operators: Vec<_> = listed.map(|operator| (operator.name, operator.key)).collect();
+        operators.sort();
+        operators.dedup();
+        Self {
+            operators,
+            is_allowed: false,
+        }
+    }
+
+    /// Returns whether the contract admits a trusted host, so that the owner has a choice to make.
+    pub(crate) fn is_offered(&self) -> bool {
+        !self.operators.is_empty()
+    }
+
+    /// Returns a digest of the operators.
+    pub(crate) fn digest(&self) -> String {
+        seen(&self.operators)
+    }
+
+    /// Applies the submitted value of the checkbox, which is empty if the box was not ticked.
+    ///
+    /// # Errors
+    /// Returns an explanation, and does not give the permission, if the form listed other operators.
+    pub(crate) fn choose(&mut self, submitted: &str) -> Result<(), &'static str> {
+        self.is_allowed = self.is_offered() && submitted == self.digest();
+        if self.is_allowed || submitted.is_empty() {
+            Ok(())
+        } else {
+            Err(OPERATORS_CHANGED)
+        }
+    }
+
+    /// Returns the operators' names as plain text.
+    pub(crate) fn operators(&self) -> String {
+        let mut names: Vec<String> = self.operators.iter().map(|(name, _)| name.clone()).collect();
+        names.dedup();
+        list(&names)
+    }
+
+    /// Returns the words that extend a description of a signature, such as `store the key`, with the permission.
+    pub(crate) fn intent_suffix(&self) -> String {
+        if self.is_allowed {
+            format!(", and allow the trusted host of {} to read the data", self.operators())
+        } else {
+            String::new()
+        }
+    }
+
+    /// Returns the warning that accompanies the permission, as plain text.
+    pub(crate) fn warning(&self) -> String {
+        format!(
+            "No hardware protects the data there, so {} can read all of it.",
+            self.operators()
+        )
+    }
+
+    /// Renders the checkbox, or nothing if the contract admits no trusted host.
+    pub(crate) fn checkbox(&self) -> Safe<String> {
+        if !self.is_offered() {
+            return Safe(String::new());
+        }
+        Safe(format!(
+            "<p class=\"whole\"><label><input type=\"checkbox\" name=\"{FIELD}\" value=\"{}\"{}> Allow clean rooms on \
+             the trusted host of <bdi>{}</bdi> to receive the key. <b class=\"unsure\">{}</b> This also applies to \
+             trusted hosts that the parties admit later.</label></p>",
+            self.digest(),
+            if self.is_allowed { " checked" } else { "" },
+            escape(&self.operators()),
+            escape(&self.warning())
+        ))
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn trusted_host_of(operator: &str) -> HostPermission {
+        HostPermission {
+            operators: vec![(operator.into(), "ab".repeat(32))],
+            is_allowed: false,
+        }
+    }
+
+    #[test]
+    fn checkbox_is_unticked_and_states_operator_and_risk() {
+        let html = trusted_host_of("Uni <Lab>").checkbox().0;
+        assert!(html.contains("<bdi>Uni &#60;Lab&#62;</bdi>"), "{html}");
+        assert!(html.contains("No hardware protects the data"), "{html}");
+        assert!(!html.contains("checked") && !html.contains("<Lab>"), "{html}");
+        assert_eq!(HostPermission::default().checkbox().0, "");
+    }
+
+    #[test]
+    fn permission_applies_only_to_the_operators_that_the_form_listed() {
+        let mut host = trusted_host_of("Uni Lab");
+        let ticked = host.digest();
+        assert!(host.checkbox().0.contains(&ticked));
+        assert_eq!((host.choose(&ticked), host.is_allowed), (Ok(()), true));
+        assert_eq!((host.choose(""), host.is_allowed), (Ok(()), false));
+        for mut changed in [trusted_host_of("Birch"), HostPermission::default()] {
+            assert_eq!(
+                (changed.choose(&ticked), changed.is_allowed),
+                (Err(OPERATORS_CHANGED), false)
+            );
+        }
+    }
+}

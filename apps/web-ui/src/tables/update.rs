@@ -1,0 +1,154 @@
+//! The forms that replace a table's data and withdraw a table.
+
+use std::sync::Arc;
+
+use axum::{
+    Extension,
+    extract::{Multipart, Path},
+};
+use client::Precondition;
+use futures_util::future::join;
+use serde::Deserialize;
+
+use super::{
+    LoadedTable,
+    describe::encrypt_file,
+    problem::Problem,
+    sign::NewVersion,
+    table_url,
+    uploads::{PendingUpload, PendingUploads},
+};
+use crate::{
+    context::PageContext,
+    error_page::{Result, user_message},
+    form::{EmptyForm, Form},
+    host_permission::HostPermission,
+    own_grant::own_grant,
+    page::redirect_to,
+};
+
+const KEY_WOULD_MOVE: &str = "Your key service holds this table's key, but the web UI would store the new key in the \
+     service. Either select the checkbox to confirm this, or update the table from the command line.";
+
+/// Replaces a table's data with a newer file that has the same description. This also restores a withdrawn table.
+pub(super) async fn replace(
+    visit: PageContext,
+    Extension(files): Extension<PendingUploads>,
+    Path((contract, name)): Path<(String, String)>,
+    form: Multipart,
+) -> Result {
+    let (file, found) = join(
+        files.receive(&visit.site, &contract, Some(&name), form),
+        LoadedTable::read(&visit, &contract, &name),
+    )
+    .await;
+    let file = file.map_err(|why| why.with_next_step(table_url(&contract, &name), "Choose another file"))?;
+    let found = found.and_then(|found| found.check_owner(&visit).map(|()| found));
+    let found = found.inspect_err(|_| files.remove(&file.id))?;
+    use_file(&visit, &files, &found, &file, file.read_at).await
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct RetryFields {
+    /// ID of the pending upload.
+    file: String,
+    read_at: Precondition,
+}
+
+/// Repeats a replacement that failed, with the file that the browser has already sent.
+pub(super) async fn retry(
+    visit: PageContext,
+    Extension(files): Extension<PendingUploads>,
+    Path((contract, name)): Path<(String, String)>,
+    Form(fields): Form<RetryFields>,
+) -> Result {
+    let found = LoadedTable::read(&visit, &contract, &name).await?;
+    found.check_owner(&visit)?;
+    let file = files.get(&contract, Some(&name), &fields.file);
+    let file = file.map_err(|why| why.with_next_step(table_url(&contract, &name), "Back to the table"))?;
+    use_file(&visit, &files, &found, &file, Some(fields.read_at)).await
+}
+
+/// Makes `file` the table's current version. The file stays available for a retry unless it is unsuitable.
+async fn use_file(
+    visit: &PageContext,
+    files: &PendingUploads,
+    found: &LoadedTable,
+    file: &Arc<PendingUpload>,
+    read_at: Option<Precondition>,
+) -> Result {
+    let (contract, name) = (file.contract.as_str(), found.0.name.as_str());
+    let attempt = file.begin_attempt();
+    let reject = |problem: Problem| {
+        files.remove(&file.id);
+        found.page(visit, files, contract, Some(problem), &[])
+    };
+    let mut host = HostPermission::read(visit.service(), contract).await?;
+    if let Err(why) = host.choose(&file.host_choice) {
+        return reject(Problem::new(why)).await;
+    }
+    if own_grant(visit.service(), contract, name).await?.has_key_service && !file.moves_key {
+        return reject(Problem::new(KEY_WOULD_MOVE)).await;
+    }
+    let changing = files.changing.lock().await;
+    let delivery = found.delivery(visit, contract)?;
+    let version = match encrypt_file(&delivery, found.0.table.clone(), file, file.leaves_out).await? {
+        Ok(version) => version,
+        Err(problem) => return reject(problem).await,
+    };
+    crate::user::describe_signature(&format!(
+        "replace the file of the table {name} in {contract}{}{}",
+        delivery.destination.intent_suffix(),
+        host.intent_suffix()
+    ));
+    let new = NewVersion {
+        contract,
+        name,
+        version: &version,
+        delivery: &delivery,
+        allows_trusted_host: host.is_allowed,
+        read_at: read_at.unwrap_or(found.1),
+    };
+    let problem = new.replace(&visit.session).await.err().map(|why| user_message(&why));
+    if problem.is_none() {
+        files.remove_replacements(contract, name);
+    }
+    attempt.end(problem.clone());
+    drop(changing);
+    if problem.is_none() && version.warnings.is_empty() {
+        return Ok(redirect_to(&table_url(contract, name)));
+    }
+    let warnings = if problem.is_none() {
+        version.warnings.as_slice()
+    } else {
+        &[]
+    };
+    let found = LoadedTable::read(visit, contract, name).await?;
+    found
+        .page(visit, files, contract, problem.map(Problem::new), warnings)
+        .await
+}
+
+/// Withdraws a table, along with its key and its encrypted files.
+pub(super) async fn take_back(
+    visit: PageContext,
+    Extension(files): Extension<PendingUploads>,
+    Path((contract, name)): Path<(String, String)>,
+    _: Form<EmptyForm>,
+) -> Result {
+    let found = LoadedTable::read(&visit, &contract, &name).await?;
+    found.check_owner(&visit)?;
+    let (of, table) = (contract.as_str(), name.as_str());
+    // The withdrawal must not wait for an upload in progress, whose precondition it invalidates.
+    visit
+        .session
+        .signed(|service| async move { workflows::tables::take_back(of, table, &service).await })
+        .await?;
+    files.remove_replacements(&contract, &name);
+    let _one = files.changing.lock().await;
+    // A colleague may have restored the table in the meantime.
+    if !visit.service().secrets(&contract).await?.contains(&found.secret_id()) {
+        found.delivery(&visit, &contract)?.delete_all().await;
+    }
+    Ok(redirect_to(&table_url(&contract, &name)))
+}
