@@ -311,3 +311,6 @@ fn unreadable(path: &Path, why: &io::Error) -> OwnerError {
     let fix = "Check the file, and do not change it during the upload.";
     OwnerError::new(Step::Upload, Cause::Invalid, detail, fix)
 }
+
+#[cfg(test)]
+mod tests;
