@@ -17,6 +17,7 @@ mod recovery;
 mod restart;
 mod rooms;
 mod steady;
+mod storage;
 mod table;
 mod turns;
 
@@ -73,6 +74,9 @@ async fn main() -> Result<()> {
     }
     if options.wants("questions") {
         figures.questions = Some(questions::measure(&options, &directory, &keys).await?);
+    }
+    if options.wants("storage") {
+        figures.storage = Some(storage::measure(&options, &directory, &keys).await?);
     }
     if options.wants("proofs") {
         figures.proofs = proofs::measure(&directory, &keys).await?;

@@ -3,7 +3,7 @@
 use suites::Result;
 
 /// All benchmark steps, in execution order.
-const STEPS: [&str; 14] = [
+const STEPS: [&str; 15] = [
     "load",
     "rooms",
     "lives",
@@ -15,13 +15,14 @@ const STEPS: [&str; 14] = [
     "decisions",
     "pages",
     "questions",
+    "storage",
     "proofs",
     "evidence",
     STEADY,
 ];
 /// The sustained-load step. It takes an hour, so it runs only when selected explicitly.
 pub const STEADY: &str = "steady";
-const USAGE: &str = "--rounds N, --seconds S, --transactions N, --minutes N, --quick, --only load,rooms,lives,memory,restart,recovery,nodes,cuts,decisions,pages,questions,proofs,evidence,steady, --write";
+const USAGE: &str = "--rounds N, --seconds S, --transactions N, --minutes N, --quick, --only load,rooms,lives,memory,restart,recovery,nodes,cuts,decisions,pages,questions,storage,proofs,evidence,steady, --write";
 
 /// Selects which benchmarks run, and for how long.
 pub struct Options {

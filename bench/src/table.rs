@@ -16,6 +16,7 @@ use crate::questions::{QuestionResults, RequestTimes};
 use crate::recovery::RecoveryResults;
 use crate::restart::RestartResults;
 use crate::steady::SustainedLoadResults;
+use crate::storage::StorageResults;
 
 const BEGIN: &str = "<!-- figures: written by `cargo xtask bench --write` -->";
 const END: &str = "<!-- end of figures -->";
@@ -73,6 +74,8 @@ pub struct BenchmarkResults {
     pub pages: Option<PaginationResults>,
     /// Cost of a question and of an audit, with few and with many earlier questions.
     pub questions: Option<QuestionResults>,
+    /// Time and memory to read a large file from an owner's storage.
+    pub storage: Option<StorageResults>,
     pub proofs: Vec<VerificationResults>,
     pub evidence: Vec<EvidenceThroughput>,
 }
@@ -111,6 +114,7 @@ impl BenchmarkResults {
             table("Governance", &RESULTS, self.decisions.iter().flat_map(decision_rows)),
             table("History queries", &RESULTS, self.pages.iter().flat_map(pagination_rows)),
             table("Questions", &RESULTS, self.questions.iter().flat_map(question_rows)),
+            table("Owners' storage", &RESULTS, self.storage.iter().flat_map(storage_rows)),
             table("Three nodes", &RESULTS, cluster),
             table(
                 "Disaster recovery",
@@ -188,6 +192,27 @@ fn memory_rows(memory: &MemoryUsage) -> [String; 3] {
         row_with_limit("Private memory at startup (MiB)", memory.at_startup, 1, 8.0),
         row_with_limit(&name, memory.resident, 1, 100.0),
         row("Peak memory during those writes (MiB)", memory.peak, 1, ""),
+    ]
+}
+
+fn storage_rows(storage: &StorageResults) -> [String; 6] {
+    let download = format!(
+        "Time to download {} MB from MinIO with `curl` (s)",
+        storage.bytes / 1_000_000
+    );
+    let exact = "The same ratio with a grant of one exact file (`--only`)";
+    [
+        row(&download, storage.download, 2, ""),
+        row(
+            "Time to decrypt that file with `cgs data decrypt` (s)",
+            storage.decrypt,
+            2,
+            "",
+        ),
+        row("Time to read that file through the sidecar (s)", storage.sidecar, 2, ""),
+        row_with_limit("Ratio of reading to downloading and decrypting", storage.ratio, 2, 1.5),
+        row_with_limit(exact, storage.exact_ratio, 2, 1.5),
+        row_with_limit("Peak memory of the sidecar (MiB)", storage.peak_memory, 1, 100.0),
     ]
 }
 

@@ -23,6 +23,8 @@ const VAULT: &str = "vault=2.0.1";
 /// The conda-forge packages of an S3 server with STS, and of its administration client.
 const MINIO: [&str; 2] = ["minio-server=2025.01.20.14.49.07", "minio-client=2025.08.13.08.35.41"];
 
+pub(crate) const MINIO_VARIABLE: &str = "CGS_MINIO";
+
 /// The npm package of Microsoft's emulator of Azure Blob Storage.
 const AZURITE: &str = "azurite@3.35.0";
 
@@ -96,9 +98,9 @@ pub(crate) static TOOLS: [Tool; 13] = [
         find: |variable| provide(variable, || Ok(conda_packages("vault", &[VAULT])?.join("bin/vault"))),
     },
     Tool {
-        variable: "CGS_MINIO",
+        variable: MINIO_VARIABLE,
         name: "MinIO",
-        find: |variable| provide(variable, || conda_packages("minio", &MINIO)),
+        find: minio,
     },
     Tool {
         variable: "CGS_AZURITE",
@@ -179,6 +181,11 @@ impl SystemProgram {
 /// Returns the path in the environment variable `variable`, or else the path of the tool that `install` installs.
 fn provide(variable: &str, install: impl FnOnce() -> Result<PathBuf>) -> Result<PathBuf> {
     std::env::var_os(variable).map_or_else(install, |path| Ok(path.into()))
+}
+
+/// Returns the directory whose `bin` contains `minio` and `mc`.
+pub(crate) fn minio(variable: &str) -> Result<PathBuf> {
+    provide(variable, || conda_packages("minio", &MINIO))
 }
 
 /// Installs an npm package in `target/NAME`, and returns that directory, which contains `node_modules`.

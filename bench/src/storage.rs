@@ -1,0 +1,218 @@
+//! Compares reading a large file from MinIO through the sidecar with downloading the file and then decrypting it.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+use serde_json::json;
+use suites::{
+    ChildGuard, CleanRoom, Consortium, KeyFolder, Minio, Node, Result, Settings, action, cgs_binary, evidence,
+    reserve_port, run, sidecar_binary,
+};
+
+use crate::load::median;
+use crate::memory::read_status_mebibytes;
+use crate::options::Options;
+
+const CONTRACT: &str = "joint";
+const BUCKET: &str = "records";
+const FILE: &str = "records.age";
+const BYTES: u64 = 2_000_000_000;
+const QUICK_BYTES: u64 = 50_000_000;
+/// The names of the grants that accept the file and its later versions, and that accept only this exact file.
+const GRANTS: [&str; 2] = ["records", "exact"];
+
+/// The median times in seconds, and the median of each round's ratio to the baseline.
+pub struct StorageResults {
+    /// Size of the plaintext.
+    pub bytes: u64,
+    /// The baseline's first step: downloading the file to disk with `curl`.
+    pub download: f64,
+    /// The baseline's second step: `cgs data decrypt`, whose output is discarded.
+    pub decrypt: f64,
+    pub sidecar: f64,
+    pub ratio: f64,
+    /// The ratio for a grant of one exact file, for which the sidecar also hashes the file.
+    pub exact_ratio: f64,
+    /// The sidecar's peak resident set size over all reads, in MiB.
+    pub peak_memory: f64,
+}
+
+/// Uploads and grants a file, then alternates between the baseline and the sidecar.
+pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<StorageResults> {
+    let directory = directory.join("storage");
+    let consortium = Consortium::from_keys(keys)?;
+    let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
+    node.start().await?;
+    let issuer = prepare_service(&node, &consortium).await?;
+    let owner = Owner::start(&directory, &node, &consortium, &issuer)?;
+    let bytes = if options.is_quick { QUICK_BYTES } else { BYTES };
+    owner.publish(bytes)?;
+    let (sidecar, url) = start_sidecar(&node, &directory)?;
+    let read = |grant: &str| read_from_sidecar(&format!("{url}/data/{}_{grant}", consortium.first().id), bytes);
+    let mut rounds = Vec::new();
+    for round in 1..=options.rounds {
+        let [download, decrypt] = owner.download_and_decrypt()?;
+        let [latest, exact] = [read(GRANTS[0])?, read(GRANTS[1])?];
+        println!(
+            "round {round}: download {download:.2} s, decrypt {decrypt:.2} s, sidecar {latest:.2} s, sidecar with a \
+             grant of one exact file {exact:.2} s"
+        );
+        let baseline = download + decrypt;
+        rounds.push([download, decrypt, latest, latest / baseline, exact / baseline]);
+    }
+    let peak_memory = read_status_mebibytes(sidecar.0.id(), "VmHWM:")?;
+    drop((sidecar, owner));
+    node.stop().await?;
+    // The files are too large to leave behind.
+    fs::remove_dir_all(&directory)?;
+    let [download, decrypt, sidecar, ratio, exact_ratio] =
+        std::array::from_fn(|column| median(rounds.iter().map(|round| round[column]).collect()));
+    Ok(StorageResults {
+        bytes,
+        download,
+        decrypt,
+        sidecar,
+        ratio,
+        exact_ratio,
+        peak_memory,
+    })
+}
+
+/// Opens the service with a contract and a token issuer. Returns the issuer's URL.
+async fn prepare_service(node: &Node, consortium: &Consortium) -> Result<String> {
+    consortium.activate_and_open(node).await?;
+    CleanRoom::genuine()?.admit(consortium, node, CONTRACT).await?;
+    let issuer = format!("{}/app/oidc", node.url());
+    let actions = [
+        action("enable_oidc_issuer", &json!({"kid": "key"})),
+        action("set_oidc_issuer_url", &json!({"issuer_url": issuer})),
+    ];
+    let api = node.api(Some(consortium.first()))?;
+    consortium.pass(&api, &actions).await?;
+    api.post("/app/oidc/generateSigningKey").await?.expect_status(200)?;
+    Ok(issuer)
+}
+
+/// A member with a MinIO server that trusts the service's tokens.
+struct Owner {
+    minio: Minio,
+    home: PathBuf,
+}
+
+impl Owner {
+    fn start(directory: &Path, node: &Node, consortium: &Consortium, issuer: &str) -> Result<Self> {
+        let discovery = format!("{issuer}/.well-known/openid-configuration");
+        let settings = [
+            ("MINIO_IDENTITY_OPENID_CONFIG_URL", discovery.as_str()),
+            ("MINIO_IDENTITY_OPENID_CLIENT_ID", "sts.amazonaws.com"),
+            ("MINIO_IDENTITY_OPENID_CLIENT_SECRET", "unused"),
+            ("MINIO_IDENTITY_OPENID_ROLE_POLICY", "readonly"),
+        ];
+        let minio = Minio::start(&directory.join("minio"), &[&node.service_certificate()], &settings)?;
+        minio.mc(&["mb", &format!("{}/{BUCKET}", Minio::ALIAS)])?;
+        let home = directory.join("owner");
+        fs::create_dir_all(&home)?;
+        node.log_in(&home.join("profiles"), "owner", consortium.first(), &[])?
+            .expect_success("cgs login")?;
+        Ok(Self { minio, home })
+    }
+
+    fn cgs(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(cgs_binary());
+        command.args(arguments).current_dir(&self.home).env_clear();
+        command.env("HOME", &self.home);
+        command.env("CGS_PROFILE_DIR", self.home.join("profiles"));
+        command.env("AWS_ACCESS_KEY_ID", Minio::ACCESS_KEY);
+        command.env("AWS_SECRET_ACCESS_KEY", Minio::SECRET_KEY);
+        command
+    }
+
+    /// Encrypts, uploads and grants a file of `bytes` zeros. The content affects no timing, since it is encrypted.
+    fn publish(&self, bytes: u64) -> Result<()> {
+        File::create(self.home.join("records"))?.set_len(bytes)?;
+        let (bucket, ca) = (format!("s3://{BUCKET}"), self.minio.ca_file.display().to_string());
+        for arguments in [
+            &["store", &bucket, "--minio", "--endpoint", &self.minio.url, "--ca", &ca][..],
+            &["keygen", "data.key"],
+            &["encrypt", "records", "--to", FILE],
+            &["upload", FILE],
+            &["grant", CONTRACT, GRANTS[0], "--since", FILE],
+            &["grant", CONTRACT, GRANTS[1], "--only", FILE, "--object", FILE],
+        ] {
+            run(self.cgs(&["data"]).args(arguments))?.expect_success(&arguments.join(" "))?;
+        }
+        Ok(fs::remove_file(self.home.join(FILE))?)
+    }
+
+    /// Returns the seconds that each of the baseline's two steps takes.
+    fn download_and_decrypt(&self) -> Result<[f64; 2]> {
+        let file = self.home.join(FILE);
+        let mut download = curl(&format!("{}/{BUCKET}/{FILE}", self.minio.url));
+        download
+            .args(["--aws-sigv4", &format!("aws:amz:{}:s3", Minio::REGION)])
+            .args(["--user", &format!("{}:{}", Minio::ACCESS_KEY, Minio::SECRET_KEY)])
+            .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--cacert"])
+            .arg(&self.minio.ca_file)
+            .arg("--output")
+            .arg(&file);
+        let mut decrypt = self.cgs(&["data", "decrypt", FILE, "--to", "-"]);
+        let seconds = [time(&mut download)?.0, time(decrypt.stdout(Stdio::null()))?.0];
+        fs::remove_file(file)?;
+        Ok(seconds)
+    }
+}
+
+/// Starts a sidecar and waits until it is ready. Returns the process and its URL.
+fn start_sidecar(node: &Node, directory: &Path) -> Result<(ChildGuard, String)> {
+    let port = reserve_port()?.to_string();
+    let mut command = Command::new(sidecar_binary());
+    command
+        .args([
+            "sidecar",
+            "--contract",
+            CONTRACT,
+            "--port",
+            &port,
+            "--endpoint",
+            &node.url(),
+        ])
+        .arg("--service-cert")
+        .arg(node.service_certificate())
+        .arg("--attestation-report")
+        .arg(evidence().join("attestation.json"))
+        .env_clear()
+        .stdout(Stdio::null())
+        .stderr(File::create(directory.join("sidecar.log"))?);
+    let sidecar = ChildGuard(command.spawn()?);
+    let url = format!("http://127.0.0.1:{port}");
+    time(curl(&format!("{url}/ready")).args(["--retry", "30", "--retry-delay", "1", "--retry-connrefused"]))?;
+    Ok((sidecar, url))
+}
+
+/// Returns the seconds for a whole read, including the key release and the sign-in.
+fn read_from_sidecar(url: &str, bytes: u64) -> Result<f64> {
+    let (seconds, received) = time(curl(url).args(["--output", "/dev/null", "--write-out", "%{size_download}"]))?;
+    if received.parse() != Ok(bytes) {
+        return Err(format!("the sidecar sent {received} of {bytes} bytes").into());
+    }
+    Ok(seconds)
+}
+
+fn curl(url: &str) -> Command {
+    let mut command = Command::new("curl");
+    command.args(["--silent", "--show-error", "--fail", "--noproxy", "*", url]);
+    command
+}
+
+/// Runs a command that must succeed, and returns its run time in seconds and its output.
+fn time(command: &mut Command) -> Result<(f64, String)> {
+    let started = Instant::now();
+    let output = command.output()?;
+    if !output.status.success() {
+        let program = command.get_program().display();
+        return Err(format!("{program} failed: {}", String::from_utf8_lossy(&output.stderr)).into());
+    }
+    Ok((started.elapsed().as_secs_f64(), String::from_utf8(output.stdout)?))
+}
