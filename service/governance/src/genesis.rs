@@ -100,6 +100,10 @@ pub fn genesis(input: &GenesisInput) -> Result<WriteSet> {
         put_member(&mut writes, &mut seen, index, member)?;
     }
     put_node(&mut writes, &input.node);
+    // A new service has no older node to wait for, so it starts at the level that its first node supports.
+    if let Some(level) = input.node.info.get("format_level") {
+        put_single(&mut writes, protocol::tables::FORMAT, level);
+    }
     put_single(&mut writes, tables::SERVICE_CONFIG, &json!(configuration(input)?));
     if input.configuration.recovery_threshold == 0 {
         put_single(&mut writes, THRESHOLD_FOLLOWS, &json!(true));

@@ -203,8 +203,6 @@ impl Genesis {
                 tx.put(map, key.clone(), value.clone());
             }
         }
-        // A new service has no older node to wait for.
-        replication::raise_format(&mut tx);
         Ok(tx)
     }
 }
