@@ -11,6 +11,7 @@ use bytes::Bytes;
 use governance::resume::RESUMES;
 use kv::{State, Tx, UNIT_KEY, Versioned};
 use ledger::{entry::Entry, tables};
+use protocol::owner_access::{RENEWAL_KIND, describe_access};
 use serde_json::Value;
 
 use crate::{
@@ -298,6 +299,7 @@ fn describe_release(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, val
         "consent" => format!("checked that the members consent to {item}, and the service confirmed it"),
         "document-consent" => format!("checked consent to use document {item}, and the service confirmed it"),
         "secret" => format!("received the secret {item}"),
+        RENEWAL_KIND => format!("received new ID tokens for the grant {item}"),
         "token" => format!("received the ID token {item}"),
         "certificate" => format!("received the certificate {item}"),
         "signature" => format!("received the signature {item}"),
@@ -320,6 +322,9 @@ fn describe_release(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, val
         ("Time used to evaluate the terms", "time"),
     ];
     description.fields(&record, &fields);
+    if let Some(access) = record.get("access").and_then(Value::as_str) {
+        description.fact("Access at the owner's services", describe_access(access));
+    }
     let software = record
         .get("software")
         .map(|software| Fact::new("Software", readable(software)));
