@@ -255,7 +255,10 @@ pub fn explain_start_failure(code: &str) -> String {
              granted access to, or the stored key is wrong. The owner must put the granted file where the clean room \
              reads it, or grant access to the file that is there."
         }
-        "ConsentMissing" => "A party has withdrawn its consent to the contract, a table or the analysis.",
+        "ConsentMissing" => {
+            "A party has withdrawn its consent to the contract, a table or the analysis. If the clean room runs on a \
+             trusted host, a table's owner may instead not have allowed trusted hosts."
+        }
         "TableNotAccepted" => "The analysis uses a table whose owner has not published a table description.",
         "AnalysisNotUnderstood" => "The clean room could not parse the analysis. Create and approve a new analysis.",
         "BudgetNotCharged" => {

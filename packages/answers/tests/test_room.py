@@ -12,7 +12,7 @@ from cgs.testing import FakeCleanRoom
 from answers import room as rooms
 from answers.approved import written
 from answers.database import Database
-from answers.room import Room, release_time, until_moment
+from answers.room import Room, failure_code, release_time, until_moment
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -309,3 +309,7 @@ def test_the_release_time_counts_from_the_charge(tmp_path: Path, monkeypatch: py
         run(tmp_path)
     # The second question finds the rows loaded.
     assert clock.pauses == [release_time([size], [size]), release_time([size], [])]
+
+
+def test_table_withheld_from_trusted_host_counts_as_missing_consent() -> None:
+    assert failure_code(Refused("TrustedHostNotAllowed", "The owner has not allowed it.")) == "ConsentMissing"

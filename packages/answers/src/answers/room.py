@@ -235,7 +235,8 @@ def failure_code(why: Refused) -> str:
     """Returns the code with which a question fails if its data cannot be opened."""
     if isinstance(why, NotFound):
         return "DataMissing"
-    return "ConsentMissing" if isinstance(why, ConsentMissing) else "KeyDoesNotOpen"
+    is_withheld = isinstance(why, ConsentMissing) or why.code == "TrustedHostNotAllowed"
+    return "ConsentMissing" if is_withheld else "KeyDoesNotOpen"
 
 
 def failure(why: str) -> dict[str, Any]:

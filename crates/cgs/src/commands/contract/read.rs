@@ -113,6 +113,8 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     })?;
     if !is_accepted {
         deployment::warn_if_undeployable(id, &now.data, context);
+    } else if let Some(warning) = workflows::policy_lint::describe_trusted_hosts(&session.policy(id).await?.claims) {
+        context.note(format!("warning: {warning}"));
     }
     let text = draft::text(&now);
     if is_open_seal {
