@@ -35,6 +35,7 @@ mod start;
 mod support;
 mod terms;
 mod texts;
+mod trusted_host;
 mod ui;
 mod units;
 mod wrong_turns;

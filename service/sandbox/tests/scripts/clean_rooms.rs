@@ -161,6 +161,28 @@ fn d27_policy_can_require_uvm_endorsements() {
 }
 
 #[test]
+fn trusted_host_policy_pairs_each_key_with_a_name() {
+    let (mut consortium, _) = consortium();
+    let key = "ab".repeat(32);
+    let operators = |values: Value| json!({ "trusted-host-operator": values });
+    for (claims, is_valid) in [
+        (operators(json!(format!("{key} Universität Zürich"))), true),
+        (operators(json!([format!("{key} {}", "x".repeat(100))])), true),
+        (operators(json!([format!("{key} {}", "x".repeat(101))])), false),
+        (operators(json!([format!("{key} Elm"), key])), false),
+        (operators(json!([format!("{key}  ")])), false),
+        (operators(json!([format!("{key} Elm\nOak")])), false),
+        (operators(json!([format!("{} Elm", key.to_uppercase())])), false),
+        (operators(json!([true])), false),
+        (json!({"trusted-host-nonce-bound": true}), false),
+    ] {
+        let args = policy("1234", "add", Some(json!("trusted-host")), claims.clone());
+        let error = consortium.validation_error("set_clean_room_policy", args);
+        assert_eq!(error.is_none(), is_valid, "{claims}: {error:?}");
+    }
+}
+
+#[test]
 fn d37_policies_cannot_be_empty() {
     let (mut consortium, _) = consortium();
     for (name, args) in [

@@ -282,6 +282,18 @@ fn d32_applications_cannot_be_installed() {
 }
 
 #[test]
+fn contract_operator_cannot_admit_trusted_host_alone() {
+    let mut consortium = Consortium::with_members(&["a"]);
+    consortium.member("g", "Active", json!({"cgsRoles": {"contractOperator": "true"}}));
+    consortium.enable("autoapprove-cleanroompolicy-proposal");
+    for (change, expected) in [("add", "Open"), ("replace", "Open"), ("remove", "Accepted")] {
+        let args = json!({"contractId": "x", "type": change, "policyType": "trusted-host"});
+        let proposal = single_action("set_clean_room_policy", args);
+        assert_eq!(consortium.resolve("g", &proposal, ""), expected, "{change}");
+    }
+}
+
+#[test]
 fn delegated_decisions_need_role_and_option() {
     let cases = [
         ("cgsOperator", "set_constitution", "autoapprove-constitution-proposal"),

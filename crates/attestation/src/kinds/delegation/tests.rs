@@ -16,7 +16,7 @@ fn effective_policy(kind: &str, voted: &Value, delegate: &Value) -> Result<Value
 
 #[test]
 fn d55_platform_claims_are_inherited_and_cannot_be_replaced() {
-    for kind in EvidenceKind::of_clean_rooms() {
+    for kind in EvidenceKind::of_clean_rooms().filter(|kind| *kind != Platform::TrustedHost.kind()) {
         let WorkloadClaims { stages, settings, .. } = kind.workload;
         assert!(stages.iter().chain(settings).all(|claim| kind.has(claim)));
         let workload = stages[0];
