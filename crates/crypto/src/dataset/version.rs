@@ -12,9 +12,15 @@ use crate::{Digest, Hasher, sha256};
 /// Minimum chunk size, in bytes.
 const MIN_CHUNK_SIZE: u64 = 1 << 20;
 
-/// Maximum number of chunks into which a file is split for hashing. The limit lets all chunk digests fit in the secret
-/// that grants the file's key. Larger files use larger chunks.
-const MAX_CHUNKS: u64 = 4096;
+/// Maximum chunk size, in bytes. A reader holds one chunk in memory, and the grant's author chooses the size.
+const MAX_CHUNK_SIZE: u64 = 256 << 20;
+
+/// Maximum number of chunks into which a file is split for hashing. Larger files use larger chunks. The digests then
+/// fill less than half of a secret's 25,600 characters, which leaves room for the keys and the owner's CAs.
+const MAX_CHUNKS: u64 = 256;
+
+/// Number of bytes that are hashed at a time, so that a download can continue while a chunk is being hashed.
+const HASH_STEP: u64 = 256 << 10;
 
 /// Domain separation prefix for the root digest.
 const ROOT_PREFIX: &[u8] = b"cgs data version 1";
@@ -57,9 +63,14 @@ impl DataVersion {
     /// Computes the version of a file that is `length` bytes long.
     ///
     /// # Errors
-    /// Fails if reading fails or the file's actual length differs from `length`.
+    /// Fails if the file is too large, reading fails or the file's actual length differs from `length`.
     pub fn of(mut file: impl Read, length: u64) -> io::Result<Self> {
         let piece = chunk_size_for(length);
+        if piece > MAX_CHUNK_SIZE {
+            let limit = (MAX_CHUNKS * MAX_CHUNK_SIZE) >> 30;
+            let why = format!("a grant of one exact file is limited to {limit} GiB. Grant the file with --since");
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
+        }
         let mut digests = Vec::new();
         let mut found = 0;
         let mut buffer = Vec::new();
@@ -101,10 +112,11 @@ impl DataVersion {
 
     pub(super) fn from_json(value: &Value) -> Option<Self> {
         let length = value.get("length")?.as_u64()?;
-        let piece = value.get("piece")?.as_u64().filter(|piece| *piece >= MIN_CHUNK_SIZE)?;
+        let piece = value.get("piece")?.as_u64()?;
         let digests = BASE64_STANDARD.decode(value.get("digests")?.as_str()?).ok()?;
         let (digests, rest) = digests.as_chunks::<DIGEST_LEN>();
-        let is_whole = rest.is_empty() && digests.len() as u64 == length.div_ceil(piece);
+        let is_allowed = (MIN_CHUNK_SIZE..=MAX_CHUNK_SIZE).contains(&piece);
+        let is_whole = is_allowed && rest.is_empty() && digests.len() as u64 == length.div_ceil(piece);
         is_whole.then(|| Self {
             length,
             piece,
@@ -163,12 +175,17 @@ impl<R: Read + Seek> VersionedFile<R> {
         let start = number * self.version.piece;
         self.file.seek(SeekFrom::Start(start))?;
         self.piece.clear();
-        self.file
-            .by_ref()
-            .take(self.version.piece)
-            .read_to_end(&mut self.piece)?;
+        let mut chunk = self.file.by_ref().take(self.version.piece);
+        let mut hasher = Hasher::default();
+        loop {
+            let hashed = self.piece.len();
+            if chunk.by_ref().take(HASH_STEP).read_to_end(&mut self.piece)? == 0 {
+                break;
+            }
+            hasher.update(self.piece.get(hashed..).unwrap_or_default());
+        }
         let expected = usize::try_from(number).ok().and_then(|at| self.version.digests.get(at));
-        if expected != Some(&sha256(&self.piece)) {
+        if expected != Some(&hasher.finish()) {
             return Err(ExchangedData::Piece(start).into());
         }
         self.present = Some(number);
@@ -251,6 +268,23 @@ mod tests {
         assert!(why.to_string().contains("at byte 1048576"), "{why}");
         let why = open_versioned(&file[1..], &version).unwrap_err();
         assert!(why.get_ref().is_some_and(|why| why.is::<ExchangedData>()), "{why}");
+    }
+
+    #[test]
+    fn largest_version_fits_in_a_secret_and_larger_chunks_are_refused() {
+        let version = |piece: u64| DataVersion {
+            length: MAX_CHUNKS * piece,
+            piece,
+            digests: vec![Digest::default(); MAX_CHUNKS as usize],
+        };
+        let largest = version(MAX_CHUNK_SIZE);
+        assert!(largest.to_json().to_string().len() < 25_600 / 2);
+        assert_eq!(DataVersion::from_json(&largest.to_json()).as_ref(), Some(&largest));
+        for piece in [0, 2 * MAX_CHUNK_SIZE] {
+            assert_eq!(DataVersion::from_json(&version(piece).to_json()), None);
+        }
+        let why = DataVersion::of(io::empty(), largest.length + 1).unwrap_err();
+        assert_eq!(why.kind(), io::ErrorKind::FileTooLarge);
     }
 
     #[test]
