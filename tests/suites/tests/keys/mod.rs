@@ -1,7 +1,7 @@
 //! Tests for members whose signing key is in a PKCS #11 token, a key vault or a passphrase-protected file.
 
 #[path = "../../../../crates/signer/tests/common/mod.rs"]
-mod common;
+pub(crate) mod common;
 mod token;
 mod vault;
 
