@@ -10,7 +10,7 @@ use agent::{Agent, Failure};
 use owner_services::StoredFile;
 use protocol::owner_access::OwnGrant;
 use serde::{Deserialize, Serialize};
-use workflows::owner_store::ProfileStore;
+use workflows::owner_store::{ProfileStore, UploadError};
 
 use super::store::{Store, Version};
 
@@ -198,7 +198,7 @@ impl Delivery {
             Destination::Store(store) => store,
         };
         let uploaded = store.upload(&version.name, &version.file, |_| {}).await;
-        uploaded.map_err(|why| format!("The encrypted file did not reach {store}: {why}"))?;
+        uploaded.map_err(|why| format!("The encrypted file did not reach {store}. {}", describe_failure(&why)))?;
         self.update(|history| {
             history.uploads.push(Upload {
                 store: store.clone(),
@@ -252,6 +252,18 @@ impl Delivery {
                 }
             }
         }
+    }
+}
+
+fn describe_failure(why: &UploadError) -> String {
+    match why {
+        UploadError::File { path, source } => format!(
+            "Writing or reading {} failed: {source}. Check that the folder is mounted and writable, or choose another \
+             store with `cgs data store`.",
+            path.display()
+        ),
+        UploadError::Store(why) => text_diff::sentence(&why.to_string()),
+        why => format!("{}.", why.to_string().trim_end_matches('.')),
     }
 }
 

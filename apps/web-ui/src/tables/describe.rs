@@ -426,7 +426,7 @@ pub(super) async fn sign_for(
     if let Err(why) = version.publish(&new, progress, &visit.session).await {
         let mut text = words_of(&why);
         if why.code().as_deref() == Some(UPLOAD_FAILED) {
-            text += " You can then sign again without choosing the file again.";
+            text += " Then sign again. Your file is kept for two hours, or until the web UI restarts.";
             attempt.end(Some(text.clone()));
         }
         return again(text).await;

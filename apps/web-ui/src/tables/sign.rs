@@ -10,7 +10,7 @@ use agent::{Failure, Session};
 use client::{ClientError, Precondition, SecretOptions, Service, with_precondition};
 use crypto::Zeroizing;
 use workflows::{
-    owner_store::{ProfileStore, require_owner_tokens},
+    owner_store::{OwnerTokenError, ProfileStore, require_owner_tokens},
     tables::{NewTable, Progress, allow},
 };
 
@@ -87,8 +87,21 @@ impl NewVersion<'_> {
             message,
         };
         if let Destination::Store(store @ ProfileStore::Remote(_)) = &self.delivery.destination {
-            let ready = require_owner_tokens(service, self.contract).await;
-            ready.map_err(|why| failed(format!("The file was not uploaded to {store}: {why}")))?;
+            require_owner_tokens(service, self.contract)
+                .await
+                .map_err(|why| match why {
+                    OwnerTokenError::Client(why) => why,
+                    OwnerTokenError::NotReady(steps) => {
+                        let steps: Vec<_> = steps
+                            .iter()
+                            .map(|step| text_diff::sentence(&step.to_string()))
+                            .collect();
+                        failed(format!(
+                            "The file was not uploaded, because clean rooms cannot sign in to {store} yet. {}",
+                            steps.join(" ")
+                        ))
+                    }
+                })?;
         }
         let stored = self.delivery.upload(self.version).await.map_err(failed)?;
         self.version.grant(stored).map_err(|why| failed(why.to_string()))
