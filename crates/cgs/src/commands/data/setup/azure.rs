@@ -106,19 +106,23 @@ impl<'a> AzureSetup<'a> {
         }
         self.section.comment(
             "Azure: let the clean rooms of this contract sign in as your application. Run az login first,\n\
-             and publish the output of cgs oidc export at the issuer URL. Skip a credential that already exists.\n\
+             and publish the output of cgs oidc export at the issuer URL. An existing credential is kept.\n\
              For a managed identity, give the same values to az identity federated-credential create.",
         );
         for (subject, suffix) in self.tokens.subjects.iter().zip(["", "-trusted-host"]) {
+            let name = format!("{}{suffix}", self.tokens.name);
             let credential = json!({
-                "name": format!("{}{suffix}", self.tokens.name),
+                "name": name,
                 "issuer": self.tokens.issuer,
                 "subject": subject,
                 "audiences": [AZURE_AUDIENCE],
             });
             let options = words(&["--id", client_id, "--parameters", &format!("{credential:#}")]);
-            self.section
-                .command(format!("az ad app federated-credential create {options}"));
+            self.section.command(format!(
+                "az ad app federated-credential show {} >/dev/null 2>&1 ||\n    az ad app federated-credential create \
+                 {options}",
+                words(&["--id", client_id, "--federated-credential-id", &name])
+            ));
             self.credentials
                 .push(json!({ "tenant": application.tenant, "clientId": client_id, "credential": credential }));
         }

@@ -66,16 +66,24 @@ fn minio(store: &S3Store, alias: &str, tokens: &AcceptedTokens) -> Section {
     );
     let config_url = format!("{}/.well-known/openid-configuration", tokens.issuer);
     let target = words(&[alias, "identity_openid:cgs"]);
+    section.command(format!("settings=$(mc admin config get {target} 2>/dev/null || true)"));
+    let setting = |key: &str| format!("printf '%s\\n' \"$settings\" | sed -n 's/.* {key}=\\([^ ]*\\).*/\\1/p'");
+    let fix = "Use another MinIO server, or remove this check if the address belongs to the same service.";
+    section.keep_other_key_source(&setting("config_url"), &config_url, fix);
     section.command(format!(
-        "others=$(mc admin config get {target} 2>/dev/null | sed -n 's/.* role_policy=\\([^ ]*\\).*/\\1/p' |\n    \
-         tr , '\\n' | grep -vxF -e '' -e {name} | tr '\\n' ,)"
+        "others=$({} |\n    tr , '\\n' | grep -vxF -e '' -e {name} | tr '\\n' ,)",
+        setting("role_policy")
     ));
     section.command(format!(
         "mc admin config set {target} {} \\\n    client_id={AWS_AUDIENCE} client_secret=unused \"role_policy=${{others}}{name}\"",
         words(&[&format!("config_url={config_url}")])
     ));
     section.comment("Restart MinIO, which applies the OpenID configuration only at startup.");
-    section.command(words(&["mc", "admin", "service", "restart", "--json", "--wait", alias]));
+    // MinIO sometimes stops before it has answered, which `mc` reports like a refusal. A second attempt
+    // distinguishes the two.
+    let restart = words(&["mc", "admin", "service", "restart", "--json", "--wait", alias]);
+    let ready = words(&["mc", "ready", alias]);
+    section.command(format!("{restart} ||\n    {{ {ready}; {restart}; }}"));
 
     section.field("policyName", name.as_str());
     section.field("policy", policy);

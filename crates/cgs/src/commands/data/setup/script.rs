@@ -40,6 +40,18 @@ impl Section {
         self.commands.push(command);
     }
 
+    /// Adds commands that stop the script if `find_source` prints another address than `expected`. Replacing the source
+    /// of the token signing keys would let this service sign in to the roles that belong to another service.
+    pub(super) fn keep_other_key_source(&mut self, find_source: &str, expected: &str, fix: &str) {
+        let problem = format!("Another source of token signing keys is already configured. {fix}");
+        self.command(format!("current=$({find_source})"));
+        self.command(format!(
+            "[ -z \"$current\" ] || [ \"$current\" = {} ] ||\n    {{ echo {} >&2; false; }}",
+            shell_word(expected),
+            shell_word(&problem)
+        ));
+    }
+
     pub(super) fn field(&mut self, name: &str, value: impl Into<Value>) {
         self.fields.insert(name.to_owned(), value.into());
     }

@@ -44,7 +44,17 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
     section.comment("Trust the tokens of the service. Each service needs its own auth method.");
     section.command(enable("auth", auth_mount, "jwt"));
     let config = auth_config(service, &tokens.issuer);
-    section.command(write(&format!("auth/{auth_mount}/config"), &config));
+    let path = format!("auth/{auth_mount}/config");
+    let source = config.get("jwks_url").and_then(Value::as_str);
+    section.keep_other_key_source(
+        &format!(
+            "vault read -format=json {} 2>/dev/null |\n    sed -nE 's/.*_url\": \"(http[^\"]*)\".*/\\1/p'",
+            words(&[&path])
+        ),
+        source.unwrap_or(&tokens.issuer),
+        "Use another --vault-auth-mount, or remove this check if the address belongs to the same service.",
+    );
+    section.command(write(&path, &config));
 
     section.comment("Let the clean rooms of this contract unwrap data keys, with a token that lasts five minutes.");
     let policy = json!({ "path": {
