@@ -1,0 +1,106 @@
+//! Later grants and setups never change whom an owner trusts unless the owner asks for it.
+
+use std::fs;
+
+use suites::{Minio, Result, run};
+
+use super::owner::{BUCKET, Owner, data_key_in, text, vault_options};
+use super::scene::Scene;
+use super::service::CONTRACT;
+
+/// Runs a command with Birch's credentials and the profile in `home`, and returns the error that it must report.
+fn refusal(scene: &Scene, home: &str, arguments: &[&str]) -> Result<String> {
+    let output = run(scene.birch.command(&scene.service, home).args(arguments))?;
+    Ok(output
+        .expect_success("")
+        .expect_err("the command succeeded")
+        .to_string())
+}
+
+fn grant<'a>(name: &'a str, more: &[&'a str]) -> Vec<&'a str> {
+    [&["data", "grant", CONTRACT, name], more].concat()
+}
+
+pub async fn later_grants_keep_the_key_service_and_the_store(scene: &Scene) -> Result<()> {
+    let Scene { service, birch, .. } = scene;
+    let encrypt = |data: &str, key: &str| {
+        fs::write(birch.home.join("visits.csv"), data)?;
+        fs::remove_file(birch.home.join("visits.csv.age"))?;
+        birch.cgs(service, &["data", "encrypt", "visits.csv", "--key", key])
+    };
+    let upload = || birch.cgs(service, &["data", "upload", "visits.csv.age"]);
+    birch.publish(service, "visits", "one")?;
+    encrypt("two", "data.key")?;
+    let stale = refusal(scene, "birch", &grant("visits", &[]))?;
+    assert!(stale.contains("is not the granted version"), "{stale}");
+    upload()?;
+    birch.cgs(service, &grant("visits", &[]))?;
+    assert_eq!(scene.read("birch/visits").await?, "two");
+    // Wrapping again gives another ciphertext, which is still a grant of the same key.
+    birch.grant(service, "visits", &birch.vault_proxy, &[])?;
+
+    birch.cgs(service, &["data", "keygen", "new.key"])?;
+    encrypt("three", "new.key")?;
+    upload()?;
+    let conflict = refusal(scene, "birch", &grant("visits", &["--key", "new.key"]))?;
+    assert!(conflict.contains("--replace"), "{conflict}");
+    birch.cgs(service, &grant("visits", &["--key", "new.key", "--replace"]))?;
+    assert_eq!(scene.read("birch/visits").await?, "three");
+
+    let other_name = grant("wards", &["--key", "new.key", "--no-store"]);
+    let other_name = refusal(scene, "birch", &other_name)?;
+    assert!(other_name.contains("--key-in-service"), "{other_name}");
+    service.log_in("laptop", "birch")?;
+    fs::copy(birch.home.join("new.key"), service.home("laptop").join("data.key"))?;
+    let no_vault = refusal(scene, "laptop", &grant("visits", &["--replace"]))?;
+    assert!(no_vault.contains("--key-in-service"), "{no_vault}");
+    let with_vault = [&vault_options(&birch.vault_proxy)[..], &["--replace"]].concat();
+    let no_store = refusal(scene, "laptop", &grant("visits", &with_vault))?;
+    assert!(no_store.contains("--no-store"), "{no_store}");
+    service.assert_ledger_lacks(&[&data_key_in(&birch.home.join("new.key"))?])
+}
+
+pub async fn signed_url_is_not_saved_and_held_key_cannot_move(scene: &Scene) -> Result<()> {
+    let Scene { service, birch, .. } = scene;
+    birch.cgs(service, &["data", "keygen", "held.key"])?;
+    fs::write(birch.home.join("public.csv"), "open")?;
+    birch.cgs(service, &["data", "encrypt", "public.csv", "--key", "held.key"])?;
+    birch.cgs(service, &["data", "upload", "public.csv.age"])?;
+    let public = format!("{}/{BUCKET}/{CONTRACT}/public", Minio::ALIAS);
+    birch.minio.mc(&["anonymous", "set", "download", &public])?;
+    let object = Owner::object("public").replacen(Minio::ALIAS, &birch.store_proxy.url, 1);
+    for signature in ["hunter1", "hunter2"] {
+        let url = format!("{object}?sig={signature}");
+        let options = [
+            "--key",
+            "held.key",
+            "--url",
+            &url,
+            "--url-ca",
+            text(&birch.store_proxy.ca_file),
+        ];
+        let mut said = birch.cgs(service, &grant("public", &options))?;
+        for file in ["held.key.versions", "profiles/birch/grants.json"] {
+            said += &fs::read_to_string(birch.home.join(file))?;
+        }
+        assert!(!said.contains(signature), "{said}");
+    }
+    assert_eq!(scene.read("birch/public").await?, "open");
+    let no_url = refusal(scene, "birch", &grant("public", &["--key", "held.key"]))?;
+    assert!(no_url.contains("--url"), "{no_url}");
+
+    let moving = ["--key", "held.key", "--no-store", "--replace"];
+    let moving = [&vault_options(&birch.vault_proxy)[..], &moving].concat();
+    let held = refusal(scene, "birch", &grant("public", &moving))?;
+    assert!(held.contains("a new key and re-encryption"), "{held}");
+    Ok(())
+}
+
+pub async fn setup_keeps_another_source_of_signing_keys(scene: &Scene) -> Result<()> {
+    let Scene { service, birch, .. } = scene;
+    let script = birch.cgs(service, &birch.setup_arguments(&["--keys-from-issuer", "--no-store"]))?;
+    assert!(birch.run_script(&script).is_err());
+    let config = birch.vault.api()?.get("/v1/auth/cgs/config").await?.json()?;
+    assert_eq!(config["data"]["jwks_url"], format!("{}/keys", service.issuer()));
+    Ok(())
+}
