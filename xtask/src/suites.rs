@@ -16,7 +16,7 @@ pub(crate) struct Suite {
 pub(crate) const EXCLUSIVE: [&str; 2] = ["conformance", "load"];
 
 /// Suites that leave the CPU mostly idle, because they wait for nodes to start, elect a leader or detect a lost node.
-pub(crate) const WAITING: [&str; 5] = ["nodes", "packages", "audit", "drill", "fork"];
+pub(crate) const WAITING: [&str; 6] = ["nodes", "packages", "owners", "audit", "drill", "fork"];
 
 /// All end-to-end suites. Two threads take suites from opposite ends of this list and run them concurrently, so the
 /// shorter suites are in the middle.
@@ -159,6 +159,11 @@ pub(crate) const SUITES: &[Suite] = &[
     Suite {
         name: "sidecar",
         about: "the sidecar, called by curl",
+        threads: "2",
+    },
+    Suite {
+        name: "owners",
+        about: "keys and data that stay with their owners, in Vault, MinIO and Azurite",
         threads: "2",
     },
     Suite {

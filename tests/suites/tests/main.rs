@@ -24,6 +24,7 @@ mod machine;
 mod membership;
 mod nodes;
 mod openapi;
+mod owners;
 mod packages;
 mod platforms;
 mod pods;

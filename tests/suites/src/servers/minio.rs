@@ -20,6 +20,7 @@ pub struct Minio {
 impl Minio {
     pub const ACCESS_KEY: &str = "owner";
     pub const SECRET_KEY: &str = "secret-key-of-the-owner";
+    /// The region that clients sign for. The server has none, so its role ARNs have none either.
     pub const REGION: &str = "us-east-1";
     /// The name of the server in the arguments of [`Self::mc`].
     pub const ALIAS: &str = "store";
@@ -40,7 +41,6 @@ impl Minio {
             .args(["server", "data", "--certs-dir", "certs", "--address", &address])
             .env("MINIO_ROOT_USER", Self::ACCESS_KEY)
             .env("MINIO_ROOT_PASSWORD", Self::SECRET_KEY)
-            .env("MINIO_SITE_REGION", Self::REGION)
             .env("MINIO_UPDATE", "off")
             .env("MINIO_BROWSER", "off")
             .envs(settings.iter().copied());
