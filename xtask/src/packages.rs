@@ -17,7 +17,7 @@ const RERUN_COMMAND: &str = "cargo xtask lint";
 const REFERENCE_SCRIPT: &str = "packages/reference.py";
 
 /// The mypy runs, as (working directory, arguments, directory of additional modules to import).
-const MYPY_TARGETS: [(&str, &[&str], &str); 7] = [
+const MYPY_TARGETS: [(&str, &[&str], &str); 8] = [
     ("packages/python", &["src"], ""),
     // Ignore missing imports, because the dependencies of the query engine and the examples are not installed in this
     // environment.
@@ -38,6 +38,7 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 7] = [
         &["--ignore-missing-imports", "."],
         "packages/python/src",
     ),
+    ("examples/owner-keys", &["."], "packages/python/src"),
     (
         "examples/approved-analyses",
         &["--ignore-missing-imports", "."],

@@ -1,0 +1,119 @@
+# The commands of docs/tutorials/owner-keys.md, which explains each step. Start them with run.sh.
+
+# Keep the profiles and the settings of mc in this directory.
+export CGS_PROFILE_DIR="$PWD/profiles" MC_CONFIG_DIR="$PWD/mc" no_proxy=127.0.0.1
+wait_for() {
+    curl --silent --insecure --fail --retry 60 --retry-delay 1 --retry-all-errors "$1" > /dev/null ||
+        { echo "$1 did not start. See node.log, vault.log or minio.log."; false; }
+}
+
+# Ada starts a service that issues ID tokens.
+cgs node init service --founder ada --address 127.0.0.1:18080
+cgs member keygen ada --dir service
+(cd service && exec cgs node --config node.json) > node.log 2>&1 &
+wait_for https://127.0.0.1:18080/node/ready/gov
+cgs login ada --url https://127.0.0.1:18080 --service-cert service/service_cert.pem \
+    --member-cert service/ada_cert.pem --member-key service/ada_privk.pem
+cgs service verify --accept virtual-platform
+cgs member activate
+cgs service open
+
+cgs oidc enable --vote
+cgs oidc issuer set https://127.0.0.1:18080/app/oidc --vote
+
+# Birch and Cedar join.
+for member in birch cedar; do
+    cgs member keygen $member
+    cgs member add $member --cert ${member}_cert.pem --vote
+    cgs member invite $member --file for-$member.json
+done
+for member in birch cedar; do
+    cgs login $member --invitation for-$member.json \
+        --member-cert ${member}_cert.pem --member-key ${member}_privk.pem
+    cgs service verify --invitation for-$member.json --accept virtual-platform
+    cgs member activate
+done
+
+# Ada and Birch agree on a contract, and on Cedar as the operator of its clean room.
+echo '{"purpose": "readmission rate by insurance plan"}' > trial.json
+cgs --profile ada contract create trial --file trial.json \
+    --party ada --party birch --reviewer ada --recipient birch
+cgs --profile ada contract propose trial --vote
+cgs --profile birch contract show trial
+cgs --profile birch contract vote trial --accept
+
+cgs room keygen operator.key
+
+cgs --profile ada policy propose trial --trusted-host operator.key.pub --operator Cedar --vote
+cgs --profile birch proposal show
+cgs --profile birch proposal vote --accept
+
+# Ada starts her vault and her storage.
+mkdir vault
+export VAULT_ADDR=https://127.0.0.1:18200 VAULT_CACERT="$PWD/vault/vault-ca.pem"
+export VAULT_TOKEN=$(openssl rand -hex 16)
+vault server -dev-tls -dev-tls-cert-dir=vault -dev-listen-address=127.0.0.1:18200 \
+    -dev-root-token-id="$VAULT_TOKEN" -dev-no-store-token > vault.log 2>&1 &
+wait_for $VAULT_ADDR/v1/sys/health
+
+mkdir -p minio/certs/CAs mc/certs/CAs
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=minio \
+    -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE \
+    -keyout minio/certs/private.key -out minio/certs/public.crt
+cp minio/certs/public.crt mc/certs/CAs
+cp service/service_cert.pem minio/certs/CAs
+export AWS_ACCESS_KEY_ID=ada AWS_SECRET_ACCESS_KEY=$(openssl rand -hex 16)
+unset AWS_SESSION_TOKEN
+MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
+    MINIO_UPDATE=off MINIO_BROWSER=off \
+    minio server minio/data --certs-dir minio/certs --address 127.0.0.1:19000 > minio.log 2>&1 &
+wait_for https://127.0.0.1:19000/minio/health/cluster
+export MC_HOST_minio=https://$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY@127.0.0.1:19000
+mc mb minio/hospital
+
+# Ada lets the contract's clean room sign in to both servers.
+cgs --profile ada data store s3://hospital/trial --minio \
+    --endpoint https://127.0.0.1:19000 --ca minio/certs/public.crt
+cgs --profile ada data setup trial --allow-trusted-host \
+    --vault $VAULT_ADDR --vault-ca "$VAULT_CACERT" --transit-key hospital > setup.sh
+cat setup.sh
+
+sh -e setup.sh
+wait_for https://127.0.0.1:19000/minio/health/cluster
+
+# Ada's file goes to her bucket, and the service receives only her wrapped key.
+echo person,readmitted > patients.csv
+seq 1000 | awk '{ print $1 "," ($1 % 10 < 3 ? "yes" : "no") }' >> patients.csv
+cgs data keygen ada.key
+cgs data encrypt patients.csv --key ada.key
+cgs --profile ada data upload patients.csv.age
+cgs --profile ada data grant trial patients --key ada.key --allow-trusted-host \
+    --vault $VAULT_ADDR --vault-ca "$VAULT_CACERT" --transit-key hospital
+
+# Birch gives its key to the service, and its file to Cedar.
+echo person,plan > claims.csv
+seq 1000 | awk '{ print $1 "," ($1 % 2 ? "premium" : "basic") }' >> claims.csv
+mkdir delivered
+cgs data keygen birch.key
+cgs data encrypt claims.csv --key birch.key --to delivered/claims.csv.age
+cgs --profile birch data grant trial claims --key birch.key --allow-trusted-host
+
+# Cedar runs the clean room.
+cgs --profile cedar room run trial --trusted-host-key operator.key --data-dir delivered \
+    -- python3 readmissions.py
+
+# Ada reviews the result, and Birch opens it.
+cgs --profile ada result review trial rates.csv rates.csv.enc --to reviewed.csv
+cat reviewed.csv
+cgs --profile ada result approve trial rates.csv
+cgs --profile birch result open trial rates.csv rates.csv.enc --to rates.csv
+
+cgs --profile ada key-release list trial
+
+# Ada seals her vault, so the clean room can no longer obtain her key.
+vault operator seal
+
+cgs --profile cedar room run trial --trusted-host-key operator.key --data-dir delivered \
+    -- true || echo "The clean room did not start (exit code $?)."
+
+kill $(jobs -p) && wait
