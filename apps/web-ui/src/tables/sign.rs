@@ -1,7 +1,7 @@
 //! Publishes a table owner's commitments: the signed description and the key for the current version of the data.
 //!
-//! The encrypted file is uploaded first, so that a failed upload changes nothing in the service and no grant specifies a
-//! missing file. The upload is part of the signed action, so a team portal authorises and logs it before the
+//! The encrypted file is uploaded first, so that a failed upload changes nothing in the service and no grant specifies
+//! a missing file. The upload is part of the signed action, so a team portal authorises and logs it before the
 //! organisation's storage credentials are used.
 
 use std::sync::atomic::{AtomicBool, Ordering};
