@@ -168,6 +168,12 @@ const SIMULATIONS: &[Simulation] = &[
     Simulation {
         package: "suites",
         suite: "suites",
+        test: "d40_acknowledged_writes_survive_sigkill",
+        length: Length::Whole("CGS_KILLS", "100"),
+    },
+    Simulation {
+        package: "suites",
+        suite: "suites",
         test: "responses_match_openapi_description",
         length: Length::Whole("EVERY_PLACE", "1"),
     },

@@ -15,8 +15,11 @@ pub(crate) struct Suite {
 /// its CPU budget, but on a busy machine the node gives up first and responds with 503.
 pub(crate) const EXCLUSIVE: [&str; 2] = ["conformance", "load"];
 
-/// Suites that leave the CPU mostly idle, because they wait for nodes to start, elect a leader or detect a lost node.
-pub(crate) const WAITING: [&str; 6] = ["nodes", "packages", "owners", "audit", "drill", "fork"];
+/// Suites that leave the CPU mostly idle, because they wait for nodes to start, elect a leader or detect a lost node, or
+/// for a clock or an alert. They start in this order, so the longest come first.
+pub(crate) const WAITING: [&str; 8] = [
+    "nodes", "packages", "owners", "years", "admin", "audit", "drill", "fork",
+];
 
 /// All end-to-end suites. Two threads take suites from opposite ends of this list and run them concurrently, so the
 /// shorter suites are in the middle.
@@ -24,6 +27,11 @@ pub(crate) const SUITES: &[Suite] = &[
     Suite {
         name: "conformance",
         about: "recorded answers of the reference, against a fresh node",
+        threads: "1",
+    },
+    Suite {
+        name: "openapi",
+        about: "requests generated from the OpenAPI description",
         threads: "1",
     },
     Suite {
@@ -180,11 +188,6 @@ pub(crate) const SUITES: &[Suite] = &[
         name: "rekey",
         about: "rekeys and recovery shares",
         threads: "2",
-    },
-    Suite {
-        name: "openapi",
-        about: "requests generated from the OpenAPI description",
-        threads: "1",
     },
     Suite {
         name: "browser",

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::lanes::{self, Step};
 use crate::lint::clippy_builds;
-use crate::places::{cargo, low_disk_space_warning, target};
+use crate::places::{cargo, low_disk_space_warning, package_directory, target};
 use crate::prerequisites::Availability;
 use crate::report::Report;
 use crate::suites::{EXCLUSIVE, SUITES, Suite, WAITING};
@@ -163,7 +163,9 @@ fn run_steps(
     }
     if SUITES.iter().any(|suite| options.includes(suite.name)) {
         let plan = TestPlan::from_command(tests(&["--test", "suites"]), availability)?;
-        for suite in SUITES.iter().filter(|suite| options.includes(suite.name)) {
+        let mut suites: Vec<&Suite> = SUITES.iter().filter(|suite| options.includes(suite.name)).collect();
+        suites.sort_by_key(|suite| WAITING.iter().position(|name| *name == suite.name));
+        for suite in suites {
             let steps = match suite.name {
                 name if EXCLUSIVE.contains(&name) => &mut last,
                 name if WAITING.contains(&name) => &mut waiting,
@@ -227,8 +229,8 @@ fn unit_tests(plan: &TestPlan, report: &mut Report) -> Step {
 /// Returns the step that runs a suite's tests, and reports the tests whose prerequisites are missing as skipped.
 /// Returns `None` if all of the suite's tests are skipped.
 fn suite_tests(Suite { name, about, threads }: &Suite, plan: &TestPlan, report: &mut Report) -> Result<Option<Step>> {
-    let (program, prefix) = match *name {
-        COMMAND_LINE => (COMMAND_LINE, String::new()),
+    let (package, prefix) = match *name {
+        COMMAND_LINE => ("cgs", String::new()),
         _ => ("suites", format!("{name}::")),
     };
     let (runnable, skipped) = (plan.runnable(&prefix), plan.skipped(&prefix));
@@ -238,7 +240,11 @@ fn suite_tests(Suite { name, about, threads }: &Suite, plan: &TestPlan, report: 
     for (test, reason) in skipped {
         report.skip(test, reason);
     }
-    let mut command = tests(&["--test", program, "--", "--nocapture", "--test-threads", threads]);
+    // Start the program as Cargo would. Cargo itself would first check the whole workspace again, for each suite.
+    let directory = package_directory(package).ok_or_else(|| format!("there is no package {package}"))?;
+    let mut command = Command::new(plan.program()?);
+    command.current_dir(&directory).env("CARGO_MANIFEST_DIR", &directory);
+    command.args(["--nocapture", "--test-threads", threads]);
     command.args(["--include-ignored", "--exact"]).args(&runnable);
     Ok((!runnable.is_empty()).then(|| Step {
         title: format!("Suite {name}: {about}"),

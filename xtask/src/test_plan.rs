@@ -1,9 +1,11 @@
 //! Decides which tests can run on this machine, from the prerequisites that they declare.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::process::Command;
 
 use crate::Result;
+use crate::places::repository;
 use crate::prerequisites::{self, Availability};
 use crate::report::parse_ignored;
 
@@ -14,6 +16,8 @@ pub(crate) struct TestPlan {
     names: Vec<String>,
     /// The tests that cannot run on this machine, keyed by name, each with the reason.
     skipped: BTreeMap<String, String>,
+    /// The test programs that Cargo ran to list the tests.
+    programs: Vec<PathBuf>,
 }
 
 impl TestPlan {
@@ -25,7 +29,10 @@ impl TestPlan {
         if !output.status.success() {
             return Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr)).into());
         }
-        Self::from_listing(&String::from_utf8_lossy(&output.stdout), availability)
+        Ok(Self {
+            programs: parse_programs(&String::from_utf8_lossy(&output.stderr)),
+            ..Self::from_listing(&String::from_utf8_lossy(&output.stdout), availability)?
+        })
     }
 
     fn from_listing(listing: &str, availability: &mut Availability) -> Result<Self> {
@@ -41,7 +48,20 @@ impl TestPlan {
                 skipped.insert(name.to_owned(), format!("needs {}", missing.join(", ")));
             }
         }
-        Ok(Self { names, skipped })
+        let programs = Vec::new();
+        Ok(Self {
+            names,
+            skipped,
+            programs,
+        })
+    }
+
+    /// Returns the path of the plan's only test program.
+    pub(crate) fn program(&self) -> Result<&PathBuf> {
+        match self.programs.as_slice() {
+            [only] => Ok(only),
+            other => Err(format!("expected Cargo to run one test program, but it ran {other:?}").into()),
+        }
     }
 
     /// Returns the tests that start with `prefix` and have all their prerequisites.
@@ -61,9 +81,31 @@ impl TestPlan {
     }
 }
 
+/// Returns the programs in Cargo's lines of the form `Running tests/main.rs (PATH)`.
+fn parse_programs(log: &str) -> Vec<PathBuf> {
+    let path = |line: &str| Some(repository().join(line.split_once(".rs (")?.1.strip_suffix(')')?));
+    log.lines()
+        .filter(|line| line.contains("Running"))
+        .filter_map(path)
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{Availability, TestPlan};
+    use super::{Availability, TestPlan, parse_programs, repository};
+
+    #[test]
+    fn programs_are_found_inside_and_outside_the_repository() {
+        let log = "    Finished `test` profile [unoptimized] target(s) in 1.36s
+     Running tests/main.rs (target/debug/deps/suites-8ae9)
+     Running tests/command_line/main.rs (/builds (2)/debug/deps/command_line-41c0)
+";
+        let expected = [
+            repository().join("target/debug/deps/suites-8ae9"),
+            "/builds (2)/debug/deps/command_line-41c0".into(),
+        ];
+        assert_eq!(parse_programs(log), expected);
+    }
 
     #[test]
     fn only_tests_with_a_missing_prerequisite_are_skipped() {

@@ -13,7 +13,9 @@ use suites::{
 use tokio::task::JoinSet;
 
 const WRITERS: usize = 64;
-const KILLS: u64 = 16;
+/// Enough kills to include each kind: under load, while a chunk closes, and while the node resumes. `cargo xtask seeds`
+/// sets a larger number in `CGS_KILLS`.
+const KILLS: u64 = 8;
 /// A chunk size small enough to complete a chunk every few batches, so that many kills happen while a chunk is being
 /// closed.
 const TINY_CHUNK: &str = "24KB";
@@ -54,7 +56,9 @@ async fn d40_acknowledged_writes_survive_sigkill() -> Result<()> {
     let mut book = ExpectedContracts::new();
     let mut killed = 0;
     let mut round = 0;
-    while killed < kills {
+    let count_answered = |book: &ExpectedContracts| book.values().filter(|known| known.answered.is_some()).count();
+    // A busy machine acknowledges fewer writes in each round, so it can need further rounds.
+    while killed < kills || (count_answered(&book) <= WRITERS && killed < 3 * kills) {
         let mut writing = start_writers(&node, &consortium, &book, round)?;
         tokio::time::sleep(dice.millis(5, 400)).await;
         if round % 3 == 1 {
@@ -76,7 +80,7 @@ async fn d40_acknowledged_writes_survive_sigkill() -> Result<()> {
         }
     }
     node.verify_ledger()?.expect_success("cgs ledger verify")?;
-    let answered = book.values().filter(|known| known.answered.is_some()).count();
+    let answered = count_answered(&book);
     println!("{killed} kills, {round} rounds under load, {answered} contracts, all there");
     assert!(
         answered > WRITERS,

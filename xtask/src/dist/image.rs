@@ -231,6 +231,10 @@ fn relative(file: &Path) -> Result<&str> {
 /// Compresses an archive, omitting the name and timestamp from the gzip header.
 fn compress(archive: &Path, compressed: &Path) -> Result<()> {
     let mut command = Command::new("gzip");
+    // The tests pack unoptimised binaries, which are several times larger than released ones.
+    if cfg!(test) {
+        command.arg("--fast");
+    }
     command
         .arg("--no-name")
         .env_remove("GZIP")

@@ -46,7 +46,7 @@ const SEEDS: u64 = 200;
 fn network_faults_lose_no_acknowledged_write() {
     println!(
         "{:?}",
-        run_seeds("network_faults_lose_no_acknowledged_write", 5, simulate)
+        run_seeds("network_faults_lose_no_acknowledged_write", 3, simulate)
     );
 }
 

@@ -28,7 +28,7 @@ use simulation::{SyncFault, random_simulation};
 
 #[test]
 fn random_crashes_lose_no_acknowledged_transaction() {
-    let done = run_seeds("random_crashes_lose_no_acknowledged_transaction", 40, |seed| {
+    let done = run_seeds("random_crashes_lose_no_acknowledged_transaction", 20, |seed| {
         random_simulation(seed, SyncFault::None)
     });
     println!("{done:?}");

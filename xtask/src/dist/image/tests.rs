@@ -241,10 +241,6 @@ fn build_and_unpack(kind: Binary, binary: &Path, umoci: &Path, directory: &Path)
     command_output(Command::new("strip").arg("-o").arg(&stripped).arg(binary)).unwrap();
     let made = service::image(kind, &stripped).unwrap();
     made.write(&image, &Release::from_last_commit().unwrap()).unwrap();
-    if kind == Binary::Full {
-        let described = describe(&stripped, &image, "table").unwrap();
-        assert!(described.contains("digests:  sha256:"), "{described}");
-    }
     fs::create_dir_all(&layout).unwrap();
     command_output(Command::new("tar").arg("-xf").arg(&image).arg("-C").arg(&layout)).unwrap();
     let mut unpack = Command::new(umoci);
@@ -276,6 +272,10 @@ fn unpacked_image_runs_node_on_read_only_root() {
             let binary = PathBuf::from(std::env::var_os(variable).expect(variable));
             build_and_unpack(kind, &binary, &umoci, &place)
         });
+    // Hashing the layers is slow in an unoptimised build, so describe only the smallest image.
+    let smallest = directory.0.join(Binary::Sidecar.name()).join("image.tar");
+    let described = describe(&binary, &smallest, "table").unwrap();
+    assert!(described.contains("digests:  sha256:"), "{described}");
     let volume = directory.0.join("volume");
     fs::create_dir_all(&volume).unwrap();
     if debian::is_root() {
