@@ -24,6 +24,7 @@ const COPY_BYTES: u64 = 8 << 20;
 /// The storage that a profile uploads to. It contains addresses and IDs, but no credentials.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[allow(clippy::large_enum_variant, reason = "a program holds one store")]
 pub enum ProfileStore {
     /// Storage that clean rooms read in place, because the member's grants name it.
     Remote(Store),

@@ -107,7 +107,6 @@ pub(crate) enum DataCommand {
     ///
     ///   cgs data upload patients.tar.age
     #[command(verbatim_doc_comment)]
-    #[allow(clippy::doc_markdown, reason = "the help shows variables as they are typed")]
     Upload(store::UploadArgs),
     /// Print the configuration that lets a contract's clean rooms use your key service and storage
     ///

@@ -107,7 +107,8 @@ pub(super) async fn run(args: &SetupArgs, session: &Session, context: &Context) 
     for section in sections.iter().filter(|_| !tokens.pins.is_empty()) {
         if let Some(service) = section.ignores_pins {
             context.note(format!(
-                "warning: {service} cannot pin software, so every clean room of {contract} can read your encrypted files"
+                "warning: {service} cannot pin software, so every clean room of {contract} can read your encrypted \
+                 files"
             ));
         }
     }

@@ -128,8 +128,8 @@ impl<'a> AzureSetup<'a> {
         }
     }
 
-    /// Assigns a role at `scope` within a resource. `az` looks up the resource's ID, which contains its subscription and
-    /// resource group.
+    /// Assigns a role at `scope` within a resource. `az` looks up the resource's ID, which contains its subscription
+    /// and resource group.
     fn assign(&mut self, client_id: &str, role: &str, (kind, resource): (&str, &str), scope: &str) {
         self.section.command(format!(
             "resource=$(az {kind} show --name {} --query id --output tsv)",

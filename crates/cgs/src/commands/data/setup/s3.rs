@@ -75,7 +75,8 @@ fn minio(store: &S3Store, alias: &str, tokens: &AcceptedTokens) -> Section {
         setting("role_policy")
     ));
     section.command(format!(
-        "mc admin config set {target} {} \\\n    client_id={AWS_AUDIENCE} client_secret=unused \"role_policy=${{others}}{name}\"",
+        "mc admin config set {target} {} \\\n    client_id={AWS_AUDIENCE} client_secret=unused \
+         \"role_policy=${{others}}{name}\"",
         words(&[&format!("config_url={config_url}")])
     ));
     section.comment("Restart MinIO, which applies the OpenID configuration only at startup.");
