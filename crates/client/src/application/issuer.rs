@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::TenantIssuer;
+use super::{OwnerIdentity, TenantIssuer, path};
 use crate::{Body, Result, Service};
 
 // The service as an OpenID Connect issuer.
@@ -83,6 +83,17 @@ impl Service {
     /// See [`Self::application`].
     pub async fn issuer(&self) -> Result<Issuer> {
         self.read("/app/oidc/issuerInfo", "the issuer").await
+    }
+
+    /// Returns the issuer and subjects of the tokens with which a contract's clean rooms sign in to the caller's own
+    /// key service and storage.
+    ///
+    /// # Errors
+    /// See [`Self::application`]. Includes 404 `ContractNotFound` if the contract has not been accepted, and 404
+    /// `ResourceNotFound` if the node runs a cgs version without owner tokens.
+    pub async fn owner_identity(&self, contract: &str) -> Result<OwnerIdentity> {
+        let path = format!("{}/ownerIdentity", path::contract(contract)?);
+        self.connection().get(&path).await?.json("the owner's identity")
     }
 
     /// Generates the token signing key that the members approved, or returns the key if it already exists.

@@ -124,13 +124,21 @@ impl Service {
     /// # Errors
     /// See [`Self::events`].
     pub async fn follow_releases(&self, contract: &str, from: Option<u64>) -> Result<Follow<'_, Release>> {
-        self.follow(
-            StreamSource::Releases {
-                contract: contract.to_owned(),
-            },
-            from,
-        )
-        .await
+        let contract = contract.to_owned();
+        self.follow(StreamSource::Releases { contract }, from).await
+    }
+
+    /// Like [`Self::follow_releases`], but also reports which of a data owner's services each release gave access to.
+    ///
+    /// # Errors
+    /// See [`Self::events`].
+    pub async fn follow_release_details(
+        &self,
+        contract: &str,
+        from: Option<u64>,
+    ) -> Result<Follow<'_, super::ReleaseDetails>> {
+        let contract = contract.to_owned();
+        self.follow(StreamSource::Releases { contract }, from).await
     }
 
     /// Streams the history of a contract's results, starting at sequence number `from` or, by default, at the next
