@@ -41,6 +41,7 @@ mod guest_components;
 mod kinds;
 mod nitro;
 mod path_validation;
+pub mod pins;
 pub mod policy;
 pub mod simulated;
 pub mod snp;

@@ -256,9 +256,9 @@ impl TokenSigner {
         let mut attested = Map::new();
         attested.insert(claim::CONTRACT.into(), request.contract().into());
         attested.insert(claim::PLATFORM.into(), request.kind().name.into());
-        let measurement = attestation::claims::measurement(request.kind(), request.claims());
+        let measurement = attestation::pins::measurement(request.kind(), request.claims());
         add_some(&mut attested, claim::MEASUREMENT, measurement);
-        let host_data = attestation::claims::host_data(request.kind(), request.claims());
+        let host_data = attestation::pins::host_data(request.kind(), request.claims());
         add_some(&mut attested, claim::HOST_DATA, host_data);
         attested.extend(trusted_host::token_claims(request));
         Ok(Self {

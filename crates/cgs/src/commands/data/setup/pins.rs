@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use attestation::{
     Claims, EvidenceKind, Platform,
-    claims::{host_data_claim, measurement, measurement_claims},
+    pins::{host_data_claim, measurement, measurement_claims},
 };
 use protocol::owner_access::claim;
 use serde_json::{Map, Value};
