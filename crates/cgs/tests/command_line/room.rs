@@ -172,7 +172,7 @@ fn signal_stops_the_workload_before_the_sidecar(person: &TestUser, skip: &str) {
     let script = "trap 'curl -sf localhost:$GOVERNANCE_PORT/ready >/dev/null && exit 9' TERM; \
                   (echo started; exec sleep 600) & wait";
     let mut command = room(person, skip, script);
-    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "started");
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();

@@ -52,7 +52,10 @@ const LOG_FILTER: &str = "warn";
 /// The sidecar listens on 127.0.0.1 without authentication. Every user and program on this machine can
 /// obtain the clean room's data and secrets while it runs, so do not use a shared machine.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
+#[command(
+    verbatim_doc_comment,
+    override_usage = "cgs room run [OPTIONS] <CONTRACT> (--answers | -- <PROGRAM>...)"
+)]
 pub(crate) struct RunArgs {
     /// ID of an accepted contract
     contract: String,

@@ -58,9 +58,10 @@ const ROWS: &str = "answers-room/rows";
 
 /// Options that select the workload.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("workload").required(true).args(["answers", "program"]))]
 pub(super) struct WorkloadArgs {
     /// Run the built-in query engine instead of your own command
-    #[arg(long, required_unless_present = "program", conflicts_with = "program")]
+    #[arg(long)]
     answers: bool,
     /// Directory for the query engine's files, which can include unencrypted rows [default: a directory in
     /// $XDG_DATA_HOME/cgs or ~/.local/share/cgs]
