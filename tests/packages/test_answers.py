@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
+import signal
 from pathlib import Path
 
 import pytest
@@ -37,6 +38,14 @@ for document in trial.patients wards; do
     ada user-document vote $document --accept
 done
 """
+ASK_UNTIL_BEGUN = """
+import time
+from cgs import Member
+ada = Member()
+ada.ask("trial", "wards", id="by-room-run")
+while any(question.state == "Asked" for question in ada.questions("trial")):
+    time.sleep(0.2)
+"""
 
 
 def test_the_parts_of_the_program(installed: tools.Installed, tmp_path: Path) -> None:
@@ -58,6 +67,24 @@ def public_records(ledger: Path, question: str) -> list[tuple[str, str, int]]:
     return records
 
 
+def check_room_run(installed: tools.Installed, trial: tools.Trial, directory: Path) -> None:
+    """Has `cgs room run` answer a question, and stops it once the question has been charged."""
+    evidence = tools.REPOSITORY / "tests/data/attestation/caci/encryption/attestation.json"
+    options: list[str | Path] = ["--attestation-report", evidence, "--data-dir", trial.about["data"], "--port", "0"]
+    words: list[str | Path] = [tools.CGS, "room", "run", "trial", "--answers", "--work-dir", "work", *options]
+    room = tools.start(words, directory, trial.settings)
+    try:
+        tools.run([installed.python, "-c", ASK_UNTIL_BEGUN], directory, trial.settings)
+        assert "--work-dir" in tools.run(words, directory, trial.settings, code=1)
+    finally:
+        room.send_signal(signal.SIGINT)
+        said, _ = room.communicate(timeout=tools.LIMIT)
+    assert room.returncode == 0, said
+    assert "✓ data ada/patients" in said
+    assert "answered question by-room-run" in said
+    assert not (directory / "work/answers-room/rows").exists()
+
+
 def test_a_faulty_room_charges_once_and_answers_once(installed: tools.Installed, tmp_path: Path) -> None:
     rows = "".join(f"{number}\t{'heart' if number % 3 else 'lungs'}\n" for number in range(900))
     (tmp_path / "patients.tsv").write_text("person\tward\n" + rows)
@@ -69,6 +96,7 @@ def test_a_faulty_room_charges_once_and_answers_once(installed: tools.Installed,
         program = tools.REPOSITORY / "packages/answers/tests/faulty_room.py"
         words: list[str | Path] = [installed.python, program, trial.settings["CGS_AGENT_URL"], "begin", "answer"]
         found = json.loads(tools.run(words, tmp_path, trial.settings).splitlines()[-1])
+        check_room_run(installed, trial, tmp_path)
         ledger = Path(trial.about["profiles"]).parent / "node/ledger"
         records = {question: public_records(ledger, question) for question in found["answers"]}
     killed = ["0-after", "0-before", "1-after", "1-before"]
