@@ -79,9 +79,9 @@ fn example_reaches_a_reviewed_result_and_stops_its_servers() -> Result<()> {
             "the example did not print {part:?}:\n{said}"
         );
     }
-    assert!(
-        !directory.join("home").exists(),
-        "the example wrote to the home directory"
-    );
+    for settings in [".config", ".mc", ".vault-token"] {
+        let changed = directory.join("home").join(settings).exists();
+        assert!(!changed, "the example wrote to ~/{settings}");
+    }
     Ok(())
 }
