@@ -264,6 +264,16 @@ mod tests {
         ServiceProtection::new(vec![node], vec![limit])
     }
 
+    fn signature() -> Signature {
+        Signature {
+            transaction: "2.9".into(),
+            seqno: 9,
+            time: None,
+            root: "ef".repeat(32),
+            good: true,
+        }
+    }
+
     fn report() -> Report {
         let vote = TimelineEntry {
             facts: vec![
@@ -300,13 +310,6 @@ mod tests {
             status: "Active".into(),
             since: "2.1".into(),
             witness,
-        };
-        let signature = Signature {
-            transaction: "2.9".into(),
-            seqno: 9,
-            time: None,
-            root: "ef".repeat(32),
-            good: true,
         };
         Report {
             verdict: Verdict::Agrees,
@@ -363,7 +366,7 @@ mod tests {
             signatures: Signatures {
                 total: 1,
                 good: 1,
-                listed: vec![signature],
+                listed: vec![signature()],
             },
         }
     }

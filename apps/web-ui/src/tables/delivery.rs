@@ -19,6 +19,7 @@ const MAX_REMEMBERED_UPLOADS: usize = 32;
 
 /// The way in which a new encrypted file reaches the clean rooms.
 #[derive(Debug, Clone)]
+#[allow(clippy::large_enum_variant, reason = "a request has only one")]
 pub(super) enum Destination {
     /// Clean rooms read the folder in which the web UI encrypts the file, as they do with `cgs dev`.
     SharedFolder,
