@@ -15,8 +15,8 @@ pub(crate) struct Suite {
 /// its CPU budget, but on a busy machine the node gives up first and responds with 503.
 pub(crate) const EXCLUSIVE: [&str; 2] = ["conformance", "load"];
 
-/// Suites that leave the CPU mostly idle, because they wait for nodes to start, elect a leader or detect a lost node, or
-/// for a clock or an alert. They start in this order, so the longest come first.
+/// Suites that leave the CPU mostly idle, because they wait for nodes to start, elect a leader or detect a lost node,
+/// or for a clock or an alert. They start in this order, so the longest come first.
 pub(crate) const WAITING: [&str; 8] = [
     "nodes", "packages", "owners", "years", "admin", "audit", "drill", "fork",
 ];
