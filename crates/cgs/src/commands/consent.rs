@@ -15,7 +15,7 @@ use crate::{
 const WITHDRAWAL_LIMITS: &str = "\
 note: no new key or token is released, but clean rooms keep the keys and data they have already received. Open reads \
 and cloud sessions last until they end:
-  S3 sessions for granted data   15 minutes
+  S3 sessions for granted data   15 minutes. A trusted host's operator can choose as long as your storage allows
   Microsoft Entra tokens         60 to 90 minutes
   tokens from --token-file       5 minutes by default, or up to the voted maximum (an hour by default), plus any \
 session opened with them

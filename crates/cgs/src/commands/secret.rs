@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use attestation::TrustedOperator;
 use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD},
@@ -160,9 +161,16 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
         .allow_trusted_host(args.allow_trusted_host);
     let id = store_with(contract, &args.name, &value, options, session).await?;
     if args.allow_trusted_host {
-        warn_about_trusted_hosts(contract, session, context).await?;
+        context.note(format!(
+            "warning: no hardware protects the data on a trusted host. This secret can be read by {}",
+            describe_trusted_operators(contract, session).await?
+        ));
     } else if allowed_before.contains(&id) {
-        context.note("note: trusted hosts can no longer receive this secret, because --allow-trusted-host was omitted");
+        context.note(format!(
+            "note: the trusted hosts of {contract} can no longer receive this secret, because --allow-trusted-host \
+             was omitted"
+        ));
+        warn_if_replaced(contract, session, context).await?;
     }
     let was_there = before.contains(&id);
     let is_replaced = was_there && args.replace;
@@ -175,7 +183,7 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
     );
     context.show(&printed, || {
         let again = if was_there && !is_replaced {
-            "(value unchanged)"
+            " (value unchanged)"
         } else {
             ""
         };
@@ -202,16 +210,46 @@ pub(crate) async fn store_with(
     stored.map_err(|why| explain_conflict(contract, name, why))
 }
 
-/// Tells an owner who has allowed trusted hosts which operators can now read its secret.
-pub(crate) async fn warn_about_trusted_hosts(contract: &str, session: &Session, context: &Context) -> Result {
-    let policy = session.policy(contract).await?.claims;
-    context.note(match workflows::policy_lint::describe_trusted_hosts(&policy) {
-        Some(warning) => format!("warning: {warning}"),
-        None => format!(
-            "note: the policy of {contract} admits no trusted host yet. If the parties vote for one, its operator can \
-             read this secret"
-        ),
-    });
+/// Tells an owner who allows trusted hosts which operators it thereby trusts. The permission also applies to a scheduled
+/// policy and to later votes.
+pub(crate) async fn describe_trusted_operators(contract: &str, session: &Session) -> Result<String> {
+    let policy = session.policy_status(contract).await?;
+    let mut operators = TrustedOperator::listed_in(&policy.present.claims);
+    if let Some(next) = &policy.next {
+        let mut scheduled = TrustedOperator::listed_in(&next.claims);
+        scheduled.retain(|operator| !operators.contains(operator));
+        operators.extend(scheduled);
+    }
+    let names: Vec<String> = operators
+        .iter()
+        .map(|operator| format!("{:?}", operator.name))
+        .collect();
+    let names = match names.as_slice() {
+        [] => "none yet".to_owned(),
+        names => names.join(", "),
+    };
+    Ok(format!(
+        "the operator of every trusted host that the parties have admitted ({}), or admit later under this contract or \
+         its replacement",
+        one_line(&names)
+    ))
+}
+
+/// Warns an owner who withdraws the permission for trusted hosts under a replaced contract, because a secret that it
+/// stored under the replacement has its own permission.
+pub(crate) async fn warn_if_replaced(contract: &str, session: &Session, context: &Context) -> Result {
+    let replacement = match session.contract_terms(contract).await {
+        // A contract has no terms until it is accepted.
+        Err(ClientError::Refused { status: 404 | 405, .. }) => None,
+        terms => terms?.replaced_by,
+    };
+    if let Some(replacement) = replacement {
+        let replacement = one_line(&replacement);
+        context.note(format!(
+            "warning: {contract} has been replaced by {replacement}. If you also stored this secret there, trusted \
+             hosts may still receive it. To check, run: cgs secret list {replacement}"
+        ));
+    }
     Ok(())
 }
 

@@ -78,6 +78,19 @@ fn trusted_host_receives_only_allowed_secrets_and_every_view_names_its_operator(
     assert!(request("elm.key").unwrap_err().contains("TrustedHostNotAllowed"));
 
     both_audits_name_the_operator(&node, &person);
+    owner_learns_how_far_its_permission_reaches(&person, put);
+}
+
+fn owner_learns_how_far_its_permission_reaches(person: &TestUser, put: &str) {
+    person.decide("policy replace trial --trusted-host oak.key.pub --operator Oak --from 2099-01-01");
+    let said = person.run_line(&format!("{put} --allow-trusted-host")).expect_exit(0);
+    assert!(said.contains(r#"("Elm-University", "Oak"), or admit later"#), "{said}");
+
+    let create = "contract create trial-2 --file trial.json --replaces trial";
+    person.run_line(create).expect_exit(0);
+    person.decide("contract propose trial-2");
+    let said = person.run_line(put).expect_exit(0);
+    assert!(said.contains("trial has been replaced by trial-2"), "{said}");
 }
 
 fn older_constitution_must_be_replaced_first(person: &TestUser) {

@@ -6,7 +6,6 @@
 mod previous;
 mod stored_file;
 
-use attestation::TrustedOperator;
 use client::{ChangeKind, ClientError};
 use crypto::{
     Zeroizing,
@@ -23,9 +22,9 @@ use super::{
     record::{KeyRecord, fingerprints},
 };
 use crate::{
+    commands::secret,
     context::{Context, Session},
     error::{CliError, Result, argument, usage},
-    output::one_line,
 };
 use previous::{Location, PreviousGrant};
 use stored_file::LocationOptions;
@@ -77,8 +76,8 @@ pub(super) struct ChosenServices {
     pub(super) replaces_own_grant: bool,
     location: Location,
     has_previous: bool,
-    /// The operators of the trusted hosts that the contract's policy lists, if the grant allows trusted hosts.
-    operators: Vec<String>,
+    /// A description of the operators who can read the data, if the grant allows trusted hosts.
+    operators: Option<String>,
 }
 
 impl ServiceOptions {
@@ -121,10 +120,11 @@ impl ServiceOptions {
                  Pass --no-trusted-host, or use another key service"
             ));
         }
-        let mut operators = Vec::new();
+        let mut operators = None;
         if allows_trusted_host {
-            let listed = TrustedOperator::listed_in(&session.policy(data.contract).await?.claims);
-            operators.extend(listed.iter().map(|operator| one_line(&operator.name).into_owned()));
+            operators = Some(secret::describe_trusted_operators(data.contract, session).await?);
+        } else if self.no_trusted_host {
+            secret::warn_if_replaced(data.contract, session, context).await?;
         }
         let stored = match store {
             Some(store) => Some(self.location.find(store, data, previous, context).await?),
@@ -331,14 +331,10 @@ impl ChosenServices {
             ),
             None => {}
         }
-        if self.allows_trusted_host {
-            let operators = match self.operators.as_slice() {
-                [] => "none yet".to_owned(),
-                names => names.join(", "),
-            };
+        if let Some(operators) = &self.operators {
             lines.push(format!(
-                "you also trust: the operator of every trusted host in the contract's policy ({operators}). No \
-                 hardware protects your data from them. To stop this, grant again with --no-trusted-host"
+                "you also trust: {operators}. No hardware protects your data from them. To stop this, grant again \
+                 with --no-trusted-host"
             ));
         }
         lines.iter().flat_map(|line| ["\n", line]).collect()

@@ -52,6 +52,7 @@ struct AcceptedTokens {
     issuer: String,
     /// The subject of attested clean rooms, followed by that of trusted hosts if they are allowed.
     subjects: Vec<String>,
+    allows_trusted_host: bool,
     pins: Pins,
     /// A name for the roles and policies that belong to this owner and contract.
     name: String,
@@ -151,6 +152,7 @@ impl AcceptedTokens {
         Ok(Self {
             issuer: issuer.to_owned(),
             subjects,
+            allows_trusted_host,
             pins,
             name: name_for(&identity.subject),
         })

@@ -151,7 +151,11 @@ impl Checks<'_> {
                     // Any member can store a secret under a contract, but only the parties' secrets belong to it.
                     Some("NotParty") => continue,
                     Some("LimitReached") => format!("the parties, with `cgs contract extend {}`", self.contract),
-                    Some("TrustedHostNotAllowed") => format!("{owner}, by granting it again with --allow-trusted-host"),
+                    // The service does not tell a trusted host whether such a secret is a data grant.
+                    Some("TrustedHostNotAllowed") => format!(
+                        "{OPERATOR}, with --skip-check, if the workload does not need this secret. Otherwise {owner}, \
+                         if it accepts that you can read the secret"
+                    ),
                     _ => "the members of the service".to_owned(),
                 },
                 SidecarError::Service(_) => return Err(why.into()),

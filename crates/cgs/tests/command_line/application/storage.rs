@@ -103,4 +103,15 @@ fn setup_binds_cloud_roles_to_the_owner_and_the_software() {
         azure["roleAssignments"][0]["scope"],
         "/blobServices/default/containers/tables"
     );
+
+    person.run_json("data store s3://ada-data/cgs --endpoint https://minio.example:9000 --minio");
+    let minio = person.run_json("data setup trial --allow-trusted-host")["minio"].take();
+    assert_eq!(
+        minio["policy"]["Statement"][1],
+        json!({
+            "Effect": "Deny",
+            "Action": ["sts:AssumeRoleWithWebIdentity"],
+            "Condition": { "NumericGreaterThan": { "sts:DurationSeconds": "3600" } },
+        })
+    );
 }

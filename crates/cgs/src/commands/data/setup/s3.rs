@@ -15,6 +15,10 @@ const POLICY_VERSION: &str = "2012-10-17";
 /// MinIO names an OpenID provider's role after the base64url SHA-1 digest of its client ID, which is [`AWS_AUDIENCE`].
 const MINIO_ROLE_ID: &str = "oxnUw3DAuQF1uggjXGxI2AmW8IA";
 
+/// The longest MinIO session if trusted hosts are allowed, which is also the default maximum of an AWS role. An operator
+/// can sign in without the sidecar, and MinIO would otherwise let it choose a session of up to a year.
+const MAX_SESSION_SECONDS: &str = "3600";
+
 /// Returns the role that a MinIO server in `region`, which can be empty, creates for the printed configuration.
 pub(in crate::commands::data) fn minio_role(region: &str) -> String {
     format!("arn:minio:iam:{region}::role/{MINIO_ROLE_ID}")
@@ -56,7 +60,16 @@ fn minio(store: &S3Store, alias: &str, tokens: &AcceptedTokens) -> Section {
     let mut statement = read_statement(store, "aws");
     let condition = json!({ "StringEquals": { "jwt:sub": tokens.subjects } });
     statement.insert("Condition".into(), condition);
-    let policy = json!({ "Version": POLICY_VERSION, "Statement": [statement] });
+    let mut statements = vec![Value::from(statement)];
+    if tokens.allows_trusted_host {
+        section.comment("Limit sessions to an hour. MinIO applies this limit to every token from the issuer.");
+        statements.push(json!({
+            "Effect": "Deny",
+            "Action": ["sts:AssumeRoleWithWebIdentity"],
+            "Condition": { "NumericGreaterThan": { "sts:DurationSeconds": MAX_SESSION_SECONDS } },
+        }));
+    }
+    let policy = json!({ "Version": POLICY_VERSION, "Statement": statements });
     let create = words(&["mc", "admin", "policy", "create", alias, name, "/dev/stdin"]);
     section.command(with_input(&create, &policy));
 
