@@ -1,5 +1,5 @@
 use std::{
-    collections::HashMap,
+    collections::BTreeSet,
     time::{Duration, Instant},
 };
 
@@ -11,7 +11,7 @@ use supervisor::Mutex;
 /// Lifetime of a nonce (D28).
 const NONCE_LIFETIME: Duration = Duration::from_secs(300);
 
-/// Maximum number of used, unexpired nonces that are tracked. Only genuine evidence can use up a nonce.
+/// Maximum number of used, unexpired nonces that are tracked.
 const MAX_USED: usize = 65_536;
 
 /// Issues single-use nonces for callers to bind into their evidence.
@@ -22,8 +22,35 @@ const MAX_USED: usize = 65_536;
 pub(super) struct Nonces {
     key: Zeroizing<[u8; 32]>,
     started: Instant,
-    /// Nonces that have been used, with their expiry times. Entries are kept until they expire.
-    used: Mutex<HashMap<[u8; 32], u64>>,
+    used: Mutex<UsedNonces>,
+}
+
+/// The nonces that can no longer be used. A nonce begins with its expiry time, so older nonces sort first.
+///
+/// Anyone can use up nonces, because some kinds of evidence are self-signed and meet a policy only afterwards. A full
+/// table therefore expires its oldest nonce early instead of refusing new ones. To invalidate a clean room's nonce, an
+/// attacker must use [`MAX_USED`] newer nonces before the clean room's request arrives.
+#[derive(Default)]
+struct UsedNonces {
+    tracked: BTreeSet<[u8; 32]>,
+    /// The newest nonce that was dropped from `tracked`. It and all older nonces count as used.
+    dropped: [u8; 32],
+}
+
+impl UsedNonces {
+    /// Marks a nonce as used, and returns whether it was still usable.
+    fn insert(&mut self, nonce: &[u8; 32], now: u64) -> bool {
+        if *nonce <= self.dropped || !self.tracked.insert(*nonce) {
+            return false;
+        }
+        while let Some(&oldest) = self.tracked.first()
+            && (self.tracked.len() > MAX_USED || oldest.first_chunk() <= Some(&now.to_be_bytes()))
+        {
+            self.tracked.remove(&oldest);
+            self.dropped = oldest;
+        }
+        true
+    }
 }
 
 impl Nonces {
@@ -43,7 +70,7 @@ impl Nonces {
     /// Marks `nonce` as used if the evidence binds it. A nonce that the evidence does not bind remains usable.
     ///
     /// # Errors
-    /// Returns 400 `NonceUnknown`, or 503 if too many used nonces are being tracked.
+    /// Returns 400 `NonceUnknown`.
     pub(super) fn take(&self, nonce: &[u8; 32], bound: &Bound) -> Result {
         if bound.check_nonce(nonce).is_err() {
             return Ok(());
@@ -52,23 +79,12 @@ impl Nonces {
     }
 
     fn take_at(&self, nonce: &[u8; 32], now: u64) -> Result {
-        let ends = self
-            .verified_expiry(nonce)
-            .filter(|ends| *ends > now)
-            .ok_or_else(unknown)?;
-        let mut used = self.used.lock();
-        if used.contains_key(nonce) {
-            return Err(unknown());
+        let is_current = self.verified_expiry(nonce).is_some_and(|ends| ends > now);
+        if is_current && self.used.lock().insert(nonce, now) {
+            Ok(())
+        } else {
+            Err(unknown())
         }
-        if used.len() >= MAX_USED {
-            used.retain(|_, ends| *ends > now);
-        }
-        if used.len() >= MAX_USED {
-            let text = format!("The limit of {MAX_USED} recently used nonces has been reached. Try again later.");
-            return Err(ApiError::new(503, "TooManyPendingTransactions", text).with_header("retry-after", "10"));
-        }
-        used.insert(*nonce, ends);
-        Ok(())
     }
 
     fn nonce(&self, ends: u64, random: &[u8; 8]) -> [u8; 32] {
@@ -124,6 +140,23 @@ mod tests {
             "NonceUnknown"
         );
         assert_eq!(nonces.take_at(&two, 1), Ok(()));
+    }
+
+    #[test]
+    fn flood_of_used_nonces_neither_blocks_new_nonces_nor_permits_replay() {
+        let nonce = |ends: usize| {
+            let mut nonce = [0; 32];
+            nonce[..8].copy_from_slice(&u64::try_from(ends).unwrap().to_be_bytes());
+            nonce
+        };
+        let mut used = UsedNonces::default();
+        assert!((1..=MAX_USED + 2).all(|ends| used.insert(&nonce(ends), 0)));
+        assert_eq!(used.tracked.len(), MAX_USED);
+        for replayed in [1, 2, 3, MAX_USED + 2] {
+            assert!(!used.insert(&nonce(replayed), 0), "{replayed}");
+        }
+        assert!(used.insert(&nonce(MAX_USED + 3), 1_000));
+        assert_eq!(used.tracked.first(), Some(&nonce(1_001)), "expired nonces are dropped");
     }
 
     #[test]
