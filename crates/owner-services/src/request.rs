@@ -121,7 +121,8 @@ fn permanent_cause(error: &(dyn Error + 'static)) -> Option<(Cause, &'static str
     }
     match error.downcast_ref() {
         Some(rustls::Error::InvalidCertificate(_)) => {
-            let fix = "Check the address. If a private CA signed the server's certificate, specify that CA's file.";
+            let fix = "Check the address. If a private CA signed the server's certificate, specify that CA's file \
+                with --ca (storage), --url-ca, --vault-ca or --key-vault-ca.";
             return Some((Cause::Refused, fix));
         }
         Some(rustls::Error::InvalidMessage(_)) => {

@@ -399,6 +399,17 @@ fn data_grant_warns_about_unknown_file_name() {
         let said = person.run_line(line).expect_exit(0);
         assert!(!said.contains("no file named"), "{line}: {said}");
     }
+
+    // Repeating a grant keeps its restriction to a file that has another name, and moves on to the newest version.
+    let files = |options: &str| person.run_json(&format!("data grant trial cohort{options}"))["files"].clone();
+    let first = files(" --since patients.csv.age");
+    assert_eq!(files(""), first);
+    fs::remove_file(person.directory.join("patients.csv.age")).unwrap();
+    person.run_json("data encrypt patients.csv");
+    let second = files("");
+    assert_eq!(second["name"], "patients.csv");
+    assert!(second["since"].as_u64() > first["since"].as_u64(), "{second}");
+    assert_eq!(files(" --any"), "any");
 }
 
 /// Kills a child process on drop, so that it does not outlive the test.

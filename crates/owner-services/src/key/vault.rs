@@ -179,7 +179,10 @@ impl<'a> Api<'a> {
                 return token.ok_or_else(|| call.unexpected("a vault token"));
             }
             StatusCode::BAD_REQUEST => {
-                format!("Compare the role {role} and auth/{auth_mount}/config with the output of `cgs data setup`.")
+                format!(
+                    "Compare the role {role} and auth/{auth_mount}/config with the output of `cgs data setup`, which \
+                     needs --allow-trusted-host for a trusted host."
+                )
             }
             // Vault responds with 403 rather than 404 if the auth method is not mounted.
             _ => format!("Check the vault's address and namespace, and that JWT auth is enabled at auth/{auth_mount}."),

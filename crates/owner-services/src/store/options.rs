@@ -71,6 +71,17 @@ fn s3_store(location: &str, options: &StoreOptions) -> Result<S3Store> {
         let server = url.as_deref().map(|url| Endpoint::new(url, options.ca.as_deref()));
         server.transpose()
     };
+    let endpoint = server(&options.endpoint)?;
+    // The server would accept uploads, but store them below a prefix that the clean room's role cannot read.
+    if let Some(endpoint) = &endpoint
+        && !bucket.is_empty()
+        && endpoint.url().path().trim_matches('/') == bucket
+    {
+        return Err(OwnerError::invalid(
+            format!("--endpoint {endpoint} includes the bucket's name"),
+            format!("Remove /{bucket} from the address."),
+        ));
+    }
     Ok(S3Store {
         bucket: bucket.to_owned(),
         prefix: prefix.trim_end_matches('/').to_owned(),
@@ -81,7 +92,7 @@ fn s3_store(location: &str, options: &StoreOptions) -> Result<S3Store> {
             "the ARN of the role that clean rooms assume",
         )?
         .to_owned(),
-        endpoint: server(&options.endpoint)?,
+        endpoint,
         sts_endpoint: server(&options.sts_endpoint)?,
     })
 }
@@ -213,6 +224,7 @@ mod tests {
             ("s3://ada/a/../b", s3("home", None), "not a valid path"),
             ("s3://ada", s3("evil.example/", None), "not a region"),
             ("s3://ada", s3("home", Some("http://s.example")), "not an HTTPS URL"),
+            ("s3://ada/in", s3("home", Some("https://s.example/ada/")), "Remove /ada"),
             ("https://s.example", s3("home", None), "--region applies only"),
             ("https://ada.blob.example", azure(), "specifies no container"),
             ("https://ada.blob.example/c?sig=hunter2", azure(), "query string"),

@@ -116,7 +116,8 @@ fn permissions_fix(caller: Caller, store: &Store) -> &'static str {
     match (store, caller) {
         (Store::S3(_), Caller::CleanRoom) => {
             "Check that the file has been uploaded, since S3 also denies access to a missing file. Then check that the \
-             role has the policy that `cgs data setup` prints for this contract, which allows s3:GetObject."
+             role has the policy that `cgs data setup` prints for this contract, which allows s3:GetObject. For a \
+             trusted host, that command needs --allow-trusted-host."
         }
         (Store::S3(_), Caller::Owner) => {
             "Check that your credentials allow s3:PutObject, s3:GetObject, s3:AbortMultipartUpload and \

@@ -51,19 +51,38 @@ pub(super) async fn assume_role(store: &S3Store, network: &Network, id_token: &s
         let fix = "Try again later. If the error persists, check that the server can reach the service's issuer URL.";
         (Cause::Unavailable, fix.to_owned())
     } else {
-        let fix = format!(
-            "Check that the role {} exists, and that it trusts the issuer and subject that `cgs data setup` prints.",
-            store.role
-        );
-        (Cause::Refused, fix)
+        (Cause::Refused, role_fix(&store.role))
     };
     let message = request::redact(&xml::describe_error(&body), &[id_token]);
     let detail = format!("{server} responded with {status}{message}");
     Err(OwnerError::new(STEP, cause, detail, fix))
 }
 
+fn role_fix(role: &str) -> String {
+    let advice = if role.starts_with("arn:minio:") {
+        "MinIO's role name includes the server's region, so also check the --region option of `cgs data store`."
+    } else {
+        "For a trusted host, that command needs --allow-trusted-host."
+    };
+    format!(
+        "Check that the role {role} exists, and that it trusts the issuer and subject that `cgs data setup` prints. \
+         {advice}"
+    )
+}
+
 fn credential_in(response: &[u8]) -> Option<AwsCredential> {
     let element = |name| xml::element(response, name);
     let token = element("SessionToken")?;
     aws_credentials::credential(element("AccessKeyId")?, element("SecretAccessKey")?, Some(token))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::role_fix;
+
+    #[test]
+    fn refused_role_names_the_likely_option() {
+        assert!(role_fix("arn:minio:iam:home::role/x").contains("--region"));
+        assert!(role_fix("arn:aws:iam::1:role/room").contains("--allow-trusted-host"));
+    }
 }

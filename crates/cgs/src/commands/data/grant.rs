@@ -331,15 +331,21 @@ impl FilesOption {
         if let Some(table) = table {
             return default_table_file(table, record, args.is_signing).map(GrantedFiles::Table);
         }
+        let previous = record.granted(&args.contract, &name);
         let Some(newest) = record.newest(&name) else {
-            return Ok(GrantedFiles::Any);
+            // `--since` can select a file that has another name or was encrypted on another machine.
+            let Some(GrantedFiles::Since { first, is_asked }) = previous else {
+                return Ok(GrantedFiles::Any);
+            };
+            let newest = record.newest(&first.name).map_or(0, |newest| newest.number);
+            return Ok(GrantedFiles::Since {
+                first: DataLabel::new(&first.name, newest.max(first.number)),
+                is_asked,
+            });
         };
         // If the data owner explicitly requested a version restriction in the previous grant, keep it marked as
         // requested, so that granting again does not weaken it.
-        let is_asked = matches!(
-            record.granted(&args.contract, &name),
-            Some(GrantedFiles::Since { is_asked: true, .. })
-        );
+        let is_asked = matches!(previous, Some(GrantedFiles::Since { is_asked: true, .. }));
         let number = newest.number;
         Ok(GrantedFiles::Since {
             first: DataLabel::new(name, number),

@@ -209,8 +209,8 @@ pub(super) async fn upload(args: &UploadArgs, context: &Context) -> Result {
             _ => String::new(),
         };
         let next = context.complete(&format!(
-            "next: cgs data grant CONTRACT NAME{object}\n\
-             or, for a new table: cgs table publish CONTRACT DESCRIPTION{object}"
+            "next: cgs data grant CONTRACT NAME --key KEY_FILE{object}\n\
+             or, for a new table: cgs table publish CONTRACT DESCRIPTION --key KEY_FILE{object}"
         ));
         format!("uploaded {name} to {store}, and checked that all {size} bytes arrived\n{next}")
     })
