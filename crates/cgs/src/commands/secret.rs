@@ -210,7 +210,7 @@ pub(crate) async fn store_with(
     stored.map_err(|why| explain_conflict(contract, name, why))
 }
 
-/// Tells an owner who allows trusted hosts which operators it thereby trusts. The permission also applies to a scheduled
+/// Describes the operators that an owner trusts by allowing trusted hosts. The permission also applies to a scheduled
 /// policy and to later votes.
 pub(crate) async fn describe_trusted_operators(contract: &str, session: &Session) -> Result<String> {
     let policy = session.policy_status(contract).await?;
