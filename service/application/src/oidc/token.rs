@@ -309,6 +309,12 @@ pub(super) fn check_subject(tx: &mut Tx, contract: &str, subject: &str, clock: u
              '{RESERVED_PREFIX}'."
         )));
     }
+    // MinIO expands the policy variables within a subject, which could turn it into a reserved subject.
+    if subject.contains("${") {
+        return Err(not_allowed(format!(
+            "The subject '{subject}' cannot be requested, because relying parties can take '${{' for a policy variable."
+        )));
+    }
     let own = terms::lineage(tx, contract)?;
     if own.iter().any(|own| own == subject) {
         return Ok(());

@@ -98,9 +98,7 @@ async fn expired_storage_role(scene: &Scene) -> Result<()> {
     let name = setup["minio"]["policyName"].as_str().ok_or("the policy has no name")?;
     let printed = &setup["minio"]["policy"];
     let mut expired = printed.clone();
-    for statement in expired["Statement"].as_array_mut().into_iter().flatten() {
-        statement["Condition"]["DateLessThan"] = json!({"aws:CurrentTime": "2020-01-01T00:00:00Z"});
-    }
+    expired["Statement"][0]["Condition"]["DateLessThan"] = json!({"aws:CurrentTime": "2020-01-01T00:00:00Z"});
     let file = birch.home.join("policy.json");
     let create = ["admin", "policy", "create", Minio::ALIAS, name, text(&file)];
     fs::write(&file, expired.to_string())?;

@@ -18,11 +18,21 @@ pub async fn token_captured_by_ada_is_refused_by_birch(scene: &Scene) -> Result<
     // Ada's own servers accept the tokens again, so Birch's servers refuse them only because they are Ada's.
     let (status, response) = ada.sign_in_to_vault(&vault_token).await?;
     assert_eq!((status, response["auth"]["lease_duration"].as_u64()), (200, Some(300)));
-    assert_eq!(download_status(ada, &sign_in).await?, "200");
+    assert_eq!(download_status(ada, &sign_in, &[]).await?, "200");
     for token in [&vault_token, &store_token] {
         assert_eq!(birch.sign_in_to_vault(token).await?.0, 400);
     }
-    assert_eq!(download_status(birch, &sign_in).await?, "403");
+    assert_eq!(download_status(birch, &sign_in, &[]).await?, "403");
+    let claimed = format!("Sub: urn:cgs:owner:{}:{CONTRACT}", scene.service.member_id("birch"));
+    assert_eq!(download_status(birch, &sign_in, &["--header", &claimed]).await?, "403");
+
+    let [key, secret, token] = start_session(ada, &sign_in).await?;
+    let as_session = ada.minio.url.replacen("://", &format!("://{key}:{secret}:{token}@"), 1);
+    let mut mc = ada.minio.command()?;
+    mc.env("MC_HOST_session", as_session);
+    let created = run(mc.args(["admin", "accesskey", "create", "session"]))?.expect_success("mc");
+    let refused = created.expect_err("a session created a permanent key").to_string();
+    assert!(refused.contains("Access Denied"), "{refused}");
     Ok(())
 }
 
@@ -33,28 +43,29 @@ fn last_sign_in(proxy: &Proxy) -> Result<(String, Request)> {
     Ok(found.ok_or("there was no sign-in")?)
 }
 
-/// Repeats a sign-in at `owner`'s MinIO, and returns the status code of a download with the resulting session. MinIO
-/// gives a session to any of the issuer's tokens, and checks the subject for each request.
-async fn download_status(owner: &Owner, sign_in: &Request) -> Result<String> {
+/// Repeats a sign-in at `owner`'s MinIO, and returns the session's access key, secret key and token. MinIO gives a
+/// session to any of the issuer's tokens, and checks the subject for each request.
+async fn start_session(owner: &Owner, sign_in: &Request) -> Result<[String; 3]> {
     let api = Api::new(&owner.minio.url, &owner.minio.ca_file, None)?;
     let form = "application/x-www-form-urlencoded";
     let session = api.send(reqwest::Method::POST, "/", form, sign_in.body.clone()).await?;
     let session = String::from_utf8(session.expect_status(200)?.body.into())?;
     let element = |name: &str| {
         let (_, rest) = session.split_once(&format!("<{name}>")).unwrap_or_default();
-        rest.split('<').next().unwrap_or_default()
+        rest.split('<').next().unwrap_or_default().to_owned()
     };
+    Ok(["AccessKeyId", "SecretAccessKey", "SessionToken"].map(element))
+}
+
+/// Returns the status code of a download with a new session. `more` has further options for `curl`.
+async fn download_status(owner: &Owner, sign_in: &Request, more: &[&str]) -> Result<String> {
+    let [key, secret, token] = start_session(owner, sign_in).await?;
     let mut curl = Command::new("curl");
     curl.args(["--silent", "--noproxy", "*", "--cacert", text(&owner.minio.ca_file)])
         .args(["--aws-sigv4", &format!("aws:amz:{}:s3", Minio::REGION)])
-        .args([
-            "--user",
-            &format!("{}:{}", element("AccessKeyId"), element("SecretAccessKey")),
-        ])
-        .args([
-            "--header",
-            &format!("x-amz-security-token: {}", element("SessionToken")),
-        ])
+        .args(["--user", &format!("{key}:{secret}")])
+        .args(["--header", &format!("x-amz-security-token: {token}")])
+        .args(more)
         .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])
         .args(["--output", "/dev/null", "--write-out", "%{http_code}"])
         .arg(format!("{}/{BUCKET}/{CONTRACT}/patients.csv.age", owner.minio.url));

@@ -90,8 +90,16 @@ fn setup_binds_cloud_roles_to_the_owner_and_the_software() {
     let release = azure["releasePolicy"]["anyOf"][0]["allOf"].as_array().unwrap();
     assert!(release.contains(&json!({ "claim": "x-ms-sevsnpvm-hostdata", "equals": HOST_DATA })));
     assert_eq!(azure["roleAssignments"][1]["scope"], "/secrets/kek-data-keys");
-    fs::write(person.directory.join("setup.sh"), setup["script"].as_str().unwrap()).unwrap();
+    let lines: Vec<&str> = setup["script"].as_str().unwrap().lines().collect();
+    // Only the commands within the here-document need a syntax check.
+    fs::write(person.directory.join("setup.sh"), lines[2..lines.len() - 1].join("\n")).unwrap();
     person.paste("sh -n setup.sh").expect_exit(0);
+
+    let policy_for = |key: &str| {
+        let setup = format!("data setup trial --vault https://vault.example --transit-key {key} --vault-role {key}");
+        person.run_json(&setup)["vault"]["role"]["token_policies"].take()
+    };
+    assert_ne!(policy_for("open"), policy_for("secret"));
 
     person.run_json("data store https://ada.blob.example/tables/cgs --tenant ada.example --client-id c1");
     let azure = person.run_json("data setup trial --allow-trusted-host")["azure"].take();

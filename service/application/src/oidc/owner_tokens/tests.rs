@@ -167,7 +167,7 @@ fn an_owner_sees_only_its_own_grants_and_no_address() {
 #[test]
 fn the_ordinary_route_never_issues_an_owner_subject() {
     let mut tx = service();
-    for subject in ["urn:cgs:owner:ada:c", "URN:CGS:owner:ada:c"] {
+    for subject in ["urn:cgs:owner:ada:c", "URN:CGS:owner:ada:c", "${jwt:jti}"] {
         let refusal = refused(request_token(&mut tx, &token_query(&[("sub", subject)])));
         assert_eq!(refusal, (403, "SubjectNotAllowed"));
     }

@@ -49,8 +49,8 @@ impl PinOptions {
             host_data: self.pin_host_data.iter().cloned().collect(),
         };
         if self.pin_software {
-            pins.measurements = of_every_kind(&kinds, |kind| measurements(kind, policy));
-            pins.host_data = of_every_kind(&kinds, |kind| host_data(kind, policy));
+            pins.measurements = of_every_kind(&kinds, "a measurement", |kind| measurements(kind, policy))?;
+            pins.host_data = of_every_kind(&kinds, "host data", |kind| host_data(kind, policy))?;
             if pins.is_empty() {
                 return Err(usage!(
                     "--pin-software: the contract's policy does not list a measurement or host data for every \
@@ -106,13 +106,22 @@ fn parse_digest(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// Returns the values of all kinds, or none if one kind has no value, because the pin would then lock that kind out.
-fn of_every_kind(kinds: &[&EvidenceKind], values: impl Fn(&EvidenceKind) -> BTreeSet<String>) -> BTreeSet<String> {
-    let sets: Vec<_> = kinds.iter().map(|kind| values(kind)).collect();
-    if sets.iter().any(BTreeSet::is_empty) {
-        return BTreeSet::new();
+/// Returns the values of all kinds. Fails if only some kinds have values, because a pin would lock the others out, and
+/// omitting it would admit software that the policy does not list.
+fn of_every_kind(
+    kinds: &[&EvidenceKind],
+    what: &str,
+    values: impl Fn(&EvidenceKind) -> BTreeSet<String>,
+) -> Result<BTreeSet<String>> {
+    let all: BTreeSet<String> = kinds.iter().flat_map(|kind| values(kind)).collect();
+    match kinds.iter().find(|kind| values(kind).is_empty()) {
+        Some(kind) if !all.is_empty() => Err(usage!(
+            "--pin-software: the contract's policy lists {what} for another platform, but not for {}, so one role \
+             cannot pin both. Pin one platform with --pin-host-data and --pin-measurement",
+            kind.name
+        )),
+        _ => Ok(all),
     }
-    sets.into_iter().flatten().collect()
 }
 
 fn accepted_values<'a>(policy: &'a Policy, claim: &str) -> &'a [Value] {
@@ -182,5 +191,9 @@ mod tests {
         );
         assert!(pins(&json!({ "x-ms-sevsnpvm-hostdata": [host], "nitro-pcr0": [c] })).is_err());
         assert!(pins(&json!({})).is_err());
+        // The measurement alone would admit any container that runs on the same utility VM.
+        let containers =
+            json!({ "x-ms-sevsnpvm-hostdata": [host], "x-ms-sevsnpvm-launchmeasurement": [a], "nitro-pcr0": [c] });
+        assert!(pins(&containers).unwrap_err().to_string().contains("not for nitro"));
     }
 }

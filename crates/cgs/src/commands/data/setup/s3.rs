@@ -15,8 +15,8 @@ const POLICY_VERSION: &str = "2012-10-17";
 /// MinIO names an OpenID provider's role after the base64url SHA-1 digest of its client ID, which is [`AWS_AUDIENCE`].
 const MINIO_ROLE_ID: &str = "oxnUw3DAuQF1uggjXGxI2AmW8IA";
 
-/// The longest MinIO session if trusted hosts are allowed, which is also the default maximum of an AWS role. An operator
-/// can sign in without the sidecar, and MinIO would otherwise let it choose a session of up to a year.
+/// The longest MinIO session if trusted hosts are allowed, which is also the default maximum of an AWS role. An
+/// operator can sign in without the sidecar, and MinIO would otherwise let it choose a session of up to a year.
 const MAX_SESSION_SECONDS: &str = "3600";
 
 /// Returns the role that a MinIO server in `region`, which can be empty, creates for the printed configuration.
@@ -55,10 +55,16 @@ fn minio(store: &S3Store, alias: &str, tokens: &AcceptedTokens) -> Section {
     section.ignores_pins = Some("MinIO");
     section.comment(
         "MinIO: let the clean rooms of this contract read your encrypted files.\n\
-         MinIO gives its role to every token from the issuer, so the policy must test the subject.",
+         MinIO gives its role to every token from the issuer, so the policy must test the subject.\n\
+         Keep both conditions, because a request header can satisfy the plain test on its own.",
     );
     let mut statement = read_statement(store, "aws");
-    let condition = json!({ "StringEquals": { "jwt:sub": tokens.subjects } });
+    // A request header or query parameter named `Sub` overrides the condition key `jwt:sub`, but not the variable of
+    // the same name. The second condition therefore ties the key to the token.
+    let condition = json!({
+        "StringEquals": { "jwt:sub": tokens.subjects },
+        "ForAllValues:StringEquals": { "jwt:sub": ["${jwt:sub}"] },
+    });
     statement.insert("Condition".into(), condition);
     let mut statements = vec![Value::from(statement)];
     if tokens.allows_trusted_host {
@@ -69,6 +75,8 @@ fn minio(store: &S3Store, alias: &str, tokens: &AcceptedTokens) -> Section {
             "Condition": { "NumericGreaterThan": { "sts:DurationSeconds": MAX_SESSION_SECONDS } },
         }));
     }
+    // By default, any session can create an access key for itself that never expires.
+    statements.push(json!({ "Effect": "Deny", "Action": ["admin:CreateServiceAccount"] }));
     let policy = json!({ "Version": POLICY_VERSION, "Statement": statements });
     let create = words(&["mc", "admin", "policy", "create", alias, name, "/dev/stdin"]);
     section.command(with_input(&create, &policy));

@@ -3,7 +3,12 @@
 use crypto::shell_word;
 use serde_json::{Map, Value};
 
-const HEADER: &str = "# Review this script, then run it with sh -e as an administrator of the services below.\n";
+const HEADER: &str = "# Review this script, then run it as an administrator of the services below.\n";
+
+/// The commands run in their own shell, so that a failed check stops them even if they are pasted into a terminal. That
+/// shell does not read them from standard input, where a command could consume them.
+const START: &str = "sh -e /dev/fd/3 3<<'END_OF_SETUP'\n";
+const END: &str = "END_OF_SETUP\n";
 
 /// The configuration of one of the owner's services, as commands and as the values in them.
 pub(super) struct Section {
@@ -27,8 +32,8 @@ impl Section {
         }
     }
 
-    /// Adds a comment. An interactive zsh runs pasted comments as commands, so the text is a constant without any
-    /// characters that are special to a shell.
+    /// Adds a comment. An interactive zsh runs a comment as a command if part of the script is pasted, so the text is a
+    /// constant without any characters that are special to a shell.
     pub(super) fn comment(&mut self, text: &'static str) {
         self.text.push('\n');
         self.text.extend(text.lines().flat_map(|line| ["# ", line, "\n"]));
@@ -65,7 +70,7 @@ impl Section {
 
 pub(super) fn join(sections: &[Section]) -> String {
     let texts = sections.iter().map(|section| section.text.as_str());
-    [HEADER].into_iter().chain(texts).collect()
+    [HEADER, START].into_iter().chain(texts).chain([END]).collect()
 }
 
 /// Quotes each word, and joins them with spaces.
@@ -87,6 +92,20 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn failed_check_stops_a_shell_that_ignores_errors() {
+        let run = |source: &str| {
+            let mut section = Section::new("vault");
+            section.keep_other_key_source(&format!("echo {source}"), "ours", "Use another mount.");
+            section.command("cat".into());
+            section.command("echo replaced".into());
+            let output = Command::new("sh").args(["-c", &join(&[section])]).output().unwrap();
+            (output.status.success(), String::from_utf8(output.stdout).unwrap())
+        };
+        assert_eq!(run("ours"), (true, "replaced\n".into()));
+        assert_eq!(run("theirs"), (false, String::new()));
+    }
 
     #[test]
     fn shell_receives_values_unchanged() {

@@ -48,7 +48,8 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
     let source = config.get("jwks_url").and_then(Value::as_str);
     section.keep_other_key_source(
         &format!(
-            "vault read -format=json {} 2>/dev/null |\n    sed -nE 's/.*_url\": \"(http[^\"]*)\".*/\\1/p'",
+            "vault read -format=json {} 2>/dev/null |\n    sed -nE -e 's/.*_url\": \"(http[^\"]*)\".*/\\1/p' \
+             -e '/BEGIN PUBLIC KEY/p'",
             words(&[&path])
         ),
         source.unwrap_or(&tokens.issuer),
@@ -57,15 +58,19 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
     section.command(write(&path, &config));
 
     section.comment("Let the clean rooms of this contract unwrap data keys, with a token that lasts five minutes.");
+    let decrypt = format!("{transit_mount}/decrypt/{}", key.key);
+    // The name depends on the key, so that a setup for another key and role gives an existing role no new access.
+    let digest = hex::encode(crypto::sha256(decrypt.as_bytes()));
+    let policy_name = format!("{}-{digest:.8}", tokens.name);
     let policy = json!({ "path": {
-        format!("{transit_mount}/decrypt/{}", key.key): { "capabilities": ["update"] },
+        decrypt: { "capabilities": ["update"] },
         "auth/token/revoke-self": { "capabilities": ["update"] },
     }});
     section.command(with_input(
-        &words(&["vault", "policy", "write", &tokens.name, "-"]),
+        &words(&["vault", "policy", "write", &policy_name, "-"]),
         &policy,
     ));
-    let settings = role_settings(key, tokens);
+    let settings = role_settings(key, &policy_name, tokens);
     section.command(write(&format!("auth/{auth_mount}/role/{role}"), &settings));
 
     section.field("address", key.vault.base());
@@ -74,7 +79,7 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
     section.field("transitKey", key.key.as_str());
     section.field("authMount", auth_mount.as_str());
     section.field("authConfig", config);
-    section.field("policyName", tokens.name.as_str());
+    section.field("policyName", policy_name);
     section.field("policy", format!("{policy:#}"));
     section.field("roleName", role.as_str());
     section.field("role", settings);
@@ -112,7 +117,7 @@ fn auth_config(service: &KeySource, issuer: &str) -> Value {
 }
 
 /// The subjects are in `bound_claims`, because `bound_subject` takes only one.
-fn role_settings(key: &TransitKey, tokens: &AcceptedTokens) -> Value {
+fn role_settings(key: &TransitKey, policy: &str, tokens: &AcceptedTokens) -> Value {
     let mut claims = Map::from_iter([("sub".to_owned(), json!(tokens.subjects))]);
     claims.extend(
         tokens
@@ -126,7 +131,7 @@ fn role_settings(key: &TransitKey, tokens: &AcceptedTokens) -> Value {
         "bound_audiences": [Kek::Vault(key.clone()).audience()],
         "bound_claims_type": "string",
         "bound_claims": claims,
-        "token_policies": [tokens.name],
+        "token_policies": [policy],
         "token_no_default_policy": true,
         "token_ttl": TOKEN_SECONDS,
         "token_max_ttl": TOKEN_SECONDS,
