@@ -50,6 +50,34 @@ pub async fn later_grants_keep_the_key_service_and_the_store(scene: &Scene) -> R
     let other_name = grant("wards", &["--key", "new.key", "--no-store"]);
     let other_name = refusal(scene, "birch", &other_name)?;
     assert!(other_name.contains("--key-in-service"), "{other_name}");
+    // Only the profile knows about a copy of the key.
+    fs::copy(birch.home.join("new.key"), birch.home.join("copy.key"))?;
+    let copied = refusal(scene, "birch", &grant("wards", &["--key", "copy.key", "--no-store"]))?;
+    assert!(copied.contains("--key-in-service"), "{copied}");
+    let widened = refusal(scene, "birch", &grant("visits", &["--key", "copy.key"]))?;
+    assert!(widened.contains("--replace"), "{widened}");
+
+    fs::write(birch.home.join("next.json"), "{}")?;
+    birch.cgs(
+        service,
+        &[
+            "contract",
+            "create",
+            "next",
+            "--file",
+            "next.json",
+            "--replaces",
+            CONTRACT,
+        ],
+    )?;
+    birch.cgs(service, &["data", "keygen", "next.key"])?;
+    let draft = refusal(
+        scene,
+        "birch",
+        &["data", "grant", "next", "visits", "--key", "next.key", "--no-store"],
+    )?;
+    assert!(draft.contains("--key-in-service"), "{draft}");
+
     service.log_in("laptop", "birch")?;
     fs::copy(birch.home.join("new.key"), service.home("laptop").join("data.key"))?;
     let no_vault = refusal(scene, "laptop", &grant("visits", &["--replace"]))?;

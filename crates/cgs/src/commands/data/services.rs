@@ -13,9 +13,12 @@ use crypto::{
     dataset::{GrantedFiles, TableGrant},
 };
 use owner_services::{Grant, Kek, KeyService, Network};
-use protocol::owner_access::OwnGrant;
+use protocol::{owner_access::OwnGrant, terms::Terms};
 use serde_json::{Map, Value};
-use workflows::owner_store::{OwnerTokenError, require_owner_tokens};
+use workflows::{
+    TextKind,
+    owner_store::{OwnerTokenError, require_owner_tokens},
+};
 
 use super::{
     kek_options::KekOptions,
@@ -26,7 +29,7 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Result, argument, usage},
 };
-use previous::{Location, PreviousGrant};
+use previous::{Custody, Location, PreviousGrant, oldest_version};
 use stored_file::LocationOptions;
 
 /// The options of `cgs data grant` and `cgs table publish` that concern the owner's services.
@@ -131,7 +134,7 @@ impl ServiceOptions {
             None => None,
         };
         let replaces_own_grant = match same_key {
-            Some(previous) if previous.transaction.is_some() => {
+            Some(previous) if previous.transaction.is_some() && !previous.is_widened_unknowingly(data) => {
                 last_change(data.contract, &previous.secret_id, session).await? == previous.transaction
             }
             _ => false,
@@ -178,7 +181,8 @@ impl ServiceOptions {
     /// Refuses to move a key between the service and a key service, unless the move is both requested and effective.
     fn check_custody(&self, data: &GrantedData<'_>, kek: Option<&Kek>, was_wrapped: bool, context: &Context) -> Result {
         let key = data.key_path.display();
-        let was_held = data.record.was_in_service(data.keys);
+        let custody = Custody::of(data, context)?;
+        let was_held = custody.was_in_service;
         match kek {
             Some(kek) if was_held && was_wrapped => context.note(format!(
                 "warning: the service has held {key} for another grant, so {kek} no longer controls all access to the \
@@ -191,7 +195,7 @@ impl ServiceOptions {
                      data keygen`, encrypt the data with it, and grant the new key with --replace"
                 ));
             }
-            None if !was_held && !self.key_in_service && data.record.was_in_key_service(data.keys) => {
+            None if !was_held && !self.key_in_service && custody.was_in_key_service => {
                 return Err(usage!(
                     "so far, {key} has been granted only through your key service. To keep it out of the service, \
                      pass --vault or --key-vault. To store it in the service, which cannot be undone, pass \
@@ -222,7 +226,18 @@ pub(super) fn token_error(why: OwnerTokenError, context: &Context) -> CliError {
 
 /// Returns what the service knows about the stored grant, if that grant names a key service or storage.
 async fn current_grant(data: &GrantedData<'_>, session: &Session) -> Result<Option<OwnGrant>> {
-    match session.owner_identity(data.contract).await {
+    let mut identity = session.owner_identity(data.contract).await;
+    // A contract that is not accepted yet will inherit the grants of the contract that it replaces.
+    if identity
+        .as_ref()
+        .is_err_and(|why| why.code() == Some("ContractNotFound"))
+    {
+        let terms = TextKind::Contract.read(session, data.contract).await?.terms;
+        if let Some(replaced) = terms.and_then(|terms| Terms::from_json_lossy(&terms).replaces) {
+            identity = session.owner_identity(&replaced).await;
+        }
+    }
+    match identity {
         Ok(identity) => Ok(identity.grants.into_iter().find(|grant| grant.name == data.name)),
         // The contract is not accepted yet, or the service is too old for such grants.
         Err(ClientError::Refused { status: 404, .. }) => Ok(None),
@@ -271,6 +286,7 @@ impl ChosenServices {
                 keys: fingerprints(data.keys),
                 key_service: self.grant.key.clone(),
                 location: self.location.clone(),
+                since: oldest_version(data.files),
             });
         }
         let in_record = KeyRecord::update(data.key_path, |record| {

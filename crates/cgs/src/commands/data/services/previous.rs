@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crypto::dataset::GrantedFiles;
 use owner_services::{KeyService, StoredFile};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::GrantedData;
 use crate::{
-    commands::data::record::grant_id,
+    commands::data::record::{fingerprints, grant_id},
     context::Context,
     error::{Result, usage},
 };
@@ -28,6 +29,40 @@ pub(super) struct PreviousGrant {
     pub(super) keys: BTreeSet<String>,
     pub(super) key_service: Option<KeyService>,
     pub(super) location: Location,
+    /// The result of [`oldest_version`] for the granted files.
+    pub(super) since: Option<u64>,
+}
+
+/// Where the grants that the profile or the key's record remembers have put a key.
+pub(super) struct Custody {
+    pub(super) was_in_service: bool,
+    pub(super) was_in_key_service: bool,
+}
+
+impl Custody {
+    /// Also consults the profile, because a key that was copied or is read from a pipe has no record.
+    pub(super) fn of(data: &GrantedData<'_>, context: &Context) -> Result<Self> {
+        let keys = fingerprints(data.keys);
+        let grants = grants_in_profile(context)?.into_values();
+        let grants = grants.filter_map(|grant| serde_json::from_value::<PreviousGrant>(grant).ok());
+        let (wrapped, held): (Vec<_>, Vec<_>) = grants
+            .filter(|grant| !grant.keys.is_disjoint(&keys))
+            .partition(|grant| grant.key_service.is_some());
+        Ok(Self {
+            was_in_service: !held.is_empty() || data.record.was_in_service(data.keys),
+            was_in_key_service: !wrapped.is_empty() || data.record.was_in_key_service(data.keys),
+        })
+    }
+}
+
+/// Returns the lowest version number that a grant allows, or `None` if it allows any file.
+pub(super) fn oldest_version(files: &GrantedFiles) -> Option<u64> {
+    match files {
+        GrantedFiles::Since { first, .. } => Some(first.number),
+        GrantedFiles::Table(table) => Some(table.since),
+        GrantedFiles::Only(_) => Some(u64::MAX),
+        _ => None,
+    }
 }
 
 /// What a grant says about the location of its file.
@@ -54,6 +89,12 @@ impl PreviousGrant {
                  the version that made the grant, or a later one"
             )
         })
+    }
+
+    /// Returns whether the new grant allows older files than this one, without the key's record knowing of this one.
+    pub(super) fn is_widened_unknowingly(&self, data: &GrantedData<'_>) -> bool {
+        let recorded = data.record.granted(data.contract, data.name);
+        oldest_version(data.files) < self.since && recorded.as_ref().and_then(oldest_version) != self.since
     }
 
     pub(super) fn save_in_profile(&self, data: &GrantedData<'_>, context: &Context) -> Result {
