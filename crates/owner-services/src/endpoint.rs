@@ -32,7 +32,10 @@ impl Endpoint {
     /// Fails unless `url` is an HTTPS URL without a user name, and `ca` consists of certificates and no private key.
     pub fn new(url: &str, ca: Option<&str>) -> Result<Self> {
         // A query string or a user name can contain a credential.
-        let shown = url.split(['?', '@']).next().unwrap_or_default();
+        let shown = match url.split_once('?').map_or(url, |(start, _)| start) {
+            _ if url.contains('@') => "the address",
+            start => start,
+        };
         let fix = "Use an address such as https://server.example:8200.";
         let parsed = Url::parse(url).map_err(|why| OwnerError::invalid(format!("{shown} is not a URL: {why}"), fix))?;
         if parsed.scheme() != "https" {
@@ -141,6 +144,7 @@ mod tests {
             "vault.example",
             "file:///etc",
             "https://ada:hunter2@vault.example",
+            "http://ada:hunter2@vault.example",
             "http://store.example/?sig=hunter2",
         ] {
             let refused = Endpoint::new(url, None).unwrap_err();
