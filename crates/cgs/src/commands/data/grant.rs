@@ -21,7 +21,7 @@ use crate::{
     commands::secret,
     context::{Context, Session},
     error::{CliError, Result, usage},
-    support::{files, local_api, new_file::InterruptibleWork},
+    support::{files, new_file::InterruptibleWork},
 };
 
 /// Arguments of `cgs data grant`.
@@ -219,7 +219,7 @@ pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) 
             ". The host of a node without a TEE can read it (check the nodes with `cgs service verify`)"
         };
         let read = if services.grant.key.is_some() || services.grant.stored.is_some() {
-            format!("read: http://{}/data/{id}", local_api::address())
+            format!("request /data/{id} from the sidecar")
         } else {
             format!("run: cgs data open {id} ENCRYPTED_FILE --to FOLDER")
         };
@@ -333,6 +333,9 @@ impl FilesOption {
         }
         let previous = record.granted(&args.contract, &name);
         let Some(newest) = record.newest(&name) else {
+            if let Some(first) = args.services.object_stem().and_then(|stem| record.newest(stem)) {
+                return Ok(GrantedFiles::Since { first, is_asked: true });
+            }
             // `--since` can select a file that has another name or was encrypted on another machine.
             let Some(GrantedFiles::Since { first, is_asked }) = previous else {
                 return Ok(GrantedFiles::Any);

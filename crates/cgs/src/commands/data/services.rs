@@ -51,6 +51,18 @@ pub(super) struct ServiceOptions {
     kek: KekOptions,
 }
 
+impl ServiceOptions {
+    /// Returns the name that the object selected with `--object` had when it was encrypted, unless it was renamed.
+    pub(super) fn object_stem(&self) -> Option<&str> {
+        self.location
+            .object
+            .as_deref()?
+            .rsplit('/')
+            .next()?
+            .strip_suffix(".age")
+    }
+}
+
 /// The data that is being granted.
 pub(super) struct GrantedData<'a> {
     pub(super) contract: &'a str,

@@ -35,7 +35,7 @@ const START_BYTES: usize = 192 << 10;
 pub(super) struct LocationOptions {
     /// Name of the encrypted file in your profile's store [default: the name of the granted file]
     #[arg(long, value_name = "NAME")]
-    object: Option<String>,
+    pub(super) object: Option<String>,
     /// HTTPS address of the encrypted file, instead of your profile's store. It can have a signature in its query
     /// string
     #[arg(long, value_name = "URL", conflicts_with = "object")]
