@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use strict_input::visible::one_line;
+use strict_input::visible::{one_line, visible};
 
 /// Maximum number of characters of a failure's description. It can quote a server that a distrusted party controls.
 const MAX_DETAIL_CHARS: usize = 500;
@@ -76,12 +76,13 @@ impl OwnerError {
     /// credentials that they sent, because short ones are not recognised.
     pub fn new(step: Step, cause: Cause, detail: impl AsRef<str>, fix: impl Into<String>) -> Self {
         let detail = without_credentials(detail.as_ref());
-        let detail: String = one_line(&detail).chars().take(MAX_DETAIL_CHARS).collect();
+        let detail: String = visible(&one_line(&detail)).chars().take(MAX_DETAIL_CHARS).collect();
         Self {
             step,
             cause,
             detail: detail.trim_end_matches(['.', ' ']).to_owned(),
-            fix: fix.into(),
+            // A fix can repeat settings from the grant.
+            fix: visible(&one_line(&fix.into())).into_owned(),
         }
     }
 

@@ -13,6 +13,7 @@ use client::{API_VERSION, Answer, Body, ClientError, Member, Reason, RefusalCaus
 use http::Method;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
+use strict_input::visible::{one_line, visible};
 
 use crate::{
     CleanRoom, Committed, Result, Secret, SidecarError,
@@ -515,7 +516,7 @@ impl CleanRoom {
         let id = secret.split_once('_').map_or(secret, |(owner, _)| owner);
         let members = self.members().await.and_then(|members| parse_members(&members.value));
         let member = members.iter().flatten().find(|member| member.id == id);
-        strict_input::visible::one_line(member.and_then(Member::name).unwrap_or(id)).into_owned()
+        visible(&one_line(member.and_then(Member::name).unwrap_or(id))).into_owned()
     }
 }
 
