@@ -96,6 +96,13 @@ async fn pending_items_are_notified_once() -> Result<()> {
         "{news:#}"
     );
 
+    // The agent records a notification only after the webhook has accepted it, and would repeat it if killed before.
+    let history = stage.directory.join("agent/profiles/.agent/news.json");
+    wait_until(
+        "the record",
+        || Ok(std::fs::read_to_string(&history)?.contains("study")),
+    )
+    .await?;
     drop(agent);
     let agent = stage.agent(&arguments, &[])?;
     let metrics = || Ok::<_, suites::Failure>(body_text(&agent.ask("GET", "/metrics", None)?));

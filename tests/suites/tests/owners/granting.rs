@@ -39,7 +39,7 @@ pub async fn later_grants_keep_the_key_service_and_the_store(scene: &Scene) -> R
     // Wrapping again gives another ciphertext, which is still a grant of the same key.
     birch.grant(service, "visits", &birch.vault_proxy, &[])?;
 
-    let mut renamed = grant("stays", &["--object", "visits.csv.age", "--output", "json"]);
+    let mut renamed = grant("renamed", &["--object", "visits.csv.age", "--output", "json"]);
     renamed.extend(vault_options(&birch.vault_proxy));
     let granted: serde_json::Value = serde_json::from_str(&birch.cgs(service, &renamed)?)?;
     assert_eq!(

@@ -36,8 +36,10 @@ const PAGE_TIMEOUT_SECS: &str = "180";
 const MEMBERS: [&str; 4] = ["ada", "birch", "cedar", "helio"];
 /// Pages that are tested elsewhere: by `tests/cluster/guide.py`, which has a machine for each node, and by
 /// `tests/packages/test_guide.py`. The commands for tables and questions are in `tests/packages/answers.sh`, which runs
-/// a query engine. The `owners` suite has the servers for the tutorial on owners' keys.
-const TESTED_ELSEWHERE: [&str; 7] = [
+/// a query engine. The `owners` suite has the servers for the tutorial on owners' keys, and for the commands in the
+/// owners' guide.
+const TESTED_ELSEWHERE: [&str; 8] = [
+    "docs/members/own-services.md",
     "docs/tutorials/owner-keys.md",
     "docs/tutorials/first-workload.md",
     "docs/tutorials/private-query.md",
