@@ -228,8 +228,9 @@ fn drill_compares_copy_with_running_service() {
         (0, &written["version"]),
         "{behind:#}"
     );
-    // The first transaction that this backup lacks is the restart, in a later view.
-    let (code, early) = drill(&member, "early --max-loss 2h");
+    // The first transaction that the stopped node's disk lacks is the restart, in a later view. A backup would not do,
+    // because the node can commit a transaction of its own between the backup and its stop.
+    let (code, early) = drill(&member, "disk --max-loss 2h");
     let id = |id: &Value| id.as_str().unwrap().parse::<client::TxId>().unwrap();
     let (last, lost) = (
         id(&early["remains"]["lastTransactionId"]),
