@@ -70,20 +70,21 @@ impl CleanRoom {
             DataKeyRef::Member { owner, name } => self.secret_id(owner, name).await,
             DataKeyRef::Secret(id) => Ok(id.clone()),
         };
-        let refusal = match &id {
-            Ok(id) => match self.open_with_services(id, file, None).await {
-                Err(why) if names_no_store(&why) => Some(why),
-                opened => return opened,
-            },
-            Err(_) => None,
+        // Without a data location, only an owner's storage could have been meant, so an unknown owner or grant is a
+        // better explanation than the missing file.
+        let id = match id {
+            Ok(id) => id,
+            Err(why) if places.is_empty() => return Err(why),
+            Err(why) => return find_on_host(places, key, file).await.and(Err(why)),
         };
-        let files = find_on_host(places, key, file).await;
-        match (id, files, refusal) {
-            (Ok(id), Ok(files), _) => self.open_files(&id, files).await,
-            // Without a data location, only an owner's storage could have been meant, so report why there is none.
-            (Ok(_), Err(_), Some(why)) if places.is_empty() && why.has_code("SecretNotFound") => Err(why),
-            (Err(why), files, _) if files.is_ok() || places.is_empty() => Err(why),
-            (_, Err(why), _) | (Err(why), ..) => Err(why),
+        let refusal = match self.open_with_services(&id, file, None).await {
+            Err(why) if names_no_store(&why) => why,
+            opened => return opened,
+        };
+        match find_on_host(places, key, file).await {
+            Ok(files) => self.open_files(&id, files).await,
+            Err(_) if places.is_empty() && refusal.has_code("SecretNotFound") => Err(refusal),
+            Err(why) => Err(why),
         }
     }
 
