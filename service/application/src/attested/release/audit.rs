@@ -88,7 +88,7 @@ fn wrong_subject(lineage: &Lineage, record: &Value) -> Option<String> {
         let is_taken = record.text("kind") == Some("token") && is_owners;
         return is_taken.then(|| format!("the token's subject {subject:?} is reserved for a data owner's services"));
     }
-    let owner = record.text("item").unwrap_or_default().split('_').next()?;
+    let owner = secrets::grants::owner_of(record.text("item").unwrap_or_default());
     let (first, _) = lineage.all().next_back()?;
     let expected = owner_subject(owner, first, record.get("trustedHost").is_some());
     (subject != expected).then(|| format!("the tokens' subject is {subject:?}, but the grant requires {expected:?}"))
