@@ -54,8 +54,8 @@ class Sources:
                 way_out = f"Use the name of a published table, such as {next(iter(self.read))}."
             raise line.refused(f"There is no table named {shown(name)}.", way_out)
         for other in self.read.values():
-            if (other.person_kind == "id") != (table.person_kind == "id"):
-                text = f"{other.name} identifies people by {other.person_kind}, but {name} uses {table.person_kind}."
+            if other.join_key != table.join_key:
+                text = f"{other.name} identifies people by {other.join_key}, but {name} uses {table.join_key}."
                 raise line.refused(text, "Use the same kind of person column in both table descriptions.")
         if len(self.read) == MOST_TABLES:
             raise line.refused(f"The analysis uses more than {MOST_TABLES} tables.", "Use fewer tables.")

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import date
 from typing import Any, Literal, cast, get_args
 
-PersonKind = Literal["id", "email", "email-sha256"]
+PersonKind = Literal["id", "email", "email-sha256", "phone", "phone-sha256"]
 
 MOST_COLUMNS = 256
 DEFAULT_MOST_ROWS = 1000
@@ -18,6 +18,7 @@ LARGEST_MOST_ROWS = 10_000
 """Upper limit of `mostRows`. A party writes its own description, so it could otherwise lift the cap."""
 MOST_CHOICES = 1000
 MOST_CHOICE_CHARACTERS = 200
+MOST_DECIMALS = 6
 MOST_INTEGER = (1 << 53) - 1
 """Largest number that every reader of JSON keeps."""
 
@@ -26,6 +27,13 @@ DAY = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 
 FOR_FILES = {"from", "written"}
 """Members of columns that say what they are called and how they are written in the owner's files."""
+MATCHING_RULES: dict[str, tuple[object, ...]] = {
+    "gmail": (False, True),
+    "case": ("ignore", "keep"),
+    "spaces": ("keep", "remove"),
+    "leadingZeros": ("keep", "remove"),
+}
+"""The values of each normalisation rule in `person.matching`, with the default first."""
 
 
 class TableRefusedError(ValueError):
@@ -53,6 +61,8 @@ class Texts:
     """A column whose values are among some choices."""
 
     choices: tuple[str, ...]
+    other: str | None = None
+    """The choice that replaces any unlisted value."""
 
     @property
     def width(self) -> int:
@@ -62,12 +72,18 @@ class Texts:
 
 @dataclass(frozen=True)
 class Integers:
-    """A column of whole numbers."""
+    """A numeric column. With decimals, the bounds and values are scaled, so that 6.5 with two decimals is 650."""
 
     least: int
     most: int
     is_clamped: bool = False
-    """Whether a value outside the range was cut to the nearest bound when the owner encrypted the file."""
+    """Whether a value outside the range counts as the nearest bound. Otherwise it is a missing value."""
+    decimals: int = 0
+
+    @property
+    def scale(self) -> int:
+        """The stored integer that represents 1."""
+        return int(10**self.decimals)
 
     @property
     def width(self) -> int:
@@ -76,6 +92,21 @@ class Integers:
 
 
 Column = Dates | Texts | Integers
+
+
+@dataclass(frozen=True)
+class JoinKey:
+    """How a table identifies people. Two tables can be joined only if their keys are equal."""
+
+    family: str
+    """`id`, `email` or `phone`. A hashed key is in the same family as the key itself."""
+    rules: tuple[tuple[str, object], ...] = ()
+    """The normalisation rules that differ from their defaults."""
+
+    def __str__(self) -> str:
+        """Returns the key as refusals describe it, such as `id (case: keep)`."""
+        rules = ", ".join(f"{name}: {str(value).lower()}" for name, value in self.rules)
+        return f"{self.family} ({rules})" if rules else self.family
 
 
 @dataclass(frozen=True)
@@ -96,6 +127,13 @@ class Table:
     columns: Mapping[str, Column]
     most_rows: int = DEFAULT_MOST_ROWS
     """The most rows that are kept of one person."""
+    matching: tuple[tuple[str, object], ...] = ()
+    """The normalisation rules of the person column that differ from their defaults."""
+
+    @property
+    def join_key(self) -> JoinKey:
+        """How the table identifies people."""
+        return JoinKey(self.person_kind.removesuffix("-sha256"), self.matching)
 
     @property
     def when(self) -> str | None:
@@ -114,7 +152,7 @@ class Table:
         for field in ("data", "budget"):
             if not isinstance(fields[field], str) or not fields[field].strip():
                 raise TableRefusedError(field, "must be a non-empty string")
-        person = members(fields["person"], "person", {"column", "kind"}, FOR_FILES)
+        person = members(fields["person"], "person", {"column", "kind"}, FOR_FILES | {"matching"})
         if person["kind"] not in get_args(PersonKind):
             raise TableRefusedError("person.kind", f"must be one of {', '.join(get_args(PersonKind))}")
         columns = columns_of(fields["columns"], checked_name(person["column"], "person.column"))
@@ -129,6 +167,7 @@ class Table:
             day=day,
             columns=columns,
             most_rows=most_rows_of(fields.get("mostRows")),
+            matching=matching_of(person.get("matching", {})),
         )
 
 
@@ -150,6 +189,19 @@ def checked_name(name: object, field: str) -> str:
     return name
 
 
+def matching_of(value: object) -> tuple[tuple[str, object], ...]:
+    """Reads the normalisation rules. `region` only says how a file writes phone numbers, so joins ignore it."""
+    given = members(value, "person.matching", set(), {*MATCHING_RULES, "region"})
+    rules = []
+    for name, allowed in MATCHING_RULES.items():
+        rule = given.get(name, allowed[0])
+        if rule not in allowed:
+            raise TableRefusedError(f"person.matching.{name}", f"must be {' or '.join(map(str, allowed)).lower()}")
+        if rule != allowed[0]:
+            rules.append((name, rule))
+    return tuple(rules)
+
+
 def columns_of(value: object, person: str) -> dict[str, Column]:
     """Reads the columns beside that of the person."""
     if not isinstance(value, dict):
@@ -162,13 +214,15 @@ def columns_of(value: object, person: str) -> dict[str, Column]:
 
 
 def column_of(value: object, field: str) -> Column:
-    """Reads the description of a column. `other` and `clamp` were applied when the owner encrypted the file."""
+    """Reads the description of a column."""
     kind = value.get("type") if isinstance(value, dict) else None
     if kind == "text":
-        return Texts(choices_of(members(value, field, {"type", "choices"}, FOR_FILES | {"other"})["choices"], field))
+        fields = members(value, field, {"type", "choices"}, FOR_FILES | {"other"})
+        choices = choices_of(fields["choices"], field)
+        return Texts(choices, fields["other"] if fields.get("other") in choices else None)
     if kind not in ("date", "integer"):
         raise TableRefusedError(f"{field}.type", "must be date, integer or text")
-    bounds = members(value, field, {"type", "least", "most"}, FOR_FILES | {"clamp"})
+    bounds = members(value, field, {"type", "least", "most"}, FOR_FILES | {"clamp", "decimals"})
     least = bounds["least"]
     most = bounds["most"]
     column: Column
@@ -179,9 +233,13 @@ def column_of(value: object, field: str) -> Column:
             raise TableRefusedError(field, "least and most must be dates such as 2025-01-31")
         column = Dates(first, last)
     else:
-        if not (is_integer(least) and is_integer(most)):
-            raise TableRefusedError(field, "least and most must be integers below 2^53")
-        column = Integers(least, most, is_clamped=bounds.get("clamp") is True)
+        decimals = bounds.get("decimals", 0)
+        if not is_integer(decimals) or not 0 <= decimals <= MOST_DECIMALS:
+            raise TableRefusedError(f"{field}.decimals", f"must be a whole number from 0 to {MOST_DECIMALS}")
+        scale = 10**decimals
+        if not all(is_integer(bound) and is_integer(bound * scale) for bound in (least, most)):
+            raise TableRefusedError(field, "least and most must be integers below 2^53, including their decimals")
+        column = Integers(least * scale, most * scale, is_clamped=bounds.get("clamp") is True, decimals=decimals)
     if column.width < 0:
         raise TableRefusedError(field, "least must not exceed most")
     return column
