@@ -20,12 +20,16 @@ pub const DEFAULT_ROW_LIMIT: u32 = 1000;
 /// Upper bound for a description's per-person row limit. With more rows, a query's running time could reveal whether a
 /// particular person is in the table.
 pub const MAX_ROW_LIMIT: u32 = 10_000;
+/// Maximum number of decimal places in a number column.
+pub const MAX_DECIMALS: u8 = 6;
 /// The catch-all choice that is proposed for unlisted values.
 pub(crate) const OTHER: &str = "other";
 
 const MAX_COLUMNS: usize = 256;
 /// Maximum number of choices in a text column. An answer cannot have more groups than this.
 pub(crate) const MAX_CHOICES: usize = 1000;
+/// Maximum number of missing-value codes in a column.
+const MAX_MISSING_CODES: usize = 32;
 /// Maximum length of a choice, in characters.
 const MAX_CHOICE_CHARS: usize = 200;
 /// Maximum length of a column name, in bytes.
@@ -100,6 +104,13 @@ pub enum Column {
         /// The date format in data files, needed if the dates are ambiguous.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         written: Option<DateForm>,
+        /// The IANA time zone, such as `Europe/Berlin`, in which a time with a UTC offset is assigned to a day. If
+        /// `None`, the offset is ignored.
+        #[serde(default, rename = "timeZone", skip_serializing_if = "Option::is_none")]
+        time_zone: Option<String>,
+        /// Codes that data files write instead of a missing value, such as `9999-12-31`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        missing: Vec<String>,
     },
     /// Strings from a fixed list.
     Text {
@@ -112,20 +123,29 @@ pub enum Column {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         from: Option<String>,
     },
-    /// Integers within a range.
+    /// Integers or fixed-point numbers within a range.
     Integer {
+        /// Lower bound, in the column's own unit regardless of `decimals`.
         least: i64,
+        /// Upper bound, in the column's own unit regardless of `decimals`.
         most: i64,
+        /// Number of decimal places that are kept, from 1 to [`MAX_DECIMALS`]. Zero means whole numbers, and is omitted
+        /// in JSON.
+        #[serde(default, skip_serializing_if = "is_zero")]
+        decimals: u8,
         /// Whether an out-of-range value is clamped to the nearest bound instead of being an error.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         clamp: bool,
         /// The column's header in data files, if it differs from the column name.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         from: Option<String>,
-        /// The number format in data files, needed if the separators are ambiguous. If it is set, fractional values are
-        /// rounded.
+        /// The number format in data files, needed if the separators are ambiguous. If neither this field nor `decimals`
+        /// is set, a fractional value is an error instead of being rounded.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         written: Option<NumberForm>,
+        /// Codes that data files write instead of a missing value, such as `-99`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        missing: Vec<String>,
     },
 }
 
@@ -293,15 +313,43 @@ impl Column {
         }
     }
 
+    /// Returns the codes that data files write instead of a missing value in this column.
+    #[must_use]
+    pub fn missing_codes(&self) -> &[String] {
+        match self {
+            Self::Date { missing, .. } | Self::Integer { missing, .. } => missing,
+            Self::Text { .. } => &[],
+        }
+    }
+
     fn check(&self) -> Result<(), String> {
+        let codes = self.missing_codes();
+        if codes.len() > MAX_MISSING_CODES || !codes.iter().all(|code| can_be_choice(code)) {
+            return Err(format!(
+                "missing must list at most {MAX_MISSING_CODES} codes, such as \"-99\", each with no tabs, line breaks \
+                 or surrounding spaces"
+            ));
+        }
         match self {
             Self::Date { least, most, .. } => {
                 let is_right = is_day(least) && is_day(most) && least <= most;
                 let wrong = "least and most must be dates such as 2025-01-31, and least must not be later than most";
                 is_right.then_some(()).ok_or_else(|| wrong.into())
             }
+            Self::Integer { decimals, .. } if *decimals > MAX_DECIMALS => {
+                Err(format!("decimals must be at most {MAX_DECIMALS}, but is {decimals}"))
+            }
+            Self::Integer {
+                least, most, decimals, ..
+            } if *decimals > 0 && !(fits_decimals(*least, *decimals) && fits_decimals(*most, *decimals)) => {
+                Err(format!(
+                    "with {decimals} decimals, least and most must be at most {} in magnitude. Use fewer decimals or a \
+                 narrower range",
+                    MAX_INTEGER / decimal_scale(*decimals)
+                ))
+            }
             Self::Integer { least, most, .. } => {
-                let is_kept = |number: &i64| number.unsigned_abs() <= MAX_INTEGER.unsigned_abs();
+                let is_kept = |number: &i64| fits_decimals(*number, 0);
                 let is_right = is_kept(least) && is_kept(most) && least <= most;
                 let wrong = "least and most must be whole numbers below 2^53, and least must not be greater than most";
                 is_right.then_some(()).ok_or_else(|| wrong.into())
@@ -316,6 +364,21 @@ impl Column {
             Self::Text { choices, .. } => check_choices(choices),
         }
     }
+}
+
+/// Returns the factor that turns a number with `decimals` decimal places into an integer.
+#[must_use]
+pub fn decimal_scale(decimals: u8) -> i64 {
+    10_i64.saturating_pow(decimals.into())
+}
+
+/// Returns whether clean rooms can store `bound` as a scaled integer with `decimals` decimal places.
+pub(crate) fn fits_decimals(bound: i64, decimals: u8) -> bool {
+    bound.saturating_mul(decimal_scale(decimals)).unsigned_abs() <= MAX_INTEGER.unsigned_abs()
+}
+
+fn is_zero(decimals: &u8) -> bool {
+    *decimals == 0
 }
 
 /// Returns the choice that equals `other`, ignoring case. That choice is the natural replacement for unlisted values.

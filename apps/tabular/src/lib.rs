@@ -29,7 +29,8 @@ mod warning;
 
 pub use conversion::{ConversionSummary, convert, convert_leaving_out};
 pub use description::{
-    Column, DEFAULT_ROW_LIMIT, InvalidTable, MAX_ROW_LIMIT, Person, Rows, Table, find_other_choice, is_name,
+    Column, DEFAULT_ROW_LIMIT, InvalidTable, MAX_DECIMALS, MAX_ROW_LIMIT, Person, Rows, Table, decimal_scale,
+    find_other_choice, is_name,
 };
 pub use file::FileError;
 pub use formats::{DateForm, NumberForm, PersonKind};

@@ -242,6 +242,8 @@ impl ColumnStatistics {
                 clamp: true,
                 from,
                 written,
+                time_zone: None,
+                missing: Vec::new(),
             };
             return Ok((column, reading.histogram.outside((first, last))));
         }
@@ -257,6 +259,8 @@ impl ColumnStatistics {
                 clamp: true,
                 from,
                 written: written.to_number_form(separator),
+                decimals: 0,
+                missing: Vec::new(),
             };
             return Ok((column, outside.max().unwrap_or_default()));
         }

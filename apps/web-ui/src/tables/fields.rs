@@ -392,6 +392,8 @@ impl ColumnFields {
                     clamp: true,
                     from,
                     written,
+                    time_zone: None,
+                    missing: Vec::new(),
                 })
             }
             ColumnFieldKind::Integer => {
@@ -412,6 +414,8 @@ impl ColumnFields {
                     clamp: true,
                     from,
                     written,
+                    decimals: 0,
+                    missing: Vec::new(),
                 })
             }
             _ => {

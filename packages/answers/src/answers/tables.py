@@ -25,7 +25,7 @@ MOST_INTEGER = (1 << 53) - 1
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}")
 DAY = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 
-FOR_FILES = {"from", "written"}
+FOR_FILES = {"from", "written", "timeZone", "missing"}
 """Members of columns that say what they are called and how they are written in the owner's files."""
 MATCHING_RULES: dict[str, tuple[object, ...]] = {
     "gmail": (False, True),
