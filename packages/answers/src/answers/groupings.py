@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from .plan import Bands, Choices, Grouping, Months, Presence
-from .ranges import whole_number
+from .plan import Bands, Choices, Grouping, Layout, Months, Presence
+from .ranges import number_text, scaled_number
 from .sources import FoundValue, Sources
 from .tables import Dates, Integers, Texts
 from .words import Line, RefusedError
@@ -36,45 +36,64 @@ def months(line: Line, found: FoundValue, column: Dates, most: int) -> Months:
 
 
 def bands(line: Line, found: FoundValue, column: Integers, most: int) -> Bands:
-    """Reads `each N`, with `to N` where the last band begins."""
-    is_total = found.value.pick == "total"
-    # Nobody can have less: people without rows have the total 0.
+    """Reads the bands of a numeric column."""
+    layout = layout_of(line, column, most, is_total=found.value.pick == "total")
+    return Bands(found.value, layout, tuple(label(*band, column.decimals) for band in layout.ranges))
+
+
+def layout_of(line: Line, column: Integers, most: int, *, is_total: bool, allows_from: bool = False) -> Layout:
+    """Reads `each WIDTH`, then optionally `from START` and `to TOP`, up to the end of the line."""
+    # People without rows have the total 0.
     least = min(column.least, 0) if is_total else column.least
-    width = nice_width(least, column.most)
-    end = f" to {column.most}" if is_total else ""
+    is_open_below = is_total and column.least < 0
+    end = f" to {column.most // column.scale}" if is_total else ""
+    width = nice_width(least // column.scale, column.most // column.scale)
     way_out = f"For example, write `{line.said()} each {width}{end}`."
+
+    def number(what: str) -> int:
+        return scaled_number(line, line.expect(what, way_out), column.decimals)
+
     if line.takes("each") is None:
         raise line.refused("To group by a numeric column, you must give a band width.", way_out)
-    each = whole_number(line, line.expect("a band width", way_out))
-    top = None
-    if line.takes("to") is not None:
-        top = whole_number(line, line.expect("the start of the last band", way_out))
+    each = number("a band width")
+    origin = number("the start of the first band") if allows_from and line.takes("from") else None
+    top = number("the start of the last band") if line.takes("to") else None
     line.end(way_out)
     if each < 1:
-        raise line.refused("The band width must be at least 1.", way_out)
+        raise line.refused(f"The band width must be at least {number_text(1, column.decimals)}.", way_out)
     if is_total and top is None:
         raise line.refused("A total has no known maximum, so you must specify where the last band starts.", way_out)
-    start = least // each * each
-    if top is not None and top <= start:
-        raise line.refused(f"The last band must start at {start + 1} or higher.", way_out)
+    if origin is not None and not is_total and origin > column.most:
+        raise line.refused(f"The first band must start at {column.most // column.scale} or lower.", way_out)
+    if origin is not None and (origin > least or is_open_below):
+        is_open_below = True
+        start = origin - each
+    else:
+        start = least - (least - (origin or 0)) % each
+    lowest_top = max(start, start if origin is None else origin) + 1
+    if top is not None and top < lowest_top:
+        raise line.refused(
+            f"The last band must start at {number_text(lowest_top, column.decimals)} or higher.", way_out
+        )
     if top is not None and not is_total and top > column.most:
         top = None
     last = column.most + 1 if top is None else top
     count = -((start - last) // each) + (top is not None)
     if count > most:
         raise too_many(line, count, most, "Use wider bands.")
-    starts = range(start, last, each)
-    labels = [label(max(one, least), min(one + each, last) - 1) for one in starts]
-    if is_total and column.least < 0:
-        labels[0] = f"below {min(start + each, last)}"
-    if top is not None:
-        labels.append(f"{top} or more")
-    return Bands(found.value, start, each, top, tuple(labels))
+    ranges: list[tuple[int | None, int | None]] = [(one, min(one + each, last) - 1) for one in range(start, last, each)]
+    ranges[0] = (None if is_open_below else least, ranges[0][1])
+    return Layout(start, each, top, tuple(ranges if top is None else [*ranges, (top, None)]))
 
 
-def label(least: int, most: int) -> str:
-    """Returns the name of a band."""
-    return str(least) if least == most else f"{least} to {most}"
+def label(least: int | None, most: int | None, decimals: int) -> str:
+    """Returns the name of a band, which can be open at one end."""
+    if most is None:
+        return f"{number_text(least or 0, decimals)} or more"
+    if least is None:
+        return f"below {number_text(most + 1, decimals)}"
+    first = number_text(least, decimals)
+    return first if least == most else f"{first} to {number_text(most, decimals)}"
 
 
 def nice_width(least: int, most: int) -> int:

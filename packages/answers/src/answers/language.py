@@ -16,7 +16,7 @@ from itertools import product
 
 from .groupings import grouping_of, too_many
 from .plan import Filter, Grouping, Plan, Presence, Query, Step, Sum, Value
-from .ranges import range_of, whole_number
+from .ranges import range_of, range_text, whole_number
 from .sources import Sources
 from .tables import Integers, Table, Texts
 from .words import PLACE, Line, RefusedError, listed, shown
@@ -171,20 +171,21 @@ class Reader:
             raise line.refused(
                 f"{found.name} is not a numeric column.", f"Use one of {listed(self._sources.numbers())}."
             )
-        way_out = bounds_hint(line.said(), column, found.value)
+        way_out = bounds_hint(line.said(), column, is_total=found.value.pick == "total")
         if (start := line.next()) is None:
             raise line.refused("The sum needs a lower and an upper bound.", way_out)
-        least = whole_number(line, start.text)
+        # The answer reports the bounds as integers, so they cannot have decimals.
+        least = whole_number(line, start.text) * column.scale
         if line.takes("to") is None:
             raise line.refused("The sum needs an upper bound.", way_out)
-        most = whole_number(line, line.expect("an upper bound", way_out))
+        most = whole_number(line, line.expect("an upper bound", way_out)) * column.scale
         line.end(way_out)
         if found.value.pick != "total":
             least = max(least, column.least)
             most = min(most, column.most)
         if least >= most:
             raise line.refused("The bounds must allow at least two different values.", way_out)
-        self._sum = Sum(least, most)
+        self._sum = Sum(least, most, column.decimals)
         self._summed = found.value
 
     def plan(self) -> Plan:
@@ -240,12 +241,12 @@ class Reader:
         return tables
 
 
-def bounds_hint(start: str, column: Integers, value: Value) -> str:
+def bounds_hint(start: str, column: Integers, *, is_total: bool) -> str:
     """Says how to write the bounds of a sum. It proposes none for a total, since a column describes single rows."""
     cut = "Values outside the bounds are capped at the nearest bound, and the margin of error covers only the noise"
-    if value.pick == "total":
+    if is_total:
         return f"Write `{start} LEAST to MOST`, where the bounds apply to each person's total across all rows. {cut}."
-    return f"For example, write `{start} {column.least} to {column.most}`. {cut}."
+    return f"For example, write `{start} {range_text(column)}`. {cut}."
 
 
 def choice_of(line: Line, name: str, column: Texts) -> tuple[int, int]:

@@ -73,14 +73,23 @@ class Months:
 
 
 @dataclass(frozen=True)
-class Bands:
-    """A group for each band of numbers. The first one also has all lower numbers."""
+class Layout:
+    """Bands of equal width, in scaled numbers. The first band also contains all lower numbers."""
 
-    value: Value
     start: int
     each: int
     top: int | None
-    """Where the last band begins, which has all higher numbers."""
+    """The start of the last band, if that band contains all higher numbers."""
+    ranges: tuple[tuple[int | None, int | None], ...]
+    """The lowest and highest number in each band, or None at an open end."""
+
+
+@dataclass(frozen=True)
+class Bands:
+    """A group for each band of numbers."""
+
+    value: Value
+    layout: Layout
     labels: tuple[str, ...]
 
 
@@ -89,10 +98,12 @@ Grouping = Presence | Choices | Months | Bands
 
 @dataclass(frozen=True)
 class Sum:
-    """The bounds within which a person counts in a sum."""
+    """The bounds within which a person counts in a sum, scaled like the column."""
 
     least: int
     most: int
+    decimals: int = 0
+    """The column's decimals. The bounds are always whole numbers in the column's unit."""
 
     @property
     def middle(self) -> int:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from .plan import Bands, Choices, Grouping, Months, Plan, Presence, Value
+from .plan import Choices, Grouping, Layout, Months, Plan, Presence, Value
 from .tables import Dates, Integers
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ class People:
         if isinstance(grouping, Months):
             # This counts the ends of months between two days.
             return f"date_diff('month', DATE '{grouping.least}', DATE '{grouping.least}' + {value}::INTEGER)"
-        return band_number(grouping, value)
+        return band_number(grouping.layout, value)
 
     def centred_value(self) -> str:
         """Returns what a person adds to the sum. Leaves out people without a value."""
@@ -175,9 +175,9 @@ class People:
         return f"{source}_{values.index(value)}"
 
 
-def band_number(bands: Bands, value: str) -> str:
+def band_number(bands: Layout, value: str) -> str:
     """Returns the place of a number's band."""
-    last = len(bands.labels) - 1
+    last = len(bands.ranges) - 1
     end = bands.start + bands.each * (last + 1) - 1 if bands.top is None else bands.top
     number = f"({between(value, bands.start, end)} - {bands.start}) // {bands.each}"
     if bands.top is None:
