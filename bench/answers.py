@@ -96,6 +96,8 @@ class Settings:
     threads: int
     asked: int = 3
     """How often the question is asked; its time is the median."""
+    uses_sha256: bool = False
+    """Whether the addresses are hashed, as they are for a join with a table of hashed addresses."""
 
 
 def with_answers(settings: Settings) -> Measured:
@@ -104,7 +106,7 @@ def with_answers(settings: Settings) -> Measured:
         began = time.monotonic()
         for name, table in TABLES.items():
             with (settings.folder / name).open("rb") as rows:
-                database.load(table, rows)
+                database.load(table, rows, uses_sha256=settings.uses_sha256)
         loaded = time.monotonic() - began
         plan = parse(QUESTION, {}, TABLES)
         ask, people = asked(settings.asked, lambda: sum(group.people for group in counts(database, plan)))
@@ -189,6 +191,8 @@ def main() -> None:
         show("the same in DuckDB alone", size, options.memory, alone)
         if answers.people != alone.people:
             sys.exit(f"the answers differ: {answers.people} and {alone.people} people")
+        hashed = in_a_process(with_answers, replace(ample, uses_sha256=True))
+        show("for a join with hashed addresses", size, options.memory, hashed)
         show("with little memory", size, options.little, in_a_process(with_answers, little))
         if options.times > 1:
             size = write_rows(folder, options.rows * options.times, options.people * options.times)

@@ -182,3 +182,63 @@ def test_statements_reach_nothing_else(database: Database, tmp_path: Path) -> No
         with pytest.raises(Exception, match="Error"):
             database.select(statement, 5)
     assert sorted(path.name for path in tmp_path.iterdir()) == ["secret.csv"]
+
+
+def table_of(name: str, person: dict[str, object], **columns: object) -> Table:
+    description = {"data": "a/b", "budget": "p", "person": {"column": "who", **person}, "rows": "one"}
+    return Table.of(name, {**description, "columns": columns})
+
+
+def stored_values(database: Database, table: Table, column: str, fields: list[str]) -> list[int | None]:
+    found = []
+    for field in fields:
+        database.load(table, io.BytesIO(f"who\t{column}\na\t{field}\n".encode()))
+        stored = database.stored(table)
+        [(value,)] = database.select(f"SELECT {stored.column(column)} FROM {stored.name}", 5)
+        found.append(value)
+    return found
+
+
+def test_decimals_load_exactly(database: Database) -> None:
+    table = table_of("labs", {"kind": "id"}, level={"type": "integer", "decimals": 2, "least": -1, "most": 20})
+    fields = ["6.50", "-0.25", "0.00", "20.00", "20.01", "6.5", "6.505", ""]
+    assert stored_values(database, table, "level", fields) == [750, 75, 100, 2100, None, None, None, None]
+
+
+def test_file_of_a_wider_description_is_folded_and_clamped(database: Database) -> None:
+    ward = {"type": "text", "choices": ["heart", "other"], "other": "other"}
+    assert stored_values(database, table_of("a", {"kind": "id"}, ward=ward), "ward", ["heart", "skin", ""]) == [
+        0,
+        1,
+        None,
+    ]
+    age = {"type": "integer", "least": 10, "most": 90, "clamp": True}
+    assert stored_values(database, table_of("b", {"kind": "id"}, age=age), "age", ["5", "120", ""]) == [0, 80, None]
+
+
+@pytest.mark.parametrize(("matching", "people"), [({}, 1), ({"case": "keep"}, 2)])
+@pytest.mark.parametrize("uses_sha256", [False, True])
+def test_case_sensitive_ids_stay_apart(
+    database: Database, matching: dict[str, str], people: int, uses_sha256: bool
+) -> None:
+    table = table_of("leads", {"kind": "id", "matching": matching})
+    database.load(table, io.BytesIO(b"who\n001aB\n\n001Ab\n"), uses_sha256=uses_sha256)
+    assert answer(database, "people in leads", table) == [(people,)]
+
+
+def test_phone_numbers_join_their_hashes(database: Database) -> None:
+    phones = table_of("phones", {"kind": "phone", "matching": {"region": "DE"}})
+    hashes = table_of("hashes", {"kind": "phone-sha256"})
+    database.load(phones, io.BytesIO(b"who\n+49301234567\n+49307654321\n"))
+    database.load(hashes, io.BytesIO(f"who\n{hashlib.sha256(b'+49301234567').hexdigest()}\n".encode()))
+    assert answer(database, "people in phones and hashes", phones, hashes) == [(1,)]
+
+
+def test_loading_leaves_no_file_in_a_folder_with_an_unusual_name(tmp_path: Path) -> None:
+    folder = tmp_path / "a=[b] 'c'*"
+    folder.mkdir()
+    table = table_of("leads", {"kind": "id"})
+    with Database(folder, memory=1 << 26, threads=1) as database:
+        database.load(table, io.BytesIO('who\n\ufeffa\na\n"a\n#\n'.encode()))
+        assert answer(database, "people in leads", table) == [(4,)]
+        assert not list(folder.iterdir())

@@ -7,15 +7,16 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
-from dataclasses import dataclass
 from queue import SimpleQueue
 from threading import Timer
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 import duckdb
 
+from .loading import Stored, creation, excess_rows_deletion, insertion
+from .pipe import feed
 from .rows import Rows, RowsError
-from .tables import Column, Dates, PersonKind, Table, Texts
+from .tables import Table, Texts
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -23,32 +24,12 @@ if TYPE_CHECKING:
 
 __all__ = ["Database", "QueryError", "RowsError", "Stored"]
 
-TYPES = {"UTINYINT": 1 << 8, "USMALLINT": 1 << 16, "UINTEGER": 1 << 32}
-"""Types for small numbers, and the first number that each cannot hold."""
-
-
 TOO_LONG = "The query timed out. Query fewer rows, or give the clean room more processors."
 TOO_LITTLE = "The clean room ran out of memory or disk space. Give it more resources."
 
 
 class QueryError(Exception):
     """A question that was not computed: it took too long, or needed too much memory. The text quotes no row."""
-
-
-@dataclass(frozen=True)
-class Stored:
-    """A table in the database.
-
-    Its columns are `person`, a number of 128 bits, and one for each described column: how far the value is above the
-    least one, or its place among the choices. So no text of the owner or of a person stands in a statement.
-    """
-
-    table: Table
-    name: str
-
-    def column(self, name: str) -> str:
-        """Returns the name of a column in statements."""
-        return f"c{list(self.table.columns).index(name)}"
 
 
 class Database:
@@ -62,9 +43,9 @@ class Database:
     def __init__(self, folder: Path, *, memory: int, threads: int) -> None:
         """Opens an empty database with at most this many bytes of memory and this many threads."""
         self._folder = folder / "rows"
+        self._pipes = [folder.resolve() / f"rows-{number}.pipe" for number in range(threads)]
         self._tables: dict[str, Stored] = {}
         self._count = 0
-        self._threads = threads
         self._settings: dict[str, str | int | bool | float | list[str]] = {
             "memory_limit": f"{memory >> 10}KiB",
             "threads": threads,
@@ -82,28 +63,30 @@ class Database:
         """Starts DuckDB without tables."""
         self._tables.clear()
         self._duckdb = duckdb.connect(":memory:", config=self._settings)
-        self._writers = [self._duckdb.cursor() for _ in range(self._threads)]
+        self._writers = [self._duckdb.cursor() for _ in self._pipes]
         for connection in (self._duckdb, *self._writers):
             # Otherwise a name in a statement could be that of a variable of this program.
             connection.execute("SET python_enable_replacements = false")
             # The host reads the output, which would tell how many rows there are.
             connection.execute("SET enable_progress_bar = false")
+        self._duckdb.execute("SET allowed_paths = ?", [[str(pipe) for pipe in self._pipes]])
         self._duckdb.execute("SET enable_external_access = false")
         self._duckdb.execute("SET lock_configuration = true")
 
-    def load(self, table: Table, source: BinaryIO) -> None:
+    def load(self, table: Table, source: BinaryIO, *, uses_sha256: bool = True) -> None:
         """Reads the rows of a table to their end, in constant memory. Raises `RowsError`, and then has no such table.
 
         A value that does not fit the description is none, and a row without a person is left out. At most
-        `Table.most_rows` rows of each person are kept.
+        `Table.most_rows` rows of each person are kept. `uses_sha256` must be the same for tables that are joined, and
+        true if `loading.needs_sha256` says so.
         """
         self.drop(table.name)
         self._count += 1
-        stored = Stored(table, f"t{self._count}")
+        stored = Stored(table, f"t{self._count}", uses_sha256)
         rows = Rows(source)
         with self._errors_without_rows():
             try:
-                self._duckdb.execute(self._created(stored))
+                self._create(stored)
                 self._fill(stored, rows)
                 # This is cheaper than to leave them out while they are text.
                 self._duckdb.execute(f"DELETE FROM {stored.name} WHERE person IS NULL")
@@ -114,63 +97,45 @@ class Database:
             finally:
                 for name, column in table.columns.items():
                     if isinstance(column, Texts):
-                        self._duckdb.execute(f"DROP TYPE IF EXISTS {choices_type(stored, name)}")
+                        self._duckdb.execute(f"DROP TYPE IF EXISTS {stored.choices_type(name)}")
         self._tables[table.name] = stored
 
-    def _fill(self, stored: Stored, rows: Rows) -> None:
-        """Converts the parts of a text, as many at once as there are threads."""
-        insertions = {is_plain: self._insertion(stored, rows, is_plain) for is_plain in (False, True)}
-        free: SimpleQueue[duckdb.DuckDBPyConnection] = SimpleQueue()
-        for writer in self._writers:
-            free.put(writer)
+    def _create(self, stored: Stored) -> None:
+        """Creates the empty table, and the types of its text columns."""
+        for name, column in stored.table.columns.items():
+            if isinstance(column, Texts):
+                # The database hashes the choices, so a long list costs no more than a short one.
+                created = f"CREATE TYPE {stored.choices_type(name)} AS ENUM (SELECT unnest(?::VARCHAR[]))"
+                self._duckdb.execute(created, [list(column.choices)])
+        self._duckdb.execute(creation(stored))
 
-        def insert(text: str) -> None:
-            writer = free.get()
+    def _fill(self, stored: Stored, rows: Rows) -> None:
+        """Passes the rows to DuckDB's CSV reader. It reads a pipe with one thread, so each thread gets a pipe."""
+        statement = insertion(stored, rows)
+        # A header line keeps the reader from treating the start of a row as a byte order mark.
+        header = b"\t".join([b"name"] * len(rows.names)) + b"\n"
+        free: SimpleQueue[tuple[duckdb.DuckDBPyConnection, Path]] = SimpleQueue()
+        for pair in zip(self._writers, self._pipes, strict=True):
+            free.put(pair)
+
+        def insert(block: bytes) -> None:
+            writer, pipe = free.get()
+            arguments = {"path": str(pipe), "size": len(header) + len(block) + 1}
             try:
-                is_plain = text.isascii() and " " not in text
-                writer.execute(insertions[is_plain], [text])
+                feed(pipe, [header, block], lambda: writer.execute(statement, arguments))
             finally:
-                free.put(writer)
+                free.put((writer, pipe))
 
         running: set[Future[None]] = set()
         with ThreadPoolExecutor(len(self._writers)) as pool:
-            for part in rows.parts():
-                running.add(pool.submit(insert, part))
+            for block in rows.blocks():
+                running.add(pool.submit(insert, block))
                 if len(running) > len(self._writers):
                     done, running = wait(running, return_when=FIRST_COMPLETED)
                     for one in done:
                         one.result()
             for one in running:
                 one.result()
-
-    def _created(self, stored: Stored) -> str:
-        """Creates the types of the texts, and returns the statement that creates the table."""
-        columns = ["person UUID"]
-        for name, column in stored.table.columns.items():
-            if isinstance(column, Texts):
-                # The database hashes the choices, so a long list costs no more than a short one.
-                created = f"CREATE TYPE {choices_type(stored, name)} AS ENUM (SELECT unnest(?::VARCHAR[]))"
-                self._duckdb.execute(created, [list(column.choices)])
-            columns.append(f"{stored.column(name)} {number_type(column)}")
-        return f"CREATE TABLE {stored.name} ({', '.join(columns)})"
-
-    @staticmethod
-    def _insertion(stored: Stored, rows: Rows, is_plain: bool) -> str:
-        """Returns the statement that converts lines of text, which are its only parameter.
-
-        Plain text has ASCII only and no blanks, which saves a tenth of the time.
-        """
-        field = f"field[{rows.place(stored.table.person)}]"
-        person = f"lower({field})" if is_plain else f"lower(trim(nfc_normalize({field})))"
-        kind = stored.table.person_kind
-        values = [f"CASE WHEN {is_person(kind, person)} THEN {person_number(kind, person)} END"]
-        for name, column in stored.table.columns.items():
-            number = distance(column, f"field[{rows.place(name)}]", choices_type(stored, name))
-            values.append(f"{number}::{number_type(column)}")
-        return (
-            f"INSERT INTO {stored.name} SELECT {', '.join(values)}"
-            " FROM (SELECT string_split(line, chr(9)) AS field FROM (SELECT unnest(string_split(?, chr(10))) AS line))"
-        )
 
     def drop(self, name: str) -> None:
         """Forgets the rows of a table, if it has them."""
@@ -239,59 +204,3 @@ class Database:
     def __exit__(self, kind: type[BaseException] | None, why: BaseException | None, at: TracebackType | None) -> None:
         """Removes everything."""
         self.close()
-
-
-def excess_rows_deletion(stored: Stored) -> str:
-    """Returns the statement that deletes a person's rows beyond the cap, so that nobody adds much work to a question.
-
-    The earliest rows stay, and among those of one day the lowest, column by column. Rows that tie are equal, so the
-    choice depends neither on other people nor on the order of the file.
-    """
-    table = stored.table
-    names = sorted(table.columns, key=lambda name: name != table.day)
-    order = ", ".join(f"{stored.column(name)} NULLS LAST" for name in names) or "rowid"
-    above_cap = f"SELECT person FROM {stored.name} GROUP BY person HAVING count(*) > {table.most_rows}"
-    return (
-        f"DELETE FROM {stored.name} WHERE rowid IN (SELECT rowid FROM {stored.name} WHERE person IN ({above_cap})"
-        f" QUALIFY row_number() OVER (PARTITION BY person ORDER BY {order}) > {table.most_rows})"
-    )
-
-
-def choices_type(stored: Stored, column: str) -> str:
-    """Returns the name of the type that has the choices of a text."""
-    return f"{stored.name}_{stored.column(column)}"
-
-
-def number_type(column: Column) -> str:
-    """Returns the smallest type that holds the values of a column, counted from the least one."""
-    return next((name for name, end in TYPES.items() if column.width < end), "BIGINT")
-
-
-def is_person(kind: PersonKind, person: str) -> str:
-    """Returns the condition under which a text names a person."""
-    if kind == "email":
-        return f"contains({person}, '@')"
-    if kind == "email-sha256":
-        return f"regexp_full_match({person}, '[0-9a-f]{{64}}')"
-    return f"{person} <> ''"
-
-
-def person_number(kind: PersonKind, person: str) -> str:
-    """Returns the number of a person: the first half of the SHA-256 of the id or address."""
-    digest = person if kind == "email-sha256" else f"sha256({person})"
-    return f"left({digest}, 32)::UUID"
-
-
-def distance(column: Column, field: str, choices: str) -> str:
-    """Returns how far a value is above the least one of its column, or NULL if it does not fit the description.
-
-    DuckDB reads more than one spelling, such as `1e3` and `2025/01/31`. Only the one that it would write itself fits.
-    """
-    if isinstance(column, Texts):
-        return f"enum_code(TRY_CAST({field} AS {choices}))"
-    kind = "DATE" if isinstance(column, Dates) else "BIGINT"
-    least = f"DATE '{column.least}'" if isinstance(column, Dates) else str(column.least)
-    most = f"DATE '{column.most}'" if isinstance(column, Dates) else str(column.most)
-    value = f"TRY_CAST({field} AS {kind})"
-    fits = f"{value}::VARCHAR = {field} AND {value} BETWEEN {least} AND {most}"
-    return f"CASE WHEN {fits} THEN {value} - {least} END"

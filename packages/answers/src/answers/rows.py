@@ -7,6 +7,8 @@ from typing import BinaryIO
 
 CHUNK = 4 << 20
 """Bytes that are read at once. No line can be longer."""
+MOST_FIELDS = 4096
+"""Columns that a file can have, including those that the description does not list."""
 CONTROLS = bytes((*range(32), 127))
 OTHERS = bytes(sorted(set(range(256)) - set(CONTROLS)))
 
@@ -26,6 +28,8 @@ class Rows:
             raise RowsError("The data is empty. Expected a header line with the column names.")
         header, _, self._rest = first.partition(b"\n")
         self.names = decoded(header, 1).split("\t")
+        if len(self.names) > MOST_FIELDS:
+            raise RowsError(f"The data has more than {MOST_FIELDS} columns. Encrypt the data again.")
 
     def place(self, name: str) -> int:
         """Returns the place of a column in each line, from 1."""
@@ -37,18 +41,21 @@ class Rows:
             )
         return self.names.index(name) + 1
 
-    def parts(self) -> Iterator[str]:
-        """Yields all lines after the first one, in texts without the last line end."""
+    def blocks(self) -> Iterator[bytes]:
+        """Yields the checked lines after the header, in blocks of whole lines."""
         number = 2
         shape = b"\t" * (len(self.names) - 1) + b"\n"
         block = self._rest
         while True:
             if block:
-                lines = block.count(b"\n")
+                controls = block.translate(None, OTHERS)
+                lines = controls.count(b"\n")
                 # Beside tabs and line ends, the text has no control characters.
-                if block.translate(None, OTHERS) != shape * lines:
+                if len(controls) != len(shape) * lines or controls != shape * lines:
                     raise misshapen(block, number, len(self.names))
-                yield decoded(block[:-1], number)
+                if not block.isascii():
+                    decoded(block, number)
+                yield block
                 number += lines
             following = next(self._blocks, None)
             if following is None:

@@ -131,6 +131,11 @@ class Table:
     """The normalisation rules of the person column that differ from their defaults."""
 
     @property
+    def is_hashed(self) -> bool:
+        """Whether the person column contains SHA-256 hashes."""
+        return self.person_kind.endswith("-sha256")
+
+    @property
     def join_key(self) -> JoinKey:
         """How the table identifies people."""
         return JoinKey(self.person_kind.removesuffix("-sha256"), self.matching)
