@@ -90,7 +90,7 @@ class Database:
                 self._fill(stored, rows)
                 # This is cheaper than to leave them out while they are text.
                 self._duckdb.execute(f"DELETE FROM {stored.name} WHERE person IS NULL")
-                self._duckdb.execute(excess_rows_deletion(stored))
+                self._duckdb.execute(excess_rows_deletion(stored, rows.count))
             except BaseException:
                 self._duckdb.execute(f"DROP TABLE IF EXISTS {stored.name}")
                 raise

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 TYPES = {"UTINYINT": 1 << 8, "USMALLINT": 1 << 16, "UINTEGER": 1 << 32}
 """Types for small numbers, and the first number that each cannot hold."""
+BUCKET_HEADROOM = 4
+"""The row limit is at least this many times the mean number of rows in a bucket of people."""
 
 
 @dataclass(frozen=True)
@@ -61,14 +63,14 @@ def insertion(stored: Stored, rows: Rows) -> str:
         values.append(f"({distance(column, field, value)})::{number_type(column)}")
     fields = ", ".join(f"f{place}: 'VARCHAR'" for place in range(1, len(rows.names) + 1))
     source = (
-        f"read_csv($path, columns = {{{fields}}}, delim = '\t', quote = '', escape = '', new_line = '\\n', header = true,"
-        " auto_detect = false, compression = 'none', hive_partitioning = false,"
+        f"read_csv($path, columns = {{{fields}}}, delim = '\t', quote = '', escape = '', new_line = '\\n',"
+        " header = true, auto_detect = false, compression = 'none', hive_partitioning = false,"
         " max_line_size = $size, buffer_size = $size)"
     )
     return f"INSERT INTO {stored.name} SELECT {', '.join(values)} FROM (SELECT {', '.join(parsed)} FROM {source})"
 
 
-def excess_rows_deletion(stored: Stored) -> str:
+def excess_rows_deletion(stored: Stored, rows: int) -> str:
     """Returns the statement that deletes a person's rows beyond the cap, so that nobody adds much work to a question.
 
     The earliest rows stay, and among those of one day the lowest, column by column. Rows that tie are equal, so the
@@ -77,7 +79,11 @@ def excess_rows_deletion(stored: Stored) -> str:
     table = stored.table
     names = sorted(table.columns, key=lambda name: name != table.day)
     order = ", ".join(f"{stored.column(name)} NULLS LAST" for name in names) or "rowid"
-    above_cap = f"SELECT person FROM {stored.name} GROUP BY person HAVING count(*) > {table.most_rows}"
+    # Counting by buckets is much faster than by people, and a bucket that is within the cap has no person above it.
+    bucket = f"hash(person) & {(1 << (BUCKET_HEADROOM * rows // table.most_rows).bit_length()) - 1}"
+    having = f"HAVING count(*) > {table.most_rows}"
+    full_buckets = f"SELECT {bucket} FROM {stored.name} GROUP BY ALL {having}"
+    above_cap = f"SELECT person FROM {stored.name} WHERE ({bucket}) IN ({full_buckets}) GROUP BY person {having}"
     return (
         f"DELETE FROM {stored.name} WHERE rowid IN (SELECT rowid FROM {stored.name} WHERE person IN ({above_cap})"
         f" QUALIFY row_number() OVER (PARTITION BY person ORDER BY {order}) > {table.most_rows})"

@@ -28,6 +28,8 @@ class Rows:
             raise RowsError("The data is empty. Expected a header line with the column names.")
         header, _, self._rest = first.partition(b"\n")
         self.names = decoded(header, 1).split("\t")
+        self.count = 0
+        """The number of rows that `blocks` has yielded."""
         if len(self.names) > MOST_FIELDS:
             raise RowsError(f"The data has more than {MOST_FIELDS} columns. Encrypt the data again.")
 
@@ -43,11 +45,11 @@ class Rows:
 
     def blocks(self) -> Iterator[bytes]:
         """Yields the checked lines after the header, in blocks of whole lines."""
-        number = 2
         shape = b"\t" * (len(self.names) - 1) + b"\n"
         block = self._rest
         while True:
             if block:
+                number = self.count + 2
                 controls = block.translate(None, OTHERS)
                 lines = controls.count(b"\n")
                 # Beside tabs and line ends, the text has no control characters.
@@ -55,8 +57,8 @@ class Rows:
                     raise misshapen(block, number, len(self.names))
                 if not block.isascii():
                     decoded(block, number)
+                self.count += lines
                 yield block
-                number += lines
             following = next(self._blocks, None)
             if following is None:
                 return
