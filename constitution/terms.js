@@ -10,7 +10,7 @@
 // The terms that these rules enforce. The service refuses all others.
 const TERMS = ["parties", "sealed", "validUntil", "limits", "budgets", "results", "replaces"];
 // Parts of them that earlier rules do not know. The service asks for these by name, too.
-const LATER_PARTS = ["results.firstReviewers", "budgets.exactMost"];
+const LATER_PARTS = ["results.firstReviewers", "budgets.exactMost", "budgets.unit"];
 
 export function features() {
   return { terms: [...TERMS, ...LATER_PARTS], renewedMembers: true };
@@ -53,6 +53,7 @@ function checkTerms(contractId, terms) {
   if (isGiven(replaces)) {
     check(replaces !== contractId, "terms.replaces: a contract cannot replace itself");
     checkReplaceable(replaces);
+    checkUnitsKept(budgets ?? [], replaces);
   }
 }
 
@@ -168,22 +169,29 @@ function isSameLimit(one, other) {
 
 // ---- Budgets ----
 //
-// Programs charge amounts to a budget before they compute, in a unit that its name says: so much privacy, for example. The
-// service adds them up. An amount is a whole number of thousandths; where these are too coarse, `exactMost` has it as a text
+// Workloads charge amounts to a budget before they compute, and the service adds them up. A privacy budget is measured in
+// epsilon, unless its `unit` is "rho" (zero-concentrated differential privacy).
+// An amount is a whole number of thousandths; where these are too coarse, `exactMost` has it as a text
 // such as "0.000010", and `most` is rounded up. A budget protects the data of its owners, who are
 // all parties unless it names some: an analysis charges it only if they have approved that analysis.
 
 const MOST_BUDGETS = 32;
 const LARGEST_BUDGET = 1000000000000;
+const BUDGET_UNITS = ["rho"];
+// The service follows a chain of replaced contracts no further than this.
+const MOST_RENEWALS = 1000;
 
 function checkBudgets(budgets, parties) {
   checkType(budgets, "array", "terms.budgets");
   checkBounds(budgets.length, 0, MOST_BUDGETS, "the number of terms.budgets");
   budgets.forEach((budget, at) => {
     const field = `terms.budgets[${at}]`;
-    checkFields(budget, ["name", "most", "exactMost", "warnAt", "owners", "onlyApproved"], field);
+    checkFields(budget, ["name", "most", "exactMost", "unit", "warnAt", "owners", "onlyApproved"], field);
     checkBudgetName(budget.name, `${field}.name`);
     checkMost(budget, field);
+    if (isGiven(budget.unit)) {
+      checkChoice(budget.unit, BUDGET_UNITS, `${field}.unit`);
+    }
     checkType(budget.warnAt, "integer?", `${field}.warnAt`);
     checkBounds(budget.warnAt ?? undefined, 1, 100, `${field}.warnAt`);
     checkType(budget.onlyApproved, "boolean?", `${field}.onlyApproved`);
@@ -193,6 +201,29 @@ function checkBudgets(budgets, parties) {
     const isFirst = budgets.findIndex(({ name }) => name === budget.name) === at;
     check(isFirst, `${field} has the name of another budget`);
   });
+}
+
+// Spending carries over to a budget of the same name, even across a version of the contract that omits the budget. Its unit
+// therefore cannot change: epsilon 8 reread as rho 8 would permit epsilon 27.8.
+function checkUnitsKept(budgets, replaces) {
+  let contractId = replaces;
+  for (let depth = 0; isGiven(contractId) && depth < MOST_RENEWALS; depth += 1) {
+    const previous = termsInForce(contractId);
+    for (const [at, budget] of budgets.entries()) {
+      const known = previous?.budgets?.find(({ name }) => name === budget.name);
+      checkSameUnit(budget, known ?? budget, `terms.budgets[${at}]`);
+    }
+    contractId = previous?.replaces;
+  }
+}
+
+function checkSameUnit(budget, known, field) {
+  const unit = isGiven(known.unit) ? `the unit ${known.unit}` : "no unit (epsilon)";
+  check(
+    (budget.unit ?? null) === (known.unit ?? null),
+    `${field}.unit: budget '${known.name}' has ${unit}, and a budget's unit cannot change. Keep the unit, or add a budget ` +
+      "with another name in a new version of the contract",
+  );
 }
 
 function checkMost({ most, exactMost }, field) {
@@ -233,23 +264,27 @@ function checkOwners(owners, parties, field) {
   check(stranger === undefined, `${field}: ${stranger} is not in terms.parties`);
 }
 
-// The parties agree to larger budgets. What was charged stays charged.
+// The parties agree to larger budgets. What was charged stays charged, and each budget keeps its unit.
 function withLargerBudgets(budgets, larger) {
   checkType(larger, "array", "budgets");
   checkBounds(larger.length, 1, MOST_BUDGETS, "the number of budgets");
   larger.forEach((budget, at) => {
-    checkFields(budget, ["name", "most", "exactMost"], `budgets[${at}]`);
+    checkFields(budget, ["name", "most", "exactMost", "unit"], `budgets[${at}]`);
     const known = budgets.find(({ name }) => name === budget.name);
     check(known !== undefined, `budgets[${at}]: the contract has no budget of this name`);
     check(larger.findIndex(({ name }) => name === budget.name) === at, `budgets[${at}] stands here twice`);
     checkMost(budget, `budgets[${at}]`);
+    if (isGiven(budget.unit)) {
+      checkSameUnit(budget, known, `budgets[${at}]`);
+    }
     const isMore = billionthsOf(budget) > billionthsOf(known);
     check(isMore, `budgets[${at}].most must be more than ${known.exactMost ?? known.most}`);
   });
   return budgets.map((known) => {
     const { exactMost, ...rest } = known;
     const change = larger.find(({ name }) => name === known.name);
-    return change === undefined ? known : { ...rest, ...change };
+    const { unit, ...amounts } = change ?? {};
+    return change === undefined ? known : { ...rest, ...amounts };
   });
 }
 

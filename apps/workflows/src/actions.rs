@@ -4,10 +4,14 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use client::{Action, Names};
-use protocol::{JsonFields as _, ShippedAction, shipped_action, terms::key};
+use protocol::{
+    JsonFields as _, ShippedAction, shipped_action,
+    terms::{BudgetUnit, key},
+};
 use serde_json::Value;
+use strict_input::amount::Amount;
 
-use crate::{Phrase, amount};
+use crate::{Phrase, privacy};
 
 /// Maximum number of actions that a summary phrase spells out.
 const MAX_NAMED: usize = 2;
@@ -150,7 +154,7 @@ fn describe_action(action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase 
     template.map_or_else(unknown, |template| fill_template(template, action, name_of))
 }
 
-/// Describes a contract extension that only raises budgets, such as `increase privacy to 9.000 in the contract trial`.
+/// Describes a contract extension that only raises budgets, such as `increase privacy to 9 in the contract trial`.
 fn describe_budget_increase(action: &Action, contract: &str) -> Option<Phrase> {
     let args = action.args.as_ref()?.as_object().filter(|args| args.len() == 2)?;
     let budgets = args
@@ -159,11 +163,15 @@ fn describe_budget_increase(action: &Action, contract: &str) -> Option<Phrase> {
         .filter(|budgets| !budgets.is_empty())?;
     let mut phrase = Phrase::default();
     for (at, budget) in budgets.iter().enumerate() {
-        let most = amount(budget.number("most")?, budget.text(key::EXACT_MOST));
+        let most = Amount::from_record(budget.number("most")?, budget.text(key::EXACT_MOST));
+        let unit = budget.text(key::UNIT).map(BudgetUnit::from_name);
+        let epsilon = privacy::describe(most, unit.as_ref()).epsilon;
         phrase = phrase
             .text(if at == 0 { "increase " } else { ", " })
             .name(budget.text("name")?)
-            .text(&format!(" to {most}"));
+            .text(" to ")
+            .amount(most, unit.as_ref())
+            .text(&epsilon.map(|epsilon| format!(" ({epsilon})")).unwrap_or_default());
     }
     Some(phrase.text(" in the contract ").name(contract))
 }

@@ -8,6 +8,7 @@
 //! | `tables` | Signing and withdrawing table descriptions |
 //! | `owner_store` | The storage that a profile uploads encrypted files to |
 //! | `terms` | Contract terms in plain language |
+//! | `privacy` | Budget amounts in plain language, and what a privacy budget permits |
 //! | `actions`, `phrase` | Describes a proposal's actions as a [`Phrase`] |
 //! | `changes`, `remarks` | The records that a proposal would change, and the consequences |
 //! | `check` | Errors and warnings for a proposal's actions, before they are signed |
@@ -39,6 +40,7 @@ mod phrase;
 pub mod pods;
 pub mod policy_change;
 pub mod policy_lint;
+pub mod privacy;
 mod remarks;
 pub mod results;
 pub mod tables;
@@ -61,9 +63,9 @@ fn format_date(seconds: i64) -> String {
     date.map_or_else(|_| seconds.to_string(), |date| date.to_string())
 }
 
-/// Formats a budget amount, such as `8.000`, or `0.000001` if three decimal places are not enough.
+/// Formats a budget amount from its two fields in a record.
 fn amount(thousandths: u64, exact: Option<&str>) -> String {
-    Amount::from_record(thousandths, exact).to_string()
+    privacy::format_amount(Amount::from_record(thousandths, exact))
 }
 
 /// Formats an RFC 3339 time from a contract's terms as `YYYY-MM-DD HH:MM UTC`.

@@ -1,19 +1,18 @@
 //! Describes contract terms in plain language.
 
+mod budgets;
 pub mod extension;
 
-use std::collections::BTreeMap;
-
-use client::{BudgetStatus, Charge, Names, Service, TermsStatus};
+pub use budgets::{budget, budget_option, charge, fetch_renewed_budgets};
+use client::{Names, TermsStatus};
 use protocol::{
     ResultTerms,
-    terms::{Budget, ExactAmount, Limit, LimitedKind, Terms, TermsDocument, key},
+    terms::{Limit, LimitedKind, Terms, TermsDocument, key},
 };
-use serde::Deserialize as _;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use crate::{Phrase, amount, phrase::last_day};
+use crate::{Phrase, phrase::last_day};
 
 /// The time units for rate limit windows, each with its length in seconds and its indefinite article.
 pub const UNITS: [(&str, u64, &str); 5] = [
@@ -212,113 +211,6 @@ pub fn limit_option(limit: &Limit, names: &Names) -> String {
     format!("{what}: {most}{window}")
 }
 
-/// Describes a budget and, if known, how much of it remains, such as `privacy of vitals-2025: 8.000, 1.500 left;
-/// protects ada`. The CLI uses the same vocabulary for budgets.
-#[must_use]
-pub fn budget(budget: &Budget, status: Option<&BudgetStatus>, names: &Names) -> Phrase {
-    let Budget {
-        name,
-        most,
-        exact_most,
-        warn_at,
-        owners,
-        only_approved,
-    } = budget;
-    let total = amount(*most, exact_most.as_ref().map(ExactAmount::as_str));
-    let mut phrase = Phrase::default().name(name).text(&format!(": {total}"));
-    if let Some(status) = status {
-        phrase = phrase.text(&format!(", {} left", amount(status.left, status.exact_left.as_deref())));
-    }
-    if let Some(share) = warn_at {
-        let reached = if status.is_some_and(BudgetStatus::is_low) {
-            " (reached)"
-        } else {
-            ""
-        };
-        phrase = phrase.text(&format!("; warning at {share}%{reached}"));
-    }
-    if let Some(owners) = owners {
-        let owners = sorted_names(owners, names);
-        phrase = phrase.text("; protects ").names(owners.into_iter());
-    }
-    phrase.text(if *only_approved { "; only approved analyses" } else { "" })
-}
-
-/// Fetches the spending under the contracts that `terms` replace, and describes it with [`renewed_budgets`]. Returns
-/// nothing if the terms are unreadable or replace no accepted contract.
-///
-/// # Errors
-/// Fails if the terms of a replaced contract cannot be fetched.
-pub async fn fetch_renewed_budgets(service: &Service, terms: &Value) -> client::Result<Vec<Phrase>> {
-    let Ok(request) = client::Terms::deserialize(terms) else {
-        return Ok(Vec::new());
-    };
-    let spent = service.spending_before(&request).await?;
-    let terms = Terms::from_json_lossy(terms);
-    Ok(spent.map(|spent| renewed_budgets(&terms, &spent)).unwrap_or_default())
-}
-
-/// For a contract that replaces others, describes whether each budget carries over its previous spending or starts from
-/// zero.
-///
-/// `spent` holds the totals spent under the previous contracts, by budget name. Names must match exactly, so a
-/// lookalike name starts from zero.
-#[must_use]
-pub fn renewed_budgets(terms: &Terms, spent: &BTreeMap<String, String>) -> Vec<Phrase> {
-    let renewed = |budget: &Budget| {
-        let phrase = Phrase::default().name(&budget.name);
-        match spent.get(&budget.name) {
-            Some(spent) => phrase.text(&format!(" carries over, with {spent} already spent")),
-            None => phrase.text(" starts from zero, because no previous contract has a budget with exactly this name"),
-        }
-    };
-    terms.budgets.iter().map(renewed).collect()
-}
-
-/// Describes a clean room's budget charge, such as `0.500 of privacy of vitals-2025 (1.500 left), by the analysis
-/// monthly`.
-#[must_use]
-pub fn charge(charge: &Charge) -> Phrase {
-    let mut phrase = Phrase::default();
-    for (at, (name, charged)) in charge.amounts.iter().enumerate() {
-        let before = if at == 0 { "" } else { ", " };
-        let charged = amount(*charged, charge.exact_amounts.get(name).map(String::as_str));
-        phrase = phrase.text(&format!("{before}{charged} of ")).name(name);
-        if let Some(left) = charge.left.get(name) {
-            let left = amount(*left, charge.exact_left.get(name).map(String::as_str));
-            phrase = phrase.text(&format!(" ({left} left)"));
-        }
-    }
-    if charge.amounts.is_empty() {
-        phrase = phrase.text("nothing");
-    }
-    let phrase = match (&charge.analysis, &charge.purpose) {
-        (Some(analysis), _) => {
-            let phrase = phrase.text(", by the analysis ").name(analysis);
-            with_parameters(phrase, charge.parameters.as_ref())
-        }
-        (None, Some(purpose)) => phrase.text(", for ").name(purpose),
-        (None, None) => phrase,
-    };
-    match &charge.contract_id {
-        Some(contract) => phrase.text(", under the contract ").name(contract),
-        None => phrase,
-    }
-}
-
-/// Appends the parameter values of an analysis run, such as ` (since 2025-06-01, top 5)`.
-fn with_parameters(mut phrase: Phrase, parameters: Option<&Map<String, Value>>) -> Phrase {
-    let Some(parameters) = parameters.filter(|parameters| !parameters.is_empty()) else {
-        return phrase;
-    };
-    for (at, (name, value)) in parameters.iter().enumerate() {
-        let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let before = if at == 0 { " (" } else { ", " };
-        phrase = phrase.text(before).name(&format!("{name} {value}"));
-    }
-    phrase.text(")")
-}
-
 fn is_owner(id: &str, names: &Names) -> bool {
     names.get(id).is_some() || crypto::is_sha256(id)
 }
@@ -398,32 +290,8 @@ fn sorted_names<'a>(ids: impl IntoIterator<Item = &'a String>, names: &'a Names)
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use strict_input::amount::Amount;
 
     use super::*;
-
-    #[test]
-    fn charge_description_includes_purpose_and_previous_contract() {
-        let said = |more: Value| {
-            let mut record = json!({
-                "transactionId": "2.9", "time": "2027-06-30T00:00:00Z", "amounts": { "privacy": 500 }, "left": { "privacy": 1500 },
-                "evidenceDigest": "", "policy": "", "policyVersion": "",
-            });
-            record
-                .as_object_mut()
-                .unwrap()
-                .extend(more.as_object().unwrap().clone());
-            charge(&serde_json::from_value(record).unwrap()).to_string()
-        };
-        assert_eq!(
-            said(json!({ "analysis": "monthly", "parameters": { "top": 5 } })),
-            "0.500 of privacy (1.500 left), by the analysis monthly (top 5)"
-        );
-        assert_eq!(
-            said(json!({ "purpose": "a report", "contractId": "trial-2026" })),
-            "0.500 of privacy (1.500 left), for a report, under the contract trial-2026"
-        );
-    }
 
     fn terms(reviewers: &[&str], needs: u64, recipients: &[&str], first: &[&str]) -> Value {
         let recipients: Vec<Value> = recipients
@@ -485,17 +353,6 @@ mod tests {
     }
 
     #[test]
-    fn budget_with_lookalike_name_starts_from_zero() {
-        // The second budget's name only looks like the first: it contains a Cyrillic "а".
-        let terms = json!({"replaces": "old", "budgets": [{"name": "data", "most": 8000}, {"name": "d\u{430}ta", "most": 8000}]});
-        let spent = BTreeMap::from([("data".to_owned(), "6.000".to_owned())]);
-        let said = renewed_budgets(&Terms::from_json_lossy(&terms), &spent);
-        let said: Vec<String> = said.iter().map(ToString::to_string).collect();
-        assert_eq!(said[0], "data carries over, with 6.000 already spent");
-        assert!(said[1].starts_with("d\u{430}ta starts from zero"), "{said:?}");
-    }
-
-    #[test]
     fn all_terms_are_described() {
         let terms = json!({
             "parties": ["birch", "ada"], "validUntil": "2027-07-01T00:00:00Z", "moon": {"full": true}, "sealed": true,
@@ -526,28 +383,6 @@ mod tests {
         assert_eq!(
             end("2027-07-01T09:05:00Z"),
             "2027-07-01 09:05 UTC, after which clean rooms no longer receive keys"
-        );
-    }
-
-    #[test]
-    fn budget_description_shows_remainder_and_owners() {
-        let mut one = Budget::new("privacy of vitals-2025", Amount::from_thousandths(8000));
-        assert_eq!(
-            budget(&one, None, &Names::default()).to_string(),
-            "privacy of vitals-2025: 8.000"
-        );
-        let finer: Budget =
-            serde_json::from_value(json!({"name": "delta", "most": 1, "exactMost": "0.000010"})).unwrap();
-        assert_eq!(budget(&finer, None, &Names::default()).to_string(), "delta: 0.00001");
-        one.owners = Some(vec!["birch".into(), "ada".into()]);
-        one.warn_at = Some(80);
-        one.only_approved = true;
-        let status = json!({"name": one.name, "most": 8000, "left": 1500, "warnAt": 80});
-        let status: BudgetStatus = serde_json::from_value(status).unwrap();
-        assert_eq!(
-            budget(&one, Some(&status), &Names::default()).to_string(),
-            "privacy of vitals-2025: 8.000, 1.500 left; warning at 80% (reached); protects ada and birch; only \
-             approved analyses"
         );
     }
 

@@ -23,6 +23,7 @@ mod secrets;
 mod software;
 mod statements;
 mod terms;
+mod user_ballots;
 mod users;
 
 use kv::TxId;

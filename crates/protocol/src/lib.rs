@@ -6,6 +6,7 @@
 mod acknowledgement;
 mod actions;
 mod answers;
+mod ballots;
 mod deciders;
 mod fields;
 mod members;
@@ -19,6 +20,7 @@ pub mod terms;
 pub use acknowledgement::AckStatement;
 pub use actions::{Action, Phrases, ShippedAction, argument, shipped_action, shipped_actions};
 pub use answers::{FailedCheck, Reason, TenantIssuer};
+pub use ballots::DocumentBallot;
 pub use deciders::{ActionView, Deciders, Matter, actions_in};
 pub use fields::{JsonFields, add_some};
 pub use members::{given_name, is_counted, is_truthy};

@@ -45,6 +45,8 @@ pub mod key {
     /// The key inside each entry of [`BUDGETS`] that holds the budget's exact total, if it cannot be expressed in
     /// thousandths.
     pub const EXACT_MOST: &str = "exactMost";
+    /// See [`Budget::unit`](super::Budget::unit).
+    pub const UNIT: &str = "unit";
 }
 
 /// The constitution feature that contracts need in order to specify `firstReviewers` in their results term. A
@@ -54,6 +56,9 @@ pub const FIRST_REVIEWERS: &str = "results.firstReviewers";
 /// The feature name for exact budget amounts, which older constitutions do not support. Newer constitutions list it in
 /// `features()`.
 pub const EXACT_BUDGETS: &str = "budgets.exactMost";
+
+/// The feature name for budgets with a unit, which older constitutions do not support.
+pub const BUDGET_UNITS: &str = "budgets.unit";
 
 /// JSON pointer from the terms to the list of first reviewers.
 pub const FIRST_REVIEWERS_POINTER: &str = "/results/firstReviewers";
@@ -153,7 +158,7 @@ pub enum LimitedKind {
     Unknown(String),
 }
 
-/// An amount that workloads must charge before they compute. The budget's name indicates its unit.
+/// An amount that workloads must charge before they compute.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -168,6 +173,9 @@ pub struct Budget {
     /// up.
     #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
     pub exact_most: Option<ExactAmount>,
+    /// The unit of the amounts. A privacy budget without a unit is measured in epsilon. A budget keeps its unit in all
+    /// versions of a contract.
+    pub unit: Option<BudgetUnit>,
     /// The percentage spent at which the budget's owners are warned.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 100)))]
     pub warn_at: Option<u64>,
@@ -179,14 +187,44 @@ pub struct Budget {
     pub only_approved: bool,
 }
 
+/// The unit of a budget's amounts.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline))]
+pub enum BudgetUnit {
+    /// The privacy loss of zero-concentrated differential privacy (zCDP).
+    Rho,
+    /// A unit that a newer service supports. Strict parsing never produces this variant.
+    #[serde(skip)]
+    Unknown(String),
+}
+
+impl BudgetUnit {
+    #[must_use]
+    pub fn from_name(name: &str) -> Self {
+        Self::deserialize(json!(name)).unwrap_or_else(|_| Self::Unknown(name.to_owned()))
+    }
+
+    /// Returns the unit's name as it appears in the terms.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Rho => "rho",
+            Self::Unknown(name) => name,
+        }
+    }
+}
+
 impl Budget {
-    /// Creates a budget that all parties own.
+    /// Creates a budget without a unit that all parties own.
     #[must_use]
     pub fn new(name: impl Into<String>, total: Amount) -> Self {
         Self {
             name: name.into(),
             most: total.thousandths_up(),
             exact_most: total.finer().map(ExactAmount::from),
+            unit: None,
             warn_at: None,
             owners: None,
             only_approved: false,
@@ -207,10 +245,12 @@ impl Budget {
             amount: Amount::from_record(most, Some(&text)),
             text,
         };
+        let unit: Option<String> = optional(json, key::UNIT).ok()?;
         Some(Self {
             name: json.text("name")?.to_owned(),
             most,
             exact_most: optional(json, key::EXACT_MOST).ok()?.map(exact),
+            unit: unit.as_deref().map(BudgetUnit::from_name),
             warn_at: optional(json, "warnAt").ok()?,
             owners: optional(json, "owners").ok()?,
             only_approved: json.get("onlyApproved").map_or(Some(false), Value::as_bool)?,
@@ -224,6 +264,7 @@ impl Budget {
             name,
             most,
             exact_most,
+            unit,
             warn_at,
             owners,
             only_approved,
@@ -232,6 +273,7 @@ impl Budget {
         json.insert("name".into(), json!(name));
         json.insert("most".into(), json!(most));
         add_some(&mut json, key::EXACT_MOST, exact_most.as_ref().map(ExactAmount::as_str));
+        add_some(&mut json, key::UNIT, unit.as_ref().map(BudgetUnit::name));
         add_some(&mut json, "warnAt", *warn_at);
         add_some(&mut json, "owners", owners.clone());
         add_some(&mut json, "onlyApproved", only_approved.then_some(true));
@@ -382,9 +424,11 @@ impl Terms {
     /// these features as supported, in addition to the name of each term.
     pub fn required_features(&self) -> impl Iterator<Item = &'static str> {
         let has_exact_budget = self.budgets.iter().any(|budget| budget.exact_most.is_some());
+        let has_unit = self.budgets.iter().any(|budget| budget.unit.is_some());
         let has_first_reviewers = self.results.iter().any(|results| results.first_reviewers.is_some());
         let features = [
             has_exact_budget.then_some(EXACT_BUDGETS),
+            has_unit.then_some(BUDGET_UNITS),
             has_first_reviewers.then_some(FIRST_REVIEWERS),
         ];
         features.into_iter().flatten()

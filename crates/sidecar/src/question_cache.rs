@@ -13,10 +13,10 @@ use crate::Committed;
 /// How long to cache a contract's open questions if the service requires fresh evidence for every request.
 const CACHE_TTL: Duration = Duration::from_secs(10);
 
-/// Maximum number of contracts whose questions are cached.
-const MAX_CONTRACTS: usize = 64;
+/// Maximum number of cached lists. A contract has one list for each selection of languages.
+const MAX_LISTS: usize = 64;
 
-/// Caches the open questions that were fetched with fresh evidence, keyed by request path.
+/// Caches the open questions that were fetched with fresh evidence, keyed by request path and query.
 #[derive(Debug, Default)]
 pub(crate) struct QuestionCache(Mutex<BTreeMap<String, QuestionCacheEntry>>);
 
@@ -36,14 +36,15 @@ impl QuestionCache {
     pub(crate) fn insert(&self, path: String, questions: Committed<Vec<Question>>) {
         let mut kept = self.lock();
         kept.retain(|_, read| read.since.elapsed() < CACHE_TTL);
-        if kept.len() < MAX_CONTRACTS {
+        if kept.len() < MAX_LISTS {
             let since = Instant::now();
             kept.insert(path, QuestionCacheEntry { questions, since });
         }
     }
 
+    /// Removes the lists for `path`, whatever their query.
     pub(crate) fn forget(&self, path: &str) {
-        self.lock().remove(path);
+        self.lock().retain(|cached, _| cached.split('?').next() != Some(path));
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, QuestionCacheEntry>> {
@@ -63,9 +64,12 @@ mod tests {
             transaction: None,
         };
         kept.insert("/trial".into(), none.clone());
+        assert_eq!(kept.get("/trial?languages=sql"), None);
+        kept.insert("/trial?languages=sql".into(), none.clone());
         assert_eq!(kept.get("/trial"), Some(none));
         assert_eq!(kept.get("/study"), None);
         kept.forget("/trial");
         assert_eq!(kept.get("/trial"), None);
+        assert_eq!(kept.get("/trial?languages=sql"), None);
     }
 }

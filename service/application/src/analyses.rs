@@ -17,6 +17,8 @@ use time::{Date, format_description::BorrowedFormatItem, macros::format_descript
 use crate::{
     authorisation::{Principal, PrincipalKind},
     drafts::USER_DOCUMENT,
+    format_level::{has_level_2, require_level_2},
+    languages,
     principal::stored_approvers,
     records::{self, ACCEPTED_CONTRACTS, JsonFields},
     runtime_options,
@@ -26,13 +28,15 @@ use crate::{
     },
 };
 
-/// Maximum number of parameters in an analysis, and of budgets that it charges.
+/// Maximum number of parameters in an analysis, of budgets that it charges, and of tables that it pins.
 const MAX_ENTRIES: usize = 32;
 /// Maximum number of choices for a text parameter.
 const MAX_CHOICES: usize = 256;
 /// Maximum number of members in an analysis's `askers` list.
 const MAX_ASKERS: usize = 100;
-/// Maximum length of a language or parameter name, in bytes.
+/// Maximum length of an analysis's title, in characters.
+const MAX_TITLE_CHARS: usize = 100;
+/// Maximum length of a language, parameter or table name, in bytes.
 const MAX_NAME_BYTES: usize = 64;
 /// Maximum length of a text parameter's choice, in characters.
 const MAX_CHOICE_CHARS: usize = 200;
@@ -47,8 +51,13 @@ const DATE_FORMAT: &[BorrowedFormatItem<'_>] = format_description!("[year]-[mont
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Analysis {
+    title: Option<String>,
     language: String,
     text: String,
+    /// The versions of the table descriptions that the analysis uses: the hex-encoded SHA-256 of each description, by
+    /// table name.
+    #[serde(default)]
+    tables: BTreeMap<String, String>,
     #[serde(default)]
     parameters: Map<String, Value>,
     smallest_group: Option<u64>,
@@ -92,6 +101,17 @@ impl Analysis {
         }
         if self.text.trim().is_empty() {
             return Err("text must not be empty".into());
+        }
+        if !self.title.as_deref().is_none_or(is_title) {
+            return Err(format!(
+                "title must be a single line of 1 to {MAX_TITLE_CHARS} characters"
+            ));
+        }
+        let is_pin = |(name, digest): (&String, &String)| is_identifier(name) && is_digest(digest);
+        if self.tables.len() > MAX_ENTRIES || !self.tables.iter().all(is_pin) {
+            return Err(format!(
+                "tables must map at most {MAX_ENTRIES} table names to SHA-256 digests in lower-case hex"
+            ));
         }
         if self.smallest_group == Some(0) {
             return Err("smallestGroup must be at least 1".into());
@@ -192,9 +212,27 @@ impl Analysis {
         (&self.language, &self.text)
     }
 
+    /// Returns the digest of each table description that the analysis pins, by table name.
+    pub(crate) fn pinned_tables(&self) -> &BTreeMap<String, String> {
+        &self.tables
+    }
+
     /// Returns the amount that each run charges to each budget.
     pub(crate) fn amounts(&self) -> &Amounts {
         &self.amounts
+    }
+
+    /// Rejects an analysis whose language does not suit the unit of a budget that it charges.
+    ///
+    /// # Errors
+    /// 403 `BudgetUnitMismatch`
+    pub(crate) fn check_units(&self, tx: &mut Tx, terms: &Terms) -> Result {
+        // Older nodes do not apply this rule, and audits replay the charges that they recorded.
+        if !has_level_2(tx) {
+            return Ok(());
+        }
+        let mut budgets = self.amounts.keys().filter_map(|name| terms.budget(name));
+        budgets.try_for_each(|budget| languages::check_unit(&self.language, budget))
     }
 }
 
@@ -250,10 +288,24 @@ impl Parameter {
 }
 
 /// Returns whether `text` is an ASCII identifier that any language can use as a variable name.
-fn is_identifier(text: &str) -> bool {
+pub(crate) fn is_identifier(text: &str) -> bool {
     let is_letter = |c: u8| c.is_ascii_alphabetic() || c == b'_';
     let has_letters = text.bytes().all(|c| is_letter(c) || c.is_ascii_digit());
     text.len() <= MAX_NAME_BYTES && has_letters && text.bytes().next().is_some_and(is_letter)
+}
+
+fn is_title(text: &str) -> bool {
+    let breaks_line = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
+    !text.trim().is_empty() && text.chars().count() <= MAX_TITLE_CHARS && !text.contains(breaks_line)
+}
+
+fn is_digest(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+/// Returns the hex-encoded SHA-256 of a user document's data, as serialised by the service.
+pub(crate) fn digest_of(data: &Value) -> String {
+    hex::encode(crypto::sha256(to_js_text(data).as_bytes()))
 }
 
 fn is_date(text: &str) -> bool {
@@ -286,15 +338,28 @@ fn not_approved(message: String) -> ApiError {
 /// approvers are checked once the contract is accepted. If `approvers` is empty, the proposal supplies them later.
 ///
 /// # Errors
-/// 400 `InvalidAnalysis`, identifying the field, the budget or the missing approvers.
+/// 400 `InvalidAnalysis`, identifying the field, the budget or the missing approvers; 400 `BudgetUnitMismatch` or
+/// `UpgradeIncomplete`.
 pub(crate) fn check_document(tx: &mut Tx, contract: &str, data: &Value, approvers: &[Principal]) -> Result {
     let Some(analysis) = Analysis::from_document_data(data)? else {
         return Ok(());
     };
+    // An older node rejects these fields even if they are null or empty.
+    for field in ["title", "tables"] {
+        if data.get("analysis").is_some_and(|fields| fields.get(field).is_some()) {
+            require_level_2(tx, &format!("the field {field} in an analysis"))?;
+        }
+    }
+    if languages::is_opt_in(&analysis.language) {
+        require_level_2(tx, &format!("the language {}", analysis.language))?;
+    }
     if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
         return Ok(());
     }
     let terms = terms::read_terms(tx, contract)?;
+    analysis
+        .check_units(tx, &terms)
+        .map_err(|why| ApiError::bad_request("BudgetUnitMismatch", why.message))?;
     let members: BTreeSet<String> = approvers
         .iter()
         .filter(|approver| approver.kind == PrincipalKind::Member)
@@ -384,7 +449,7 @@ impl ApprovedAnalysis {
         let analysis = analysis.ok_or_else(|| other("its data must be {\"analysis\": {…}}, with no other fields."))?;
         Ok(Self {
             analysis,
-            digest: hex::encode(crypto::sha256(to_js_text(data).as_bytes())),
+            digest: digest_of(data),
             members: members_who_accepted(&accepted)?,
         })
     }
@@ -434,6 +499,13 @@ pub(crate) fn amounts_of(tx: &mut Tx, document: &str) -> Result<Amounts> {
     let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
     let analysis = Analysis::from_document_data(accepted.get("data").unwrap_or(&Value::Null)).unwrap_or_default();
     Ok(analysis.map(|analysis| analysis.amounts).unwrap_or_default())
+}
+
+/// Returns the language of an accepted analysis, or an empty string for any other document.
+pub(crate) fn language_of(tx: &mut Tx, document: &str) -> Result<String> {
+    let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
+    let language = accepted.pointer("/data/analysis/language").and_then(Value::as_str);
+    Ok(language.unwrap_or_default().to_owned())
 }
 
 /// Returns the members who voted to accept a document. This may not be every approver, because the decision does not

@@ -64,7 +64,7 @@ pub fn charge_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut
 ///
 /// # Errors
 /// Any error from [`charge_budgets`]; 403 `UserDocumentNotAccepted`, `UserDocumentRuntimeOptionDisabled`,
-/// `NotAnAnalysis`, `OwnerNotAsked` or `ParameterNotApproved`.
+/// `NotAnAnalysis`, `OwnerNotAsked`, `BudgetUnitMismatch` or `ParameterNotApproved`.
 pub fn run_analysis(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let (request, data) = verify_signed_request(tx, caller, input, context)?;
     check_may_spend(tx, &request, context)?;
@@ -296,6 +296,7 @@ impl Charge {
         }
         if let Some(run) = &self.run {
             run.approved.check_owners(tx, &lineage.in_force)?;
+            run.approved.analysis.check_units(tx, terms)?;
             run.approved.analysis.check_run(time, run.question.is_some())?;
         }
         if let Some(request) = request

@@ -190,6 +190,9 @@ pub struct AcceptedUserDocument {
     proposer_id: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     final_votes: Option<StoredJson<Vec<ApproverBallot>>>,
+    /// The IDs of the members that signed their approvals. Omitted if no approval is signed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    signed_by: Option<StoredJson<Vec<String>>>,
 }
 
 /// A proposed user document.
@@ -379,6 +382,7 @@ fn read_accepted_user_document(tx: &mut Tx, id: &str) -> Result<Option<AcceptedU
         proposal_id: record.stored("proposalId"),
         proposer_id: record.stored("proposerId"),
         final_votes: record.stored("finalVotes"),
+        signed_by: record.stored("signedBy"),
     }))
 }
 

@@ -14,15 +14,13 @@ use crate::{
     attested::AdmittedRequest,
     authorisation::PrincipalKind,
     drafts::USER_DOCUMENT,
+    languages::{PEOPLE_1, PEOPLE_2},
     principal::stored_approvers,
     question_record::QuestionRecord,
     records::{self, JsonFields},
     runtime_options::require_document_consent,
     secrets, trusted_host,
 };
-
-/// The analysis language of the built-in query engine.
-const PEOPLE_1: &str = "people_1";
 
 /// Blocks starting or answering a question, and releasing its answer, while consent to its analysis or to one of its
 /// tables is withdrawn, or while a table's key is deleted. `id` can be any result ID. A result that does not answer a
@@ -117,6 +115,7 @@ fn tables_of(tx: &mut Tx, contract: &str, question: &QuestionRecord) -> Result<V
     let approved = ApprovedAnalysis::read(tx, contract, &question.analysis)?;
     let (language, text) = approved.analysis.source();
     let mut names = possible_table_names(language, text);
+    names.extend(approved.analysis.pinned_tables().keys().map(String::as_str));
     // A question's parameter values can also be table names.
     names.extend(question.parameters.values().filter_map(Value::as_str).flat_map(words));
     let mut tables = Vec::new();
@@ -145,15 +144,22 @@ fn require_table_consent(tx: &mut Tx, contract: &str, table: &QuestionTable) -> 
 /// Returns the words in an analysis that could be table names. The service does not parse analyses, so the result is a
 /// superset of the tables that the clean room reads.
 fn possible_table_names<'a>(language: &str, text: &'a str) -> BTreeSet<&'a str> {
-    if language != PEOPLE_1 {
-        return words(text).collect();
-    }
+    let leading_keywords = match language {
+        // The first term of each line is a keyword or a parameter.
+        PEOPLE_1 => 1,
+        // A line that defines a subset does not start with a keyword.
+        PEOPLE_2 => 0,
+        _ => return words(text).collect(),
+    };
     // The query engine treats more characters as word and line separators than Rust does, such as U+001F, so split at
-    // every character that cannot occur in `TABLE.COLUMN`. Skip the first term of each line, which is a keyword or a
-    // parameter.
+    // every character that cannot occur in `TABLE.COLUMN`.
     let is_separator = |c: char| !is_name_char(c) && c != '.';
     text.lines()
-        .flat_map(|line| line.split(is_separator).filter(|term| !term.is_empty()).skip(1))
+        .flat_map(|line| {
+            line.split(is_separator)
+                .filter(|term| !term.is_empty())
+                .skip(leading_keywords)
+        })
         .filter_map(|term| words(term).next())
         .collect()
 }
@@ -177,6 +183,19 @@ mod tests {
         let text = "people in patients and claims\n  by visits.ward";
         assert_eq!(names(PEOPLE_1, text), "and claims in patients visits");
         assert_eq!(names("sql", "FROM main.visits,\"claims\""), "FROM claims main visits");
+    }
+
+    #[test]
+    fn people_2_tables_are_found_in_subsets_and_exclusions() {
+        let text = "readmitted is stays with stays.kind emergency\npeople in patients and not claims\n\
+             by days from first readmitted.day to deaths.day each 30";
+        let names = possible_table_names(PEOPLE_2, text);
+        assert!(
+            ["stays", "patients", "claims", "deaths"]
+                .iter()
+                .all(|table| names.contains(table))
+        );
+        assert!(!names.contains("kind") && !names.contains("day"), "{names:?}");
     }
 
     #[test]

@@ -40,6 +40,8 @@ use crate::{
     },
     authorisation::require_active_member,
     charges,
+    history::invalid_query_value,
+    languages,
     option_status::require_consent,
     question_consent::{is_open_to, require_data_consent},
     question_record::{self, FailureCode, QuestionRecord, QuestionState, QuestionStatus, is_asked},
@@ -93,8 +95,8 @@ pub fn register_indexes() {
 /// # Errors
 /// 403 `CallerNotAuthorized`; 400 `InvalidInput` or `QuestionInvalid`; 409 `QuestionAlreadyAsked`; errors from checking
 /// the contract's consent and terms and the document's consent; 403 `NotAsker`, `AnalysisEnded`,
-/// `ParameterNotApproved`, `OwnerNotAsked`, `BudgetExhausted`, `QuestionLimitReached`, `ResultLimitReached`,
-/// `ResultTermsMissing` or `ReviewerMissing`; 404 `BudgetNotFound`.
+/// `ParameterNotApproved`, `OwnerNotAsked`, `BudgetUnitMismatch`, `BudgetExhausted`, `QuestionLimitReached`,
+/// `ResultLimitReached`, `ResultTermsMissing` or `ReviewerMissing`; 404 `BudgetNotFound`.
 pub fn ask(
     tx: &mut Tx,
     caller: &Caller,
@@ -161,6 +163,7 @@ fn check_allowed(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now:
     approved.analysis.check_run(now.date, true)?;
     approved.analysis.check_parameters(&question.parameters)?;
     approved.check_owners(tx, &lineage.in_force)?;
+    approved.analysis.check_units(tx, &lineage.in_force.terms)?;
     results::check_answerable(tx, contract)
 }
 
@@ -195,11 +198,12 @@ fn reserved_amounts(tx: &mut Tx, contract: &str, now: &Instant) -> Result<Amount
 
 // Endpoints for the clean room.
 
-/// `POST /app/contracts/{contractId}/questions`: lists the unanswered questions for a clean room that meets the
-/// contract's policy. Nothing is written to the ledger, so clean rooms can poll frequently.
+/// `POST /app/contracts/{contractId}/questions?languages=`: lists the unanswered questions for a clean room that meets
+/// the contract's policy, in the languages that it understands (`languages::is_offered`). Nothing is written to the
+/// ledger, so clean rooms can poll frequently.
 ///
 /// # Errors
-/// Evidence errors.
+/// Evidence errors; 400 `InvalidQueryParameterValue`.
 pub fn list_open(
     tx: &mut Tx,
     caller: &Caller,
@@ -210,9 +214,16 @@ pub fn list_open(
     let request = AttestedRequest::read(caller, &input)?;
     let request = request.verify_binding(tx, context, contract, None, KeyBinding::None)?;
     let now = context.instant(terms::time(tx, contract, context.now())?);
+    let understood = input.query.get("languages").unwrap_or_default();
+    let understood: Vec<&str> = understood.split_terminator(',').collect();
+    if !understood.iter().all(|language| analyses::is_identifier(language)) {
+        let expected = "languages must be a comma-separated list of language names, such as people_1,people_2";
+        return Err(invalid_query_value(expected).into());
+    }
     let mut value = Vec::new();
     for (id, question) in QuestionRecord::open(tx, contract, &now)? {
-        if !is_left_to_hardware(tx, &request, &question, context)? {
+        let language = analyses::language_of(tx, &question.analysis)?;
+        if languages::is_offered(&language, &understood) && !is_left_to_hardware(tx, &request, &question, context)? {
             value.push(question.status(&id, &now));
         }
     }

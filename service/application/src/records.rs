@@ -102,12 +102,6 @@ pub(crate) fn version(tx: &mut Tx, table: &str, id: &str) -> Option<String> {
     tx.written(table, id.as_bytes()).map(|written| written.to_string())
 }
 
-/// Returns the format level that every trusted node supports.
-pub(crate) fn format_level(tx: &mut Tx) -> u64 {
-    let level = tx.get(protocol::tables::FORMAT, &kv::UNIT_KEY);
-    level.and_then(|level| lossy(&level).parse().ok()).unwrap_or_default()
-}
-
 /// Decodes a table key or a plain text value as UTF-8, replacing invalid sequences.
 pub(crate) fn lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()

@@ -23,6 +23,7 @@ use crate::{
     },
     authorisation::{authorise, authorise_write},
     drafts,
+    format_level::has_level_2,
     records::{self, DELETED_SECRETS, JsonFields, add_some},
     terms, trusted_host, unconfirmed_members,
     withdrawals::{Grant, Precondition},
@@ -38,10 +39,6 @@ const TRUSTED_HOST: &str = "cleanroom_trusted-host";
 
 /// The field with which an owner lets trusted hosts receive a secret, in both records and requests.
 const ALLOW_TRUSTED_HOST: &str = "allowTrustedHost";
-
-/// The format level from which every node knows [`ALLOW_TRUSTED_HOST`]. An older node would acknowledge a request that
-/// withdraws the permission, without withdrawing it.
-const TRUSTED_HOST_LEVEL: u64 = 2;
 
 /// The `encoding` value that marks a binary secret, in both records and requests.
 pub(crate) const BASE64: &str = "base64";
@@ -184,7 +181,8 @@ impl Attributes {
 fn requested_permission(tx: &mut Tx, body: &Value) -> Result<bool> {
     match body.get(ALLOW_TRUSTED_HOST) {
         None | Some(Value::Null) => Ok(false),
-        Some(Value::Bool(true)) if records::format_level(tx) < TRUSTED_HOST_LEVEL => Err(ApiError::bad_request(
+        // An older node would acknowledge a request that withdraws the permission, without withdrawing it.
+        Some(Value::Bool(true)) if !has_level_2(tx) => Err(ApiError::bad_request(
             "TrustedHostNotSupported",
             "Nothing was stored, because a node still runs a cgs version that does not support trusted hosts. Upgrade \
              all nodes, then store the secret again.",

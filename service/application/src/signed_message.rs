@@ -18,6 +18,14 @@ pub(crate) fn decode_from_body(body: &Value, what: &str, most: usize) -> Result<
     let request = body
         .get("request")
         .ok_or_else(|| invalid(format!("request is missing. It must contain the signed {what}.")))?;
+    decode(request, most)
+}
+
+/// Like [`decode_from_body`], but takes the value of the `request` field.
+///
+/// # Errors
+/// 400 `InvalidInput`
+pub(crate) fn decode(request: &Value, most: usize) -> Result<Vec<u8>> {
     let request = STANDARD.decode(records::text(request, "request")?);
     let request = request.map_err(|why| invalid(format!("request is not valid base64: {why}.")))?;
     if request.len() > most {

@@ -25,7 +25,7 @@ use kv::Tx;
 use protocol::terms::{FIRST_REVIEWERS_POINTER, key};
 pub use protocol::{
     tables::{CONTRACT_TERMS, SIGNED_TIME},
-    terms::{Budget, ENFORCED, Limit, LimitedKind, Moment, Terms},
+    terms::{Budget, BudgetUnit, ENFORCED, Limit, LimitedKind, Moment, Terms},
 };
 use serde_json::Value;
 
@@ -115,17 +115,10 @@ impl Lineage {
     /// 500 if a record is invalid.
     pub(crate) fn read(tx: &mut Tx, contract: &str) -> Result<Self> {
         let in_force = EffectiveTerms::read(tx, contract)?;
-        let mut next = in_force.terms.replaces.clone();
-        let mut replaced = Vec::new();
-        while let Some(earlier) = next.filter(|_| replaced.len() + 1 < MAX_RENEWALS) {
-            let terms = EffectiveTerms::read(tx, &earlier)?;
-            next = terms.terms.replaces.clone();
-            replaced.push((earlier, terms));
-        }
         Ok(Self {
             contract: contract.to_owned(),
+            replaced: replaced_contracts(tx, &in_force.terms)?,
             in_force,
-            replaced,
         })
     }
 
@@ -134,6 +127,18 @@ impl Lineage {
         let replaced = self.replaced.iter().map(|(contract, terms)| (contract.as_str(), terms));
         iter::once((self.contract.as_str(), &self.in_force)).chain(replaced)
     }
+}
+
+/// Returns the chain of contracts that `terms` replace, most recent first.
+fn replaced_contracts(tx: &mut Tx, terms: &Terms) -> Result<Vec<(String, EffectiveTerms)>> {
+    let mut next = terms.replaces.clone();
+    let mut replaced = Vec::new();
+    while let Some(earlier) = next.filter(|_| replaced.len() + 1 < MAX_RENEWALS) {
+        let terms = EffectiveTerms::read(tx, &earlier)?;
+        next = terms.terms.replaces.clone();
+        replaced.push((earlier, terms));
+    }
+    Ok(replaced)
 }
 
 /// Extracts the terms from a [`CONTRACT_TERMS`] record, replacing former party IDs in `firstReviewers` and in budget

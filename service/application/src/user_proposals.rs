@@ -6,6 +6,7 @@
 //! decision does not wait for approvers that were members or users when the proposal was made but have since been
 //! removed.
 
+pub mod audit;
 mod ballots;
 
 use handler::{
@@ -32,8 +33,8 @@ pub use ballots::{UserBallot, reconsider, submit_ballot};
 pub(crate) const PROPOSALS: &str = "public:user_proposals";
 
 /// Maps a proposal ID to its status record, `{proposerId, proposerIdType, state, ballots:[{approverId, approverIdType,
-/// ballot}], present:[{approverId, approverIdType}]}`. `present` lists the approvers that were registered members or
-/// users when the proposal was made.
+/// ballot, request?}], present:[{approverId, approverIdType}]}`. `request` is a member's signed ballot, in base64.
+/// `present` lists the approvers that were registered members or users when the proposal was made.
 pub(crate) const PROPOSALS_INFO: &str = "public:user_proposals_info";
 
 /// Maps a document ID to the ID of its Open proposal. This is only an index. The proposal records are authoritative.
@@ -103,6 +104,9 @@ pub struct UserProposalStatus {
     #[schemars(extend("enum" = ["Open", "Accepted", "Rejected", "Withdrawn"]))]
     state: StoredJson<String>,
     ballots: Vec<ApproverBallot>,
+    /// The IDs of the members that signed their ballots. Omitted if no ballot is signed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    signed_by: Option<Vec<String>>,
 }
 
 /// `PUT /app/users/proposals/{proposalId}`: proposes a user document draft to its approvers. The caller chooses the
@@ -339,7 +343,19 @@ impl Proposal {
             proposer_id: field_or_null(&self.info, "proposerId"),
             state: field_or_null(&self.info, "state"),
             ballots: self.ballots_summary(),
+            signed_by: self.signed_by(),
         }
+    }
+
+    /// Returns the members that signed their ballots, or `None` if no ballot is signed.
+    fn signed_by(&self) -> Option<Vec<String>> {
+        let signed = self
+            .info
+            .list("ballots")
+            .iter()
+            .filter(|ballot| ballot.get("request").is_some());
+        let members = signed.filter_map(|ballot| ballot.text("approverId").map(str::to_owned));
+        Some(members.collect::<Vec<_>>()).filter(|members| !members.is_empty())
     }
 
     /// Returns each ballot with the approver that cast it.

@@ -21,7 +21,11 @@ use crate::{
 /// | Level | Formats |
 /// |---|---|
 /// | 1 | Version 1 of batches, messages and the Raft log; ledger and snapshots as in CCF |
-/// | 2 | The same formats. Token subjects that start with `urn:cgs:` are reserved for owner tokens and trusted hosts |
+/// | 2 | The same formats, with the additional records and rules below |
+///
+/// At level 2, token subjects that start with `urn:cgs:` are reserved for owner tokens and trusted hosts. Budgets can
+/// have a unit, analyses can use `title`, `tables` and the language `people_2`, and ballots on user documents can be
+/// signed.
 pub const FORMAT_LEVEL: u64 = 2;
 
 /// The fields of a [`tables::NODES_INFO`] record that are needed to choose the format level.

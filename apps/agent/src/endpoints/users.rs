@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use client::{Action, Body, ClientError, PrivateActions, Service};
+use client::{Action, Body, ClientError, PrivateActions, Service, UserBallot};
 use http::Method;
 use protocol::JsonFields as _;
+use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use super::relay::{get, id, parse, pass, post, require_object, segment};
@@ -83,10 +84,22 @@ async fn vote(call: Call, ballot: &str) -> EndpointResult {
     submit_ballot(&call, &id(&call, "id")?, &json!({ "ballot": ballot })).await
 }
 
-/// Submits an approver's ballot on a user proposal.
+/// Submits an approver's ballot on a user proposal. A member's ballot is signed. An invalid ballot is forwarded as it
+/// is, so that the caller receives the service's error.
 pub(super) async fn submit_ballot(call: &Call, proposal: &str, ballot: &Value) -> EndpointResult {
     let path = format!("users/proposals/{}/ballots/submit", segment(proposal)?);
-    pass(call, Method::POST, &path, Body::Json(ballot.clone())).await
+    let choice = ballot
+        .get("ballot")
+        .and_then(|choice| UserBallot::deserialize(choice).ok());
+    let Some(choice) = choice.filter(|_| call.upstream.member_id().is_some()) else {
+        return pass(call, Method::POST, &path, Body::Json(ballot.clone())).await;
+    };
+    let submit = |service: Arc<Service>| async move {
+        let request = service.sign_user_ballot(proposal, choice).await?;
+        let body = json!({ "ballot": choice, "request": request });
+        pass(call, Method::POST, &path, Body::Json(body)).await
+    };
+    call.upstream.signed(submit).await
 }
 
 async fn usual_approvers(call: &Call, proposal: &Value) -> Result<Value, Failure> {

@@ -26,22 +26,25 @@ struct ChargeRow {
 
 /// Renders a contract's most recent charges, or nothing if it has no budgets.
 pub(super) async fn html(service: &Service, id: &str, status: Option<&TermsStatus>) -> Result<Safe<String>> {
-    if status.is_none_or(|status| status.budgets.is_empty()) {
+    let Some(status) = status.filter(|status| !status.budgets.is_empty()) else {
         return Ok(Safe(String::new()));
-    }
+    };
     let charges = match service.last_charges(id, MAX_CHARGES).await {
         // Show the page without charges while the service is still indexing its ledger.
         Err(ClientError::NotYet { .. }) => Vec::new(),
         charges => charges?,
     };
-    let charges = charges.into_iter().map(ChargeRow::new).collect();
+    let charges = charges
+        .into_iter()
+        .map(|charge| ChargeRow::new(charge, status))
+        .collect();
     Ok(Safe(render(&SpendingSection { charges })?))
 }
 
 impl ChargeRow {
-    fn new(charge: Charge) -> Self {
+    fn new(charge: Charge, status: &TermsStatus) -> Self {
         Self {
-            text: phrase(&workflows::terms::charge(&charge)),
+            text: phrase(&workflows::terms::charge(&charge, &status.budgets)),
             time: parse(&charge.time).map_or_else(|| Safe(escape(&charge.time)), moment),
             transaction: charge.transaction_id,
         }

@@ -45,6 +45,9 @@ pub struct LargerBudget {
     /// The budget's exact new total, set if `most`, which counts thousandths, cannot express it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exact_most: Option<String>,
+    /// The budget's existing unit, which tells voters what the new total means.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
 }
 
 impl From<&Budget> for LargerBudget {
@@ -53,6 +56,7 @@ impl From<&Budget> for LargerBudget {
             name: budget.name.clone(),
             most: budget.most,
             exact_most: budget.exact_most.as_ref().map(|exact| exact.as_str().to_owned()),
+            unit: budget.unit.as_ref().map(|unit| unit.name().to_owned()),
         }
     }
 }

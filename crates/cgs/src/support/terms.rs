@@ -3,7 +3,7 @@
 mod args;
 
 use client::{ClientError, TermsStatus};
-use protocol::terms::{Budget, Limit, LimitedKind, Moment, Terms, TermsDocument, key};
+use protocol::terms::{Budget, BudgetUnit, Limit, LimitedKind, Moment, Terms, TermsDocument, key};
 use serde_json::Value;
 use strict_input::amount::Amount;
 pub(crate) use workflows::format_moment;
@@ -137,21 +137,25 @@ pub(crate) fn parties(terms: &Value) -> Option<Vec<String>> {
     TermsDocument::read(terms)?.known.parties
 }
 
-/// Parses a budget such as `privacy of vitals-2025: 8.000; warning at 80%; protects ada and birch; only approved
-/// analyses`.
+/// Parses a budget such as `privacy of vitals-2025: rho 1; warning at 80%; protects ada and birch; only approved
+/// analyses`. The unit is optional, and can also follow the amount.
 pub(crate) fn parse_budget(text: &str, people: &MemberDirectory) -> Result<Budget> {
     let wrong = || {
         argument!(
             "invalid budget {text:?}: expected a name and an amount with at most nine decimal places, such as \
-             \"privacy of vitals-2025: 8.000\". You can add \"warning at 80%\", \"protects ada and birch\" or \"only \
-             approved analyses\", separated by semicolons"
+             \"privacy of vitals-2025: 8\" or \"privacy of people: rho 1\". You can add \"warning at 80%\", \
+             \"protects ada and birch\" or \"only approved analyses\", separated by semicolons"
         )
     };
     let mut parts = text.split(';').map(str::trim);
     let first = parts.next().and_then(|first| first.rsplit_once(':'));
     let (name, most) = first.ok_or_else(wrong)?;
-    let most = Amount::parse(most.trim()).ok_or_else(wrong)?;
-    let mut budget = Budget::new(name.trim(), most);
+    let most = most.trim();
+    let rho = BudgetUnit::Rho.name();
+    let in_rho = most.strip_prefix(rho).or_else(|| most.strip_suffix(rho));
+    let total = Amount::parse(in_rho.unwrap_or(most).trim()).ok_or_else(wrong)?;
+    let mut budget = Budget::new(name.trim(), total);
+    budget.unit = in_rho.map(|_| BudgetUnit::Rho);
     for part in parts {
         let share = part
             .strip_prefix("warning at ")
@@ -372,19 +376,19 @@ mod tests {
     fn budgets_round_trip_through_display() {
         let people = people();
         for text in [
-            "privacy of vitals-2025: 8.000",
-            "time: used: 0.500; warning at 80%; protects ada; only approved analyses",
+            "privacy of vitals-2025: 8",
+            "rho: rho 0.5",
+            "time: used: 0.5; warning at 80%; protects ada; only approved analyses",
         ] {
             let budget = parse_budget(text, &people).unwrap();
-            assert_eq!(
-                workflows::terms::budget(&budget, None, people.names()).to_string(),
-                text
-            );
+            assert_eq!(workflows::terms::budget_option(&budget, people.names()), text);
         }
         for text in [
             "8",
             "privacy",
             "privacy: much",
+            "privacy: rho",
+            "privacy: mu 1",
             "privacy: 0.0000000001",
             "privacy: 8; for ada",
         ] {

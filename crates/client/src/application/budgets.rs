@@ -9,7 +9,7 @@ use strict_input::amount::Amount;
 use super::{Pages, path};
 use crate::{Body, Result, Service};
 
-/// A budget in a contract's terms. Amounts are in thousandths of a unit, which the budget's name indicates.
+/// A budget in a contract's terms. Amounts are in thousandths.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -22,6 +22,10 @@ pub struct Budget {
     /// rounded up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exact_most: Option<String>,
+    /// The unit of the amounts, which is `rho` for zero-concentrated differential privacy. A privacy budget without a
+    /// unit is measured in epsilon.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
     /// The percentage of the budget that must be spent before its owners are warned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warn_at: Option<u64>,
@@ -50,6 +54,10 @@ pub struct BudgetStatus {
     /// The exact remaining amount as a decimal string, if thousandths are not precise enough.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exact_left: Option<String>,
+    /// The unit of the amounts, which is `rho` for zero-concentrated differential privacy. A privacy budget without a
+    /// unit is measured in epsilon.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
     /// The percentage of the budget that must be spent before its owners are warned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warn_at: Option<u64>,
@@ -116,6 +124,7 @@ impl Budget {
             name: name.into(),
             most,
             exact_most: None,
+            unit: None,
             warn_at: None,
             owners: None,
             only_approved: false,

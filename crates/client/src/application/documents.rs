@@ -292,16 +292,6 @@ impl Service {
         self.read(&path, "the proposal").await
     }
 
-    /// Votes on a user document proposal as one of its approvers.
-    ///
-    /// # Errors
-    /// 403 `NotProposalApprover`, 409 `BallotAlreadySubmitted`, and the common request errors (see
-    /// [`Self::application`]).
-    pub async fn decide_user_proposal(&self, id: &str, ballot: UserBallot) -> Result<UserProposal> {
-        self.post_to_user_proposal(id, "ballots/submit", Body::Json(json!({ "ballot": ballot })))
-            .await
-    }
-
     /// Withdraws one of the caller's user document proposals.
     ///
     /// # Errors
@@ -310,7 +300,7 @@ impl Service {
         self.post_to_user_proposal(id, "withdraw", Body::Empty).await
     }
 
-    async fn post_to_user_proposal(&self, id: &str, what: &str, body: Body) -> Result<UserProposal> {
+    pub(super) async fn post_to_user_proposal(&self, id: &str, what: &str, body: Body) -> Result<UserProposal> {
         self.connection()
             .post(&user_proposal_path(id, what)?, body)
             .await?
@@ -318,7 +308,7 @@ impl Service {
     }
 }
 
-fn user_proposal_path(id: &str, what: &str) -> Result<String> {
+pub(super) fn user_proposal_path(id: &str, what: &str) -> Result<String> {
     Ok(format!(
         "/app/users/proposals/{}/{what}",
         path::segment("proposal", id)?

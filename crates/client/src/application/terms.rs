@@ -208,14 +208,26 @@ impl Service {
     }
 
     async fn carried_over_spending(&self, terms: &Terms) -> Result<Option<BTreeMap<String, Amount>>> {
+        let budgets = self.budgets_before(terms).await?;
+        let spending = |budget: &BudgetStatus| (budget.name.clone(), budget.spent());
+        Ok(budgets.map(|budgets| budgets.iter().map(spending).collect()))
+    }
+
+    /// Returns the budgets of all contracts that a contract with these terms replaces, sorted by name. A budget that
+    /// several of them have is returned once, with its highest spending. Returns `None` in the same cases as
+    /// [`Self::spending_before`].
+    ///
+    /// # Errors
+    /// See [`Self::application`].
+    pub async fn budgets_before(&self, terms: &Terms) -> Result<Option<Vec<BudgetStatus>>> {
         let mut replaced = terms.replaces.clone().filter(|_| !terms.budgets.is_empty());
         if replaced.is_none() {
             return Ok(None);
         }
-        let mut spent = BTreeMap::new();
+        let mut budgets: BTreeMap<String, BudgetStatus> = BTreeMap::new();
         for _ in 0..MAX_REPLACEMENT_DEPTH {
             let Some(contract) = replaced else {
-                return Ok(Some(spent));
+                return Ok(Some(budgets.into_values().collect()));
             };
             let status = match self.contract_terms(&contract).await {
                 Err(ClientError::Refused { .. }) => return Ok(None),
@@ -224,8 +236,12 @@ impl Service {
             for budget in status.budgets {
                 // Use the highest amount that any contract in the chain of replacements reports, because a later
                 // contract with a smaller budget reports only part of the total spent.
-                let sum: &mut Amount = spent.entry(budget.name.clone()).or_default();
-                *sum = budget.spent().max(*sum);
+                if budgets
+                    .get(&budget.name)
+                    .is_none_or(|later| later.spent() < budget.spent())
+                {
+                    budgets.insert(budget.name.clone(), budget);
+                }
             }
             replaced = status.terms.and_then(|terms| terms.replaces);
         }

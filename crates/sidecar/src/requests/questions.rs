@@ -9,14 +9,19 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{AnalysisRun, parse, without_value};
-use crate::{CleanRoom, Committed, Result, SidecarError, link::Retry, path::segment};
+use crate::{
+    CleanRoom, Committed, Result, SidecarError,
+    link::Retry,
+    path::{query, segment},
+};
 
 /// The permitted answer sizes, in bytes. An answer is padded with spaces to the next size, so that its length reveals
 /// little.
-const ANSWER_BYTES: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
+const ANSWER_BYTES: [usize; 6] = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 512 << 10];
 
 impl CleanRoom {
-    /// Fetches the contract's unanswered questions.
+    /// Fetches the contract's unanswered questions, except for those in `people_2`, which only
+    /// [`Self::questions_in`] returns.
     ///
     /// If the service requires fresh evidence, the list is cached for ten seconds, or until this clean room starts,
     /// fails or answers a question.
@@ -24,11 +29,23 @@ impl CleanRoom {
     /// # Errors
     /// See [`Self::secret`].
     pub async fn questions(&self) -> Result<Committed<Vec<Question>>> {
+        self.questions_in(&[]).await
+    }
+
+    /// Like [`Self::questions`], but returns only the questions whose analysis is written in one of `languages`. An
+    /// empty list is the same as [`Self::questions`]. A service that predates this filter returns all questions.
+    ///
+    /// # Errors
+    /// See [`Self::secret`]. Returns 400 `InvalidQueryParameterValue` if a language is not an identifier.
+    pub async fn questions_in(&self, languages: &[&str]) -> Result<Committed<Vec<Question>>> {
         #[derive(Deserialize)]
         struct QuestionsResponse {
             value: Vec<Question>,
         }
-        let path = self.path("questions")?;
+        let mut path = self.path("questions")?;
+        if !languages.is_empty() {
+            path += &query(&[("languages", &languages.join(","))])?;
+        }
         if let Some(kept) = self.kept_questions.get(&path) {
             return Ok(kept);
         }
@@ -72,8 +89,8 @@ impl CleanRoom {
         Ok(without_value(&answer))
     }
 
-    /// Answers a started question with any JSON value of up to 64 KiB. The answer becomes a result, which its reviewers
-    /// must approve.
+    /// Answers a started question with any JSON value of up to 512 KiB. The answer becomes a result, which its
+    /// reviewers must approve.
     ///
     /// # Errors
     /// See [`Self::begin_question`]. Returns 409 `QuestionAnswered` if the question already has a different answer, or
@@ -117,17 +134,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_padded_to_one_of_four_sizes() {
+    fn answers_are_padded_to_one_of_six_sizes() {
         // JSON encoding adds two quotation marks to the string's length.
-        for (length, size) in [(0, 1024), (1022, 1024), (1023, 4096), (65_534, 65_536)] {
+        for (length, size) in [
+            (0, 1024),
+            (1022, 1024),
+            (1023, 4096),
+            (65_534, 65_536),
+            (65_535, 262_144),
+            (524_286, 524_288),
+        ] {
             let answer = Value::from("x".repeat(length));
             let content = pad_answer(&answer).unwrap();
             assert_eq!(content.len(), size, "{length}");
             assert_eq!(serde_json::from_slice::<Value>(&content).unwrap(), answer);
         }
-        let refused = pad_answer(&Value::from("x".repeat(65_535))).unwrap_err().to_string();
+        let refused = pad_answer(&Value::from("x".repeat(524_287))).unwrap_err().to_string();
         assert!(
-            refused.contains("65537 bytes") && refused.contains("65536"),
+            refused.contains("524289 bytes") && refused.contains("524288"),
             "{refused}"
         );
     }

@@ -27,6 +27,10 @@ use crate::{
 /// Maximum size of a request body in bytes, matching the service's own limit.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
+/// Maximum size of the request body that carries an answer. The answer's own limit applies to compact UTF-8, which
+/// grows up to threefold if the workload's JSON library escapes non-ASCII characters.
+const MAX_ANSWER_BODY_BYTES: usize = 2 << 20;
+
 /// Timeout for the readiness check, which sends a request to the service.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -285,7 +289,10 @@ fn terms_routes() -> Router<CleanRoom> {
         .route("/questions", get(questions))
         .route("/questions/{id}/begin", post(begin_question))
         .route("/questions/{id}/fail", post(fail_question))
-        .route("/questions/{id}/answer", post(answer_question))
+        .route(
+            "/questions/{id}/answer",
+            post(answer_question).layer(DefaultBodyLimit::max(MAX_ANSWER_BODY_BYTES)),
+        )
         .route("/results", post(announce))
         .route("/results/{id}", put(announce_as).post(result))
 }
@@ -369,13 +376,21 @@ struct OpenQuestion {
     question: Question,
 }
 
-async fn questions(RequestCleanRoom(room): RequestCleanRoom) -> Reply {
+#[derive(Deserialize)]
+struct QuestionFilter {
+    /// The languages that the workload understands, separated by commas.
+    #[serde(default)]
+    languages: String,
+}
+
+async fn questions(RequestCleanRoom(room): RequestCleanRoom, Params(filter): Params<QuestionFilter>) -> Reply {
+    let languages: Vec<&str> = filter.languages.split_terminator(',').collect();
     let contract = room.contract_id()?;
     let open = |question| OpenQuestion {
         contract_id: contract.clone(),
         question,
     };
-    let questions = room.questions().await?;
+    let questions = room.questions_in(&languages).await?;
     let shown = questions.map(|questions| json!({ "value": questions.into_iter().map(open).collect::<Vec<_>>() }));
     reply(shown)
 }

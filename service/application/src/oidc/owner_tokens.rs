@@ -34,9 +34,6 @@ use crate::{
     terms, trusted_host,
 };
 
-/// The format level from which every node refuses the owner subjects on the ordinary token route.
-const RESERVING_LEVEL: u64 = 2;
-
 /// Prefix of a data key in a grant.
 const AGE_KEY_LINE: &str = "AGE-SECRET-KEY-1";
 
@@ -175,8 +172,9 @@ fn voted_issuer(tx: &mut Tx) -> Option<String> {
     KEY.setting(tx, b"issuerUrl").filter(|url| !url.is_empty())
 }
 
+/// Returns whether every node refuses the owner subjects on the ordinary token route.
 fn is_prefix_reserved(tx: &mut Tx) -> bool {
-    records::format_level(tx) >= RESERVING_LEVEL
+    crate::format_level::has_level_2(tx)
 }
 
 /// The services that one request gives access to.

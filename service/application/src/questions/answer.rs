@@ -20,12 +20,12 @@ use crate::{
 };
 
 /// The allowed sizes of an answer, in bytes. Answers are padded because their length could reveal how many groups they
-/// contain.
-const PADDED_SIZES: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
+/// contain. The largest size, encoded twice as base64, leaves about 110 KiB of a 1 MiB request for the evidence.
+const PADDED_SIZES: [usize; 6] = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 512 << 10];
 
 /// `POST /app/contracts/{contractId}/questions/{questionId}/answer`: answers a question that has been started. The
-/// clean room signs `{content}`, a base64-encoded JSON document padded with spaces to 1, 4, 16 or 64 KiB. Only the
-/// first answer is accepted.
+/// clean room signs `{content}`, a base64-encoded JSON document padded with spaces to one of the allowed sizes. Only
+/// the first answer is accepted.
 ///
 /// # Errors
 /// Any error from [`super::begin`]; 400 `InvalidInput` for invalid content; 409 `QuestionNotBegun`.
@@ -77,7 +77,7 @@ fn parse_content(data: &Value) -> Result<Zeroizing<Vec<u8>>> {
         .map_err(|_| invalid("content is not valid base64."))?;
     if !PADDED_SIZES.contains(&content.len()) {
         return Err(invalid(format!(
-            "content is {} bytes long. Pad it with spaces to 1024, 4096, 16384 or 65536 bytes.",
+            "content is {} bytes long. Pad it with spaces to 1024, 4096, 16384, 65536, 262144 or 524288 bytes.",
             content.len()
         )));
     }

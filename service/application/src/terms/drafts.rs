@@ -6,12 +6,13 @@ use handler::{ApiError, Caller, Result, to_js_text};
 use kv::{Tx, UNIT_KEY};
 use protocol::{
     actions_in,
-    terms::{EXACT_BUDGETS, FIRST_REVIEWERS, FIRST_REVIEWERS_POINTER, InvalidTerms, key},
+    terms::{BUDGET_UNITS, EXACT_BUDGETS, FIRST_REVIEWERS, FIRST_REVIEWERS_POINTER, InvalidTerms, key},
 };
 use serde_json::Value;
 
-use super::{ENFORCED, Terms};
+use super::{ENFORCED, Terms, replaced_contracts, spending};
 use crate::{
+    format_level::require_level_2,
     principal::is_voting_member,
     records::{self, CONSTITUTION, CONTRACTS, JsonFields, RawObject},
 };
@@ -32,7 +33,7 @@ pub(crate) fn non_empty_terms(terms: Option<&Value>) -> Option<&Value> {
 /// it on the assumption that they would get a vote.
 ///
 /// # Errors
-/// 400 `InvalidTerms` or `TermsNotSupported`, 403 `NotParty`.
+/// 400 `InvalidTerms`, `TermsNotSupported` or `UpgradeIncomplete`, 403 `NotParty`.
 pub(crate) fn check_author(tx: &mut Tx, caller: &Caller, id: &str, terms: Option<&Value>) -> Result {
     let stored = tx.get(CONTRACTS, id.as_bytes());
     let before = stored.as_ref().map(|draft| terms_of(draft)).transpose()?;
@@ -46,6 +47,7 @@ pub(crate) fn check_author(tx: &mut Tx, caller: &Caller, id: &str, terms: Option
     check_enforced(tx, terms)?;
     let terms = Terms::parse(terms)?;
     terms.check_reviewable()?;
+    check_units_kept(tx, &terms)?;
     if before.is_some_and(|before| before.parties.is_none()) && terms.parties.is_some() {
         let text = "parties cannot be added to a draft that had none, because other members may be relying on having a \
              vote. Create the contract with a different ID.";
@@ -54,6 +56,17 @@ pub(crate) fn check_author(tx: &mut Tx, caller: &Caller, id: &str, terms: Option
     for party in terms.parties.iter().flatten() {
         if !is_voting_member(tx, party)? {
             return Err(invalid(format!("terms.parties: {party} is not a voting member.")));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a budget whose unit differs from its unit in any contract that `terms` replace, directly or indirectly.
+fn check_units_kept(tx: &mut Tx, terms: &Terms) -> Result {
+    let replaced = replaced_contracts(tx, terms)?;
+    for (at, budget) in terms.budgets.iter().enumerate() {
+        if let Some(why) = spending::unit_change(budget, &replaced) {
+            return Err(invalid(format!("terms.budgets[{at}].unit: {why}")));
         }
     }
     Ok(())
@@ -97,6 +110,13 @@ fn check_enforced(tx: &mut Tx, terms: &Value) -> Result {
     if budgets.any(|budget| budget.get(key::EXACT_MOST).is_some()) && !mentions(key::EXACT_MOST) {
         return Err(not_supported(EXACT_BUDGETS, NOT_IN_RULES));
     }
+    let mut budgets = terms.list(key::BUDGETS).iter();
+    if budgets.any(|budget| budget.get(key::UNIT).is_some()) {
+        if !mentions(BUDGET_UNITS) {
+            return Err(not_supported(BUDGET_UNITS, NOT_IN_RULES));
+        }
+        require_level_2(tx, "budgets with a unit")?;
+    }
     Ok(())
 }
 
@@ -128,6 +148,7 @@ pub fn check_proposal(tx: &mut Tx, proposer: &str, proposal: &Value) -> Result<B
         let Some(given) = given else { continue };
         let terms = Terms::parse(given)?;
         terms.check_reviewable()?;
+        check_units_kept(tx, &terms)?;
         if terms.has_party(proposer) == Some(false) {
             return Err(not_party(proposer, id, "propose the contract"));
         }

@@ -1,7 +1,7 @@
 //! Budget accounting (`budgets`): what workloads have charged, and what remains.
 //!
 //! A new contract does not reset a budget. When a contract replaces another, spending carries over for budgets with the
-//! same name.
+//! same name, which must therefore keep their unit.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 use strict_input::amount::Amount;
 
-use super::{Budget, Lineage, Moment, Terms, effective_parties, has_recent_record, in_force_with};
+use super::{Budget, EffectiveTerms, Lineage, Moment, Terms, effective_parties, has_recent_record, in_force_with};
 use crate::records::{self, BUDGETS, CHARGES};
 
 /// Amounts keyed by budget name.
@@ -35,6 +35,9 @@ pub struct RemainingBudget {
     /// The exact remaining amount, if it cannot be expressed in thousandths.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exact_left: Option<String>,
+    /// The unit of the amounts, which is `rho` or absent. A privacy budget without a unit is measured in epsilon.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
     /// The percentage spent at which the budget's owners are warned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warn_at: Option<u64>,
@@ -52,6 +55,7 @@ impl RemainingBudget {
             left: left.thousandths(),
             exact_most: exact(most),
             exact_left: exact(left),
+            unit: budget.unit.as_ref().map(|unit| unit.name().to_owned()),
             warn_at: budget.warn_at,
         }
     }
@@ -100,13 +104,17 @@ pub(crate) fn status(tx: &mut Tx, lineage: &Lineage) -> Result<Vec<RemainingBudg
 /// the writes may be committed.
 ///
 /// # Errors
-/// 404 `BudgetNotFound`; 403 `BudgetExhausted`, reporting the budget and its remaining amount; 500 if a record is
-/// invalid.
+/// 404 `BudgetNotFound`; 403 `BudgetUnitMismatch`, or `BudgetExhausted`, reporting the budget and its remaining amount;
+/// 500 if a record is invalid.
 pub(crate) fn spend(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts) -> Result<Vec<RemainingBudget>> {
     let contract = lineage.contract.as_str();
     let mut charged = Vec::new();
     for (name, amount) in amounts {
         let budget = find(contract, &lineage.in_force.terms, name)?;
+        // A constitution that does not know units could have accepted a version in which the unit is missing.
+        if let Some(why) = unit_change(budget, &lineage.replaced) {
+            return Err(ApiError::forbidden("BudgetUnitMismatch", why));
+        }
         let spent = spent(tx, lineage, name)?;
         let left = budget.total().minus(spent);
         if *amount > left {
@@ -142,6 +150,25 @@ pub(crate) fn check_left(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts, rese
         }
     }
     Ok(())
+}
+
+/// Describes the conflict if any of the `replaced` contracts has a budget with the same name but another unit.
+pub(super) fn unit_change(budget: &Budget, replaced: &[(String, EffectiveTerms)]) -> Option<String> {
+    replaced.iter().find_map(|(contract, in_force)| {
+        let previous = in_force.terms.budget(&budget.name)?;
+        let unit = previous.unit.as_ref();
+        (previous.unit != budget.unit).then(|| {
+            format!(
+                "Budget '{}' has {} in contract '{contract}', and a budget's unit cannot change. Keep the unit, or \
+                 give the new budget another name.",
+                budget.name,
+                unit.map_or("no unit (epsilon)".to_owned(), |unit| format!(
+                    "the unit {}",
+                    unit.name()
+                ))
+            )
+        })
+    })
 }
 
 /// Looks up a budget by name.

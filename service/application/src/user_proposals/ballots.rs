@@ -1,28 +1,39 @@
 //! Approvers' ballots on user document proposals, and the resulting decision.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::{ApiError, Caller, Output, Request, Result, UncheckedField, to_js_text};
 use kv::Tx;
+use protocol::DocumentBallot;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{OPEN, OPEN_PROPOSALS, Proposal, UserProposalStatus};
 use crate::{
-    authorisation::{Principal, authorise_write},
+    analyses::digest_of,
+    authorisation::{Principal, PrincipalKind, authorise_write},
     drafts::USER_DOCUMENT,
+    format_level::has_level_2,
     principal::{is_registered, stored_approvers},
-    records::{self, JsonFields},
-    user_proposals,
+    records::{self, JsonFields, add_some},
+    signed_ballot, signed_message, user_proposals,
 };
 
 const ACCEPTED: &str = "accepted";
 const REJECTED: &str = "rejected";
+
+/// Maximum size of a signed ballot, in bytes. Most of a ballot is its three IDs.
+const MAX_REQUEST_BYTES: usize = 16 << 10;
 
 /// A ballot on a proposal for a user document.
 #[derive(Deserialize, JsonSchema)]
 pub struct UserBallot {
     #[schemars(extend("enum" = [ACCEPTED, REJECTED]))]
     ballot: UncheckedField<String>,
+    /// A base64-encoded COSE_Sign1 message of type `document_ballot` over `{contractId, documentId, proposalId, digest,
+    /// ballot}`, signed by the member who votes. It is ignored if the caller is a user, or while a node does not support
+    /// signed ballots.
+    request: Option<UncheckedField<String>>,
 }
 
 /// `POST /app/users/proposals/{proposalId}/ballots/submit`: submits the caller's ballot to accept or reject a proposal.
@@ -30,7 +41,7 @@ pub struct UserBallot {
 ///
 /// # Errors
 /// Any error from [`authorise_write`]; 404 `ProposalNotFound`, 403 `NotProposalApprover`, 409 `ProposalNotOpen` or
-/// `BallotAlreadySubmitted`, 400 `InvalidInput` (D4) or `InvalidBallotValue`.
+/// `BallotAlreadySubmitted`, 400 `InvalidInput` (D4), `InvalidBallotValue` or `BallotInvalid`.
 pub fn submit_ballot(
     tx: &mut Tx,
     caller: &Caller,
@@ -52,10 +63,45 @@ pub fn submit_ballot(
             "The ballot has already been submitted.",
         ));
     }
-    add_ballot(&mut proposal.info, &voter, parse_ballot(&request.read()?)?);
+    let body = request.read()?;
+    let ballot = parse_ballot(&body)?;
+    // An older node would accept the document without recording which of its approvals were signed.
+    let signed = body
+        .request
+        .filter(|_| voter.kind == PrincipalKind::Member && has_level_2(tx));
+    let signed = signed
+        .map(|signed| verify_signature(tx, &proposal, &voter.id, ballot, &signed))
+        .transpose()?;
+    add_ballot(&mut proposal.info, &voter, ballot, signed);
     let state = decide(&proposal, &remaining_approvers(tx, &proposal.info, approvers));
     conclude(tx, &mut proposal, state);
     Output::from_body(&proposal.status())
+}
+
+/// Verifies a member's signed ballot, given in base64, and returns it in the form in which it is stored.
+///
+/// # Errors
+/// 400 `InvalidInput` or `BallotInvalid`.
+pub(super) fn verify_signature(
+    tx: &mut Tx,
+    proposal: &Proposal,
+    member: &str,
+    ballot: &str,
+    signed: &Value,
+) -> Result<String> {
+    let message = signed_message::decode(signed, MAX_REQUEST_BYTES)?;
+    let document = proposal.document();
+    let expected = DocumentBallot {
+        contract_id: document.text("contractId").unwrap_or_default().to_owned(),
+        document_id: proposal.document_id().to_owned(),
+        proposal_id: proposal.id.clone(),
+        digest: digest_of(document.get("data").unwrap_or(&Value::Null)),
+        ballot: ballot.to_owned(),
+    };
+    let certificate = signed_message::member_certificate(tx, member);
+    signed_ballot::verify(&message, &expected, member, &certificate)
+        .map_err(|why| ApiError::bad_request("BallotInvalid", format!("The signed ballot {why}.")))?;
+    Ok(STANDARD.encode(message))
 }
 
 /// Re-evaluates the Open proposals after a member or user is removed. A proposal is accepted if all remaining approvers
@@ -148,8 +194,11 @@ fn parse_ballot(body: &UserBallot) -> Result<&'static str> {
         })
 }
 
-fn add_ballot(info: &mut Value, voter: &Principal, ballot: &str) {
-    let ballot = json!({ "approverId": voter.id, "approverIdType": voter.kind.name(), "ballot": ballot });
+fn add_ballot(info: &mut Value, voter: &Principal, ballot: &str, signed: Option<String>) {
+    let mut ballot = json!({ "approverId": voter.id, "approverIdType": voter.kind.name(), "ballot": ballot });
+    if let Some(fields) = ballot.as_object_mut() {
+        add_some(fields, "request", signed);
+    }
     if let Some(ballots) = info.get_mut("ballots").and_then(Value::as_array_mut) {
         ballots.push(ballot);
     }
@@ -173,6 +222,11 @@ fn decide(proposal: &Proposal, approvers: &[Principal]) -> &'static str {
 
 /// Stores the proposed document as accepted.
 fn accept(tx: &mut Tx, proposal: &Proposal) {
+    let record = to_js_text(&accepted_record(proposal));
+    tx.put(USER_DOCUMENT.accepted, proposal.document_id().to_owned(), record);
+}
+
+pub(super) fn accepted_record(proposal: &Proposal) -> Value {
     let mut record = Map::new();
     let mut copy = |from: &Value, names: &[&str]| {
         record.extend(
@@ -186,9 +240,6 @@ fn accept(tx: &mut Tx, proposal: &Proposal) {
     copy(&proposal.info, &["proposerId"]);
     copy(&proposal.action, &["approvers"]);
     copy(&json!({ "finalVotes": proposal.ballots_summary() }), &["finalVotes"]);
-    tx.put(
-        USER_DOCUMENT.accepted,
-        proposal.document_id().to_owned(),
-        to_js_text(&record.into()),
-    );
+    add_some(&mut record, "signedBy", proposal.signed_by());
+    record.into()
 }

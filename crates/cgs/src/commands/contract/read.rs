@@ -134,7 +134,7 @@ impl Entry for Charge {
             self.transaction_id.clone(),
             terms::format_moment(&self.time),
             short(&self.evidence_digest).to_owned(),
-            workflows::terms::charge(self).to_string(),
+            workflows::terms::charge(self, &[]).to_string(),
         ]
     }
 }
@@ -158,7 +158,10 @@ async fn describe_charges(table: &mut Table, status: &TermsStatus, id: &str, ses
     };
     for charge in &charges {
         let time = terms::format_moment(&charge.time);
-        table.pair("spent", format!("{} at {time}", workflows::terms::charge(charge)));
+        table.pair(
+            "spent",
+            format!("{} at {time}", workflows::terms::charge(charge, &status.budgets)),
+        );
     }
     Ok(())
 }

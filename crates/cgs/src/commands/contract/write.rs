@@ -54,6 +54,13 @@ pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Conte
     let people = MemberDirectory::new(session.members().await?);
     let mut more = Terms::default();
     args.ends.add_to(&mut more, &people, session.me())?;
+    if !more.budgets.is_empty() {
+        // State each budget's unit even if the option omits it, so that voters see what the new total means.
+        let in_force = workflows::terms::in_force(&session.contract_terms(&args.id).await?);
+        for budget in more.budgets.iter_mut().filter(|budget| budget.unit.is_none()) {
+            budget.unit = in_force.budget(&budget.name).and_then(|known| known.unit.clone());
+        }
+    }
     args.ends.remark().into_iter().for_each(|remark| context.note(remark));
     let parties = args.parties.iter().map(|change| successor(change, &people));
     let extension = ContractExtension {

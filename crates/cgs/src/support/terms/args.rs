@@ -6,7 +6,7 @@ use protocol::{
     terms::{Terms, member_list_pointers},
 };
 use serde_json::{Value, json};
-use workflows::terms::{budget, limit_option};
+use workflows::terms::{budget_option, limit_option};
 
 use crate::{
     context::Session,
@@ -99,7 +99,8 @@ pub(crate) struct ExpiryAndLimitArgs {
     /// Limit the number of key releases, such as "secret data-key: 20" or "tokens: 1 an hour"; can be repeated
     #[arg(long = "limit", value_name = "LIMIT")]
     limits: Vec<String>,
-    /// Budget that workloads can spend, such as "privacy of vitals-2025: 8.000; warning at 80%"; can be repeated
+    /// Budget that workloads can spend, such as "privacy of vitals-2025: 8; warning at 80%"; can be repeated. For
+    /// analyses in people_2, specify the unit rho, as in "privacy of people: rho 1"
     #[arg(long = "budget", value_name = "BUDGET")]
     budgets: Vec<String>,
 }
@@ -235,7 +236,7 @@ pub(crate) fn keys(terms: &Terms, names: &Names) -> Value {
     let all = |ids: &[String]| ids.iter().map(|id| names.of(id).to_owned()).collect::<Vec<_>>();
     let some = |texts: Vec<String>| Some(texts).filter(|texts| !texts.is_empty());
     let limits = limits.iter().map(|limit| limit_option(limit, names));
-    let budgets = budgets.iter().map(|term| budget(term, None, names).to_string());
+    let budgets = budgets.iter().map(|term| budget_option(term, names));
     let until = valid_until.map(|end| end.to_string());
     let mut entry = json!({
         "party": parties.as_deref().map(all),

@@ -19,6 +19,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
         get("/contracts/{contractId}/questions/{questionId}", questions::get_question)
             .summary("Returns a question and its status."),
         attested_body(Post, "/contracts/{contractId}/questions", questions::list_open)
+            .query(&["languages"])
             .with_proof()
             .summary("Returns the unanswered questions to an attested clean room."),
         attested_body(Put, "/contracts/{contractId}/questions/{questionId}", questions::ask)

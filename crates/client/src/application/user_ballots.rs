@@ -1,0 +1,147 @@
+//! Ballots on user documents. A member signs its ballot, so that an audit can verify who approved a document.
+//!
+//! The signature is an additional field of the ballot. A service that cannot store signatures ignores the field and
+//! records an unsigned ballot.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use protocol::DocumentBallot;
+use serde::Deserialize;
+use serde_json::{Value, json, value::RawValue};
+
+use super::{UserBallot, UserDocument, UserProposal, documents::user_proposal_path, path};
+use crate::{Body, ClientError, Result, Service};
+
+const PROPOSAL: &str = "the proposal";
+
+#[derive(Deserialize)]
+struct StoredProposal {
+    args: ProposedDocument,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ProposedDocument {
+    document_id: String,
+    document: ProposedContent,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ProposedContent {
+    contract_id: String,
+    /// The data exactly as the service serialised it, which is what the digest covers.
+    data: Box<RawValue>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Signers {
+    #[serde(default)]
+    signed_by: Vec<String>,
+}
+
+impl ProposedDocument {
+    fn is_same_as(&self, document: &UserDocument) -> bool {
+        let data = serde_json::from_str::<Value>(self.document.data.get());
+        self.document_id == document.id
+            && self.document.contract_id == document.contract_id
+            && data.is_ok_and(|data| data == document.data)
+    }
+}
+
+impl Service {
+    /// Votes on a user document proposal as one of its approvers. A member's ballot is signed. If the voter has already
+    /// read the document, use [`Self::decide_user_document`] instead.
+    ///
+    /// # Errors
+    /// 403 `NotProposalApprover`, 409 `BallotAlreadySubmitted`, and the common request errors (see
+    /// [`Self::application`]).
+    pub async fn decide_user_proposal(&self, id: &str, ballot: UserBallot) -> Result<UserProposal> {
+        let signed = self.sign_user_ballot(id, ballot).await?;
+        self.submit_user_ballot(id, ballot, signed).await
+    }
+
+    /// Like [`Self::decide_user_proposal`], but votes only if the proposal contains exactly `document`, which is the
+    /// proposed document as the voter read it.
+    ///
+    /// # Errors
+    /// See [`Self::decide_user_proposal`]. Returns [`ClientError::Malformed`] if the proposal has different content.
+    pub async fn decide_user_document(&self, document: &UserDocument, ballot: UserBallot) -> Result<UserProposal> {
+        let id = &document.proposal_id;
+        let proposed = self.proposed_document(id).await?;
+        if !proposed.is_same_as(document) {
+            let why = format!("its content differs from the document {:?} that was read", document.id);
+            return Err(ClientError::malformed(PROPOSAL, why));
+        }
+        let signed = self.sign_ballot_on(id, proposed, ballot).await?;
+        self.submit_user_ballot(id, ballot, signed).await
+    }
+
+    /// Signs a ballot on a user document proposal without submitting it. Returns the value of the ballot's `request`
+    /// field, or `None` if the caller has no signing key.
+    ///
+    /// # Errors
+    /// 404 `ProposalNotFound`, [`ClientError::Signer`], and the common request errors (see [`Self::application`]).
+    pub async fn sign_user_ballot(&self, id: &str, ballot: UserBallot) -> Result<Option<String>> {
+        if self.connection().identity().is_err() {
+            return Ok(None);
+        }
+        self.sign_ballot_on(id, self.proposed_document(id).await?, ballot).await
+    }
+
+    /// Returns the IDs of the members that signed their ballots on a user document proposal. All other ballots are
+    /// unsigned.
+    ///
+    /// # Errors
+    /// 404 `ProposalNotFound`, and the common request errors (see [`Self::application`]).
+    pub async fn user_proposal_signers(&self, id: &str) -> Result<Vec<String>> {
+        let signers: Signers = self.read(&user_proposal_path(id, "status")?, PROPOSAL).await?;
+        Ok(signers.signed_by)
+    }
+
+    async fn proposed_document(&self, id: &str) -> Result<ProposedDocument> {
+        let path = format!("/app/users/proposals/{}", path::segment("proposal", id)?);
+        Ok(self.read::<StoredProposal>(&path, PROPOSAL).await?.args)
+    }
+
+    async fn sign_ballot_on(&self, id: &str, proposed: ProposedDocument, ballot: UserBallot) -> Result<Option<String>> {
+        let Ok(identity) = self.connection().identity() else {
+            return Ok(None);
+        };
+        let payload = DocumentBallot {
+            digest: hex::encode(crypto::sha256(proposed.document.data.get().as_bytes())),
+            contract_id: proposed.document.contract_id,
+            document_id: proposed.document_id,
+            proposal_id: id.to_owned(),
+            ballot: json!(ballot).as_str().unwrap_or_default().to_owned(),
+        };
+        let payload = json!(payload).to_string();
+        let signed = identity.sign_request(DocumentBallot::MESSAGE_TYPE, None, payload.as_bytes());
+        Ok(Some(STANDARD.encode(signed.await?)))
+    }
+
+    async fn submit_user_ballot(&self, id: &str, ballot: UserBallot, signed: Option<String>) -> Result<UserProposal> {
+        let body = match signed {
+            Some(request) => json!({ "ballot": ballot, "request": request }),
+            None => json!({ "ballot": ballot }),
+        };
+        self.post_to_user_proposal(id, "ballots/submit", Body::Json(body)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn proposal_must_contain_the_document_that_was_read() {
+        let proposed = r#"{"documentId":"d","document":{"contractId":"c","data":{"a":1.5},"version":"2.3"}}"#;
+        let proposed: ProposedDocument = serde_json::from_str(proposed).unwrap();
+        let read = |id: &str, contract: &str, number: f64| {
+            let document = json!({"id": id, "state": "Proposed", "contractId": contract, "data": {"a": number}});
+            proposed.is_same_as(&serde_json::from_value(document).unwrap())
+        };
+        assert!(read("d", "c", 1.5));
+        assert!(!read("e", "c", 1.5) && !read("d", "b", 1.5) && !read("d", "c", 2.5));
+    }
+}

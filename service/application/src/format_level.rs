@@ -1,0 +1,27 @@
+//! Features that need every node to understand them. During an upgrade, an older node can become the primary at any
+//! time, so the service must not store what such a node would misread or fail to enforce.
+
+use handler::{ApiError, Result};
+use kv::{Tx, UNIT_KEY};
+use protocol::tables::FORMAT;
+
+use crate::records::lossy;
+
+/// Returns whether every trusted node supports format level 2, which `replication::FORMAT_LEVEL` describes.
+pub(crate) fn has_level_2(tx: &mut Tx) -> bool {
+    let level = tx.get(FORMAT, &UNIT_KEY);
+    level.and_then(|level| lossy(&level).parse::<u64>().ok()) >= Some(2)
+}
+
+/// Rejects a request that uses `feature` while a node does not support format level 2.
+///
+/// # Errors
+/// 400 `UpgradeIncomplete`
+pub(crate) fn require_level_2(tx: &mut Tx, feature: &str) -> Result {
+    if has_level_2(tx) {
+        return Ok(());
+    }
+    let message =
+        format!("A node still runs a cgs version that does not support {feature}. Upgrade all nodes, then try again.");
+    Err(ApiError::bad_request("UpgradeIncomplete", message))
+}

@@ -1,0 +1,51 @@
+//! The analysis languages for which the service has rules. The service never parses an analysis, and accepts any other
+//! language without these rules.
+
+use handler::{ApiError, Result};
+
+use crate::terms::{Budget, BudgetUnit};
+
+/// The query engine's language with Laplace noise, whose cost is epsilon.
+pub(crate) const PEOPLE_1: &str = "people_1";
+
+/// The query engine's language with Gaussian noise, whose cost is rho.
+pub(crate) const PEOPLE_2: &str = "people_2";
+
+/// The languages whose questions go only to clean rooms that ask for them. A clean room that predates a language would
+/// fail every such question, even if another clean room could answer it.
+const OPT_IN: [&str; 1] = [PEOPLE_2];
+
+pub(crate) fn is_opt_in(language: &str) -> bool {
+    OPT_IN.contains(&language)
+}
+
+/// Returns whether a clean room that specifies the languages `understood` receives questions in `language`.
+pub(crate) fn is_offered(language: &str, understood: &[&str]) -> bool {
+    if understood.is_empty() {
+        !is_opt_in(language)
+    } else {
+        understood.contains(&language)
+    }
+}
+
+/// Rejects a charge whose unit differs from the budget's. A budget without a unit may be measured in epsilon, so
+/// `people_2` cannot charge it even if it counts something else, such as money.
+///
+/// # Errors
+/// 403 `BudgetUnitMismatch`
+pub(crate) fn check_unit(language: &str, budget: &Budget) -> Result {
+    let name = &budget.name;
+    let message = match (language, &budget.unit) {
+        (PEOPLE_1, Some(unit)) => format!(
+            "Budget '{name}' is measured in {}, but {PEOPLE_1} charges epsilon. Write the analysis in {PEOPLE_2}, or \
+             charge a budget without a unit.",
+            unit.name()
+        ),
+        (PEOPLE_2, unit) if *unit != Some(BudgetUnit::Rho) => format!(
+            "Budget '{name}' is not measured in rho, which {PEOPLE_2} charges. Write the analysis in {PEOPLE_1}, or \
+             add a budget with the unit rho in a new version of the contract."
+        ),
+        _ => return Ok(()),
+    };
+    Err(ApiError::forbidden("BudgetUnitMismatch", message))
+}

@@ -1,0 +1,69 @@
+//! Checks that audits apply to the recorded ballots on user documents. Each function takes the state before a
+//! transaction, and returns a description of the first inconsistency.
+//!
+//! An unsigned ballot is only the service's word, so these checks cover what the records claim about signatures.
+
+use handler::Result;
+use kv::Tx;
+use serde_json::Value;
+
+use super::{
+    Proposal,
+    ballots::{accepted_record, verify_signature},
+    find_proposal,
+};
+use crate::records::JsonFields;
+
+/// Checks a new status record of the proposal `id`: previous ballots must be unchanged, and each new signed ballot must
+/// carry its member's signature over the proposed document and the recorded choice.
+///
+/// # Errors
+/// 500 if a stored record is invalid.
+pub fn ballot_inconsistency(tx: &mut Tx, id: &str, info: &Value) -> Result<Option<String>> {
+    let ballots = info.list("ballots");
+    let Some(proposal) = find_proposal(tx, id)? else {
+        return Ok((!ballots.is_empty()).then(|| "ballots on a proposal that did not exist".to_owned()));
+    };
+    let Some(added) = ballots.strip_prefix(proposal.info.list("ballots")) else {
+        return Ok(Some("a previous ballot was changed or removed".to_owned()));
+    };
+    for ballot in added {
+        let Some(signed) = ballot.get("request") else { continue };
+        if ballot.text("approverIdType") != Some("member") {
+            return Ok(Some("a signed ballot whose approver is not a member".to_owned()));
+        }
+        let member = ballot.text("approverId").unwrap_or_default();
+        let choice = ballot.text("ballot").unwrap_or_default();
+        if let Err(why) = verify_signature(tx, &proposal, member, choice, signed) {
+            return Ok(Some(why.message));
+        }
+    }
+    Ok(None)
+}
+
+/// Checks that the accepted document `id` is the document that its approvers voted on, and that it lists exactly the
+/// members whose ballots were signed. `info` is the proposal's status record, as written by the same transaction.
+///
+/// # Errors
+/// 500 if a stored record is invalid.
+pub fn acceptance_inconsistency(tx: &mut Tx, id: &str, record: &Value, info: Option<&Value>) -> Result<Option<String>> {
+    let proposal = find_proposal(tx, record.text("proposalId").unwrap_or_default())?;
+    let (Some(proposal), Some(info)) = (proposal, info) else {
+        let is_signed = record.get("signedBy").is_some();
+        return Ok(is_signed.then(|| "signed approvals without a decision on the proposal".to_owned()));
+    };
+    let proposal = Proposal {
+        info: info.clone(),
+        ..proposal
+    };
+    if proposal.signed_by().is_none() && record.get("signedBy").is_none() {
+        return Ok(None);
+    }
+    if proposal.document_id() != id || proposal.ballots().any(|(_, ballot)| ballot != "accepted") {
+        return Ok(Some("the ballots do not accept this document".to_owned()));
+    }
+    let expected = accepted_record(&proposal);
+    let fields = ["contractId", "data", "approvers", "finalVotes", "signedBy"];
+    let different = fields.into_iter().find(|name| record.get(name) != expected.get(name));
+    Ok(different.map(|name| format!("{name} does not match the proposal and its ballots")))
+}
