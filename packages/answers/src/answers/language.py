@@ -45,17 +45,24 @@ def parse(text: str, parameters: Mapping[str, object], tables: Mapping[str, Tabl
     `parameters` are the checked values for the places `$name`, `tables` the accepted descriptions by their names.
     Raises `RefusedError`.
     """
-    check_size(text, parameters)
-    lines = [Line.of(number, line, parameters) for number, line in enumerate(text.splitlines(), 1) if line.strip()]
-    if not lines:
-        raise RefusedError(1, "The analysis is empty.", FIRST)
-    if len(lines) > MOST_LINES:
-        raise lines[MOST_LINES].refused(f"The analysis has more than {MOST_LINES} lines.", "Remove some lines.")
+    lines = lines_of(text, parameters)
     reader = Reader(Sources(tables))
     reader.people_line(lines[0])
     for line in lines[1:]:
         reader.line(line)
     return reader.plan()
+
+
+def lines_of(text: str, parameters: Mapping[str, object], *, has_commas: bool = False) -> list[Line]:
+    """Divides an analysis into its non-empty lines. With `has_commas`, a comma can follow a parameter."""
+    check_size(text, parameters)
+    numbered = enumerate(text.splitlines(), 1)
+    lines = [Line.of(number, line, parameters, has_commas=has_commas) for number, line in numbered if line.strip()]
+    if not lines:
+        raise RefusedError(1, "The analysis is empty.", FIRST)
+    if len(lines) > MOST_LINES:
+        raise lines[MOST_LINES].refused(f"The analysis has more than {MOST_LINES} lines.", "Remove some lines.")
+    return lines
 
 
 def check_size(text: str, parameters: Container[str]) -> None:

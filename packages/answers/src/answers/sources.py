@@ -84,24 +84,10 @@ class Sources:
         example = f"For example, write `{kind} patients.age` or `{kind} total claims.amount`."
         pick = next((pick for pick in PICKS if line.takes(pick)), None)
         found = self.column(line, line.expect("a column", example))
-        table = found.table
-        if not table.has_several:
-            if pick is not None:
-                text = f"{table.name} has only one row per person, so `{pick}` does not apply."
-                raise line.refused(text, f"Write `{kind} {found.name}`.")
-            return self._found(found, "least")
-        usual: Pick = "total" if isinstance(found.column, Integers) else "first" if table.day else "least"
-        way_out = f"Choose one of {listed(list(PICKS))}, as in `{kind} {usual} {found.name}`."
-        if pick is None:
-            raise line.refused(
-                f"A person can have several rows in {table.name}, so you must specify which value to use.", way_out
-            )
-        if pick == "total" and not isinstance(found.column, Integers):
-            raise line.refused(f"{found.name} is not a numeric column, so `total` does not apply.", way_out)
-        if pick in ("first", "last") and table.day is None:
-            text = f"The description of {table.name} does not specify a date column to order each person's rows by."
-            raise line.refused(text, 'Use `least` or `most`, or set its `rows` to {"several": COLUMN}.')
-        return self._found(found, pick)
+        pick = checked_pick(line, kind, pick, found.name, table=found.table, column=found.column)
+        return FoundValue(
+            found.table, found.column_name, found.column, Value(found.table.name, found.column_name, pick)
+        )
 
     def numbers(self) -> list[str]:
         """Returns the columns with numbers of the tables that were named."""
@@ -113,7 +99,23 @@ class Sources:
             if isinstance(column, Integers)
         ]
 
-    @staticmethod
-    def _found(found: Found, pick: Pick) -> FoundValue:
-        value = Value(found.table.name, found.column_name, pick)
-        return FoundValue(found.table, found.column_name, found.column, value)
+
+def checked_pick(line: Line, start: str, pick: Pick | None, name: str, *, table: Table, column: Column) -> Pick:
+    """Returns the keyword that reduces a person's rows to one value. `start` is the part of the line before it."""
+    if not table.has_several:
+        if pick is not None:
+            text = f"{table.name} has only one row per person, so `{pick}` does not apply."
+            raise line.refused(text, f"Write `{start} {name}`.")
+        return "least"
+    usual: Pick = "total" if isinstance(column, Integers) else "first" if table.day else "least"
+    way_out = f"Choose one of {listed(list(PICKS))}, as in `{start} {usual} {name}`."
+    if pick is None:
+        raise line.refused(
+            f"A person can have several rows in {table.name}, so you must specify which value to use.", way_out
+        )
+    if pick == "total" and not isinstance(column, Integers):
+        raise line.refused(f"{name} is not a numeric column, so `total` does not apply.", way_out)
+    if pick in ("first", "last") and table.day is None:
+        text = f"The description of {table.name} does not specify a date column to order each person's rows by."
+        raise line.refused(text, 'Use `least` or `most`, or set its `rows` to {"several": COLUMN}.')
+    return pick

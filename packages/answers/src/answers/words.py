@@ -51,7 +51,7 @@ class Line:
         self._read: list[str] = []
 
     @classmethod
-    def of(cls, number: int, text: str, parameters: Mapping[str, object]) -> Line:
+    def of(cls, number: int, text: str, parameters: Mapping[str, object], *, has_commas: bool = False) -> Line:
         """Divides a line into words, with the values of its places."""
         line = cls(number, [])
         for match in WORD.finditer(text):
@@ -60,6 +60,8 @@ class Line:
                 line._words.append(Word(quoted.replace('""', '"'), is_quoted=True))
             elif not plain.startswith("$"):
                 line._words.append(Word(plain))
+            elif has_commas and plain.endswith(","):
+                line._words.extend([line._value(plain[:-1], parameters), Word(",")])
             else:
                 line._words.append(line._value(plain, parameters))
         return line
@@ -102,7 +104,7 @@ class Line:
 
     def choice(self, choices: tuple[str, ...]) -> str | None:
         """Reads a text up to the next `or`. The value of a place is taken as a whole if it is one of the choices."""
-        if self._words and self._words[0].is_place and self._words[0].text in choices:
+        if self.has_parameter_among(choices):
             whole = self._words.popleft().text
             self._read.append(whole)
             return whole
@@ -125,23 +127,61 @@ class Line:
         self._open_place()
         return self._words[0].text if len(self._words) == 1 else None
 
-    def said(self) -> str:
-        """Returns the words that were read."""
-        return " ".join(self._read)
+    def ahead(self, count: int) -> list[str]:
+        """Returns the next words without reading them. Quoted words, and those beyond the end, are empty."""
+        texts: list[str] = []
+        for word in self._words:
+            if len(texts) >= count:
+                break
+            texts.extend(word.text.split() if word.is_place else ["" if word.is_quoted else word.text])
+        return (texts + [""] * count)[:count]
+
+    def has_parameter_among(self, choices: tuple[str, ...]) -> bool:
+        """Returns whether a parameter comes next whose whole value is one of the choices."""
+        return bool(self._words) and self._words[0].is_place and self._words[0].text in choices
+
+    def drop_commas(self) -> None:
+        """Removes the comma from the end of each remaining word."""
+        words = []
+        while self._open_place():
+            word = self._words.popleft()
+            if word.is_quoted:
+                words.append(word)
+            elif word.text != ",":
+                words.append(Word(word.text.removesuffix(",")))
+        self._words.extend(words)
+
+    def takes_ending(self, *texts: str) -> str | None:
+        """If the line ends with these words and one more, removes them all and returns that last word."""
+        ending = list(self._words)[-len(texts) - 1 :]
+        if ending[:-1] != [Word(text) for text in texts]:
+            return None
+        for _ in ending:
+            self._words.pop()
+        return ending[-1].text
+
+    @property
+    def position(self) -> int:
+        """The number of words that were read."""
+        return len(self._read)
+
+    def said(self, start: int = 0) -> str:
+        """Returns the words that were read, from the `position` at which they started."""
+        return " ".join(self._read[start:])
 
     def heading(self) -> str:
         """Returns the words that were read after the first one."""
         return " ".join(self._read[1:])
 
     def _next_is(self, text: str) -> bool:
-        self._open_place()
-        return bool(self._words) and self._words[0] == Word(text)
+        return self._open_place() and self._words[0] == Word(text)
 
-    def _open_place(self) -> None:
-        """Puts the words of a place where the place stands."""
+    def _open_place(self) -> bool:
+        """Replaces a parameter at the front with the words of its value. Returns whether any words are left."""
         while self._words and self._words[0].is_place:
             value = self._words.popleft()
             self._words.extendleft(Word(text) for text in reversed(value.text.split()))
+        return bool(self._words)
 
 
 def shown(text: str) -> str:

@@ -8,11 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from datetime import date
 from typing import Literal
 
 from ..plan import Layout, Pick
 
 Period = Literal["day", "week", "month", "quarter", "year"]
+DAYS_IN: Mapping[Period, int] = {"day": 1, "week": 7}
+MONTHS_IN: Mapping[Period, int] = {"month": 1, "quarter": 3, "year": 12}
 
 
 @dataclass(frozen=True)
@@ -175,6 +178,20 @@ class Query:
     cuts: tuple[Term | None, ...] = ()
     """None stands for the bound on groups."""
 
+    @property
+    def divided(self) -> list[str]:
+        """The sources of the `by each` lines, without duplicates."""
+        return list(dict.fromkeys(axis.each for axis in self.axes if axis.each))
+
+    @property
+    def has_divided_funnel(self) -> bool:
+        """Whether the cells of one person can reach different steps."""
+        return any(self.divider(day.source) for step in self.steps for day in (step.day, step.after))
+
+    def divider(self, name: str) -> str | None:
+        """Returns the source whose `by each` lines divide the rows of a source: itself, an ancestor, or None."""
+        return next((one for one in lineage(self.sources, name) if one in self.divided), None)
+
 
 def parts_of(value: Value) -> Iterator[Value]:
     """Yields a value and all values from which it is computed."""
@@ -188,3 +205,15 @@ def lineage(sources: Mapping[str, Source], name: str) -> list[str]:
     """Returns a source, its parent, and so on up to the table."""
     parent = sources[name].parent
     return [name] if parent is None else [name, *lineage(sources, parent)]
+
+
+def sources_of(value: Value) -> set[str]:
+    """Returns the sources that a value reads."""
+    return {part.source for part in parts_of(value) if isinstance(part, Field | Picked | RowCount)}
+
+
+def period_number(period: Period, day: date) -> int:
+    """Returns consecutive numbers for consecutive periods. The ordinal 1 is a Monday, on which ISO weeks start."""
+    if period in DAYS_IN:
+        return (day.toordinal() - 1) // DAYS_IN[period]
+    return (day.year * 12 + day.month - 1) // MONTHS_IN[period]
