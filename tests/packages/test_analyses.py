@@ -309,7 +309,7 @@ def test_the_example_answers_by_approved_analyses_only(installed: tools.Installe
     assert "ParameterNotApproved" in said
     assert "must be approved by all parties to the contract" in said
     assert "free cannot run, and nothing was charged: it does not charge the budget 'privacy of people'" in said
-    assert "0.000001 of delta (0.000008 left), 0.500 of privacy of people (1.000 left), by the analysis shown" in said
+    assert "0.000001 of delta (0.000008 left), 0.5 of privacy of people (1 left), by the analysis shown" in said
 
 
 # Runs the program of the example for each case, and prints how it ends and what is left of the budgets.

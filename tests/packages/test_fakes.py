@@ -120,6 +120,10 @@ for wrong in (
     {"askers": []},
     {"askers": ["birch"]},
     {"until": "2025-01-01"},
+    {"title": "two\\nlines"},
+    {"tables": {"patients": "AB" * 32}},
+    {"language": "people_2"},
+    {"language": "people_1", "amounts": {"gaussian": "0.02"}},
 ):
     say(lambda: ada.propose_analysis("trial", "wrong", {**analysis, **wrong}))
 say(lambda: room.run_analysis("ages", {**right, "day": "2025-02-30"}))
@@ -188,7 +192,7 @@ say(lambda: first.fail("other"))
 run = first.begin()
 say(lambda: (run.text, run.parameters, run.amounts, run.left, run.digest == asked.digest, run.is_repeated))
 say(lambda: (first.begin().left, question().is_begun))
-say(lambda: first.answer("x" * 65535))
+say(lambda: first.answer("x" * 524287))
 say(lambda: first.answer({"people": 3}))
 say(lambda: first.answer({"people": 3}))
 say(lambda: first.answer({"people": 4}))
@@ -208,6 +212,19 @@ say(lambda: ada.open_result(result))
 say(lambda: ada.read_answer(answer))
 say(lambda: ada.save_result(answer, to="answer"))
 say(lambda: (len(open("answer").read()), ada.approve(answer).state, ada.read_answer(answer)))
+
+print("# Languages")
+newer = {"title": "Überblick", "language": "people_2", "text": "people", "tables": {"patients": "ab" * 32}}
+newer |= {"amounts": {"gaussian": "0.02"}}
+say(lambda: ada.decide(ada.propose_analysis("trial", "newer", newer), accept=True).state)
+say(lambda: room.user_document("newer")["signedBy"] == [me])
+say(lambda: ada.ask("trial", "newer", id="third").state)
+for languages in ([], ["count"], ["count", "people_2"], ["no name"], "people_2"):
+    say(lambda: next(room.questions(wait=0, languages=languages), None))
+third = next(room.questions(wait=0, languages=["people_2"]))
+say(lambda: third.begin().left)
+largest = "é" * 262143
+say(lambda: (third.answer(largest), ada.read_answer(ada.result("trial", "third")) == largest))
 
 print("# Drafts and votes")
 say(lambda: ada.draft("study", {"purpose": "a"}).state)
@@ -260,7 +277,8 @@ import json, pathlib, subprocess, sys
 from cgs.testing import FakeCleanRoom
 
 data = {"ada/patients": b"person\\n1\\n", "ada/folder": "folder"}
-with FakeCleanRoom(secrets={"ada/password": "x"}, data=data, budgets={"privacy": "2"}) as room:
+budgets = {"budgets": {"privacy": "2", "gaussian": "1"}, "budget_units": {"gaussian": "rho"}}
+with FakeCleanRoom(secrets={"ada/password": "x"}, data=data, **budgets) as room:
     subprocess.run(sys.argv[1:], check=True)
     seen = {"releases": room.releases, "events": room.events}
     pathlib.Path("seen.json").write_text(json.dumps(seen))
@@ -272,7 +290,8 @@ import { writeFileSync } from "node:fs";
 import { FakeCleanRoom } from "cgs/testing";
 
 const data = { "ada/patients": Buffer.from("person\\n1\\n"), "ada/folder": "folder" };
-const room = await FakeCleanRoom.start({ secrets: { "ada/password": "x" }, data, budgets: { privacy: "2" } });
+const budgets = { budgets: { privacy: "2", gaussian: "1" }, budgetUnits: { gaussian: "rho" } };
+const room = await FakeCleanRoom.start({ secrets: { "ada/password": "x" }, data, ...budgets });
 const [program, ...words] = process.argv.slice(2);
 [process.exitCode] = await once(spawn(program, words, { stdio: "inherit" }), "exit");
 const { releases, events } = room;
@@ -405,7 +424,7 @@ def real(installed: tools.Installed, tmp_path_factory: pytest.TempPathFactory) -
     """Starts the program beside a real sidecar. The other tests run meanwhile."""
     directory = stage(tmp_path_factory.mktemp("real"))
     data = ["--data", "ada/patients=patients.csv", "--data", "ada/folder=folder"]
-    given = [*data, "--secret", "ada/password=x", "--budget", "privacy: 2"]
+    given = [*data, "--secret", "ada/password=x", "--budget", "privacy: 2", "--budget", "gaussian: rho 1"]
     return tools.start([tools.CGS, "dev", *given, "--", installed.python, "scenario.py"], directory, {})
 
 
@@ -449,6 +468,9 @@ def test_a_program_gets_the_same_answers_from_a_fake(
 ) -> None:
     words = [str(installed.python), "scenario.py"]
     assert told(installed.run(BESIDE[language], language, stage(tmp_path), {}, *words)) == expected
+    offered = expected[expected.index("# Languages") + 1 :][:6]
+    assert offered == ["Accepted", "True", "Asked", "None", "None", "Question('third', 'newer', {})"]
+    assert expected[expected.index("# Drafts and votes") - 1] == "(None, True)", "an answer of 512 KiB arrives"
     seen = json.loads((tmp_path / "seen.json").read_text())
     assert seen["releases"][:3] == ["ada/password", "cleanroom/found", "ada/patients"]
     assert seen["events"] == [{"rows": 3}, [1, 2.5, "é"], "withdrawn"]

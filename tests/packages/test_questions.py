@@ -23,10 +23,10 @@ from cgs import CleanRoom, Member
 
 ada = Member()
 ages = {"type": "integer", "least": 50, "most": 90}
-people = {"language": "count", "text": "people", "parameters": {"age": ages}, "amounts": {"privacy": "0.25"}}
+people = {"language": "people_2", "text": "people", "parameters": {"age": ages}, "amounts": {"privacy": "0.25"}}
 ada.decide(ada.propose_analysis("trial", "people", people), accept=True)
 ada.ask("trial", "people", {"age": 60})
-for question in CleanRoom().questions():
+for question in CleanRoom().questions(languages=["people_2"]):
     assert not question.is_begun
     question.begin()
     os._exit(0)
@@ -37,7 +37,10 @@ ANSWERS = """
 import assert from "node:assert/strict";
 import { CleanRoom, Member } from "cgs";
 
-for await (const question of new CleanRoom().questions({ wait: 0 })) {
+const room = new CleanRoom();
+assert.equal((await room.budgets())[0].unit, "rho");
+assert.ok((await room.questions({ wait: 0 }).next()).done, "only a workload that lists people_2 gets the question");
+for await (const question of room.questions({ wait: 0, languages: ["people_1", "people_2"] })) {
   assert.ok(question.isBegun);
   const { text, parameters, left } = await question.begin();
   await question.answer({ text, ...parameters, left });
@@ -111,7 +114,7 @@ def test_a_question_counts_once_although_answers_and_a_program_are_lost(
     installed: tools.Installed, tmp_path: Path
 ) -> None:
     with (
-        tools.trial(["--budget", "privacy: 2"], tmp_path) as trial,
+        tools.trial(["--budget", "privacy: rho 2"], tmp_path) as trial,
         losing(trial.settings["CGS_AGENT_URL"], "questions") as agent,
         losing(f"http://127.0.0.1:{trial.settings['GOVERNANCE_PORT']}", "begin", "answer") as sidecar,
     ):

@@ -10,6 +10,11 @@ export interface Budget {
   readonly left: string;
   /** The percentage of the budget that must be spent before charges start to return a warning. */
   readonly warnAt: number | undefined;
+  /**
+   * The unit of the amounts, which is `rho` for zero-concentrated differential privacy. A privacy budget without a unit
+   * is measured in epsilon.
+   */
+  readonly unit?: string;
 }
 
 /** The outcome of a successful budget charge. */
@@ -68,11 +73,13 @@ export function budgetsOf(found: unknown): readonly Budget[] {
 
 function budgetOf(found: unknown): Budget {
   const warnAt = member(found, "warnAt");
+  const unit = member(found, "unit");
   return {
     name: text(found, "name"),
     most: amountIn(found, "most"),
     left: amountIn(found, "left"),
     warnAt: typeof warnAt === "number" ? warnAt : undefined,
+    ...(typeof unit === "string" ? { unit } : {}),
   };
 }
 

@@ -286,9 +286,14 @@ export class CleanRoom {
    *
    * The iterator polls every two seconds and resumes after an outage. On SIGTERM, it stops once the current question
    * has been handled. If `wait` is set, the iterator also stops when no question has arrived for that many seconds.
+   *
+   * If you list the analysis `languages` that the workload understands, it receives only questions in those languages.
+   * Otherwise, it receives all questions except those in `people_2`.
    */
-  questions(options: { readonly wait?: number } = {}): AsyncGenerator<Question, void, undefined> {
-    return questions(this.#sidecar, options.wait);
+  questions(
+    options: { readonly wait?: number; readonly languages?: readonly string[] } = {},
+  ): AsyncGenerator<Question, void, undefined> {
+    return questions(this.#sidecar, options.wait, options.languages ?? []);
   }
 
   // What identifies the clean room to others.

@@ -99,7 +99,7 @@ export class Question {
   }
 
   /**
-   * Submits the answer for review. The answer can be any JSON value of up to 64 KiB.
+   * Submits the answer for review. The answer can be any JSON value of up to 512 KiB.
    *
    * Only the first answer is accepted. Any later answer that differs from it is refused with the code
    * `QuestionAnswered`.
@@ -142,7 +142,11 @@ export class Question {
 }
 
 /** Yields open questions as they come, until none has come for `wait` seconds. */
-export async function* questions(sidecar: Endpoint, wait: number | undefined): AsyncGenerator<Question, void, undefined> {
+export async function* questions(
+  sidecar: Endpoint,
+  wait: number | undefined,
+  languages: readonly string[],
+): AsyncGenerator<Question, void, undefined> {
   // The first process of a container ignores the signal unless somebody listens. A second one ends the program.
   const stop = new AbortController();
   const tell = (): void => stop.abort();
@@ -150,7 +154,7 @@ export async function* questions(sidecar: Endpoint, wait: number | undefined): A
     process.once("SIGTERM", tell);
   }
   try {
-    const inbox = new Inbox(sidecar, sidecar.until(stop.signal), wait);
+    const inbox = new Inbox(sidecar, sidecar.until(stop.signal), wait, languages);
     while (!stop.signal.aborted) {
       const question = await inbox.next().catch((error: unknown) => {
         if (stop.signal.aborted) {
@@ -180,12 +184,14 @@ class Inbox {
   readonly #sidecar: Endpoint;
   readonly #asking: Endpoint;
   readonly #waitMs: number;
+  readonly #path: string;
   #since = performance.now();
   #left = new Map<string, Left>();
   #obstacle: CgsError | undefined;
 
   /** `asking` is the sidecar for the requests that a signal may end, unlike those about a question. */
-  constructor(sidecar: Endpoint, asking: Endpoint, wait: number | undefined) {
+  constructor(sidecar: Endpoint, asking: Endpoint, wait: number | undefined, languages: readonly string[]) {
+    this.#path = path(["questions"], { languages: languages.join(",") || undefined });
     this.#sidecar = sidecar;
     this.#asking = asking;
     this.#waitMs = wait === undefined ? Number.POSITIVE_INFINITY : wait * 1000;
@@ -213,7 +219,7 @@ class Inbox {
   async #take(): Promise<Question | undefined> {
     let found: readonly Question[];
     try {
-      const { value } = await this.#asking.ask({ method: "GET", path: path(["questions"]) });
+      const { value } = await this.#asking.ask({ method: "GET", path: this.#path });
       found = list(value, "value").map((one) => new Question(this.#sidecar, one));
     } catch (error) {
       if (!isPassing(error)) {

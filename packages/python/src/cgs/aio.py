@@ -150,9 +150,11 @@ class AsyncCleanRoom:
         """See `CleanRoom.run_analysis`."""
         return await self._threads.run(self._room.run_analysis, id, parameters, request=request)
 
-    async def questions(self, *, wait: float | None = None) -> AsyncIterator[AsyncQuestion]:
+    async def questions(
+        self, *, wait: float | None = None, languages: Sequence[str] = ()
+    ) -> AsyncIterator[AsyncQuestion]:
         """See `CleanRoom.questions`. Iterate with `async for`, and cancel the task to stop."""
-        inbox = Inbox(self._room._sidecar, wait)
+        inbox = Inbox(self._room._sidecar, wait, languages)
         while True:
             question = await self._threads.run(inbox.take)
             if question is not None:

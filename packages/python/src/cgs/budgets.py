@@ -24,6 +24,10 @@ class Budget:
     left: Decimal
     warn_at: int | None = None
     """The percentage of the budget that must be spent before charges start to return a warning."""
+    unit: str | None = None
+    """The unit of the amounts, which is `rho` for zero-concentrated differential privacy. A privacy budget without a
+    unit is measured in epsilon.
+    """
 
 
 @dataclass(frozen=True)
@@ -87,7 +91,8 @@ class Spending:
 
 def budget_of(found: Any) -> Budget:
     """Takes the members of an answer."""
-    return Budget(get(found, "name", str), amount_in(found, "most"), amount_in(found, "left"), found.get("warnAt"))
+    name = get(found, "name", str)
+    return Budget(name, amount_in(found, "most"), amount_in(found, "left"), found.get("warnAt"), found.get("unit"))
 
 
 def charge_of(found: Any) -> Charge:

@@ -15,7 +15,7 @@ from .errors import ConsentMissing, Refused, Unavailable
 from .transport import Endpoint, get, path
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
     from types import TracebackType
 
 log = logging.getLogger("cgs")
@@ -108,7 +108,7 @@ class Question:
         return replace(analysis_of(found), is_repeated=False)
 
     def answer(self, content: Any) -> None:
-        """Submits the answer for review. The answer can be any JSON value of up to 64 KiB.
+        """Submits the answer for review. The answer can be any JSON value of up to 512 KiB.
 
         Only the first answer is accepted. Any later answer that differs from it is refused with the code
         `QuestionAnswered`.
@@ -139,9 +139,9 @@ class Question:
         return self._sidecar.ask("POST", path("questions", self.id, what), body).value
 
 
-def questions(sidecar: Endpoint, wait: float | None) -> Iterator[Question]:
+def questions(sidecar: Endpoint, wait: float | None, languages: Sequence[str] = ()) -> Iterator[Question]:
     """Yields open questions as they come, until none has come for `wait` seconds."""
-    inbox = Inbox(sidecar, wait)
+    inbox = Inbox(sidecar, wait, languages)
     with Stop() as stop:
         while not stop.is_told:
             with stop.at_once():
@@ -156,8 +156,11 @@ def questions(sidecar: Endpoint, wait: float | None) -> Iterator[Question]:
 class Inbox:
     """The open questions of a clean room. One that was left without an answer comes again, each time later."""
 
-    def __init__(self, sidecar: Endpoint, wait: float | None) -> None:
+    def __init__(self, sidecar: Endpoint, wait: float | None, languages: Sequence[str] = ()) -> None:
+        if isinstance(languages, str):
+            raise TypeError(f"languages must be a list of names, such as [{languages!r}]")
         self._sidecar = sidecar
+        self._languages = list(languages)
         self._wait = wait
         self._since = time.monotonic()
         self._left: dict[str, Left] = {}
@@ -166,7 +169,7 @@ class Inbox:
     def take(self) -> Question | None:
         """Asks once, and returns the earliest question that is due."""
         try:
-            found = open_questions(self._sidecar)
+            found = open_questions(self._sidecar, self._languages)
         except (Unavailable, Refused) as why:
             if not is_passing(why):
                 raise
@@ -206,9 +209,9 @@ class Inbox:
         self._left[question.id] = Left(pause, self._since + pause)
 
 
-def open_questions(sidecar: Endpoint) -> list[Question]:
+def open_questions(sidecar: Endpoint, languages: Sequence[str] = ()) -> list[Question]:
     """Returns the questions without an answer, the earliest first."""
-    found = sidecar.ask("GET", path("questions")).list("value")
+    found = sidecar.ask("GET", path("questions", languages=",".join(languages) or None)).list("value")
     return sorted((Question(sidecar, one) for one in found), key=lambda question: question.time)
 
 

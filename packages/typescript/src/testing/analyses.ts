@@ -7,14 +7,18 @@ import { exactly, spent } from "./amounts.js";
 import type { Contract } from "./contract.js";
 import { type Fields, Refusal } from "./server.js";
 
-const FIELDS = ["language", "text", "parameters", "smallestGroup", "amounts", "askers", "until"];
-const NAME = /^[A-Za-z_][A-Za-z0-9_]{0,63}$/;
+const FIELDS = ["title", "language", "text", "tables", "parameters", "smallestGroup", "amounts", "askers", "until"];
+export const NAME = /^[A-Za-z_][A-Za-z0-9_]{0,63}$/;
+const DIGEST = /^[0-9a-f]{64}$/;
+const TITLE = /^[^\p{Cc}\u2028\u2029]{1,100}$/u;
+const MOST_TABLES = 32;
 const MOST_ASKERS = 100;
 /** Characters of a value that an error shows. */
 const MOST_SHOWN = 100;
 
 /** An approved analysis with values that its ranges allow. */
 export interface Run {
+  readonly language: string;
   readonly amounts: ReadonlyMap<string, bigint>;
   /** What the service records. */
   readonly about: Fields;
@@ -30,10 +34,12 @@ export function runOf(contract: Contract, id: string, given: unknown, asker?: st
   }
   checkAsker(analysis, asker);
   const parameters = checked((analysis["parameters"] ?? {}) as Ranges, (given ?? {}) as Fields);
+  checkUnits(contract, analysis, 403);
   const amounts = exactly(Object.entries((analysis["amounts"] ?? {}) as Readonly<Record<string, Amount>>));
   const digest = createHash("sha256").update(JSON.stringify({ analysis })).digest("hex");
   const { language, text, smallestGroup } = analysis;
   return {
+    language: String(language),
     amounts,
     about: { analysis: id, digest, parameters },
     shown: { analysis: { language, text, smallestGroup }, parameters, digest, ...spent("amounts", amounts) },
@@ -58,6 +64,26 @@ function checkAsker(analysis: Fields, asker: string | undefined): void {
       "This analysis can only run in response to a question from one of the members listed in its askers field. " +
       "To ask a question, run `cgs ask`.";
     throw new Refusal(403, "QuestionNeeded", message);
+  }
+}
+
+/** Refuses an analysis in a language of the query engine if it charges a budget with the wrong unit. */
+function checkUnits(contract: Contract, { language, amounts }: Fields, status: number): void {
+  const charged = Object.keys((amounts ?? {}) as Fields).filter((name) => contract.budgets.has(name));
+  for (const name of charged.sort()) {
+    const unit = contract.budgetUnits.get(name);
+    if (language === "people_1" && unit !== undefined) {
+      const message =
+        `Budget '${name}' is measured in ${unit}, but people_1 charges epsilon. Write the analysis in people_2, or ` +
+        "charge a budget without a unit.";
+      throw new Refusal(status, "BudgetUnitMismatch", message);
+    }
+    if (language === "people_2" && unit !== "rho") {
+      const message =
+        `Budget '${name}' is not measured in rho, which people_2 charges. Write the analysis in people_1, or add a ` +
+        "budget with the unit rho in a new version of the contract.";
+      throw new Refusal(status, "BudgetUnitMismatch", message);
+    }
   }
 }
 
@@ -127,6 +153,7 @@ export function check(contract: Contract, analysis: Fields, approvers: readonly 
   if (fault !== undefined) {
     refuse(`data.analysis: ${fault}.`);
   }
+  checkUnits(contract, analysis, 400);
   const amounts = Object.keys((analysis["amounts"] ?? {}) as Fields);
   const missing = contract.budgetMissing(amounts);
   if (missing !== undefined) {
@@ -152,7 +179,7 @@ export function check(contract: Contract, analysis: Fields, approvers: readonly 
 
 /** Returns what is wrong with the form of an analysis. */
 function faultOf(analysis: Fields): string | undefined {
-  const { language, text, smallestGroup, askers, until } = analysis;
+  const { title, language, text, tables, smallestGroup, askers, until } = analysis;
   const unknown = Object.keys(analysis).find((name) => !FIELDS.includes(name));
   if (unknown !== undefined) {
     return `unknown field \`${unknown}\`, expected one of ${FIELDS.map((name) => `\`${name}\``).join(", ")}`;
@@ -172,6 +199,13 @@ function faultOf(analysis: Fields): string | undefined {
   }
   if (text.trim() === "") {
     return "text must not be empty";
+  }
+  if ((title ?? undefined) !== undefined && !(typeof title === "string" && title.trim() !== "" && TITLE.test(title))) {
+    return "title must be a single line of 1 to 100 characters";
+  }
+  const pins = Object.entries((tables ?? {}) as Fields);
+  if (pins.length > MOST_TABLES || !pins.every(([name, digest]) => NAME.test(name) && DIGEST.test(String(digest)))) {
+    return `tables must map at most ${MOST_TABLES} table names to SHA-256 digests in lower-case hex`;
   }
   if (smallestGroup === 0) {
     return "smallestGroup must be at least 1";

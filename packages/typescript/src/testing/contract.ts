@@ -48,6 +48,7 @@ export class Contract {
   readonly data = new Map<string, Granted>();
   /** The agreed amount, and what is left of it. */
   readonly budgets = new Map<string, { readonly most: bigint; left: bigint }>();
+  readonly budgetUnits = new Map<string, string>();
   readonly documents = new Map<string, unknown>();
   readonly analyses = new Map<string, Fields>();
   readonly tables = new Map<string, Fields>();
@@ -171,7 +172,11 @@ export class Contract {
 
   /** Returns the budgets as the service does. */
   shownBudgets(): Fields {
-    return { budgets: [...this.budgets].map(([name, { most, left }]) => shownBudget(name, most, left)) };
+    const budgets = [...this.budgets].map(([name, { most, left }]) => ({
+      ...shownBudget(name, most, left),
+      unit: this.budgetUnits.get(name),
+    }));
+    return { budgets };
   }
 
   /** Charges all amounts, or none. */

@@ -33,6 +33,8 @@ export interface Brought {
   /** Datasets, each given as bytes or as the path of a file or directory. */
   readonly data?: Readonly<Record<string, Uint8Array | string>>;
   readonly budgets?: Readonly<Record<string, Amount>>;
+  /** The units of the budgets that have one, keyed by budget name. */
+  readonly budgetUnits?: Readonly<Record<string, "rho">>;
   /** Accepted documents, keyed by name. */
   readonly documents?: Readonly<Record<string, unknown>>;
   /** Approved analyses, keyed by name. */
@@ -79,6 +81,12 @@ export class FakeCleanRoom {
     }
     for (const [name, amount] of Object.entries(budgets)) {
       contract.budgets.set(name, { most: billionths(amount), left: billionths(amount) });
+    }
+    for (const [name, unit] of Object.entries(brought.budgetUnits ?? {})) {
+      if (!contract.budgets.has(name) || unit !== "rho") {
+        throw new RangeError(`budgetUnits must map the name of a budget to "rho", not "${name}" to "${unit}"`);
+      }
+      contract.budgetUnits.set(name, unit);
     }
     for (const [id, document] of Object.entries(documents)) {
       contract.documents.set(id, document);

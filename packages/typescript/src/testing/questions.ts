@@ -5,12 +5,14 @@ import { randomBytes } from "node:crypto";
 import { encrypt, measure } from "../results.js";
 import { partyOf } from "./agent.js";
 import { left } from "./amounts.js";
-import { type Run, runOf } from "./analyses.js";
+import { NAME, type Run, runOf } from "./analyses.js";
 import { type Contract, submitted, type Submitted } from "./contract.js";
 import { type Answer, fields, type Fields, invalid, Refusal, type Request, type Route } from "./server.js";
 
 /** Lengths of answers: they are filled up with spaces, so that the length tells nothing. */
-const SIZES = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
+const SIZES = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 512 << 10];
+/** The languages whose questions go only to clean rooms that ask for them. */
+const OPT_IN = ["people_2"];
 const FAILURES = [
   "DataMissing",
   "KeyDoesNotOpen",
@@ -105,8 +107,16 @@ function ofParties(contract: Contract, all: Map<string, Asked>): readonly Route[
 }
 
 function ofPrograms(contract: Contract, all: ReadonlyMap<string, Asked>): readonly Route[] {
-  const open = (): Answer => {
-    const found = sorted(all).filter(({ state }) => state === "Asked" || state === "Begun");
+  const open = (request: Request): Answer => {
+    const listed = request.query.get("languages");
+    const languages = listed ? listed.replace(/,$/, "").split(",") : [];
+    if (!languages.every((language) => NAME.test(language))) {
+      const message = "languages must be a comma-separated list of language names, such as people_1,people_2";
+      throw new Refusal(400, "InvalidQueryParameterValue", message);
+    }
+    const isOffered = ({ language }: Run): boolean =>
+      languages.length > 0 ? languages.includes(language) : !OPT_IN.includes(language);
+    const found = sorted(all).filter(({ state, run }) => (state === "Asked" || state === "Begun") && isOffered(run));
     return { value: { value: found.map((asked) => ({ ...shown(asked), contractId: contract.name })) } };
   };
   /** Returns a question that is open, or that has this outcome already. */

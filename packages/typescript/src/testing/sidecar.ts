@@ -140,7 +140,7 @@ function documents(contract: Contract): readonly Route[] {
     const members = contract.approvers.get(id) ?? [...contract.parties.values()];
     const approvers = members.map((approverId) => ({ approverId, approverIdType: "member" }));
     const finalVotes = members.map((approverId) => ({ approverId, ballot: "accepted" }));
-    return accepted(id, "UserDocumentNotFound", contract.userDocument(id), { approvers, finalVotes });
+    return accepted(id, "UserDocumentNotFound", contract.userDocument(id), { approvers, finalVotes, signedBy: members });
   };
   const text = (): Answer => {
     const { name } = contract;

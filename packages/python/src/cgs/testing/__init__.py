@@ -44,7 +44,7 @@ class FakeCleanRoom:
     datasets, the only party is `ada`. A dataset is given as bytes or as the path of a file or directory. Analyses are
     keyed by name and are already approved, so you can run them with `ask`. Table descriptions are treated as already
     accepted by the data owner. Each description is stored as a document, such as `trial.patients` for a table called
-    `patients`.
+    `patients`. To measure a budget in rho, list it in `budget_units`, as in `{"privacy": "rho"}`.
 
     Tokens and signatures are well-formed but cannot be verified. Certificates are not supported.
     """
@@ -55,6 +55,7 @@ class FakeCleanRoom:
         secrets: Mapping[str, str] | None = None,
         data: Mapping[str, Content] | None = None,
         budgets: Mapping[str, Amount] | None = None,
+        budget_units: Mapping[str, str] | None = None,
         documents: Mapping[str, Any] | None = None,
         analyses: Mapping[str, Mapping[str, Any]] | None = None,
         tables: Mapping[str, Mapping[str, Any]] | None = None,
@@ -72,6 +73,10 @@ class FakeCleanRoom:
             self._contract.add_data(owner, name, content)
         for budget, amount in (budgets or {}).items():
             self._contract.add_budget(budget, amount)
+        for budget, unit in (budget_units or {}).items():
+            if budget not in self._contract.budgets or unit != "rho":
+                raise ValueError(f"budget_units must map the name of a budget to 'rho', not {budget!r} to {unit!r}")
+            self._contract.budget_units[budget] = unit
         self._contract.documents.update(documents or {})
         self._contract.analyses.update({id: dict(analysis) for id, analysis in (analyses or {}).items()})
         for name, table in (tables or {}).items():

@@ -16,10 +16,13 @@ if TYPE_CHECKING:
 
     from .contract import Contract
 
-FIELDS = ("language", "text", "parameters", "smallestGroup", "amounts", "askers", "until")
+FIELDS = ("title", "language", "text", "tables", "parameters", "smallestGroup", "amounts", "askers", "until")
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}")
 DAY = "%Y-%m-%d"
 MOMENT = "%Y-%m-%dT%H:%M:%SZ"
+DIGEST = re.compile(r"[0-9a-f]{64}")
+TITLE = re.compile(r"[^\x00-\x1f\x7f-\x9f\u2028\u2029]{1,100}")
+MOST_TABLES = 32
 MOST_ASKERS = 100
 MOST_SHOWN = 100
 """Characters of a value that an error shows."""
@@ -36,6 +39,8 @@ class Run:
             raise RefusalError(403, "UserDocumentNotAccepted", message)
         check_asker(analysis, asker)
         parameters = checked(analysis.get("parameters") or {}, given)
+        check_units(contract, analysis, 403)
+        self.language: str = analysis.get("language", "")
         document = json.dumps({"analysis": analysis}, separators=(",", ":"), ensure_ascii=False)
         digest = hashlib.sha256(document.encode()).hexdigest()
         self.amounts = {name: shown(written(amount)) for name, amount in (analysis.get("amounts") or {}).items()}
@@ -65,6 +70,24 @@ def check_asker(analysis: Mapping[str, Any], asker: str | None) -> None:
             "To ask a question, run `cgs ask`."
         )
         raise RefusalError(403, "QuestionNeeded", message)
+
+
+def check_units(contract: Contract, analysis: Mapping[str, Any], status: int) -> None:
+    """Refuses an analysis in a language of the query engine if it charges a budget with the wrong unit."""
+    for name in sorted(contract.budgets.keys() & (analysis.get("amounts") or {})):
+        unit = contract.budget_units.get(name)
+        if analysis.get("language") == "people_1" and unit is not None:
+            message = (
+                f"Budget '{name}' is measured in {unit}, but people_1 charges epsilon. Write the analysis in people_2, "
+                "or charge a budget without a unit."
+            )
+            raise RefusalError(status, "BudgetUnitMismatch", message)
+        if analysis.get("language") == "people_2" and unit != "rho":
+            message = (
+                f"Budget '{name}' is not measured in rho, which people_2 charges. Write the analysis in people_1, or "
+                "add a budget with the unit rho in a new version of the contract."
+            )
+            raise RefusalError(status, "BudgetUnitMismatch", message)
 
 
 def checked(agreed: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
@@ -110,6 +133,7 @@ def check(contract: Contract, analysis: Mapping[str, Any], approvers: Collection
     why = next(faults(analysis), None)
     if why is not None:
         raise RefusalError(400, "InvalidAnalysis", f"data.analysis: {why}.")
+    check_units(contract, analysis, 400)
     missing = contract.budget_missing(analysis.get("amounts") or {})
     if missing is not None:
         raise RefusalError(400, "InvalidAnalysis", f"data.analysis.amounts: {missing}")
@@ -147,6 +171,7 @@ def faults(analysis: Mapping[str, Any]) -> Iterator[str]:
         yield "language must be an identifier, such as sql"
     if not analysis["text"].strip():
         yield "text must not be empty"
+    yield from faults_of_title_and_tables(analysis.get("title"), analysis.get("tables") or {})
     if analysis.get("smallestGroup") == 0:
         yield "smallestGroup must be at least 1"
     yield from faults_of_parameters(analysis.get("parameters") or {})
@@ -155,6 +180,15 @@ def faults(analysis: Mapping[str, Any]) -> Iterator[str]:
     yield from (
         f'amounts: the amount for "{name}" must be greater than zero' for name in amounts if written(amounts[name]) == 0
     )
+
+
+def faults_of_title_and_tables(title: Any, tables: Mapping[str, Any]) -> Iterator[str]:
+    """Yields what is wrong with an analysis's title and with the table descriptions that it pins."""
+    if title is not None and not (isinstance(title, str) and title.strip() and TITLE.fullmatch(title)):
+        yield "title must be a single line of 1 to 100 characters"
+    are_pins = all(NAME.fullmatch(name) and DIGEST.fullmatch(str(digest)) for name, digest in tables.items())
+    if len(tables) > MOST_TABLES or not are_pins:
+        yield f"tables must map at most {MOST_TABLES} table names to SHA-256 digests in lower-case hex"
 
 
 def is_amount(value: Any) -> bool:

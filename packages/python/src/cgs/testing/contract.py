@@ -41,10 +41,11 @@ def encrypted_name(name: str, content: Content) -> str:
     return f"{name}.tar.age" if not isinstance(content, bytes) and Path(content).is_dir() else f"{name}.age"
 
 
-def shown_budget(name: str, most: Decimal, left: Decimal) -> dict[str, Any]:
+def shown_budget(name: str, most: Decimal, left: Decimal, unit: str | None) -> dict[str, Any]:
     """Returns a budget as the service does."""
     amounts = {**exact.spent("most", {name: most}), **exact.left("left", {name: left})}
-    return {"name": name, **{member: amount[name] for member, amount in amounts.items()}}
+    budget = {"name": name, **{member: amount[name] for member, amount in amounts.items()}}
+    return budget if unit is None else {**budget, "unit": unit}
 
 
 def content_of(content: Content) -> bytes:
@@ -101,6 +102,7 @@ class Contract:
         """The encrypted name and the content, by the id of the key."""
         self.budgets: dict[str, list[Decimal]] = {}
         """The agreed amount, and what is left of it."""
+        self.budget_units: dict[str, str] = {}
         self.documents: dict[str, Any] = {}
         self.analyses: dict[str, dict[str, Any]] = {}
         self.tables: dict[str, dict[str, Any]] = {}
@@ -197,7 +199,9 @@ class Contract:
 
     def shown_budgets(self) -> dict[str, Any]:
         """Returns the budgets as the service does."""
-        return {"budgets": [shown_budget(name, most, left) for name, (most, left) in self.budgets.items()]}
+        units = self.budget_units
+        budgets = [shown_budget(name, most, left, units.get(name)) for name, (most, left) in self.budgets.items()]
+        return {"budgets": budgets}
 
     def budget_missing(self, names: Iterable[str]) -> str | None:
         """Says which of these budgets the contract does not have."""

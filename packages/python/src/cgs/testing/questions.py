@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from .. import amounts as exact
 from ..results import encrypted
 from .agent import party_of
-from .analyses import Run
+from .analyses import NAME, Run
 from .contract import Submitted
 from .server import Answer, RefusalError, Request, invalid
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from .server import Route
 
 ID = re.compile(r"[A-Za-z0-9_-]{1,64}")
-SIZES = (1 << 10, 4 << 10, 16 << 10, 64 << 10)
+SIZES = (1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 512 << 10)
 """Lengths of answers: they are filled up with spaces, so that the length tells nothing."""
 FAILURES = (
     "DataMissing",
@@ -33,6 +33,8 @@ FAILURES = (
     "BudgetNotCharged",
 )
 OPEN = ("Asked", "Begun")
+OPT_IN = ("people_2",)
+"""The languages whose questions go only to clean rooms that ask for them."""
 
 
 @dataclass
@@ -115,9 +117,19 @@ class Questions:
 
     # The program.
 
-    def open(self, _: Request) -> Answer:
-        """Lists the questions without an answer."""
-        found = [asked.shown() for _, asked in sorted(self.asked.items()) if asked.state in OPEN]
+    def open(self, request: Request) -> Answer:
+        """Lists the unanswered questions in the languages that the workload understands."""
+        listed = request.query.get("languages")
+        languages = listed.removesuffix(",").split(",") if listed else []
+        if not all(map(NAME.fullmatch, languages)):
+            message = "languages must be a comma-separated list of language names, such as people_1,people_2"
+            raise RefusalError(400, "InvalidQueryParameterValue", message)
+
+        def is_offered(language: str) -> bool:
+            return language in languages if languages else language not in OPT_IN
+
+        unanswered = [asked for _, asked in sorted(self.asked.items()) if asked.state in OPEN]
+        found = [asked.shown() for asked in unanswered if is_offered(asked.run.language)]
         return Answer({"value": [{**one, "contractId": self.contract.name} for one in found]})
 
     def begin(self, request: Request) -> Answer:

@@ -112,7 +112,8 @@ class Sidecar:
         members = self.contract.approvers.get(id) or list(self.contract.parties.values())
         approvers = [{"approverId": member, "approverIdType": "member"} for member in members]
         votes = [{"approverId": member, "ballot": "accepted"} for member in members]
-        return Answer({**self._accepted(id), "data": data, "approvers": approvers, "finalVotes": votes})
+        decision = {"approvers": approvers, "finalVotes": votes, "signedBy": members}
+        return Answer({**self._accepted(id), "data": data, **decision})
 
     def _accepted(self, id: str) -> dict[str, Any]:
         return {"id": id, "version": "2.1", "state": "Accepted", "contractId": self.contract.name}
