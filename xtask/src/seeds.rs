@@ -195,6 +195,12 @@ const SIMULATIONS: &[Simulation] = &[
         test: "test_d58_results_are_exact_and_neighbours_are_within_the_sensitivity",
         length: Length::Seeds(400),
     },
+    Simulation {
+        package: "answers",
+        suite: PYTHON,
+        test: "test_random_analyses_equal_sqlite",
+        length: Length::Seeds(200),
+    },
 ];
 
 /// Returns the names of the simulations that are library unit tests.
