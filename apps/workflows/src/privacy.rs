@@ -4,6 +4,7 @@ use std::{f64::consts::PI, fmt};
 
 use client::BudgetStatus;
 use protocol::terms::BudgetUnit;
+pub use protocol::terms::format_amount;
 use strict_input::amount::Amount;
 
 /// The delta at which an amount of rho is converted to epsilon.
@@ -46,19 +47,6 @@ pub fn describe(amount: Amount, unit: Option<&BudgetUnit>) -> AmountDescription 
 #[must_use]
 pub fn unit_of(budget: &BudgetStatus) -> Option<BudgetUnit> {
     budget.unit.as_deref().map(BudgetUnit::from_name)
-}
-
-/// Formats an amount exactly, such as `8` or `0.02`. Many countries write eight thousand as `8.000`, so trailing zeros
-/// are dropped, and an amount such as `1.234` is written as `1.2340`.
-#[must_use]
-pub fn format_amount(amount: Amount) -> String {
-    let text = amount.to_string();
-    let (whole, decimals) = text.split_once('.').unwrap_or((&text, ""));
-    match decimals.trim_end_matches('0') {
-        "" => whole.to_owned(),
-        decimals if decimals.len() == 3 && whole != "0" => format!("{whole}.{decimals}0"),
-        decimals => format!("{whole}.{decimals}"),
-    }
 }
 
 /// Returns the smallest epsilon at [`DELTA`] that rho-zCDP implies by Corollary 13 of Canonne, Kamath and Steinke, "The
@@ -172,12 +160,5 @@ mod tests {
         assert_eq!(describe(eight, None).to_string(), "8");
         let unknown = describe(eight, Some(&BudgetUnit::from_name("mu")));
         assert_eq!((unknown.to_string().as_str(), unknown.risk), ("mu 8", None));
-    }
-
-    #[test]
-    fn amounts_do_not_look_like_thousands() {
-        for shown in ["8", "100", "1.5", "0.125", "1.2340", "0.000001", "0"] {
-            assert_eq!(format_amount(Amount::parse(shown).unwrap()), shown);
-        }
     }
 }

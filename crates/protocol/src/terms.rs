@@ -6,6 +6,7 @@
 //! Code that must handle every term destructures [`Terms`] without `..`, so that a new field is a compile error there.
 //! The types have `to_json` methods instead of `Serialize`, which would add default values to the OpenAPI document.
 
+mod amounts;
 mod document;
 pub(crate) mod results;
 #[cfg(any(test, feature = "validation"))]
@@ -13,6 +14,7 @@ mod validation;
 
 use std::fmt;
 
+pub use amounts::format_amount;
 pub use document::TermsDocument;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned, de::Error as _};
 use serde_json::{Map, Value, json};

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId};
+use protocol::terms::format_amount;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
@@ -432,13 +433,13 @@ pub fn exact_amounts(record: &Value) -> BTreeMap<String, Amount> {
     serde_json::from_value(amounts_in(record, ["amounts", "exactAmounts"])).unwrap_or_default()
 }
 
-/// Formats the amounts in a charge record as a comma-separated list of `AMOUNT of BUDGET`, such as `0.500 of privacy`,
+/// Formats the amounts in a charge record as a comma-separated list of `AMOUNT of BUDGET`, such as `0.5 of privacy`,
 /// or as `nothing` if there are none.
 pub fn format_amounts(record: &Value) -> String {
     let amounts = exact_amounts(record);
     let amounts: Vec<String> = amounts
         .iter()
-        .map(|(name, amount)| format!("{amount} of {name}"))
+        .map(|(name, amount)| format!("{} of {name}", format_amount(*amount)))
         .collect();
     if amounts.is_empty() {
         "nothing".into()
