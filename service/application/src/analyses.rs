@@ -508,6 +508,13 @@ pub(crate) fn language_of(tx: &mut Tx, document: &str) -> Result<String> {
     Ok(language.unwrap_or_default().to_owned())
 }
 
+/// Returns whether an accepted analysis has expired at `time`. Returns `false` for any other document.
+pub(crate) fn has_expired(tx: &mut Tx, document: &str, time: Moment) -> Result<bool> {
+    let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
+    let until = accepted.pointer("/data/analysis/until");
+    Ok(until.is_some_and(|until| Moment::deserialize(until).is_ok_and(|end| time >= end)))
+}
+
 /// Returns the members who voted to accept a document. This may not be every approver, because the decision does not
 /// wait for approvers who have left.
 fn members_who_accepted(accepted: &Value) -> Result<BTreeSet<String>> {

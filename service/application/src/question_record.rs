@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::{
+    analyses,
     charges::QuestionRun,
     records::{self, QUESTIONS},
     signed_question::SignedQuestion,
@@ -155,6 +156,26 @@ impl QuestionRecord {
             begun: self.begun.map(|time| time.to_string()),
             failure: self.failure,
         }
+    }
+
+    /// Returns whether the question can no longer be started, because its analysis has expired since it was asked.
+    ///
+    /// # Errors
+    /// 500 if a record is invalid.
+    pub(crate) fn has_outlived_analysis(&self, tx: &mut Tx, now: &Instant) -> Result<bool> {
+        Ok(self.state_at(now) == QuestionState::Asked && analyses::has_expired(tx, &self.analysis, now.date)?)
+    }
+
+    /// Returns [`Self::status`], in which a question that has outlived its analysis is also `Expired`.
+    ///
+    /// # Errors
+    /// 500 if a record is invalid.
+    pub(crate) fn listed_status(&self, tx: &mut Tx, id: &str, now: &Instant) -> Result<QuestionStatus> {
+        let mut status = self.status(id, now);
+        if self.has_outlived_analysis(tx, now)? {
+            status.state = QuestionState::Expired;
+        }
+        Ok(status)
     }
 
     pub(crate) fn run<'a>(&'a self, id: &'a str) -> QuestionRun<'a> {

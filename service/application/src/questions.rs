@@ -223,7 +223,8 @@ pub fn list_open(
     let mut value = Vec::new();
     for (id, question) in QuestionRecord::open(tx, contract, &now)? {
         let language = analyses::language_of(tx, &question.analysis)?;
-        if languages::is_offered(&language, &understood) && !is_left_to_hardware(tx, &request, &question, context)? {
+        let is_offered = languages::is_offered(&language, &understood) && !question.has_outlived_analysis(tx, &now)?;
+        if is_offered && !is_left_to_hardware(tx, &request, &question, context)? {
             value.push(question.status(&id, &now));
         }
     }

@@ -52,7 +52,7 @@ pub fn list_questions(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
     } else {
         QuestionIndex::read(tx, contract).page(&paging, fingerprint.as_ref())
     };
-    let status = |id: &String| Ok(QuestionRecord::require(tx, contract, id)?.status(id, &now));
+    let status = |id: &String| QuestionRecord::require(tx, contract, id)?.listed_status(tx, id, &now);
     let value = ids.iter().map(status).collect::<Result<_>>()?;
     let path = format!("/app/contracts/{}/questions", encode_url_component(contract));
     let filter = fingerprint.map(|fingerprint| format!("&fingerprint={}", hex::encode(fingerprint)));
@@ -72,7 +72,8 @@ pub fn get_question(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     authorise(tx, caller)?;
     let id = input.param("questionId");
     let question = QuestionRecord::require(tx, input.param("contractId"), id)?;
-    Output::from_body(&question.status(id, &now(tx, input)?))
+    let now = now(tx, input)?;
+    Output::from_body(&question.listed_status(tx, id, &now)?)
 }
 
 fn now(tx: &mut Tx, input: &Input) -> Result<Instant> {

@@ -41,6 +41,9 @@ fn analysis_expiry_also_blocks_pending_questions() {
     world.now += 60_000;
     assert_eq!(refused(world.ask("s", 60)), (403, "AnalysisEnded"));
     assert_eq!(refused(world.begin("q")), (403, "AnalysisEnded"));
+    assert_eq!(world.states(), ["Expired", "Begun"]);
+    let offered = world.send(list_open, "", &json!({})).unwrap();
+    assert_eq!(offered["value"].as_array().unwrap().len(), 1, "{offered}");
     // A question that was charged before its analysis expired can still be answered.
     world.begin("r").unwrap();
     world.send(answer, "r", &content("1")).unwrap();
