@@ -302,6 +302,11 @@ fn derive_question_id(document: &str, parameters: &Map<String, Value>) -> String
     let name = document.rsplit('.').next().unwrap_or(document);
     let is_allowed = |c: &char| c.is_ascii_alphanumeric() || "-_".contains(*c);
     let name: String = name.chars().filter(is_allowed).take(MAX_NAME_CHARS).collect();
+    // Commands would take an ID that starts with a hyphen for an option.
+    let name = match name.trim_start_matches('-') {
+        "" => "question",
+        name => name,
+    };
     let digest = hex::encode(crypto::sha256(json!([document, parameters]).to_string().as_bytes()));
     format!("{name}-{}", digest.get(..12).unwrap_or(&digest))
 }
@@ -469,6 +474,9 @@ mod tests {
         let id = |values: Value| derive_question_id("study.readmissions", values.as_object().unwrap());
         assert_eq!(id(json!({ "youngest": 60 })), id(json!({ "youngest": 60 })));
         assert_ne!(id(json!({ "youngest": 60 })), id(json!({ "youngest": 61 })));
+        for document in ["study.", "study.-x"] {
+            assert!(!derive_question_id(document, &Map::new()).starts_with('-'));
+        }
         let long = derive_question_id(&"ü.x".repeat(100), &Map::new());
         assert!(id(json!({})).starts_with("readmissions-") && long.len() <= 64, "{long}");
     }
