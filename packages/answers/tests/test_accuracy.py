@@ -8,11 +8,13 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import examples
 import model
 import pytest
 
 import answers
-from answers.accuracy import FIGURES, accuracy_of
+from answers.accuracy import accuracy_of
+from answers.answer import FIGURES
 from answers.try_out import answer_to
 
 TABLES = {**model.DESCRIPTIONS, "visits": {**model.DESCRIPTIONS["visits"], "budget": "visitors"}}
@@ -37,6 +39,16 @@ def test_the_figures_are_those_of_the_answer(text: str, people_within: int) -> N
     figures = accuracy_of(request(text))
     assert figures == {name: value for name, value in answer_to(request(text)).items() if name in FIGURES}
     assert figures["peopleWithin"] == people_within
+    assert figures.get("windowsOpenAt") == ("first" if "then" in text else None)
+
+
+def test_a_sum_with_decimals_is_in_the_unit_of_its_column() -> None:
+    analysis = {**examples.analysis("people in patients\nsum patients.hba1c 0 to 20", "0.5"), "language": "people_1"}
+    answer = answer_to({"tables": examples.DESCRIPTIONS, "analysis": analysis})
+    [group] = answer["groups"]
+    assert (answer["sumDecimals"], answer["sumBounds"], answer["sumWithin"]) == (2, {"least": 0, "most": 20}, 330)
+    assert 9.7 < group["meanLow"] < group["mean"] < group["meanHigh"] < 10.3
+    assert group["mean"] == pytest.approx(group["sum"] / group["people"], abs=1e-4)
 
 
 def test_a_figure_that_depends_on_the_asker_is_not_given() -> None:
@@ -82,18 +94,35 @@ def test_an_analysis_that_is_refused_for_all_values_has_no_figures(text: str) ->
     assert accuracy_of(request(text, a=WIDE)).keys() == {"refused"}
 
 
+@pytest.mark.parametrize(
+    ("changes", "text"),
+    [
+        ({"language": "sql"}, "The language 'sql' is not supported."),
+        ({"amounts": {"privacy": "0"}}, "The analysis does not charge the budget 'privacy'"),
+    ],
+)
+def test_an_unknown_language_and_a_free_analysis_are_refused(changes: dict[str, object], text: str) -> None:
+    asked = request("people in patients")
+    assert accuracy_of({**asked, "analysis": asked["analysis"] | changes})["refused"]["text"].startswith(text)
+
+
 def test_a_comparison_that_takes_too_long_gives_no_figures(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("answers.accuracy.MOST_SECONDS", -1)
     assert accuracy_of(request("people in patients")) == {"peopleWithin": None, "smallestShown": None}
 
 
-def test_the_command_needs_no_libraries() -> None:
+@pytest.mark.parametrize(
+    ("asked", "figures"),
+    [(request("people in patients"), (12, 35)), (examples.request("people in patients"), (14, 32))],
+)
+def test_the_command_needs_no_libraries(asked: dict[str, Any], figures: tuple[int, int]) -> None:
     # With -S, Python finds no installed packages.
     ran = subprocess.run(
         [sys.executable, "-B", "-S", "-m", "answers", "accuracy"],
-        input=json.dumps(request("people in patients")).encode(),
+        input=json.dumps(asked).encode(),
         env={"PYTHONPATH": str(Path(answers.__file__).parent.parent)},
         capture_output=True,
         check=True,
     )
-    assert json.loads(ran.stdout) == {"peopleWithin": 12, "smallestShown": 35}
+    printed = json.loads(ran.stdout)
+    assert (printed["peopleWithin"], printed["smallestShown"]) == figures

@@ -7,13 +7,14 @@ from typing import Any
 import model
 import pytest
 
-from answers import answer, made_up
+from answers import made_up
 from answers.accuracy import accuracy_of
-from answers.approved import Approved, written
-from answers.language import MOST_PARAMETER_USES, MOST_TEXT_BYTES
+from answers.approved import Approved
+from answers.figures import encoded
+from answers.language import MOST_PARAMETER_USES, MOST_TEXT_BYTES, parse
 from answers.plan import Group
 from answers.tables import Table
-from answers.try_out import answer_to, reduced_table
+from answers.try_out import answer_to, with_reduced_tables
 
 CLAIMS: dict[str, Any] = model.DESCRIPTIONS["claims"]
 AMOUNT = {"type": "integer", "least": 0, "most": 1000, "clamp": True}
@@ -40,13 +41,27 @@ def analysis(text: str, **parameters: Any) -> dict[str, Any]:
     ],
 )
 def test_an_answer_states_the_limits_on_rows_that_can_change_it(text: str, bounds: object, limits: object) -> None:
-    approved = Approved.of(analysis(text), {}, {name: Table.of(name, one) for name, one in DESCRIPTIONS.items()})
+    tables = {name: Table.of(name, one) for name, one in DESCRIPTIONS.items()}
+    approved = Approved.of(analysis(text), {}, tables)
     empty, full = (
-        answer.exact(approved, [Group(group, people, people) for group in approved.plan.groups])
+        approved.mechanism.answer_from([Group(group, people, people) for group in parse(text, {}, tables).groups])
         for people in (0, 10**9)
     )
     assert (empty.get("rowBounds"), empty.get("rowLimits")) == (bounds, limits)
-    assert len({len(written(approved.filled_up(content))) for content in (empty, full, {"failure": "no"})}) == 1
+    assert len({len(encoded(approved.filled_up(content))) for content in (empty, full, {"failure": "no"})}) == 1
+
+
+def test_an_analysis_that_fits_only_without_means_is_still_answered() -> None:
+    def first_group(each: int) -> set[str]:
+        text = f"people in claims\nby total claims.amount each {each} to 760\nsum total claims.amount 0 to 9000"
+        tables = {"claims": Table.of("claims", DESCRIPTIONS["claims"])}
+        approved = Approved.of(analysis(text), {}, tables)
+        answer = approved.mechanism.answer_from([Group(group, 10**9, 0) for group in parse(text, {}, tables).groups])
+        assert len(encoded(approved.filled_up(answer))) == approved.length <= 64 << 10
+        return set(answer["groups"][0])
+
+    assert first_group(1) == {"group", "people", "sum"}
+    assert first_group(10) == {"group", "people", "sum", "mean", "meanLow", "meanHigh"}
 
 
 def test_a_text_is_refused_just_above_each_limit() -> None:
@@ -68,8 +83,8 @@ def test_synthetic_rows_contain_neither_unused_columns_nor_long_words() -> None:
     columns = {f"c{number}": {"type": "text", "choices": [word]} for number in range(256)}
     wide = {**model.DESCRIPTIONS["patients"], "columns": columns}
     asked = analysis(f"people in wide\nwith wide.c7 {word}\nby wide.c9")
-    query = Approved.of(asked, {}, {"wide": Table.of("wide", wide)}).plan.query
-    header, *rows = made_up.rows(reduced_table(query, "wide")).read().splitlines()
+    _, reduced = with_reduced_tables(Approved.of(asked, {}, {"wide": Table.of("wide", wide)}).plan)
+    header, *rows = made_up.rows(reduced["wide"]).read().splitlines()
     assert header == b"email\tc7\tc9"
     assert max(map(len, rows)) < 40
     answered = answer_to({"tables": {"wide": wide}, "analysis": asked})

@@ -12,8 +12,10 @@ from typing import Any
 import opendp.prelude as dp
 import pytest
 
+from answers.answer import LaplaceMechanism
 from answers.language import Plan, Sum
 from answers.noise import Laplace, Noise, Spread, TooWideError, scale, with_noise
+from answers.plan import Group
 
 DRAWS = 200_000
 FALSE_ALARM = 1e-6
@@ -94,6 +96,18 @@ def test_a_sum_is_as_exact_as_the_answer_says(bounds: Sum, steps: int) -> None:
         for _ in range(count)
     )
     assert 0.04 < far / count < 0.052
+
+
+@pytest.mark.parametrize("age", [80, 109])
+def test_a_mean_is_within_the_bounds_and_covered_by_its_interval(age: int) -> None:
+    count = 4000
+    many = Plan(("patients",), (), ((),) * 200, Sum(0, 110), 0)
+    mechanism = LaplaceMechanism(many, Decimal("0.5"), 10)
+    answers = (mechanism.private_answer([Group((), 120, 120 * (age - 55))] * 200) for _ in range(count // 200))
+    groups = [group for answer in answers for group in answer["groups"] if "people" in group]
+    assert all(0 <= group["meanLow"] <= group["mean"] <= group["meanHigh"] <= 110 for group in groups)
+    # This is six standard errors below 95%.
+    assert sum(group["meanLow"] <= age <= group["meanHigh"] for group in groups) > 0.929 * count
 
 
 def test_wide_noise_is_measured_on_a_grid() -> None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from itertools import product
+from statistics import fmean, pvariance
+from typing import TYPE_CHECKING, Any
 
 import pytest
 from cgs import CleanRoom
@@ -11,12 +13,14 @@ from cgs.testing import FakeCleanRoom
 
 from answers import noise
 from answers import room as rooms
+from answers.people_2 import noise as gaussian
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 REGIONS = [f"r{number}" for number in range(400)]
 """Each region repeats the experiment with its own person and its own noise."""
+TEXT = "people in claims\nby least claims.region\nby patients"
 QUESTIONS = 12
 INSURED = 61
 PATIENTS = 30
@@ -29,29 +33,38 @@ def described(data: str, columns: dict[str, object]) -> dict[str, object]:
     return {"data": data, "budget": "privacy", "person": person, "rows": "one", "columns": columns}
 
 
-def rows(people_per_region: int) -> bytes:
+def rows(people_per_region: int, each: int = 1) -> bytes:
     lines = [f"{region}-{number}\t{region}\n" for region in REGIONS for number in range(people_per_region)]
-    return ("id\tregion\n" + "".join(lines)).encode()
+    return ("id\tregion\n" + "".join(lines) * each).encode()
 
 
-def events(patients: int, folder: Path) -> int:
-    """Counts how often both numbers of a region suggest that one more insured person is a patient."""
+def answers(
+    analysis: dict[str, object], patients: int, folder: Path, questions: int = QUESTIONS, claims_each: int = 1
+) -> list[Any]:
+    """Returns the answers of a room to an analysis that charges 1, in the unit of its language."""
     tables = {
         "patients": described("ada/patients", {}),
-        "claims": described("birch/claims", {"region": {"type": "text", "choices": REGIONS}}),
+        "claims": {**described("birch/claims", {"region": {"type": "text", "choices": REGIONS}}), "rows": "several"},
     }
-    text = "people in claims\nby claims.region\nby patients"
-    analysis = {"language": "people_1", "text": text, "amounts": {"privacy": "1"}, "smallestGroup": 1}
-    data = {"ada/patients": rows(patients), "birch/claims": rows(INSURED)}
-    with FakeCleanRoom(data=data, budgets={"privacy": "20"}, tables=tables, analyses={"overlap": analysis}) as fake:
-        ids = [fake.ask("overlap") for _ in range(QUESTIONS)]
+    analyses = {"overlap": {**analysis, "amounts": {"privacy": "1"}, "smallestGroup": 1}}
+    data = {"ada/patients": rows(patients), "birch/claims": rows(INSURED, claims_each)}
+    units = {"privacy": "rho"} if analysis["language"] == "people_2" else {}
+    budgets = {"privacy": "20"}
+    with FakeCleanRoom(data=data, budgets=budgets, budget_units=units, tables=tables, analyses=analyses) as fake:
+        ids = [fake.ask("overlap") for _ in range(questions)]
         room = rooms.Room(CleanRoom(), folder)
         try:
             room.run(wait=0)
         finally:
             room.close()
-        assert CleanRoom().budgets()[0].left == 20 - QUESTIONS, "each answer is charged epsilon = 1"
-        numbers = [group.get("people", 0) for id in ids for group in fake.answers[id]["groups"]]
+        assert CleanRoom().budgets()[0].left == 20 - questions, "each answer is charged 1"
+        return [fake.answers[id] for id in ids]
+
+
+def events(patients: int, folder: Path) -> int:
+    """Counts how often both numbers of a region suggest that one more insured person is a patient."""
+    found = answers({"language": "people_1", "text": TEXT}, patients, folder)
+    numbers = [group.get("people", 0) for answer in found for group in answer["groups"]]
     pairs = zip(numbers[::2], numbers[1::2], strict=True)
     return sum(inside > PATIENTS and outside < INSURED - PATIENTS for inside, outside in pairs)
 
@@ -73,3 +86,31 @@ def test_d58_half_the_noise_doubles_the_privacy_loss(tmp_path: Path, monkeypatch
     with_noise = noise.with_noise
     monkeypatch.setattr(noise, "with_noise", lambda numbers, scale: with_noise(numbers, scale / 2))
     assert measured_loss(tmp_path) == pytest.approx(2, abs=TOLERANCE)
+
+
+def measured_rho(folder: Path, questions: int) -> float:
+    """Estimates rho as the sum of d² / (2 s²) over a region's four numbers, each with its shift d and its variance s².
+
+    This is the exact loss of Gaussian noise. The count of people whom the bound cut, which has the remaining tenth of
+    the charge, is the same on both inputs.
+    """
+    analysis: dict[str, object] = {"language": "people_2", "text": f"{TEXT}\ncount claims up to 2"}
+    inputs = [answers(analysis, patients, folder, questions, claims_each=2) for patients in (PATIENTS, PATIENTS + 1)]
+    loss = 0.0
+    for index, side in product(range(2), repeat=2):
+        # The last two groups are those without a region.
+        before, after = ([n for one in found for n in one["measures"][index]["values"][side:-2:2]] for found in inputs)
+        loss += (fmean(after) - fmean(before)) ** 2 / (pvariance(before) + pvariance(after))
+    return loss
+
+
+def test_the_rho_of_the_room_is_within_the_charge(tmp_path: Path) -> None:
+    # The standard error is 0.029, so 0.17 is exceeded less than once in 10^8 runs.
+    assert measured_rho(tmp_path, QUESTIONS) == pytest.approx(0.9, abs=0.17)
+
+
+def test_half_the_gaussian_noise_exceeds_the_charge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with_noise = gaussian.with_noise
+    monkeypatch.setattr(gaussian, "with_noise", lambda numbers, scale: with_noise(numbers, scale / 2))
+    # With two questions, the standard error is 0.15.
+    assert measured_rho(tmp_path, 2) == pytest.approx(4 * 0.9, abs=1)

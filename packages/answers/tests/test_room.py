@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -10,8 +12,8 @@ from cgs import CgsError, CleanRoom, Consent, ConsentMissing, NotFound, Question
 from cgs.testing import FakeCleanRoom
 
 from answers import room as rooms
-from answers.approved import written
 from answers.database import Database
+from answers.figures import encoded
 from answers.room import Room, failure_code, release_time, until_moment
 
 if TYPE_CHECKING:
@@ -75,7 +77,7 @@ def test_a_question_has_one_charge_and_one_answer(tmp_path: Path) -> None:
         assert abs(heart["people"] - 400) < 5
         assert abs(lungs["people"] - 300) < 5
         assert brain == {"group": ["brain"]}
-        assert fake.events == [{"ready": "answers", "version": "0.1.0", "languages": ["people_1"]}]
+        assert fake.events == [{"ready": "answers", "version": "0.1.0", "languages": ["people_1", "people_2"]}]
         assert fake.releases == ["ada/patients"]
         assert [str(budget.left) for budget in CleanRoom().budgets()] == ["30.000"]
         assert not list((tmp_path / "attempts").iterdir())
@@ -88,7 +90,6 @@ def test_a_question_has_one_charge_and_one_answer(tmp_path: Path) -> None:
         ({"tables": {}}, "TableNotAccepted"),
         ({"tables": {"patients": {**TABLE, "columns": 5}}}, "TableNotAccepted"),
         ({"analyses": {"wards": {**ANALYSIS, "text": "people in patients\nby patients.age"}}}, "AnalysisNotUnderstood"),
-        ({"analyses": {"wards": {**ANALYSIS, "language": "sql"}}}, "AnalysisNotUnderstood"),
         ({"analyses": {"wards": {**ANALYSIS, "amounts": {"time": "0.001"}}}}, "BudgetNotCharged"),
     ],
 )
@@ -99,6 +100,78 @@ def test_what_cannot_be_begun_is_free(changes: dict[str, Any], code: str, tmp_pa
         assert fake.failures == {id: code}
         assert fake.answers == {}
         assert [str(budget.left) for budget in CleanRoom().budgets()] == ["20.000", "0.010"]
+
+
+def test_a_question_in_another_language_is_left_to_other_workloads(tmp_path: Path) -> None:
+    with contract(analyses={"wards": {**ANALYSIS, "language": "sql"}}) as fake:
+        id = fake.ask("wards")
+        run(tmp_path)
+        assert (fake.answers, fake.failures) == ({}, {})
+        assert [question.id for question in CleanRoom().questions(wait=0)] == [id]
+
+
+def test_both_languages_are_answered_on_their_own_budgets(tmp_path: Path) -> None:
+    hashed = hashlib.sha256(b"7@a.example").hexdigest()
+    emails = {**TABLE, "budget": "rho", "person": {"column": "person", "kind": "email"}}
+    hashes = {**emails, "data": "ada/hashes", "person": {"column": "person", "kind": "email-sha256"}, "columns": {}}
+    second = {**ANALYSIS, "language": "people_2", "amounts": {"rho": "1000"}, "smallestGroup": 1}
+    with contract(
+        data={
+            "ada/patients": rows(400, 300),
+            "ada/emails": b"person\tward\n7@a.example\theart\n8@a.example\theart\n",
+            "ada/hashes": f"person\n{hashed}\n".encode(),
+        },
+        tables={"patients": TABLE, "emails": {**emails, "data": "ada/emails"}, "hashes": hashes},
+        analyses={
+            "wards": ANALYSIS,
+            "alone": {**second, "text": "people in emails"},
+            # The loaded email addresses must be hashed differently for this join.
+            "joined": {**second, "text": "people in emails and hashes"},
+        },
+        budgets={"privacy of people": "10", "rho": "2000"},
+        budget_units={"rho": "rho"},
+    ) as fake:
+        ids = [fake.ask(name) for name in ("wards", "alone", "joined")]
+        run(tmp_path)
+        wards, alone, joined = (fake.answers[id] for id in ids)
+        assert abs(wards["groups"][0]["people"] - 400) < 5
+        # At this rho, the probability of any noise is e^-500.
+        assert [answer["measures"][0]["values"] for answer in (alone, joined)] == [[2], [1]]
+        assert [budget.left for budget in CleanRoom().budgets()] == [0, 0]
+
+
+@pytest.mark.parametrize(("language", "unit", "listed"), [("people_1", None, "rho"), ("people_2", "rho", None)])
+def test_the_room_refuses_a_budget_in_the_wrong_unit(
+    language: str, unit: str | None, listed: str | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    units = {"privacy of people": unit} if unit else {}
+    with contract(analyses={"wards": {**ANALYSIS, "language": language}}, budget_units=units) as fake:
+        id = fake.ask("wards")
+        # The service refuses such an analysis too, so only the room sees the other unit.
+        budgets = CleanRoom.budgets
+        monkeypatch.setattr(CleanRoom, "budgets", lambda room: [replace(one, unit=listed) for one in budgets(room)])
+        run(tmp_path)
+        assert (fake.failures, fake.answers) == ({id: "BudgetNotCharged"}, {})
+        assert CleanRoom().budgets()[0].left == 40
+
+
+def test_a_paid_question_whose_data_stays_away_fails_with_the_usual_length(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def lose_file(*_: object) -> None:
+        raise NotFound("DataNotFound", "The file is gone.")
+
+    with contract() as fake:
+        answered = fake.ask("wards")
+        run(tmp_path)
+        id = fake.ask("wards")
+        next(iter(CleanRoom().questions(wait=0))).begin()
+        monkeypatch.setattr(CleanRoom, "open", lose_file)
+        for _ in range(rooms.MOST_ATTEMPTS + 1):
+            assert id not in fake.answers
+            run(tmp_path)
+        assert "The file is gone." in fake.answers[id]["failure"]
+        assert len(encoded(fake.answers[id])) == len(encoded(fake.answers[answered]))
 
 
 def test_a_fault_in_the_rows_is_an_answer(tmp_path: Path) -> None:
@@ -114,7 +187,7 @@ def test_the_text_of_an_unknown_fault_stays_in_the_room(tmp_path: Path, monkeypa
     def fail(*_: object) -> None:
         raise ZeroDivisionError("a row of ada")
 
-    monkeypatch.setattr(rooms, "counts", fail)
+    monkeypatch.setattr(rooms, "exact_result", fail)
     with contract() as fake:
         id = fake.ask("wards")
         run(tmp_path)
@@ -145,11 +218,11 @@ def test_failures_are_as_long_as_numbers(wards: int, tmp_path: Path, monkeypatch
     with contract(tables={"patients": {**TABLE, "columns": columns}}) as fake:
         answered = fake.ask("wards")
         run(tmp_path)
-        monkeypatch.setattr(rooms, "counts", None)
+        monkeypatch.setattr(rooms, "exact_result", None)
         failed = fake.ask("wards")
         run(tmp_path)
         assert "failure" in fake.answers[failed]
-        lengths = [len(written(fake.answers[id])) for id in (answered, failed)]
+        lengths = [len(encoded(fake.answers[id])) for id in (answered, failed)]
         assert lengths[0] == lengths[1]
         assert (lengths[0] > 1024) == (wards == 60)
 
@@ -158,7 +231,7 @@ def test_a_question_that_stops_the_room_is_given_up(tmp_path: Path, monkeypatch:
     def stop(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(rooms, "counts", stop)
+    monkeypatch.setattr(rooms, "exact_result", stop)
     with contract() as fake:
         id = fake.ask("wards")
         for _ in range(rooms.MOST_ATTEMPTS):
@@ -174,9 +247,9 @@ def test_data_are_read_again_only_if_they_are_new(tmp_path: Path, monkeypatch: p
     loads = []
     load = Database.load
 
-    def counted(self: Database, *loaded: Any) -> None:
+    def counted(self: Database, *loaded: Any, uses_sha256: bool) -> None:
         loads.append(loaded[0].name)
-        load(self, *loaded)
+        load(self, *loaded, uses_sha256=uses_sha256)
 
     monkeypatch.setattr(Database, "load", counted)
     patients = tmp_path / "patients"
@@ -252,7 +325,7 @@ def test_a_question_outlasts_withdrawn_consent(tmp_path: Path, monkeypatch: pyte
 def test_a_question_waits_for_an_owners_service(
     why: CgsError, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def fail(*_: object) -> None:
+    def fail(*_: object, **__: object) -> None:
         raise why
 
     def attempt(times: int, owner: type, method: str) -> str:

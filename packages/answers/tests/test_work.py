@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import os
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -11,6 +12,8 @@ import pytest
 
 from answers.database import Database
 from answers.language import parse
+from answers.people_2 import language as language_2
+from answers.people_2 import statement as statement_2
 from answers.statement import statement
 from answers.tables import Table, TableRefusedError
 
@@ -47,7 +50,7 @@ def test_the_kept_rows_depend_on_that_persons_rows_alone(database: Database) -> 
         lines = own + ["y\t50\t2025-01-01"] * others
         Random(others).shuffle(lines)
         load(database, table, lines)
-        kept = database.select(f"SELECT c0 FROM {database.stored(table).name} ORDER BY c0", 5)  # noqa: S608
+        kept = database.select(f"SELECT c0 FROM {database.stored(table).name} ORDER BY c0", 5)
         assert [amount for (amount,) in kept] == [6, 8, 9] + [50] * min(others, 3)
 
 
@@ -55,7 +58,7 @@ def test_the_kept_rows_depend_on_that_persons_rows_alone(database: Database) -> 
 def test_every_table_has_a_cap_of_1000_by_default(changes: dict[str, object], database: Database) -> None:
     table = described("claims", **changes)
     load(database, table, ["x\t1\t2025-01-01"] * 1500 + ["y\t1\t2025-01-01"] * 1000 + ["z\t1\t2025-01-01"])
-    assert database.select(f"SELECT count(*) FROM {database.stored(table).name}", 5) == [(2001,)]  # noqa: S608
+    assert database.select(f"SELECT count(*) FROM {database.stored(table).name}", 5) == [(2001,)]
 
 
 @pytest.mark.parametrize("most_rows", [0, -1, 10_001, 1.5, "5", True])
@@ -96,3 +99,31 @@ def test_the_work_does_not_depend_on_one_person(text: str, database: Database) -
     absent, present = work
     assert max(absent) in range(3000 + 1000, 20_000), "the claims are read, without those beyond the cap"
     assert abs(sum(present) - sum(absent)) <= 2 * len(present)
+
+
+PEOPLE_2 = [
+    "people in patients\nwith patients.amount 99\nthen claims 0 to 30 days after any patients",
+    "people in patients and claims\nwith patients.amount 99\nby each claims.day, up to 3\ncount claims up to 9",
+    "people in claims and not patients\nwith claims 0 to 9 days after first patients\nsum total claims.amount 0 to 9",
+    "people in patients\nby each claims.day, up to 2\nthen claims 1 to 30 days after first patients",
+]
+
+
+def test_people_2_work_does_not_depend_on_a_person_with_many_rows(database: Database) -> None:
+    """One person has 20,000 claims, or eight million under `cargo xtask seeds`, and is a patient or not."""
+    tables = {name: described(name) for name in ("patients", "claims")}
+    many = 8_000_000 if "SEEDS" in os.environ else 20_000
+    load(database, tables["claims"], [f"p{n}\t1\t2025-03-05" for n in range(3000)] + ["x\t1\t2025-03-05"] * many)
+    patients = [f"p{number}\t1\t2025-03-01" for number in range(500)]
+    work: dict[str, list[list[int]]] = {text: [] for text in PEOPLE_2}
+    for lines in (patients, [*patients, "x\t99\t2025-03-01"]):
+        load(database, tables["patients"], lines)
+        stored = {name: database.stored(table) for name, table in tables.items()}
+        for text, found in work.items():
+            written = statement_2.statement(language_2.parse(text, {}, tables), stored, b"key")
+            [(_, profile)] = database.select(f"EXPLAIN (ANALYZE, FORMAT JSON) {written}", 60)
+            found.append(processed_rows(json.loads(profile)["operator"][0]))
+    for text, (absent, present) in work.items():
+        assert max(absent) in range(3000 + 1000, 20_000), f"the claims beyond the cap are not read: {text}"
+        # The person's row as a patient passes through each operator at most once for each kept group.
+        assert abs(sum(present) - sum(absent)) <= 3 * len(present), text

@@ -1,9 +1,9 @@
-"""The program of a clean room that answers approved questions about people: `python3 -m answers`.
+"""The query engine, a clean room workload that answers approved questions about people: `python3 -m answers`.
 
-`language` reads an analysis in words, `tables` the descriptions of the owners. `database` has the rows, and `queries`
-counts exactly. `noise` makes the counts differentially private, and `answer` writes what the asker reads. `room` takes
-the questions from the sidecar, and `try_out` computes on made-up rows instead. `accuracy` reports the margins of error
-of an analysis before it is approved.
+`tables` reads the owners' descriptions, and `database` stores the rows. Each query language has a parser, SQL and a
+privacy mechanism: `people_1` in this package, and `people_2` in its subpackage. `approved` puts both behind one
+interface. `room` takes the questions from the sidecar, `try_out` runs an analysis on synthetic rows, and `accuracy`
+reports its margins of error before it is approved.
 """
 
 __version__ = "0.1.0"

@@ -11,17 +11,17 @@ from contextlib import suppress
 from itertools import pairwise, product
 from typing import TYPE_CHECKING, Any
 
-from . import answer
-from .approved import Approved, with_defaults
+from .approved import PEOPLE_1, PEOPLE_2, Approved, Language, language_of, with_defaults
 from .language import check_size
-from .plan import Group
-from .tables import MOST_INTEGER, Table, TableRefusedError
+from .people_2 import language as language_2
+from .people_2.answer import STATIC_FIELDS
+from .people_2.explanation import explain
+from .tables import MOST_INTEGER, NAME, Table, TableRefusedError
 from .words import PLACE, RefusedError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator, Mapping, Set
 
-FIGURES = ("peopleWithin", "sumWithin", "sumBounds", "smallestShown")
 MOST_COMBINATIONS = 256
 """Combinations of the asker's choices that are compared. An analysis with more gets no figures."""
 MOST_SECONDS = 2.0
@@ -42,52 +42,95 @@ def accuracy_of(request: Mapping[str, Any]) -> dict[str, Any]:
         with suppress(TableRefusedError):
             tables[name] = Table.of(name, description)
     analysis = request["analysis"]
-    parameters = analysis.get("parameters") or {}
     usual = with_defaults(analysis, request.get("parameters") or {})
     try:
+        language = language_of(analysis)
         check_size(analysis["text"], usual)
+        figures = common_figures(language, analysis, usual, tables)
     except RefusedError as why:
         return why.as_response()
-    # A filter changes neither the noise nor the budgets that count, so its parameters need no values.
-    lines = [
-        "" if keyword(line) == "with" and parameters_in([line]) & parameters.keys() else line
-        for line in analysis["text"].splitlines()
-    ]
+    if language is PEOPLE_2:
+        with suppress(RefusedError):
+            figures["explanation"] = explain(language_2.parse(analysis["text"], usual, tables))
+    return figures
+
+
+def common_figures(
+    language: Language, analysis: Mapping[str, Any], usual: dict[str, Any], tables: Mapping[str, Table]
+) -> dict[str, Any]:
+    """Compares the figures for the asker's choices. Raises `RefusedError` if the room refuses all of them."""
+    parameters = analysis.get("parameters") or {}
+    lines = analysis["text"].splitlines()
+    if language is PEOPLE_1:
+        # Its filters change neither the noise nor the budgets that count, so their parameters need no values.
+        lines = [
+            "" if keyword(line) == "with" and parameters_in([line]) & parameters.keys() else line for line in lines
+        ]
     analysis = {**analysis, "text": "\n".join(lines)}
     used = {name: parameters[name] for name in sorted(parameters_in(lines) & parameters.keys())}
     choices = {name: parameter["choices"] for name, parameter in used.items() if "choices" in parameter}
-    ranges = {name: parameter for name, parameter in used.items() if name not in choices}
-    unknown = dict.fromkeys(("peopleWithin", "smallestShown"))
     if math.prod(map(len, choices.values())) > MOST_COMBINATIONS:
-        return unknown
+        choices = {name: values for name, values in choices.items() if not only_selects(name, values, lines, tables)}
+    sampled = {name: parameter for name, parameter in used.items() if name not in choices}
+    ranges = {name: parameter for name, parameter in sampled.items() if "choices" not in parameter}
+    if math.prod(map(len, choices.values())) > MOST_COMBINATIONS:
+        return unknown(language)
     deadline = time.process_time() + MOST_SECONDS
-    answers = []
+    found = []
     refusals = []
     for values in product(*choices.values()):
         for sample in samples(lines, ranges):
             if time.process_time() > deadline:
-                return unknown
+                return unknown(language)
             try:
                 approved = Approved.of(analysis, usual | dict(zip(choices, values, strict=True)) | sample, tables)
             except RefusedError as why:
-                if parameters_in(causes(why, lines)) & ranges.keys():
+                if parameters_in(causes(why, lines)) & sampled.keys():
                     continue
                 refusals.append(why)
             else:
-                written = answer.exact(approved, [Group(group, 0, 0) for group in approved.plan.groups])
-                answers.append({name: written[name] for name in FIGURES if name in written})
+                found.append(without_sampled(language, approved.mechanism.accuracy(), lines, sampled.keys()))
             break
         else:
             # The room may accept a value that was not tried.
-            return unknown
-    if not answers:
-        return refusals[0].as_response()
-    figures = {name: common_value(answers, name) for name in FIGURES if any(name in one for one in answers)}
-    sum_lines = [line for line in lines if keyword(line) not in ("people", "with", "then", "by")]
-    if "sumWithin" in figures and parameters_in(sum_lines) & ranges.keys():
-        # The asker chooses a bound from a range of numbers.
-        figures |= {"sumWithin": None, "sumBounds": None}
-    return figures
+            return unknown(language)
+    if not found:
+        raise refusals[0]
+    return common_fields(found)
+
+
+def unknown(language: Language) -> dict[str, Any]:
+    """Returns the response for an analysis whose figures cannot be determined."""
+    figures = dict.fromkeys(("peopleWithin", "smallestShown"))
+    if language is PEOPLE_1:
+        return figures
+    others = dict.fromkeys(("tables", "groups", "probablyTooHighBelow", *STATIC_FIELDS))
+    return {"language": language.name, **figures, **others}
+
+
+def only_selects(name: str, choices: list[Any], lines: list[str], tables: Mapping[str, Table]) -> bool:
+    """Returns whether a parameter only supplies values to conditions, and cannot bring in another table's budget."""
+    is_in_conditions = all(is_condition(line) for line in lines if name in parameters_in([line]))
+    return is_in_conditions and not any(word in tables for choice in choices for word in NAME.findall(str(choice)))
+
+
+def without_sampled(language: Language, figures: dict[str, Any], lines: list[str], sampled: Set[str]) -> dict[str, Any]:
+    """Removes the figures that could differ for other values of the parameters of which only one value was tried."""
+    varying = [line for line in lines if parameters_in([line]) & sampled]
+    keywords = {"with" if is_condition(line) else keyword(line) for line in varying}
+    changes_bounds = bool(keywords - {"people", "with", "then", "by"})
+    if language is PEOPLE_1:
+        return (
+            figures | {"sumWithin": None, "sumBounds": None} if changes_bounds and "sumWithin" in figures else figures
+        )
+    groupings = figures["by"]
+    changes_groups = "by" in keywords or ("with" in keywords and any(one["kind"] == "dates" for one in groupings))
+    # A bound decides whether its cut takes a share of rho, and the groups limit how many a person can be in.
+    if changes_bounds or (changes_groups and any(one["several"] for one in groupings)):
+        return figures | unknown(language) | {"tables": figures["tables"]}
+    if "by" in keywords:
+        figures = figures | {"by": [one | {"heading": None} for one in groupings]}
+    return figures | {"groups": None} if changes_groups else figures
 
 
 def samples(lines: list[str], ranges: Mapping[str, Any]) -> Iterator[dict[str, int]]:
@@ -107,13 +150,15 @@ def samples(lines: list[str], ranges: Mapping[str, Any]) -> Iterator[dict[str, i
 
 
 def causes(refusal: RefusedError, lines: list[str]) -> list[str]:
-    """Returns the lines whose numbers can cause a refusal: its own line, or all groupings, whose sizes multiply."""
+    """Returns the lines whose values can cause a refusal: its own line, or all lines that determine the groups."""
     own = lines[refusal.line - 1 : refusal.line]
     if any(keyword(line).startswith("$") for line in lines):
         # A parameter supplies a keyword, so any line can be a grouping.
         return lines
-    groupings = [line for line in lines if keyword(line) == "by"]
-    return groupings if set(own) <= set(groupings) else own
+    if all(keyword(line) == "by" for line in own):
+        # A condition can narrow the dates of a grouping.
+        return [line for line in lines if keyword(line) == "by" or is_condition(line)]
+    return own
 
 
 def keyword(line: str) -> str:
@@ -121,12 +166,30 @@ def keyword(line: str) -> str:
     return next(iter(line.split(maxsplit=1)), "")
 
 
+def is_condition(line: str) -> bool:
+    """Returns whether a line is a condition, or defines a subset."""
+    return keyword(line) == "with" or line.split()[1:2] == ["is"]
+
+
 def parameters_in(lines: list[str]) -> set[str]:
     """Returns the names of the parameters that some lines use."""
     return {name for line in lines for name in PLACE.findall(line)}
 
 
-def common_value(answers: list[dict[str, Any]], name: str) -> Any:
-    """Returns a member that is the same in all answers; `None` if it differs."""
-    first = answers[0].get(name)
-    return first if all(one.get(name) == first for one in answers) else None
+def common_fields(objects: list[dict[str, Any]]) -> dict[str, Any]:
+    """Returns the fields of some objects, with `None` for each that is not the same in all of them."""
+    names = dict.fromkeys(name for one in objects for name in one)
+    return {name: common_value(name, [one.get(name) for one in objects]) for name in names}
+
+
+def common_value(name: str, values: list[Any]) -> Any:
+    """Returns the value that a field always has. Groupings, measures and cuts are compared entry by entry."""
+    if all(value == values[0] for value in values):
+        return values[0]
+    if (
+        name in STATIC_FIELDS
+        and None not in values
+        and len({tuple(entry["kind"] for entry in value) for value in values}) == 1
+    ):
+        return [common_fields(list(entries)) for entries in zip(*values, strict=True)]
+    return None

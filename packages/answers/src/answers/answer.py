@@ -1,47 +1,104 @@
-"""The form of an answer: groups with their numbers, and how exact these are."""
+"""The answer to a `people_1` analysis: its groups with their numbers, and the margins of error."""
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, Any
 
+from .figures import MEAN_DECIMALS, NumberFormat, bounds_of, encoded, in_unit
+from .noise import Noise
+from .plan import Group
 from .tables import Integers
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+    from decimal import Decimal
 
-    from .approved import Approved
-    from .plan import Group, Query
+    from .plan import Plan, Query, Sum
 
-
-def hidden(approved: Approved, counted: Sequence[Group]) -> dict[str, Any]:
-    """Returns the answer that may leave the clean room: each number has its noise."""
-    people = approved.noise.hide_people([group.people for group in counted])
-    sums = approved.noise.hide_sums([group.sum or 0 for group in counted]) if approved.plan.sum else []
-    return written(approved, people, sums)
-
-
-def exact(approved: Approved, counted: Sequence[Group]) -> dict[str, Any]:
-    """Returns the answer without noise, for made-up rows only."""
-    return written(approved, [group.people for group in counted], [group.sum or 0 for group in counted])
+MOST_BYTES = 64 << 10
+"""The longest `people_1` answer. Nodes and sidecars that predate `people_2` accept no more."""
+PADDING_BYTES = len(',"space":""')
+FIGURES = ("peopleWithin", "sumWithin", "sumBounds", "smallestShown", "windowsOpenAt")
+"""The fields of an answer that `accuracy` reports."""
+MEAN_FIELDS = ("mean", "meanLow", "meanHigh")
 
 
-def written(approved: Approved, people: list[int], sums: list[int]) -> dict[str, Any]:
-    """Returns the answer with these numbers. Groups that are too small have none."""
-    plan = approved.plan
-    accuracy = approved.noise.accuracy(approved.smallest_group)
-    people = plan.at_least(people)
-    groups: list[dict[str, Any]] = [{"group": list(group)} for group in plan.groups]
-    for group, count in zip(groups, people, strict=True):
-        if count >= accuracy.smallest_shown:
-            group["people"] = count
-    answer = {"by": list(plan.by), "groups": groups, "peopleWithin": accuracy.people_within}
-    if plan.sum:
-        for group, total in zip(groups, plan.at_least(sums), strict=True):
-            if "people" in group:
-                group["sum"] = plan.sum.true_sum(total, group["people"])
-        answer["sumWithin"] = accuracy.sum_within
-        answer["sumBounds"] = {"least": plan.sum.least, "most": plan.sum.most}
-    return {**answer, **row_cuts(plan.query), "smallestShown": accuracy.smallest_shown}
+class LaplaceMechanism:
+    """Turns the exact result of a `people_1` analysis into an answer."""
+
+    def __init__(self, plan: Plan, epsilon: Decimal, smallest_group: int) -> None:
+        """Calibrates the noise to the charge. Raises `TooWideError`."""
+        self._plan = plan
+        self._noise = Noise(plan, epsilon)
+        self._accuracy = self._noise.accuracy(smallest_group)
+        self._deviation_within = self._noise.deviation_within() if plan.sum else 0
+        self._has_means = False
+        widest_sum = 10 ** (18 + (plan.sum.decimals if plan.sum else 0))
+        self._widest = self.answer_from([Group(group, 10**12, widest_sum) for group in plan.groups])
+        self.longest = len(encoded(self._widest))
+        if plan.sum:
+            width = mean_format(plan.sum).width
+            means = len(plan.groups) * sum(len(f',"{name}":') + width for name in MEAN_FIELDS)
+            # An analysis that fits only without means must still be answered.
+            self._has_means = self.longest + means + PADDING_BYTES <= MOST_BYTES
+            self.longest += means if self._has_means else 0
+
+    def private_answer(self, result: Sequence[Group]) -> dict[str, Any]:
+        """Returns the answer that may leave the clean room."""
+        people = self._noise.hide_people([group.people for group in result])
+        sums = self._noise.hide_sums([group.sum or 0 for group in result]) if self._plan.sum else []
+        return self._written(people, sums)
+
+    def answer_from(self, numbers: Sequence[Group]) -> dict[str, Any]:
+        """Returns the answer with these numbers, which must either have their noise or come from synthetic rows."""
+        return self._written([group.people for group in numbers], [group.sum or 0 for group in numbers])
+
+    def accuracy(self) -> dict[str, Any]:
+        """Returns the figures that all answers have in common."""
+        return {name: self._widest[name] for name in FIGURES if name in self._widest}
+
+    def _written(self, people: list[int], sums: list[int]) -> dict[str, Any]:
+        """Returns the answer with these numbers. Groups that are too small have none."""
+        plan = self._plan
+        accuracy = self._accuracy
+        groups: list[dict[str, Any]] = [{"group": list(group)} for group in plan.groups]
+        for group, count in zip(groups, plan.at_least(people), strict=True):
+            if count >= accuracy.smallest_shown:
+                group["people"] = count
+        answer: dict[str, Any] = {"by": list(plan.by), "groups": groups, "peopleWithin": accuracy.people_within}
+        if bounds := plan.sum:
+            for group, centred in zip(groups, plan.at_least(sums), strict=True):
+                if "people" in group:
+                    group["sum"] = in_unit(bounds.true_sum(centred, group["people"]), bounds.decimals)
+                    group.update(self._mean(bounds, centred, group["people"]) if self._has_means else {})
+            answer["sumWithin"] = in_unit(accuracy.sum_within or 0, bounds.decimals, math.ceil)
+            answer["sumBounds"] = bounds_of(bounds.least, bounds.most, bounds.decimals)
+            if bounds.decimals:
+                answer["sumDecimals"] = bounds.decimals
+        if plan.steps:
+            answer["windowsOpenAt"] = "first"
+        return {
+            **answer,
+            **row_cuts(plan.query),
+            "smallestShown": accuracy.smallest_shown,
+            "probablyTooHighBelow": accuracy.smallest_shown + accuracy.people_within,
+        }
+
+    def _mean(self, bounds: Sum, centred: int, people: int) -> dict[str, int | float]:
+        """Returns the mean of a group with its 95% interval, within the bounds of the sum."""
+        form = mean_format(bounds)
+        total = bounds.true_sum(centred, people)
+        within = self._deviation_within
+        ends = ((total, round), (total - within, math.floor), (total + within, math.ceil))
+        figures = [form.figure(end * 10**MEAN_DECIMALS / people, rounding) for end, rounding in ends]
+        return dict(zip(MEAN_FIELDS, figures, strict=True))
+
+
+def mean_format(bounds: Sum) -> NumberFormat:
+    """Returns the range and the decimals of a sum's means."""
+    factor = 10**MEAN_DECIMALS
+    return NumberFormat(bounds.least * factor, bounds.most * factor, bounds.decimals + MEAN_DECIMALS)
 
 
 def row_cuts(query: Query) -> dict[str, Any]:
@@ -50,7 +107,7 @@ def row_cuts(query: Query) -> dict[str, Any]:
     for value in query.values:
         column = query.described[value.table].columns[value.column]
         if isinstance(column, Integers) and column.is_clamped:
-            bounds[f"{value.table}.{value.column}"] = {"least": column.least, "most": column.most}
+            bounds[f"{value.table}.{value.column}"] = bounds_of(column.least, column.most, column.decimals)
     # The row limit never removes a person's last row, so it does not change who is in a table.
     tables = query.described.items()
     limits = {name: table.most_rows for name, table in tables if table.has_several and query.columns_read(name)}

@@ -7,6 +7,7 @@ import io
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
+from .ranges import number_text
 from .tables import Dates, Texts
 
 if TYPE_CHECKING:
@@ -48,8 +49,9 @@ def name(table: Table, number: int) -> str:
     """Returns how a table calls a person."""
     if table.person_kind == "id":
         return str(100_000 + number)
-    email = f"person{number}@made-up.example"
-    return hashlib.sha256(email.encode()).hexdigest() if table.person_kind == "email-sha256" else email
+    # No country has the calling code 999.
+    key = f"+999{10_000_000 + number}" if table.join_key.family == "phone" else f"person{number}@made-up.example"
+    return hashlib.sha256(key.encode()).hexdigest() if table.is_hashed else key
 
 
 def value(column: Column, title: str, number: int, place: int) -> str:
@@ -61,11 +63,13 @@ def value(column: Column, title: str, number: int, place: int) -> str:
     if isinstance(column, Dates):
         return str(day(column, number, drawn))
     span = column.most - column.least + 1
-    if column.least <= 0 < column.most and span > 1000:
+    if column.least <= 0 < column.most and span > 1000 * column.scale:
         # An amount: most are small.
-        return str(column.least + int(drawn * drawn * drawn * span))
-    # A measure such as an age: most are in the middle.
-    return str(column.least + int((drawn + chance(title, number, place, "again")) / 2 * span))
+        position = drawn * drawn * drawn
+    else:
+        # A measure such as an age: most are in the middle.
+        position = (drawn + chance(title, number, place, "again")) / 2
+    return number_text(column.least + int(position * span), column.decimals)
 
 
 def day(column: Dates, number: int, drawn: float) -> date:

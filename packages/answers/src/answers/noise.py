@@ -1,4 +1,4 @@
-"""The noise that makes an answer differentially private, and the margins of error that follow from it."""
+"""The Laplace mechanism of `people_1` and its margins of error, and the limits that both mechanisms share."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from fractions import Fraction
 from functools import lru_cache
 from typing import TYPE_CHECKING
+
+from .figures import rounded_up
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,14 +28,16 @@ SLACK = Fraction(2**40 + 1, 2**40)
 """A little more noise than needed, since OpenDP rounds the loss of privacy up."""
 WIDEST = 2**56
 """Largest scale: OpenDP ends the noise at 2^63, which would show."""
-
-
 FARTHEST = 10**10
-"""Largest bound of a sum: a billion people then have one that programs can read."""
+"""The most that a person adds to a sum, in the column's unit. The sum of a billion people then fits into 64 bits."""
 
 
 class TooWideError(ValueError):
     """The bounds of a sum are too far from zero, or too far apart for the amount that the analysis charges."""
+
+    def __init__(self, why: str, line: int | None = None) -> None:
+        super().__init__(why)
+        self.line = line
 
 
 @dataclass(frozen=True)
@@ -70,8 +74,8 @@ class Noise:
     """
 
     def __init__(self, plan: Plan, epsilon: Decimal) -> None:
-        if plan.sum and max(abs(plan.sum.least), abs(plan.sum.most)) > FARTHEST:
-            raise TooWideError(f"its bounds are outside the supported range of ±{FARTHEST}")
+        if plan.sum:
+            check_bounds(max(-plan.sum.least, plan.sum.most), plan.sum.decimals)
         share = Fraction(epsilon) / (2 if plan.sum else 1)
         self._plan = plan
         sensitivity = Sensitivity.of(plan)
@@ -87,6 +91,17 @@ class Noise:
         if self._sum is None:
             raise ValueError("the analysis has no sum")
         return with_noise(sums, self._sum.scale)
+
+    def deviation_within(self) -> int:
+        """Returns the 95% margin of a noisy sum minus the true mean times the noisy count, which is 0 without noise.
+
+        The margin is largest if the true mean is at a bound, so this margin holds for every mean.
+        """
+        if self._sum is None or self._plan.sum is None:
+            raise ValueError("the analysis has no sum")
+        reach = self._plan.sum.reach
+        noises = (self._sum, Laplace(self._people.scale * reach, reach))
+        return spread_of(noises * max(self._plan.steps, 1)).exceeded_by(OUTSIDE / 2)
 
     def accuracy(self, smallest_group: int) -> Accuracy:
         """Returns how exact the answer is. It follows from the analysis alone."""
@@ -113,6 +128,12 @@ class Accuracy:
     sum_within: int | None
     smallest_shown: int
     """Groups with fewer people are hidden. Of 1,000 that are smaller than agreed, less than one is shown."""
+
+
+def check_bounds(farthest: int, decimals: int, line: int | None = None) -> None:
+    """Raises `TooWideError` if the largest scaled contribution of a person to a sum is too far from zero."""
+    if farthest > FARTHEST * 10**decimals:
+        raise TooWideError(f"its bounds are outside the supported range of ±{FARTHEST} per person", line)
 
 
 def scale(change: int, epsilon: Fraction) -> float:
@@ -179,9 +200,3 @@ class Spread:
 def spread_of(noises: tuple[Laplace, ...]) -> Spread:
     """Returns a distribution, which most questions of an analysis share."""
     return Spread(noises)
-
-
-def rounded_up(number: int) -> int:
-    """Returns a number with two digits and zeros."""
-    digits = int("1" + "0" * (len(str(number)) - 2))
-    return -(-number // digits) * digits

@@ -13,16 +13,17 @@ from typing import TYPE_CHECKING, Any
 
 from cgs import CgsError, CleanRoom, ConsentMissing, DataIncomplete, NotFound, Question, Refused, Unavailable
 
-from . import __version__, answer
+from . import __version__
 from .agreed import AcceptedTables, Described, RefusalError, agreed
+from .approved import LANGUAGES, Approved, BudgetError
+from .compute import exact_result
 from .database import Database, RowsError
-from .language import LANGUAGE
-from .queries import MOST_SECONDS, QueryError, counts
+from .loading import needs_sha256
+from .queries import MOST_SECONDS, QueryError
 
 if TYPE_CHECKING:
     from cgs.data import Data
 
-    from .approved import Approved
     from .tables import Table
 
 log = logging.getLogger("answers")
@@ -56,15 +57,15 @@ class Room:
         shutil.rmtree(self._folder, ignore_errors=True)
         self._folder.mkdir(parents=True, mode=0o700)
         self._rows = Database(self._folder, memory=memory() // 2, threads=len(os.sched_getaffinity(0)))
-        self._loaded: dict[str, tuple[Table, str | None]] = {}
-        """What the database has: the description and the version of the data, by the names of tables."""
+        self._loaded: dict[str, tuple[Table, str | None, bool]] = {}
+        """The description, the data version and the kind of identifier hash of each loaded table."""
         self._reported: dict[str, tuple[str, str | None]] = {}
         """The code and step of the last event about an owner's service, by the names of data that are unavailable."""
 
     def run(self, *, wait: float | None = None) -> None:
         """Answers questions until the program is told to stop, or until none has come for `wait` seconds."""
         self._announce()
-        for question in self._room.questions(wait=wait):
+        for question in self._room.questions(wait=wait, languages=list(LANGUAGES)):
             try:
                 self._settle(question)
             # It comes again if it is still open, after the others.
@@ -80,7 +81,7 @@ class Room:
 
     def _announce(self) -> None:
         """Tells the parties that the room is there, and never how many rows it has."""
-        ready = {"ready": "answers", "version": __version__, "languages": [LANGUAGE]}
+        ready = {"ready": "answers", "version": __version__, "languages": list(LANGUAGES)}
         pause = FIRST_PAUSE
         while True:
             try:
@@ -99,8 +100,11 @@ class Room:
 
         The host reads the log and sees when a request is sent. So both are the same for every answer.
         """
+        approved = None
         try:
-            content = self._content(question)
+            accepted = AcceptedTables(self._room, question.contract)
+            approved = agreed(self._room, question, accepted)
+            content = self._content(question, approved, accepted)
         except RefusalError as why:
             if not question.is_begun:
                 log.warning("question %s cannot be answered: %s", question.id, why)
@@ -110,7 +114,8 @@ class Room:
             if why.code == "ConsentMissing" or self._attempts.add(question.id) <= MOST_ATTEMPTS:
                 log.warning("question %s has not been answered yet: %s", question.id, why)
                 return
-            content = failure(why.text)
+            # Without the analysis, the length of its answers is unknown.
+            content = approved.filled_up(failure(why.text)) if approved else failure(why.text)
         try:
             question.answer(content)
         except ConsentMissing:
@@ -120,15 +125,18 @@ class Room:
         self._attempts.forget(question.id)
         log.info("answered question %s", question.id)
 
-    def _content(self, question: Question) -> dict[str, Any]:
+    def _content(self, question: Question, approved: Approved, accepted: AcceptedTables) -> dict[str, Any]:
         """Returns the answer to a question at its release time. Raises `RefusalError` before anything is charged."""
-        accepted = AcceptedTables(self._room, question.contract)
-        approved = agreed(self._room, question, accepted)
+        try:
+            approved.check_units({budget.name: budget.unit for budget in self._room.budgets()})
+        except BudgetError as why:
+            raise RefusalError("BudgetNotCharged", why.text) from None
         described = [accepted.described(name) for name in approved.plan.tables]
         tables = [one.table for one in described]
         with ExitStack() as files:
             opened = [files.enter_context(self._open(one)) for one in described]
-            new = [data for table, data in zip(tables, opened, strict=True) if not self._is_loaded(table, data)]
+            pairs = zip(tables, opened, strict=True)
+            new = [data for table, data in pairs if not self._is_loaded(table, data, needs_sha256(tables))]
             planned = release_time([data.size or 0 for data in opened], [data.size or 0 for data in new])
             # This charges the budgets. No row was read before.
             question.begin()
@@ -146,8 +154,8 @@ class Room:
             if self._rows.is_crowded():
                 self._forget_others(tables)
             for table, data in zip(tables, opened, strict=True):
-                self._load(table, data)
-            return answer.hidden(approved, counts(self._rows, approved.plan))
+                self._load(table, data, needs_sha256(tables))
+            return approved.mechanism.private_answer(exact_result(self._rows, approved.plan))
         except Refused as why:
             # The consent or the owner's storage can return, and the question is paid for. Neither depends on the rows.
             if why.step or isinstance(why, ConsentMissing):
@@ -161,18 +169,18 @@ class Room:
         except Exception as why:
             return failure(fault(why))
 
-    def _load(self, table: Table, data: Data) -> None:
+    def _load(self, table: Table, data: Data, uses_sha256: bool) -> None:
         """Loads the rows of a table, unless they are there."""
-        if self._is_loaded(table, data):
+        if self._is_loaded(table, data, uses_sha256):
             return
         self._loaded.pop(table.name, None)
         self._rows.drop(table.name)
-        self._rows.load(table, data)
-        self._loaded[table.name] = (table, data.version)
+        self._rows.load(table, data, uses_sha256=uses_sha256)
+        self._loaded[table.name] = (table, data.version, uses_sha256)
 
-    def _is_loaded(self, table: Table, data: Data) -> bool:
+    def _is_loaded(self, table: Table, data: Data, uses_sha256: bool) -> bool:
         """Returns whether the database has the rows of this version of the data."""
-        is_same = bool(data.version) and self._loaded.get(table.name) == (table, data.version)
+        is_same = bool(data.version) and self._loaded.get(table.name) == (table, data.version, uses_sha256)
         return is_same and self._rows.has(table.name)
 
     def _forget_others(self, tables: list[Table]) -> None:

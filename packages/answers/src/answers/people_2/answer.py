@@ -1,0 +1,141 @@
+"""The answer to a `people_2` analysis, in the format that docs/reference/answers.md defines."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Any
+
+from ..figures import NumberFormat, bounds_of, encoded
+from . import intervals
+from .estimates import MOST_PEOPLE, SHARE, Measures, Writer
+from .noise import Noise
+from .plan import LANGUAGE, Exact, Sum
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from decimal import Decimal
+
+    from .plan import Cut, Plan
+
+PEOPLE = NumberFormat(0, MOST_PEOPLE)
+STATIC_FIELDS = {
+    "by": ("heading", "kind", "several"),
+    "measures": ("kind", "heading", "decimals", "within", "bounds"),
+    "cuts": ("kind", "of", "bounds", "within"),
+}
+"""The fields in an answer's lists that follow from the analysis alone."""
+
+
+class GaussianMechanism:
+    """Turns the exact result of a `people_2` analysis into an answer."""
+
+    def __init__(self, plan: Plan, rho: Decimal, smallest_group: int) -> None:
+        """Calibrates the noise to the charge. Raises `TooWideError`."""
+        self.noise = Noise(plan, rho)
+        self._plan = plan
+        self._smallest_group = smallest_group
+        writer = Writer()
+        nobody = Exact(((0,) * plan.size,) * len(plan.measures), (0,) * len(plan.cuts), 0)
+        self._empty = self._written(nobody, writer)
+        self.longest = len(encoded(self._empty)) + writer.spare
+
+    def private_answer(self, result: Exact) -> dict[str, Any]:
+        """Returns the answer that may leave the clean room."""
+        return self.answer_from(self.noise.added_to(result))
+
+    def answer_from(self, numbers: Exact) -> dict[str, Any]:
+        """Returns the answer with these numbers, which must either have their noise or come from synthetic rows."""
+        return self._written(numbers, Writer())
+
+    def accuracy(self) -> dict[str, Any]:
+        """Returns the parts that all answers have in common."""
+        answer = self._empty
+        lists = {
+            name: [{field: entry[field] for field in fields if field in entry} for entry in answer[name]]
+            for name, fields in STATIC_FIELDS.items()
+        }
+        return {
+            **{name: value for name, value in answer.items() if name != "quantiles"},
+            **lists,
+            "tables": list(self._plan.tables),
+            "groups": self._plan.size,
+            "peopleWithin": answer["measures"][0]["within"],
+        }
+
+    def _written(self, numbers: Exact, writer: Writer) -> dict[str, Any]:
+        plan = self._plan
+        measures = Measures(plan, self.noise, self._smallest_group, numbers, writer)
+        cuts = [self._cut(index, numbers, measures, writer) for index in range(len(plan.cuts))]
+        clear = [cut for cut, entry in zip(plan.cuts, cuts, strict=True) if entry["isClear"]]
+
+        def cut_flag(index: int) -> dict[str, Any]:
+            return {"isCut": writer.flag(any(affects(cut, plan, index) for cut in clear))}
+
+        entries = []
+        for index in range(len(plan.measures)):
+            at_least = {"isAtLeast": writer.flag(is_at_least(clear, plan, index))}
+            entries.append(measures.measure(index) | cut_flag(index) | at_least)
+            if index == 0 and plan.steps:
+                entries.append(measures.conversion() | cut_flag(index))
+            entries += [measures.mean(mean) | cut_flag(index) for mean in plan.means if mean.sum == index]
+        quantiles = []
+        if asked := plan.quantiles:
+            quantiles = [measures.quantile(asked, percent) | cut_flag(asked.count) for percent in asked.percents]
+        limits = {
+            "rowBounds": {name: bounds_of(one.least, one.most, one.decimals) for name, one in plan.row_bounds.items()},
+            "rowLimits": dict(plan.row_limits),
+        }
+        return {
+            "language": LANGUAGE,
+            "by": [
+                {"heading": one.heading, "kind": one.kind, "labels": list(one.labels), "several": one.several}
+                for one in plan.groupings
+            ],
+            "measures": entries,
+            "quantiles": quantiles,
+            "cuts": cuts,
+            "smallestShown": measures.smallest_shown(),
+            "probablyTooHighBelow": measures.smallest_shown() + measures.within(),
+            **{name: limit for name, limit in limits.items() if limit},
+        }
+
+    def _cut(self, index: int, numbers: Exact, measures: Measures, writer: Writer) -> dict[str, Any]:
+        """Returns how many people a bound has cut. Like a group, the count is hidden if it is too small."""
+        cut = self._plan.cuts[index]
+        people = numbers.cuts[index]
+        variance = intervals.variance_of(self.noise.cuts.scale if self.noise.cuts else 0)
+        chance = intervals.rarely_exceeded(variance)
+        is_shown = people >= self._smallest_group + chance
+        share = intervals.ratio(people, numbers.people, (variance, variance), (0, 1))
+
+        def rough(number: float, rounding: Callable[[float], int]) -> Any:
+            # With more than two digits, the count and its share would give the total including the hidden groups.
+            step = 100 if number >= 0.1 else 10 if number >= 0.01 else 1
+            return writer.figure(rounding(number * SHARE.most / step) * step if is_shown else None, SHARE)
+
+        return {
+            "kind": cut.kind,
+            "of": cut.of,
+            "bounds": bounds_of(0, self._plan.most_groups, 0) if cut.measure is None else measures.bounds(cut.measure),
+            "within": intervals.margin(variance),
+            "isClear": writer.flag(people > chance),
+            "people": writer.figure(people if is_shown else None, PEOPLE),
+            "share": rough(share.value, round),
+            "shareLow": rough(share.low, math.floor),
+            "shareHigh": rough(share.high, math.ceil),
+        }
+
+
+def affects(cut: Cut, plan: Plan, index: int) -> bool:
+    """Returns whether a cut can change a measure. A sum also loses the values that its count loses."""
+    measure = plan.measures[index]
+    return cut.measure in (None, index) or (isinstance(measure, Sum) and cut.measure == measure.count)
+
+
+def is_at_least(clear: list[Cut], plan: Plan, index: int) -> bool:
+    """Returns whether a measure was clearly cut, and only in ways that lower it."""
+    measure = plan.measures[index]
+    is_signed = isinstance(measure, Sum) and measure.least < 0
+    cuts = [cut for cut in clear if affects(cut, plan, index)]
+    # Dropping rows or groups raises a sum if their values are negative.
+    return bool(cuts) and not any(cut.can_raise if cut.kind == "sum" else is_signed for cut in cuts)

@@ -1,0 +1,89 @@
+"""The Gaussian mechanism of `people_2`: sensitivities, shares of rho, and OpenDP's noise.
+
+Two inputs are neighbours if they differ in anything about one person, in any of the tables. Discrete Gaussian noise of
+scale s on integers whose L2 sensitivity is d satisfies d² / (2 s²)-zCDP, and the rho of several releases adds up.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from fractions import Fraction
+from typing import TYPE_CHECKING
+
+from ..noise import SLACK, WIDEST, TooWideError, check_bounds
+from .plan import Exact, Sum
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from decimal import Decimal
+
+    from .plan import Measure, Plan
+
+CUTS_SHARE = Fraction(1, 10)
+"""The share of rho for the counts of people whom a bound has cut. The measures share the rest equally."""
+
+
+@dataclass(frozen=True)
+class Release:
+    """A list of integers that receives noise."""
+
+    squared_sensitivity: int
+    """The square of the largest L2 distance between the lists of two neighbouring inputs."""
+    rho: Fraction
+
+    @property
+    def scale(self) -> float:
+        """The scale of the noise, which is its standard deviation unless it is well below 1."""
+        return math.sqrt(self.squared_sensitivity / (2 * self.rho)) * float(SLACK)
+
+
+class Noise:
+    """The noise for the result of an analysis. Its scales follow from the plan and the charge, never from the rows."""
+
+    def __init__(self, plan: Plan, rho: Decimal) -> None:
+        """Divides the charge among the releases. Raises `TooWideError`."""
+        for_cuts = Fraction(rho) * CUTS_SHARE if plan.cuts else Fraction(0)
+        for_each = (Fraction(rho) - for_cuts) / len(plan.measures)
+        self.measures = tuple(Release(squared_sensitivity(one, plan.most_groups), for_each) for one in plan.measures)
+        # One person changes each cut's count, and the number of people that their shares refer to, by at most 1.
+        self.cuts = Release(len(plan.cuts) + 1, for_cuts) if plan.cuts else None
+        for measure, release in zip(plan.measures, self.measures, strict=True):
+            if isinstance(measure, Sum):
+                farthest = max(-measure.least, measure.most) * measure.most_values
+                check_bounds(farthest, measure.decimals, measure.line)
+            if release.scale > WIDEST:
+                raise TooWideError("the noise would be too large to represent", measure.line)
+
+    def added_to(self, exact: Exact) -> Exact:
+        """Returns a result with independent noise on every number. Nothing else may leave the clean room."""
+        pairs = zip(exact.measures, self.measures, strict=True)
+        measures = tuple(tuple(with_noise(numbers, release.scale)) for numbers, release in pairs)
+        if self.cuts is None:
+            # No share of the charge pays for the number of people, so it is discarded.
+            return Exact(measures, (), 0)
+        people, *cuts = with_noise([exact.people, *exact.cuts], self.cuts.scale)
+        return Exact(measures, tuple(cuts), people)
+
+
+def squared_sensitivity(measure: Measure, most_groups: int) -> int:
+    """Returns the squared L2 sensitivity of a measure, if a person contributes to at most `most_groups` groups.
+
+    A group that has the person on both inputs changes by at most the width of the contribution's range. Otherwise the
+    person leaves one group and enters another, and both change by at most the largest contribution. In a funnel, a
+    person counts only at the furthest step, so the same bound applies.
+    """
+    least, most = measure.contribution
+    return most_groups * max((most - least) ** 2, 2 * max(-least, most) ** 2)
+
+
+def with_noise(numbers: Sequence[int], scale: float) -> list[int]:
+    """Adds discrete Gaussian noise to each number. OpenDP samples it exactly, from a cryptographic generator."""
+    # Only the room needs OpenDP.
+    import opendp.prelude as dp  # noqa: PLC0415
+
+    dp.enable_features("contrib")
+    space = dp.vector_domain(dp.atom_domain(T="i64")), dp.l2_distance(T="f64")
+    # Python adds the noise, so that a large sum can neither overflow nor change the time that OpenDP takes.
+    noise = dp.m.make_gaussian(*space, scale=scale)([0] * len(numbers))
+    return [number + drawn for number, drawn in zip(numbers, noise, strict=True)]
