@@ -77,7 +77,9 @@ def test_a_question_has_one_charge_and_one_answer(tmp_path: Path) -> None:
         assert abs(heart["people"] - 400) < 5
         assert abs(lungs["people"] - 300) < 5
         assert brain == {"group": ["brain"]}
-        assert fake.events == [{"ready": "answers", "version": "0.1.0", "languages": ["people_1", "people_2"]}]
+        ready, opened = fake.events
+        assert ready == {"ready": "answers", "version": "0.1.0", "languages": ["people_1", "people_2"]}
+        assert opened["table"] == "patients"
         assert fake.releases == ["ada/patients"]
         assert [str(budget.left) for budget in CleanRoom().budgets()] == ["30.000"]
         assert not list((tmp_path / "attempts").iterdir())

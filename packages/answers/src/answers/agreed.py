@@ -1,13 +1,15 @@
-"""What the parties have agreed on, as the room checks it before it begins a question."""
+"""Checks, before a question is charged, that the parties have approved its analysis and its tables."""
 
 from __future__ import annotations
 
+import hashlib
+import json
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from cgs import CleanRoom, Consent, NotFound
+from cgs import CleanRoom, Consent, NotFound, Refused
 
 from .approved import Approved, BudgetError
 from .language import RefusedError
@@ -15,6 +17,9 @@ from .tables import Table, TableRefusedError
 
 if TYPE_CHECKING:
     from cgs import Question
+
+MOST_VERSIONS = 100
+"""Maximum number of descriptions of one table."""
 
 
 class RefusalError(Exception):
@@ -38,7 +43,8 @@ class Described:
 class AcceptedTables(Mapping[str, Table]):
     """The tables of a contract by their names, each read when it is first asked for.
 
-    Raises `RefusalError` for one that the owner of its data has not accepted.
+    A table has its first description, unless `pin` selects a wider version. Raises `RefusalError` for a description
+    that the owner of the data has not accepted.
     """
 
     def __init__(self, room: CleanRoom, contract: str) -> None:
@@ -46,6 +52,12 @@ class AcceptedTables(Mapping[str, Table]):
         self._contract = contract
         self._members = room.members()
         self._found: dict[str, Described] = {}
+        self._pins: Mapping[str, str] = {}
+
+    def pin(self, digests: Mapping[str, str]) -> None:
+        """Selects the descriptions with these digests, by table name."""
+        self._pins = digests
+        self._found.clear()
 
     def __getitem__(self, name: str) -> Table:
         """Returns a table."""
@@ -71,10 +83,43 @@ class AcceptedTables(Mapping[str, Table]):
 
     def _read(self, name: str) -> Described:
         id = f"{self._contract}.{name}"
+        # Owners withdraw a table by withdrawing consent to its first description, so every version requires that one.
         document = accepted(self._room, id, "TableNotAccepted")
-        description = document["data"].get("table") if isinstance(document["data"], dict) else None
+        first = self._checked(name, id, document)
+        pin = self._pins.get(name)
+        if pin is None or pin == digest(description_in(document)):
+            return first
+        for wider_id, wider_document in self._later_versions(id):
+            if digest(description_in(wider_document)) != pin:
+                continue
+            # Anyone can store a copy of a description, but only the owner's signature makes it a version of the table.
+            if first.data.partition("_")[0] not in members_who_accepted(wider_document):
+                continue
+            require_consent(self._room, wider_id)
+            wider = self._checked(name, wider_id, wider_document)
+            if identity(wider.table) != identity(first.table):
+                raise RefusalError("TableNotAccepted", f"{wider_id} changes the data, budget or person column of {id}")
+            return wider
+        raise RefusalError("TableNotAccepted", f"no accepted version of {id} has the digest that the analysis pins")
+
+    def _later_versions(self, first_id: str) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yields the contract's accepted documents that have the IDs of a table's later versions."""
+        for number in range(2, MOST_VERSIONS + 1):
+            id = f"{first_id}.v{number}"
+            try:
+                document = self._room.user_document(id)
+            except NotFound:
+                return
+            except Refused as why:
+                if why.code != "ContractIdMismatch":
+                    raise
+            else:
+                yield id, document
+
+    def _checked(self, name: str, id: str, document: Mapping[str, Any]) -> Described:
+        """Returns the table in a document, provided that the owner of its data has accepted the document."""
         try:
-            table = Table.of(name, description)
+            table = Table.of(name, description_in(document))
         except TableRefusedError as why:
             raise RefusalError("TableNotAccepted", f"{id} is not a valid table description: {why}") from None
         party, _, data = table.data.partition("/")
@@ -96,6 +141,7 @@ class AcceptedTables(Mapping[str, Table]):
 def agreed(room: CleanRoom, question: Question, tables: AcceptedTables) -> Approved:
     """Returns what to compute for a question. Raises `RefusalError` unless all owners of the data have agreed to it."""
     document = accepted(room, question.analysis, "AnalysisNotUnderstood")
+    tables.pin(document["data"]["analysis"].get("tables") or {})
     try:
         approved = Approved.of(document["data"]["analysis"], question.parameters, tables)
     except BudgetError as why:
@@ -115,10 +161,38 @@ def accepted(room: CleanRoom, id: str, code: str) -> dict[str, Any]:
         document: dict[str, Any] = room.user_document(id)
     except NotFound as why:
         raise RefusalError(code, f"{id}: {why}") from None
+    except Refused as why:
+        if why.code != "ContractIdMismatch":
+            raise
+        raise RefusalError(code, f"{id} belongs to another contract") from None
+    require_consent(room, id)
+    return document
+
+
+def require_consent(room: CleanRoom, id: str) -> None:
+    """Raises `RefusalError` if an approver has withdrawn consent to a document."""
     consent: Consent = room.consent(document=id)
     if not consent:
         raise RefusalError("ConsentMissing", f"{id}: {consent.reason}")
-    return document
+
+
+def description_in(document: Mapping[str, Any]) -> object:
+    """Returns the table description in a document, or `None` if it has none."""
+    return document["data"].get("table") if isinstance(document["data"], dict) else None
+
+
+def digest(description: object) -> str:
+    """Returns the digest by which analyses pin a description: the SHA-256 of its JSON with sorted keys and no spaces.
+
+    The web UI and the command line compute the same digest (`workflows::tables::digest`).
+    """
+    text = json.dumps(description, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
+    return hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()
+
+
+def identity(table: Table) -> object:
+    """Returns what all versions of a table must share, because it decides whose budget protects which people."""
+    return table.data, table.budget, table.person, table.person_kind, table.matching
 
 
 def members_who_accepted(document: Mapping[str, Any]) -> set[str]:

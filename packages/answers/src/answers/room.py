@@ -19,6 +19,7 @@ from .approved import LANGUAGES, Approved, BudgetError
 from .compute import exact_result
 from .database import Database, RowsError
 from .loading import needs_sha256
+from .opened import OpenedFiles
 from .queries import MOST_SECONDS, QueryError
 
 if TYPE_CHECKING:
@@ -51,6 +52,7 @@ class Room:
 
     def __init__(self, room: CleanRoom, folder: Path) -> None:
         self._room = room
+        self._opened = OpenedFiles(room)
         self._attempts = Attempts(folder / "attempts")
         self._folder = folder / "rows"
         # A room that was killed has left its files.
@@ -202,6 +204,7 @@ class Room:
                 raise
             raise RefusalError(failure_code(why), f"{name}: {why}") from None
         self._reported.pop(name, None)
+        self._opened.report(described.table.name, data.version)
         return data
 
     def _report(self, name: str, why: CgsError) -> None:
