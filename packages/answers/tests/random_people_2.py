@@ -10,10 +10,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date, timedelta
 from decimal import Decimal
+from itertools import product
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from answers.people_2.language import Plan, RefusedError, parse
+from answers.people_2.plan import Exact, Sum
 from answers.tables import Dates, Integers, Table, Texts
 
 if TYPE_CHECKING:
@@ -327,21 +329,21 @@ class Composer:
         if not self._is_dated(source) or random.random() < 0.6:
             return Column(source, random.choice(list(self._analysis.table(source).columns)))
         window = self._window(source, self._dated())
-        return random.choice(
-            [
-                Days(self._date(source), self._date(source)),
-                Days(self._picked_date(), self._date(source)),
-                Age(self._date(source), self._birth()),
-                Nearby(window.other, window.least, window.most, window.direction, window.day),
-            ]
-        )
+        values: list[Value] = [
+            Days(self._date(source), self._date(source)),
+            Days(self._picked_date(), self._date(source)),
+            Age(self._date(source), self._birth()),
+            Nearby(window.other, window.least, window.most, window.direction, window.day),
+        ]
+        return random.choice(values)
 
     def _person_value(self) -> Value:
         random = self._random
         source = random.choice(self._sources)
         if random.random() < 0.3:
             days = Days(self._picked_date(), self._picked_date())
-            return random.choice([Count(source), days, Age(self._picked_date(), self._birth())])
+            values: list[Value] = [Count(source), days, Age(self._picked_date(), self._birth())]
+            return random.choice(values)
         value = self._row_value(source)
         if not self._analysis.table(source).has_several:
             return value
@@ -356,10 +358,10 @@ class Composer:
             return self._type(value.value)
         return Integers(-30, 50) if isinstance(value, Days) else Integers(0, 5)
 
-    def _range(self, column: Dates | Texts | Integers) -> tuple:
-        if isinstance(column, Texts):
-            return (random_cell(column, self._random),) * 2
-        return tuple(sorted(random_cell(column, self._random) for _ in range(2)))
+    def _range(self, column: Dates | Texts | Integers) -> tuple[Any, Any]:
+        one: Any = random_cell(column, self._random)
+        other: Any = one if isinstance(column, Texts) else random_cell(column, self._random)
+        return min(one, other), max(one, other)
 
     def _condition(self, source: str | None) -> Condition:
         random = self._random
@@ -399,7 +401,8 @@ class Composer:
             each = self._several() if random.random() < 0.3 else None
             value = self._row_value(each) if each else self._person_value()
             if isinstance(column := self._type(value), Integers):
-                return Measure(value, each, *self._range(column), most_rows if each else 1)
+                least, most = self._range(column)
+                return Measure(value, each, least, most, most_rows if each else 1)
 
 
 def random_cell(column: Dates | Texts | Integers, random: Random) -> Cell:
@@ -437,3 +440,14 @@ def load(database: Database, rows: Rows, tables: Mapping[str, Table] = TABLES) -
         names = ["who", *tables[name].columns]
         lines = [names, *(["" if row[column] is None else str(row[column]) for column in names] for row in own)]
         database.load(tables[name], io.BytesIO("".join("\t".join(line) + "\n" for line in lines).encode()))
+
+
+def table_of(plan: Plan, result: Exact) -> list[tuple[str | int, ...]]:
+    """Returns the labels and measures of each non-empty group, with cumulative funnel steps and uncentred sums."""
+    columns = [plan.at_least(numbers) for numbers in result.measures]
+    for index, measure in enumerate(plan.measures):
+        if isinstance(measure, Sum):
+            pairs = zip(columns[index], columns[measure.count], strict=True)
+            columns[index] = [centred + measure.middle * count for centred, count in pairs]
+    groups = zip(product(*(grouping.labels for grouping in plan.groupings)), *columns, strict=True)
+    return [(*labels, *numbers) for labels, *numbers in groups if any(numbers)]

@@ -69,7 +69,8 @@ def slot(plan: Plan, key: bytes) -> str:
     if not plan.query.divided:
         return "1"
     # Without the hash, the limit would favour the groups that come first. Privacy does not depend on its strength.
-    shuffled = f"md5_number(concat_ws(' ', '{key.hex()}', person, cell)), " if None in plan.query.cuts else ""
+    # `hash` shortens the person's number, since DuckDB is very slow to convert 128-bit integers to text.
+    shuffled = f"md5_number(concat_ws(' ', '{key.hex()}', hash(person), cell)), " if None in plan.query.cuts else ""
     return f"row_number() OVER (PARTITION BY person ORDER BY is_selected DESC, {shuffled}cell)"
 
 
