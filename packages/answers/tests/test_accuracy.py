@@ -46,9 +46,10 @@ def test_a_sum_with_decimals_is_in_the_unit_of_its_column() -> None:
     analysis = {**examples.analysis("people in patients\nsum patients.hba1c 0 to 20", "0.5"), "language": "people_1"}
     answer = answer_to({"tables": examples.DESCRIPTIONS, "analysis": analysis})
     [group] = answer["groups"]
-    assert (answer["sumDecimals"], answer["sumBounds"], answer["sumWithin"]) == (2, {"least": 0, "most": 20}, 330)
+    assert (answer["sumDecimals"], answer["sumBounds"], answer["sumWithin"]) == (2, {"least": 0, "most": 20}, 331)
+    assert all(type(number) is int for number in (group["sum"], answer["sumWithin"], *answer["sumBounds"].values()))
     assert 9.7 < group["meanLow"] < group["mean"] < group["meanHigh"] < 10.3
-    assert group["mean"] == pytest.approx(group["sum"] / group["people"], abs=1e-4)
+    assert group["mean"] == pytest.approx(group["sum"] / group["people"], abs=1e-3)
 
 
 def test_a_figure_that_depends_on_the_asker_is_not_given() -> None:

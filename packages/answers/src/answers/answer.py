@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Any
 
-from .figures import MEAN_DECIMALS, NumberFormat, bounds_of, encoded, in_unit
+from .figures import MEAN_DECIMALS, NumberFormat, encoded
 from .noise import Noise
 from .plan import Group
 from .tables import Integers
@@ -68,12 +68,14 @@ class LaplaceMechanism:
                 group["people"] = count
         answer: dict[str, Any] = {"by": list(plan.by), "groups": groups, "peopleWithin": accuracy.people_within}
         if bounds := plan.sum:
+            # Released clients read these fields as integers. The margin also covers the rounding of the sum.
+            scale = 10**bounds.decimals
             for group, centred in zip(groups, plan.at_least(sums), strict=True):
                 if "people" in group:
-                    group["sum"] = in_unit(bounds.true_sum(centred, group["people"]), bounds.decimals)
+                    group["sum"] = (bounds.true_sum(centred, group["people"]) + scale // 2) // scale
                     group.update(self._mean(bounds, centred, group["people"]) if self._has_means else {})
-            answer["sumWithin"] = in_unit(accuracy.sum_within or 0, bounds.decimals, math.ceil)
-            answer["sumBounds"] = bounds_of(bounds.least, bounds.most, bounds.decimals)
+            answer["sumWithin"] = -(-((accuracy.sum_within or 0) + scale // 2) // scale)
+            answer["sumBounds"] = {"least": bounds.least // scale, "most": bounds.most // scale}
             if bounds.decimals:
                 answer["sumDecimals"] = bounds.decimals
         if plan.steps:
@@ -107,7 +109,10 @@ def row_cuts(query: Query) -> dict[str, Any]:
     for value in query.values:
         column = query.described[value.table].columns[value.column]
         if isinstance(column, Integers) and column.is_clamped:
-            bounds[f"{value.table}.{value.column}"] = bounds_of(column.least, column.most, column.decimals)
+            bounds[f"{value.table}.{value.column}"] = {
+                "least": column.least // column.scale,
+                "most": column.most // column.scale,
+            }
     # The row limit never removes a person's last row, so it does not change who is in a table.
     tables = query.described.items()
     limits = {name: table.most_rows for name, table in tables if table.has_several and query.columns_read(name)}
