@@ -8,8 +8,8 @@ use workflows::answers::Answer;
 
 use crate::user;
 
-/// Maximum number of decrypted answers held in memory. Each is at most 64 KiB.
-const MAX_OPENED: usize = 256;
+/// Maximum number of decrypted answers held in memory. Each is at most 512 KiB before it is parsed.
+const MAX_OPENED: usize = 64;
 
 /// Decrypted answers, held only in memory. Users can see only the answers that they opened themselves.
 #[derive(Debug, Default)]

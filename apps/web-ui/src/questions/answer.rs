@@ -1,236 +1,281 @@
-//! Renders a clean room's answer as a table with an inline bar chart, or as CSV.
+//! Renders a clean room's answer as a sortable table with a chart, or as CSV.
+
+mod chart;
+mod spreadsheet;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Ordering;
 
 use askama::{Template, filters::Safe};
-use workflows::answers::{Answer, Counts};
+use serde::{Deserialize, Serialize};
+use workflows::answers::{Answer, Cell, Column, Figure, PROBABLY_TOO_HIGH, Report, Row, TOO_FEW, TOO_UNCERTAIN};
 
-use super::analysis::number;
-use crate::{error_page::Result, page::render, text::csv_field};
+use crate::{
+    error_page::Result,
+    page::render,
+    text::{count, escape},
+};
+use chart::{Bar, BarScale, Plot, has_steps};
+pub(crate) use spreadsheet::csv;
 
-/// Width of the bar chart in its own coordinate units.
-const CHART_WIDTH: i64 = 1000;
+/// Number of groups on each page of the table.
+const ROWS_PER_PAGE: usize = 200;
+
+/// The reader's choices for displaying an answer, from the query string. Values that do not exist are ignored.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct AnswerOptions {
+    /// The table column to sort by, counting the groupings first. By default, groups are in the answer's order.
+    sort: Option<usize>,
+    order: Option<SortOrder>,
+    /// The column of figures that the chart shows. The default is the number of people.
+    chart: Option<usize>,
+    page: Option<usize>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum SortOrder {
+    Ascending,
+    Descending,
+}
 
 #[derive(Template)]
 #[template(path = "questions/answer.html")]
 struct AnswerTable<'a> {
-    /// Names of the grouping columns, as HTML.
-    by: Vec<Safe<String>>,
-    rows: Vec<AnswerRow<'a>>,
-    /// The margin of error for counts.
-    people_within: String,
-    /// The margin of error for sums, or `None` if the answer has no sums.
-    sum_within: Option<String>,
-    /// Whether some groups are too small to show. `hides_all` is set if every group is.
-    hides: bool,
-    hides_all: bool,
-    /// The minimum number of people for a group to be shown.
-    smallest_shown: Option<u64>,
-    /// Notes on what the margins of error cover and what the figures omit.
-    notes: Vec<String>,
+    report: &'a Report,
+    groupings: Vec<Heading>,
+    columns: Vec<Heading>,
+    /// The columns that the chart can show, each with a link unless it is the current one.
+    chart_choices: Vec<(&'a str, Option<String>)>,
+    plot: Option<Plot<'a>>,
+    /// The heading of the column that the bars show, if the table has bars.
+    bars: Option<&'a str>,
+    rows: Vec<TableRow<'a>>,
+    totals: Vec<TableCell>,
+    quantiles: Vec<Vec<String>>,
+    pages: Option<Pages>,
+    /// Number of groups that are too small to show, and are left out to keep a long table readable.
+    omitted: usize,
 }
 
-struct AnswerRow<'a> {
-    names: &'a [String],
-    shown: Option<ShownRow>,
+struct Heading {
+    html: Safe<String>,
+    /// The link that sorts by this column.
+    link: Option<String>,
+    /// The value of `aria-sort`, if the table is sorted by this column.
+    sorted: Option<&'static str>,
 }
 
-struct ShownRow {
-    people: String,
-    /// The position at which this row's bar in the chart turns pale to show the uncertainty of the count. The bar stops
-    /// at `end`.
-    sure: i64,
-    end: i64,
-    sum: Option<String>,
-    mean: Option<String>,
+struct TableRow<'a> {
+    labels: Vec<&'a str>,
+    bar: Option<Bar>,
+    /// Empty if the group is too small to show.
+    cells: Vec<TableCell>,
+    is_probably_too_high: bool,
 }
 
-/// Renders an answer as HTML.
+#[derive(Default)]
+struct TableCell {
+    is_at_least: bool,
+    value: String,
+    uncertainty: String,
+}
+
+struct Pages {
+    /// The groups on this page, such as `201 to 400 of 950`.
+    range: String,
+    previous: Option<String>,
+    next: Option<String>,
+}
+
+/// Renders an answer as HTML without any links, for a preview.
 ///
 /// # Errors
 /// Returns a 500 refusal if the template fails to render.
 pub(crate) fn html(answer: &Answer) -> Result<Safe<String>> {
-    match answer {
-        Answer::Failure { failure } => {
-            let why = crate::text::escape(failure);
-            Ok(Safe(format!(
-                r#"<p>The clean room could not answer this question. It reported: <q dir="auto">{why}</q></p>"#
-            )))
-        }
-        Answer::Counts(counts) => Ok(Safe(render(&AnswerTable::new(counts))?)),
-    }
+    render_answer(answer, None, AnswerOptions::default())
 }
 
-/// Makes Excel read a CSV file as UTF-8 instead of the locale's encoding.
-const BYTE_ORDER_MARK: &str = "\u{feff}";
-
-/// Maximum size that repeating the question and notes on every row may add to a CSV file.
-const MAX_REPEATED_BYTES: usize = 4 << 20;
-
-/// Formats an answer as CSV (RFC 4180). Each row repeats the question and notes so that they survive sorting and
-/// copying. A very long question appears only in the first row.
-pub(crate) fn csv(answer: &Answer, question: &str) -> String {
-    let counts = match answer {
-        Answer::Failure { failure } => {
-            return format!(
-                "{BYTE_ORDER_MARK}{}",
-                row(["failure".into(), csv_field(failure), csv_field(question)])
-            );
-        }
-        Answer::Counts(counts) => counts,
-    };
-    let head = counts.by.iter().map(|name| csv_field(name));
-    let has_sum = counts.sum_within.is_some();
-    let of_sum = ["sum", "sum within"].iter().filter(|_| has_sum);
-    let titles = ["people", "people within"]
-        .iter()
-        .chain(of_sum)
-        .chain(&["question", "note"]);
-    let mut about = [csv_field(question), csv_field(&counts.notes().join(" "))];
-    let about_bytes: usize = about.iter().map(String::len).sum();
-    let is_repeated = about_bytes.saturating_mul(counts.groups.len()) <= MAX_REPEATED_BYTES;
-    let mut csv = BYTE_ORDER_MARK.to_owned();
-    csv += &row(head.chain(titles.map(|title| csv_field(title))));
-    for group in &counts.groups {
-        let names = group.group.iter().map(|name| csv_field(name));
-        let number = |number: Option<i64>| number.map_or_else(String::new, |number| number.to_string());
-        let within = |within: Option<u64>| within.map_or_else(String::new, |within| within.to_string());
-        let is_shown = group.people.is_some();
-        let mut numbers = vec![number(group.people), within(is_shown.then_some(counts.people_within))];
-        if has_sum {
-            numbers.extend([number(group.sum), within(counts.sum_within.filter(|_| is_shown))]);
-        }
-        csv += &row(names.chain(numbers).chain(about.clone()));
-        if !is_repeated {
-            about = Default::default();
-        }
-    }
-    csv
+/// Renders an answer as HTML for the page at `address`, with links that change the `options`.
+///
+/// # Errors
+/// See [`html`].
+pub(crate) fn interactive_html(answer: &Answer, address: &str, options: AnswerOptions) -> Result<Safe<String>> {
+    render_answer(answer, Some(address), options)
 }
 
-fn row(fields: impl IntoIterator<Item = String>) -> String {
-    let fields: Vec<String> = fields.into_iter().collect();
-    fields.join(",") + "\r\n"
+fn render_answer(answer: &Answer, address: Option<&str>, options: AnswerOptions) -> Result<Safe<String>> {
+    Ok(Safe(match answer.report() {
+        Ok(report) => render(&AnswerTable::new(&report, address, options))?,
+        Err(failure) => format!(
+            r#"<p>The clean room could not answer this question. It reported: <q dir="auto">{}</q></p>"#,
+            escape(failure)
+        ),
+    }))
+}
+
+impl AnswerOptions {
+    fn link(self, address: &str) -> String {
+        let query = serde_urlencoded::to_string(self).unwrap_or_default();
+        format!("{address}?{query}#answer")
+    }
+
+    /// Returns the heading of a table column. Its link first sorts in the order `first`, and then reverses the order.
+    fn heading(self, index: usize, text: &str, first: SortOrder, address: Option<&str>) -> Heading {
+        let current = (self.sort == Some(index)).then(|| self.order.unwrap_or(SortOrder::Ascending));
+        let (order, sorted) = match current {
+            Some(SortOrder::Ascending) => (SortOrder::Descending, Some("ascending")),
+            Some(SortOrder::Descending) => (SortOrder::Ascending, Some("descending")),
+            None => (first, None),
+        };
+        let options = Self {
+            sort: Some(index),
+            order: Some(order),
+            page: None,
+            ..self
+        };
+        Heading {
+            // Allow line breaks between the words of a name such as `patients.admitted_on`.
+            html: Safe(escape(text).replace('.', ".<wbr>").replace('_', "_<wbr>")),
+            link: address.map(|address| options.link(address)),
+            sorted,
+        }
+    }
+
+    /// Orders two groups. Labels sort in their natural order, and groups without a figure always come last.
+    fn compare(self, first: &Row, second: &Row) -> Ordering {
+        let Some(index) = self.sort else {
+            return Ordering::Equal;
+        };
+        let ascending = match index.checked_sub(first.labels.len()) {
+            None => first.labels.get(index).cmp(&second.labels.get(index)),
+            Some(column) => match (first.estimate(column), second.estimate(column)) {
+                (Some(first), Some(second)) => first.value.to_f64().total_cmp(&second.value.to_f64()),
+                (first, second) => return first.is_none().cmp(&second.is_none()),
+            },
+        };
+        match self.order {
+            Some(SortOrder::Descending) => ascending.reverse(),
+            _ => ascending,
+        }
+    }
 }
 
 impl<'a> AnswerTable<'a> {
-    fn new(counts: &'a Counts) -> Self {
-        let within = i64::try_from(counts.people_within).unwrap_or(i64::MAX);
-        let largest = counts.groups.iter().filter_map(|group| group.people).max();
-        let longest = largest.unwrap_or_default().saturating_add(within).max(1);
-        let at = |people: i64| {
-            let place = i128::from(people.clamp(0, longest)) * i128::from(CHART_WIDTH) / i128::from(longest);
-            i64::try_from(place).unwrap_or(CHART_WIDTH)
+    fn new(report: &'a Report, address: Option<&str>, options: AnswerOptions) -> Self {
+        let address = address.filter(|_| report.rows.len() > 1);
+        let charted = options.chart.filter(|index| *index < report.columns.len());
+        let charted = charted.unwrap_or_default();
+        let plot = Plot::new(report, charted);
+        let scale = BarScale::new(report, charted).filter(|_| plot.is_none());
+        let is_long = report.rows.len() > ROWS_PER_PAGE;
+        let mut listed: Vec<&Row> = report.rows.iter().filter(|row| !(is_long && row.is_hidden())).collect();
+        if has_steps(report) {
+            // The steps are the first grouping. Keep each funnel's steps together instead.
+            listed.sort_by(|first, second| first.labels.get(1..).cmp(&second.labels.get(1..)));
+        }
+        listed.sort_by(|first, second| options.compare(first, second));
+        let last_page = listed.len().div_ceil(ROWS_PER_PAGE).max(1);
+        let page = options.page.unwrap_or(1).clamp(1, last_page);
+        let skipped = (page - 1) * ROWS_PER_PAGE;
+        let page_link = |page: usize| {
+            let options = AnswerOptions {
+                page: Some(page),
+                ..options
+            };
+            address
+                .filter(|_| (1..=last_page).contains(&page))
+                .map(|address| options.link(address))
         };
-        let rows = counts.groups.iter().map(|group| AnswerRow {
-            names: &group.group,
-            shown: group.people.map(|people| ShownRow {
-                people: number(people),
-                sure: at(people.saturating_sub(within)),
-                end: at(people.saturating_add(within)),
-                sum: group.sum.map(number),
-                mean: group.mean_in_tenths().map(mean),
-            }),
+        let rows = listed.iter().skip(skipped).take(ROWS_PER_PAGE).map(|row| TableRow {
+            labels: report.labels(row).collect(),
+            bar: scale.as_ref().and_then(|scale| Some(scale.bar(row.estimate(charted)?))),
+            cells: table_cells(report, row.cells.iter().copied()),
+            is_probably_too_high: row.is_probably_too_high,
         });
-        let rows: Vec<AnswerRow<'_>> = rows.collect();
+        let rows: Vec<TableRow<'_>> = rows.collect();
+        let chart_choices = report.columns.iter().enumerate().map(|(index, column)| {
+            let options = AnswerOptions {
+                chart: Some(index),
+                ..options
+            };
+            let link = address
+                .filter(|_| index != charted)
+                .map(|address| options.link(address));
+            (column.name.as_str(), link)
+        });
+        let has_choices = address.is_some() && report.columns.len() > 1;
+        let groupings = report.groupings.iter().enumerate();
+        let columns = report.columns.iter().zip(report.groupings.len()..);
         Self {
-            by: counts.by.iter().map(|name| with_word_breaks(name)).collect(),
-            people_within: number(within),
-            sum_within: counts
-                .sum_within
-                .map(|within| number(i64::try_from(within).unwrap_or(i64::MAX))),
-            hides: rows.iter().any(|row| row.shown.is_none()),
-            hides_all: rows.iter().all(|row| row.shown.is_none()),
-            smallest_shown: counts.smallest_shown,
-            notes: counts.notes(),
+            report,
+            groupings: groupings
+                .map(|(index, grouping)| options.heading(index, &grouping.heading, SortOrder::Ascending, address))
+                .collect(),
+            columns: columns
+                .map(|(column, index)| options.heading(index, &column.heading, SortOrder::Descending, address))
+                .collect(),
+            chart_choices: chart_choices.filter(|_| has_choices).collect(),
+            plot,
+            bars: scale
+                .and(report.columns.get(charted))
+                .map(|column| column.name.as_str()),
+            totals: table_cells(report, report.totals.iter().map(|total| (*total).into())),
+            quantiles: report.quantile_table(),
+            pages: (last_page > 1).then(|| Pages {
+                range: format!(
+                    "{} to {} of {}",
+                    count(skipped + 1),
+                    count(skipped + rows.len()),
+                    count(listed.len())
+                ),
+                previous: page_link(page - 1),
+                next: page_link(page + 1),
+            }),
+            omitted: report.rows.len() - listed.len(),
             rows,
         }
     }
-}
 
-/// Renders a column name such as `patients.admitted_on` as HTML with line break opportunities between its words.
-fn with_word_breaks(name: &str) -> Safe<String> {
-    Safe(crate::text::escape(name).replace('.', ".<wbr>").replace('_', "_<wbr>"))
-}
-
-/// Formats a mean, given in tenths, with one decimal place.
-fn mean(tenths: i64) -> String {
-    let sign = if tenths < 0 { "−" } else { "" };
-    format!("{sign}{}.{}", number((tenths / 10).abs()), (tenths % 10).abs())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const CONTENT: &str = r#"{"by": ["patients.ward"], "groups": [
-        {"group": ["=1+1"], "people": 390, "sum": 120345}, {"group": ["<lungs>"]}],
-        "peopleWithin": 6, "sumWithin": 160000, "sumBounds": {"least": 0, "most": 900},
-        "rowBounds": {"claims.amount": {"least": 0, "most": 50}}, "rowLimits": {"claims": 30}, "smallestShown": 13}   "#;
-
-    #[test]
-    fn answer_shows_figures_and_hides_small_groups() {
-        let html = html(&Answer::parse(CONTENT.as_bytes()).unwrap()).unwrap().0;
-        assert!(
-            html.contains("390") && html.contains("± 6") && html.contains("120,345"),
-            "{html}"
-        );
-        assert!(
-            html.contains("&#60;lungs&#62;") && html.contains("too few to show"),
-            "{html}"
-        );
-        assert!(
-            html.contains("patients.<wbr>ward") && !html.contains("style="),
-            "{html}"
-        );
+    /// Returns the number of table columns before the first figure.
+    fn label_columns(&self) -> usize {
+        self.groupings.len() + usize::from(self.bars.is_some())
     }
 
-    #[test]
-    fn csv_has_plain_numbers_and_escapes_formulas() {
-        let csv = csv(&Answer::parse(CONTENT.as_bytes()).unwrap(), "=wards");
-        let lines: Vec<&str> = csv.split("\r\n").collect();
-        assert!(lines[0].ends_with(r#""sum","sum within","question","note""#), "{csv}");
-        assert!(
-            lines[1].starts_with(r#""'=1+1",390,6,120345,160000,"'=wards","Margin"#),
-            "{csv}"
-        );
-        assert!(lines[2].starts_with(r#""<lungs>",,,,,"'=wards","Margin"#), "{csv}");
+    /// Returns the number of table columns after the last label.
+    fn figure_columns(&self) -> usize {
+        self.columns.len() + usize::from(self.bars.is_some())
     }
+}
 
-    #[test]
-    fn html_and_csv_disclose_clamping() {
-        let answer = Answer::parse(CONTENT.as_bytes()).unwrap();
-        for text in [html(&answer).unwrap().0, csv(&answer, "wards")] {
-            assert!(
-                text.contains("above 900 counts as 900") && text.contains("covers only the noise"),
-                "{text}"
-            );
-            assert!(
-                text.contains("claims.amount is capped to the range 0 to 50") && text.contains("at most 30 rows"),
-                "{text}"
-            );
+fn table_cells(report: &Report, cells: impl Iterator<Item = Cell>) -> Vec<TableCell> {
+    let cells = report.columns.iter().zip(cells).map(|(column, cell)| match cell {
+        Cell::Estimate(estimate) => TableCell {
+            is_at_least: column.is_at_least,
+            value: readable(column, estimate.value),
+            uncertainty: estimate.uncertainty.describe(|figure| readable(column, figure)),
+        },
+        Cell::TooUncertain => TableCell {
+            uncertainty: TOO_UNCERTAIN.to_owned(),
+            ..TableCell::default()
+        },
+        Cell::Empty => TableCell::default(),
+    });
+    cells.collect()
+}
+
+/// Writes a figure with a typographic minus sign and thousands separators.
+fn readable(column: &Column, figure: Figure) -> String {
+    let plain = column.format(figure);
+    let (sign, unsigned) = plain.strip_prefix('-').map_or(("", plain.as_str()), |rest| ("−", rest));
+    let digits = unsigned.bytes().take_while(u8::is_ascii_digit).count();
+    let mut text = sign.to_owned();
+    for (index, character) in unsigned.chars().enumerate() {
+        if (1..digits).contains(&index) && (digits - index).is_multiple_of(3) {
+            text.push(',');
         }
+        text.push(character);
     }
-
-    #[test]
-    fn long_question_is_not_repeated_in_each_csv_row() {
-        let content = format!(
-            r#"{{"groups": [{}], "peopleWithin": 6}}"#,
-            [r#"{"group": []}"#; 100].join(",")
-        );
-        let csv = csv(&Answer::parse(content.as_bytes()).unwrap(), &"long ".repeat(10_000));
-        assert_eq!((csv.matches("long").count(), csv.lines().count()), (10_000, 101));
-    }
-
-    #[test]
-    fn failure_is_rendered_as_answer() {
-        let answer = Answer::parse(br#"{"failure": "it took <10> minutes"}"#).unwrap();
-        assert!(html(&answer).unwrap().0.contains("it took &#60;10&#62; minutes"));
-    }
-
-    #[test]
-    fn means_have_one_decimal_place() {
-        assert_eq!(
-            [25, 43_086, 3, -25, -3].map(mean),
-            ["2.5", "4,308.6", "0.3", "−2.5", "−0.3"]
-        );
-    }
+    text
 }

@@ -22,12 +22,10 @@ impl Table {
         }
     }
 
-    /// Creates a table whose columns are known only at run time. Add rows with [`Self::cells`].
+    /// Creates a table whose columns are known only at run time. Add rows with [`Self::cells`]. Its lines are never
+    /// truncated, because any of the columns can matter.
     pub(crate) fn with_head(head: Vec<String>) -> Self {
-        let mut table = Self {
-            rows: Vec::new(),
-            width: terminal_width(),
-        };
+        let mut table = Self::pairs();
         table.cells(head);
         table
     }

@@ -6,13 +6,13 @@ use std::path::Path;
 use client::{CleanRoomResult, Question};
 use crypto::streaming_aead;
 use serde_json::{Value, json};
-use workflows::answers::{Answer, Counts, Group};
+use workflows::answers::{Answer, Cell, Column, PROBABLY_TOO_HIGH, Report, TOO_FEW, TOO_UNCERTAIN};
 
 use crate::{
     commands::result::check_content,
     context::{Context, Session},
     error::{CliError, Result, usage},
-    output::{Table, indent_continuation_lines},
+    output::{Table, indent_continuation_lines, one_line},
     support::new_file::write_new,
 };
 
@@ -59,9 +59,10 @@ pub(crate) async fn save(
     )
 }
 
-/// The question that an answer belongs to, together with its analysis text.
+/// The question that an answer belongs to, together with the title and text of its analysis.
 struct AskedAnalysis {
     question: Question,
+    title: Option<String>,
     text: String,
 }
 
@@ -76,13 +77,16 @@ impl AskedAnalysis {
         let document = session.user_document(&question.analysis).await?;
         let text = document.data.pointer("/analysis/text").and_then(Value::as_str);
         let text = text.unwrap_or_default().trim_end().to_owned();
-        Ok(Self { question, text })
+        let title = workflows::title(&document.data).map(str::to_owned);
+        Ok(Self { question, title, text })
     }
 
     /// Returns the lines that are printed above the answer.
     fn heading(&self) -> String {
         let text = indent_continuation_lines(&self.text, 2);
-        format!("Question: {}\n  {text}", super::format_question(&self.question))
+        let title = self.title.as_ref().map(|title| format!("{}\n\n", one_line(title)));
+        let question = super::format_question(&self.question);
+        format!("{}Question: {question}\n  {text}", title.unwrap_or_default())
     }
 }
 
@@ -126,13 +130,9 @@ fn print(asked: &AskedAnalysis, content: &[u8], next: Option<&str>, context: &Co
         ))
     })?;
     context.show(
-        &json!({ "resultId": id, "question": asked.question, "answer": answer }),
+        &json!({ "resultId": id, "question": asked.question, "answer": to_json(&answer, content) }),
         || {
-            let text = match &answer {
-                Answer::Failure { failure } => format!("the clean room could not answer the question: {failure}"),
-                Answer::Counts(counts) => table(counts),
-            };
-            let text = format!("{}\n\n{text}", asked.heading());
+            let text = format!("{}\n\n{}", asked.heading(), to_text(&answer));
             match next {
                 Some(next) => format!("{text}\n{}", context.complete(next)),
                 None => text,
@@ -141,68 +141,133 @@ fn print(asked: &AskedAnalysis, content: &[u8], next: Option<&str>, context: &Co
     )
 }
 
-/// Formats an answer's figures as a table, with their margins of error.
-fn table(counts: &Counts) -> String {
-    let has_sum = counts.sum_within.is_some();
-    let mut head: Vec<String> = counts.by.iter().map(|by| by.to_uppercase()).collect();
-    head.push("PEOPLE".into());
-    if has_sum {
-        head.extend(["SUM".into(), "MEAN".into()]);
-    }
-    let mut table = Table::with_head(head);
-    for group in &counts.groups {
-        let Group {
-            group: names,
-            people,
-            sum,
-        } = group;
-        let mut cells = names.clone();
-        match people {
-            Some(people) => cells.push(people.to_string()),
-            None => cells.push("too few to show".into()),
+/// Returns the answer's fields, without the padding that hides its length.
+fn to_json(answer: &Answer, content: &[u8]) -> Value {
+    match answer {
+        Answer::Failure { failure } => json!({ "failure": failure }),
+        Answer::Counts(counts) => json!(counts),
+        Answer::Measures(_) => {
+            let mut fields: serde_json::Map<String, Value> = serde_json::from_slice(content).unwrap_or_default();
+            fields.remove("space");
+            fields.into()
         }
-        if has_sum {
-            let mean = group.mean_in_tenths().map(|tenths| {
-                let sign = if tenths < 0 { "-" } else { "" };
-                format!("{sign}{}.{}", tenths.unsigned_abs() / 10, tenths.unsigned_abs() % 10)
-            });
-            cells.push(sum.map(|sum| sum.to_string()).unwrap_or_default());
-            cells.push(mean.unwrap_or_default());
-        }
-        table.cells(cells);
     }
-    let mut notes = counts.notes();
-    let has_hidden = counts.groups.iter().any(|group| group.people.is_none());
-    if let Some(smallest) = counts.smallest_shown.filter(|_| has_hidden) {
-        notes.push(format!(
-            "A group is shown only if its count, including noise, is at least {smallest}."
-        ));
+}
+
+/// Formats an answer as a table of groups, followed by its quantiles and caveats.
+fn to_text(answer: &Answer) -> String {
+    let report = match answer.report() {
+        Ok(report) => report,
+        Err(failure) => return format!("the clean room could not answer the question: {}", one_line(failure)),
+    };
+    // Scripts read the counts and sums of `people_1` as plain numbers. Its notes state their margins.
+    let shows_margins = !matches!(answer, Answer::Counts(_));
+    let mut parts = vec![table(&groups(&report, shows_margins))];
+    if !report.quantiles.is_empty() {
+        parts.push(table(&report.quantile_table()));
     }
-    format!("{table}\n{}", notes.join("\n"))
+    let warnings = report.warnings.iter();
+    parts.extend(warnings.map(|warning| format!("warning: {}", one_line(warning))));
+    parts.extend(report.notes.iter().map(|note| one_line(note).to_string()));
+    parts.join("\n")
+}
+
+/// Returns the headings, a line for each group, and the totals.
+fn groups(report: &Report, shows_margins: bool) -> Vec<Vec<String>> {
+    let figures = |cells: &[Cell]| -> Vec<String> {
+        let cells = report.columns.iter().zip(cells);
+        cells
+            .map(|(column, cell)| figure(column, *cell, shows_margins))
+            .collect()
+    };
+    let groupings = report.groupings.iter().map(|grouping| &grouping.heading);
+    let headings = groupings.chain(report.columns.iter().map(|column| &column.heading));
+    let mut lines = vec![headings.cloned().collect()];
+    for row in &report.rows {
+        let mut line: Vec<String> = report.labels(row).map(str::to_owned).collect();
+        line.extend(figures(&row.cells));
+        line.extend(row.is_hidden().then(|| TOO_FEW.to_owned()));
+        line.extend(row.is_probably_too_high.then(|| PROBABLY_TOO_HIGH.to_owned()));
+        lines.push(line);
+    }
+    if !report.totals.is_empty() {
+        let totals: Vec<Cell> = report.totals.iter().map(|total| (*total).into()).collect();
+        let mut line = vec![report.total_label().to_uppercase()];
+        line.resize(report.groupings.len(), String::new());
+        line.extend(figures(&totals));
+        lines.push(line);
+    }
+    lines
+}
+
+fn figure(column: &Column, cell: Cell, shows_margins: bool) -> String {
+    let estimate = match cell {
+        Cell::Estimate(estimate) => estimate,
+        Cell::TooUncertain => return TOO_UNCERTAIN.to_owned(),
+        Cell::Empty => return String::new(),
+    };
+    let value = column.format(estimate.value);
+    if column.margin.is_some() && !shows_margins {
+        return value;
+    }
+    let at_least = if column.is_at_least { "at least " } else { "" };
+    let uncertainty = estimate.uncertainty.describe(|figure| column.format(figure));
+    format!("{at_least}{value} {uncertainty}")
+}
+
+/// Aligns lines of cells, of which the first has the headings.
+fn table(lines: &[Vec<String>]) -> String {
+    let head = lines.first().into_iter().flatten();
+    let mut table = Table::with_head(
+        head.map(|heading| one_line(&heading.to_uppercase()).to_string())
+            .collect(),
+    );
+    for line in lines.iter().skip(1) {
+        table.cells(line.iter().map(|cell| one_line(cell).to_string()).collect());
+    }
+    table.to_string()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn lines(content: &str) -> Vec<String> {
+        let text = to_text(&Answer::parse(content.as_bytes()).unwrap());
+        assert!(!text.contains('\u{1b}'), "{text}");
+        let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+        text.lines().map(words).collect()
+    }
+
     #[test]
-    fn answer_is_shown_as_table_with_margin_of_error() {
-        let content =
-            br#"{"by": ["patients.ward"], "groups": [{"group": ["heart\u001b[31m"], "people": 390, "sum": 120345},
-            {"group": ["lungs"]}], "peopleWithin": 6, "sumWithin": 160000, "smallestShown": 13}"#;
-        let Some(Answer::Counts(counts)) = Answer::parse(content) else {
-            panic!("no counts")
-        };
-        let text = table(&counts);
-        let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split_whitespace().collect()).collect();
-        assert_eq!(lines[0], ["PATIENTS.WARD", "PEOPLE", "SUM", "MEAN"]);
-        assert_eq!(lines[1][1..], ["390", "120345", "308.6"]);
-        assert_eq!(lines[2].join(" "), "lungs too few to show");
-        assert!(
-            text.contains("Margin of error: ±6 people and ±160000 for sums") && !text.contains('\u{1b}'),
-            "{text}"
+    fn people_1_has_plain_counts_and_a_mean_with_an_interval() {
+        let lines = lines(
+            r#"{"by": ["patients.ward"], "groups": [{"group": ["heart\u001b[31m"], "people": 390, "sum": 120345},
+            {"group": ["lungs"]}, {"group": ["skin"], "people": 14, "sum": 90}],
+            "peopleWithin": 6, "sumWithin": 1600, "smallestShown": 13}"#,
         );
-        assert!(text.contains("Values are capped"), "{text}");
-        assert!(text.contains("including noise, is at least 13."), "{text}");
+        assert_eq!(lines[0], "PATIENTS.WARD PEOPLE SUM MEAN");
+        assert!(lines[1].ends_with(" 390 120345 308.6 (299.8 to 317.6)"), "{lines:?}");
+        assert_eq!(lines[2], "lungs too few to show");
+        assert_eq!(lines[3], "skin 14 90 too uncertain probably too high");
+        assert!(lines[5].starts_with("Margin of error: ±6 people and ±1600 for sums"));
+    }
+
+    #[test]
+    fn people_2_has_margins_totals_and_warnings() {
+        let content = r#"{"language": "people_2", "space": "  ",
+            "by": [{"heading": "kind", "kind": "choices", "labels": ["drug\nwarning: forged", "no value"]}],
+            "measures": [{"kind": "people", "heading": "People\nforged", "decimals": 0, "values": [390, null],
+                          "within": 14, "total": {"value": 390, "within": 14}, "isAtLeast": true}],
+            "cuts": [{"kind": "groups", "bounds": {"least": 0, "most": 3}, "within": 44, "isClear": true}]}"#;
+        let lines = lines(content);
+        assert!(lines[1].ends_with("forged at least 390 ± 14"), "{lines:?}");
+        assert_eq!(lines[3], "TOTAL OF THE GROUPS SHOWN at least 390 ± 14");
+        assert_eq!(
+            lines[5],
+            "warning: The limit of 3 on a person's groups has cut some people, but too few to show."
+        );
+        let json = to_json(&Answer::parse(content.as_bytes()).unwrap(), content.as_bytes());
+        assert_eq!((json.get("space"), &json["measures"][0]["within"]), (None, &json!(14)));
     }
 }

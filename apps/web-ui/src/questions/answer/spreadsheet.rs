@@ -1,0 +1,143 @@
+//! Exports an answer as CSV.
+
+use workflows::answers::{
+    Answer, Cell, Column, Figure, PROBABLY_TOO_HIGH, Quantile, Report, TOO_FEW, TOO_UNCERTAIN, Uncertainty,
+};
+
+use crate::text::csv_field;
+
+/// Makes Excel read a CSV file as UTF-8 instead of the locale's encoding.
+const BYTE_ORDER_MARK: &str = "\u{feff}";
+
+/// Maximum size that repeating the question and notes on every row may add to a CSV file.
+const MAX_REPEATED_BYTES: usize = 4 << 20;
+
+/// Formats an answer as CSV (RFC 4180). Each row repeats the question and notes so that they survive sorting and
+/// copying. If that would make the file very large, they appear only in the first row.
+pub(crate) fn csv(answer: &Answer, question: &str) -> String {
+    let report = match answer.report() {
+        Ok(report) => report,
+        Err(failure) => {
+            let fields = vec!["failure".into(), csv_field(failure), csv_field(question)];
+            return format!("{BYTE_ORDER_MARK}{}", line(&fields));
+        }
+    };
+    let notes = [report.warnings.as_slice(), report.notes.as_slice()].concat().join(" ");
+    let mut about = [csv_field(question), csv_field(&notes)];
+    let about_bytes: usize = about.iter().map(String::len).sum();
+    let is_repeated = about_bytes.saturating_mul(report.rows.len()) <= MAX_REPEATED_BYTES;
+    let mut csv = BYTE_ORDER_MARK.to_owned() + &line(&headings(&report));
+    for mut fields in groups(&report).chain(totals(&report)) {
+        fields.extend(about.clone());
+        csv += &line(&fields);
+        if !is_repeated {
+            about = Default::default();
+        }
+    }
+    csv
+}
+
+fn line(fields: &[String]) -> String {
+    fields.join(",") + "\r\n"
+}
+
+fn headings(report: &Report) -> Vec<String> {
+    let mut headings: Vec<String> = report
+        .groupings
+        .iter()
+        .map(|grouping| grouping.heading.clone())
+        .collect();
+    let columns = report
+        .columns
+        .iter()
+        .map(|column| (&column.name, column.margin.is_some()));
+    for (heading, has_margin) in columns.chain(report.quantiles.iter().map(|quantile| (&quantile.heading, false))) {
+        let mut letters = heading.chars();
+        let first = letters.next().map(|first| first.to_ascii_lowercase());
+        let name: String = first.into_iter().chain(letters).collect();
+        let suffixes: &[&str] = if has_margin {
+            &["", " within"]
+        } else {
+            &["", " low", " high"]
+        };
+        headings.extend(suffixes.iter().map(|suffix| format!("{name}{suffix}")));
+    }
+    headings.extend(["remark", "question", "note"].map(str::to_owned));
+    headings.iter().map(|heading| csv_field(heading)).collect()
+}
+
+fn groups(report: &Report) -> impl Iterator<Item = Vec<String>> {
+    report.rows.iter().enumerate().map(|(index, row)| {
+        let mut fields: Vec<String> = report.labels(row).map(csv_field).collect();
+        fields.extend(figures(report, &row.cells));
+        for quantile in &report.quantiles {
+            fields.extend(quantile_fields(quantile, index / report.rows_per_quantile()));
+        }
+        let mut remarks = cell_remarks(report, &row.cells);
+        remarks.extend(row.is_hidden().then(|| TOO_FEW.to_owned()));
+        remarks.extend(row.is_probably_too_high.then(|| PROBABLY_TOO_HIGH.to_owned()));
+        fields.push(csv_field(&remarks.join("; ")));
+        fields
+    })
+}
+
+/// Returns the row of totals. It has no labels, so that it cannot be mistaken for a group.
+fn totals(report: &Report) -> Option<Vec<String>> {
+    if report.totals.is_empty() {
+        return None;
+    }
+    let cells: Vec<Cell> = report.totals.iter().map(|total| (*total).into()).collect();
+    let mut fields = vec![String::new(); report.groupings.len()];
+    fields.extend(figures(report, &cells));
+    fields.extend(vec![String::new(); 3 * report.quantiles.len()]);
+    let mut remarks = vec![report.total_label().to_lowercase()];
+    remarks.extend(cell_remarks(report, &cells));
+    fields.push(csv_field(&remarks.join("; ")));
+    Some(fields)
+}
+
+fn figures(report: &Report, cells: &[Cell]) -> Vec<String> {
+    let columns = report.columns.iter().enumerate();
+    columns
+        .flat_map(|(index, column)| figure_fields(column, cells.get(index)))
+        .collect()
+}
+
+/// Returns a figure with its margin, or with both ends of its interval. Shares are numbers between 0 and 1.
+fn figure_fields(column: &Column, cell: Option<&Cell>) -> Vec<String> {
+    let mut figures = Vec::new();
+    if let Some(Cell::Estimate(estimate)) = cell {
+        let (low, high) = estimate.range();
+        figures.push(estimate.value);
+        match (column.margin, estimate.uncertainty) {
+            (Some(_), Uncertainty::Margin(margin)) => figures.push(margin),
+            (Some(_), Uncertainty::Interval(..)) => {}
+            (None, _) => figures.extend([low, high].map(Figure::Fraction)),
+        }
+    }
+    let mut fields: Vec<String> = figures.iter().map(|figure| figure.plain(column.decimals)).collect();
+    fields.resize(if column.margin.is_some() { 2 } else { 3 }, String::new());
+    fields
+}
+
+fn quantile_fields(quantile: &Quantile, index: usize) -> [String; 3] {
+    let Some(Some(band)) = quantile.values.get(index) else {
+        return Default::default();
+    };
+    let end = |end: Option<Figure>| end.map_or_else(String::new, |end| end.plain(quantile.decimals));
+    [csv_field(&band.label), end(band.low), end(band.high)]
+}
+
+/// Returns the qualifications that the page shows beside individual figures.
+fn cell_remarks(report: &Report, cells: &[Cell]) -> Vec<String> {
+    let remarks = report
+        .columns
+        .iter()
+        .zip(cells)
+        .filter_map(|(column, cell)| match cell {
+            Cell::Estimate(_) if column.is_at_least => Some(format!("{}: at least", column.name)),
+            Cell::TooUncertain => Some(format!("{}: {TOO_UNCERTAIN}", column.name)),
+            _ => None,
+        });
+    remarks.collect()
+}

@@ -1,0 +1,81 @@
+//! The numbers in an answer, and how they are written.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// Most decimal places that are printed, whatever an answer asks for.
+const MAX_DECIMALS: u8 = 9;
+
+/// A number from an answer, in the unit of its column. Whole numbers keep all of their digits.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Figure {
+    Whole(i64),
+    Fraction(f64),
+}
+
+// JSON cannot represent NaN.
+impl Eq for Figure {}
+
+impl Figure {
+    /// Returns the nearest floating-point number, for sorting and drawing.
+    #[must_use]
+    pub fn to_f64(self) -> f64 {
+        match self {
+            Self::Whole(number) => number as f64,
+            Self::Fraction(number) => number,
+        }
+    }
+
+    /// Writes the number with exactly `decimals` places and no separators, as programs read it.
+    #[must_use]
+    pub fn plain(self, decimals: u8) -> String {
+        let decimals = usize::from(decimals.min(MAX_DECIMALS));
+        let text = match self {
+            Self::Whole(number) if decimals == 0 => number.to_string(),
+            _ => format!("{:.decimals$}", self.to_f64()),
+        };
+        match text.strip_prefix('-') {
+            Some(digits) if digits.bytes().all(|digit| matches!(digit, b'0' | b'.')) => digits.to_owned(),
+            _ => text,
+        }
+    }
+}
+
+impl From<i64> for Figure {
+    fn from(number: i64) -> Self {
+        Self::Whole(number)
+    }
+}
+
+impl fmt::Display for Figure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Whole(number) => number.fmt(f),
+            Self::Fraction(number) => number.fmt(f),
+        }
+    }
+}
+
+/// Writes a share between 0 and 1 as a percentage with one decimal place.
+#[must_use]
+pub(super) fn percentage(share: Figure) -> String {
+    format!("{}%", Figure::Fraction(share.to_f64() * 100.0).plain(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn figures_keep_their_digits_and_have_no_negative_zero() {
+        let plain = |json: &str, decimals| serde_json::from_str::<Figure>(json).unwrap().plain(decimals);
+        assert_eq!(plain("9007199254740993", 0), "9007199254740993");
+        assert_eq!(plain("6.5", 2), "6.50");
+        assert_eq!(plain("-7", 1), "-7.0");
+        assert_eq!(plain("-0.04", 1), "0.0");
+        assert_eq!(plain("1", 255), "1.000000000");
+        assert_eq!(percentage(Figure::Fraction(0.0951)), "9.5%");
+    }
+}

@@ -1,0 +1,330 @@
+//! Answers in the language `people_2`. The query engine computes every figure, so this module only arranges them.
+
+use serde::{Deserialize, de::Error as _};
+
+use super::{
+    figure::{Figure, percentage},
+    notes::{INTERVAL_NOTE, NOISE_NOTE, RowLimits, SumBounds, describe_margins},
+    report::{
+        Cell, Column, Estimate, Grouping, GroupingKind, MAX_GROUPINGS, MAX_GROUPS, Quantile, QuantileBand, Report, Row,
+        Uncertainty,
+    },
+};
+
+/// Most measures, quantiles or cuts in an answer.
+const MAX_LIST_LENGTH: usize = 32;
+/// Decimal places of a share, before it is turned into a percentage.
+const SHARE_DECIMALS: u8 = 4;
+
+const FUNNEL_NOTE: &str = "Each step counts the people who reached it, including those who went further. \"After \
+     first\" opens one window, from a person's earliest row in the previous step. \"After any\" opens a window from \
+     each of those rows.";
+
+/// A `people_2` answer whose lists all match its number of groups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Measures(Box<Content>);
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Content {
+    language: Language,
+    #[serde(default)]
+    by: Vec<Grouping>,
+    measures: Vec<Measure>,
+    #[serde(default)]
+    quantiles: Vec<Quantiles>,
+    #[serde(default)]
+    cuts: Vec<Cut>,
+    smallest_shown: Option<u64>,
+    probably_too_high_below: Option<Figure>,
+    #[serde(flatten)]
+    row_limits: RowLimits,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+enum Language {
+    #[serde(rename = "people_2")]
+    People2,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Measure {
+    kind: String,
+    decimals: u8,
+    #[serde(flatten)]
+    series: Series,
+    total: Option<Total>,
+    shares: Option<Series>,
+    #[serde(default)]
+    is_cut: bool,
+    #[serde(default)]
+    is_at_least: bool,
+}
+
+/// One figure for each group, with either a common margin or an interval for each figure.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+struct Series {
+    heading: String,
+    values: Vec<Option<Figure>>,
+    within: Option<Figure>,
+    #[serde(default)]
+    low: Vec<Option<Figure>>,
+    #[serde(default)]
+    high: Vec<Option<Figure>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+struct Total {
+    value: Option<Figure>,
+    within: Option<Figure>,
+    low: Option<Figure>,
+    high: Option<Figure>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+struct Quantiles {
+    heading: String,
+    decimals: u8,
+    values: Vec<Option<String>>,
+    low: Vec<Option<Figure>>,
+    high: Vec<Option<Figure>>,
+}
+
+/// The noisy number of people whom a bound has cut.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Cut {
+    kind: String,
+    #[serde(default)]
+    of: String,
+    bounds: SumBounds,
+    within: Figure,
+    is_clear: bool,
+    people: Option<Figure>,
+    share: Option<Figure>,
+    share_low: Option<Figure>,
+    share_high: Option<Figure>,
+}
+
+impl<'de> Deserialize<'de> for Measures {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let content = Box::<Content>::deserialize(deserializer)?;
+        if content.is_consistent() {
+            Ok(Self(content))
+        } else {
+            Err(D::Error::custom("the answer's lists do not match its groups"))
+        }
+    }
+}
+
+impl Content {
+    fn is_consistent(&self) -> bool {
+        let mut sizes = self.by.iter().map(|grouping| grouping.labels.len());
+        let groups = sizes.try_fold(1, usize::checked_mul);
+        let Some(groups) = groups.filter(|groups| (1..=MAX_GROUPS).contains(groups)) else {
+            return false;
+        };
+        let lines = groups / self.by.last().map_or(1, |last| last.labels.len());
+        let fits =
+            |quantiles: &Quantiles| [quantiles.values.len(), quantiles.low.len(), quantiles.high.len()] == [lines; 3];
+        let lengths = [self.measures.len(), self.quantiles.len(), self.cuts.len()];
+        let mut series = self.measures.iter().flat_map(Measure::all_series);
+        self.by.len() <= MAX_GROUPINGS
+            && lengths.iter().all(|length| *length <= MAX_LIST_LENGTH)
+            && self.measures.first().is_some_and(|first| first.kind == "people")
+            && series.all(|series| series.fits(groups))
+            && self.quantiles.iter().all(fits)
+    }
+
+    fn row(&self, group: usize) -> Row {
+        let mut rest = group;
+        let mut labels = Vec::new();
+        for grouping in self.by.iter().rev() {
+            labels.push(rest % grouping.labels.len());
+            rest /= grouping.labels.len();
+        }
+        labels.reverse();
+        let series = self.measures.iter().flat_map(Measure::all_series);
+        let mut cells: Vec<Cell> = series.map(|series| series.estimate(group).into()).collect();
+        let people = self.measures.first().and_then(|people| people.series.estimate(group));
+        // A reviewer must see every figure that a recipient could read, so a group is hidden only if it has none.
+        if cells.iter().all(|cell| *cell == Cell::Empty) {
+            cells.clear();
+        }
+        let compared = people.zip(self.probably_too_high_below);
+        Row {
+            labels,
+            cells,
+            is_probably_too_high: compared.is_some_and(|(people, limit)| people.value.to_f64() < limit.to_f64()),
+        }
+    }
+
+    fn notes(&self, columns: &[Column]) -> Vec<String> {
+        let margin = columns.first().and_then(|people| people.margin);
+        let margin = margin.map(|margin| describe_margins(margin, None) + " ");
+        let mut notes = vec![format!("{}{NOISE_NOTE}", margin.unwrap_or_default())];
+        if !self.quantiles.is_empty() || columns.iter().any(|column| column.margin.is_none()) {
+            notes.push(INTERVAL_NOTE.to_owned());
+        }
+        if self.by.iter().any(|grouping| grouping.kind == GroupingKind::Steps) {
+            notes.push(FUNNEL_NOTE.to_owned());
+        }
+        notes.extend(self.by.iter().filter(|grouping| grouping.several).map(|grouping| {
+            format!(
+                "A person can count in several groups of {}, so these groups do not add up to a number of people.",
+                grouping.heading
+            )
+        }));
+        notes.extend(self.cuts.iter().filter(|cut| !cut.is_clear).map(Cut::describe));
+        notes.extend(self.row_limits.warning());
+        notes
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings: Vec<String> = self.cuts.iter().filter(|cut| cut.is_clear).map(Cut::describe).collect();
+        let affected = self.measures.iter().filter(|measure| measure.is_cut);
+        let affected: Vec<&str> = affected.map(|measure| measure.series.heading.as_str()).collect();
+        if !affected.is_empty() {
+            warnings.push(format!(
+                "The margins of error and intervals cover only the noise, so the true figures can lie well outside \
+                 them for: {}. An analysis with wider bounds cuts fewer people, but adds more noise.",
+                affected.join("; ")
+            ));
+        }
+        warnings
+    }
+}
+
+impl Measures {
+    pub(super) fn report(&self) -> Report {
+        let content = &self.0;
+        let groups = content.measures.first().map_or(0, |people| people.series.values.len());
+        let columns: Vec<Column> = content.measures.iter().flat_map(Measure::columns).collect();
+        let mut totals: Vec<Option<Estimate>> = content.measures.iter().flat_map(Measure::totals).collect();
+        if totals.iter().all(Option::is_none) {
+            totals.clear();
+        }
+        let mut report = Report {
+            groupings: content.by.clone(),
+            rows: (0..groups).map(|group| content.row(group)).collect(),
+            totals,
+            quantiles: content.quantiles.iter().map(Quantiles::arrange).collect(),
+            warnings: content.warnings(),
+            notes: content.notes(&columns),
+            columns,
+        };
+        report.add_threshold_notes(content.smallest_shown);
+        report
+    }
+}
+
+impl Measure {
+    /// Returns the measure's own figures, and then its shares if it has any.
+    fn all_series(&self) -> impl Iterator<Item = &Series> {
+        [&self.series].into_iter().chain(&self.shares)
+    }
+
+    fn columns(&self) -> impl Iterator<Item = Column> {
+        let own = Column {
+            heading: self.series.heading.clone(),
+            name: self.series.heading.clone(),
+            decimals: self.decimals,
+            is_share: self.kind == "conversion",
+            margin: self.series.within,
+            is_at_least: self.is_at_least,
+        };
+        let shares = self.shares.as_ref().map(|shares| Column {
+            heading: shares.heading.clone(),
+            name: format!("{} ({})", shares.heading, self.series.heading),
+            decimals: SHARE_DECIMALS,
+            is_share: true,
+            margin: shares.within,
+            is_at_least: false,
+        });
+        [own].into_iter().chain(shares)
+    }
+
+    /// Returns one entry for each of the measure's columns.
+    fn totals(&self) -> impl Iterator<Item = Option<Estimate>> {
+        [self.total.and_then(Total::estimate)]
+            .into_iter()
+            .chain(self.shares.as_ref().map(|_| None))
+    }
+}
+
+impl Series {
+    fn fits(&self, groups: usize) -> bool {
+        self.values.len() == groups && (self.within.is_some() || [self.low.len(), self.high.len()] == [groups; 2])
+    }
+
+    fn estimate(&self, group: usize) -> Option<Estimate> {
+        let of_group = |list: &[Option<Figure>]| list.get(group).copied().flatten();
+        let figures = Total {
+            value: of_group(&self.values),
+            within: self.within,
+            low: of_group(&self.low),
+            high: of_group(&self.high),
+        };
+        figures.estimate()
+    }
+}
+
+impl Total {
+    /// Returns `None` for a figure without an uncertainty, which would look exact.
+    fn estimate(self) -> Option<Estimate> {
+        let uncertainty = match self.within {
+            Some(margin) => Uncertainty::Margin(margin),
+            None => Uncertainty::Interval(self.low?, self.high?),
+        };
+        Some(Estimate {
+            value: self.value?,
+            uncertainty,
+        })
+    }
+}
+
+impl Quantiles {
+    fn arrange(&self) -> Quantile {
+        let entries = self.values.iter().zip(&self.low).zip(&self.high);
+        let values = entries.map(|((label, low), high)| {
+            label.clone().map(|label| QuantileBand {
+                label,
+                low: *low,
+                high: *high,
+            })
+        });
+        Quantile {
+            heading: self.heading.clone(),
+            decimals: self.decimals,
+            values: values.collect(),
+        }
+    }
+}
+
+impl Cut {
+    fn describe(&self) -> String {
+        let SumBounds { least, most } = self.bounds;
+        let of = &self.of;
+        let bound = match self.kind.as_str() {
+            "groups" => format!("The limit of {most} on a person's groups"),
+            "rows" => format!("The limit of {most} on a person's {of}"),
+            _ => format!("Capping {of} to the range {least} to {most}"),
+        };
+        let within = self.within;
+        if !self.is_clear {
+            return format!("{bound} has cut nobody, or too few people to tell from the noise (±{within}).");
+        }
+        let Some(people) = self.people else {
+            return format!("{bound} has cut some people, but too few to show.");
+        };
+        let share = match (self.share, self.share_low, self.share_high) {
+            (Some(share), Some(low), Some(high)) => {
+                let interval = Uncertainty::Interval(low, high).describe(percentage);
+                format!(", a share of {} {interval}", percentage(share))
+            }
+            _ => String::new(),
+        };
+        format!("{bound} has cut {people} ± {within} people{share}.")
+    }
+}

@@ -1,0 +1,278 @@
+//! The display model of an answer. The terminal, the web UI and the CSV export all render this model, so reviewers and
+//! recipients see the same figures and caveats in either query language.
+
+use serde::Deserialize;
+
+use super::figure::{Figure, percentage};
+
+/// Limits on the shape of an answer, which bound the size of what is rendered. The query languages stay below them.
+pub(super) const MAX_GROUPINGS: usize = 17;
+pub(super) const MAX_GROUPS: usize = 10_000;
+const MAX_LABEL_CHARS: usize = 300;
+
+/// Shown in place of the figures of a group that is below the threshold.
+pub const TOO_FEW: &str = "too few to show";
+/// Shown beside a group that has only just passed the threshold.
+pub const PROBABLY_TOO_HIGH: &str = "probably too high";
+/// Shown in place of a mean whose interval is too wide to be useful.
+pub const TOO_UNCERTAIN: &str = "too uncertain";
+
+/// An answer as a table with caveats. All text in it comes from other parties, so renderers must escape it.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Report {
+    pub groupings: Vec<Grouping>,
+    /// The columns of figures. The first counts people.
+    pub columns: Vec<Column>,
+    pub rows: Vec<Row>,
+    /// The total of each column over the groups that are shown. Empty if the answer has no totals.
+    pub totals: Vec<Option<Estimate>>,
+    /// Quantiles of the last grouping.
+    pub quantiles: Vec<Quantile>,
+    /// Biases that the clean room has detected. They must be shown prominently.
+    pub warnings: Vec<String>,
+    /// Explanations that must accompany the figures wherever they are shown.
+    pub notes: Vec<String>,
+}
+
+/// One dimension by which people are grouped.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct Grouping {
+    pub heading: String,
+    pub kind: GroupingKind,
+    /// The labels in their natural order.
+    pub labels: Vec<String>,
+    /// Whether a person can count under several labels.
+    #[serde(default)]
+    pub several: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum GroupingKind {
+    /// Consecutive ranges of a number.
+    Bands,
+    /// Consecutive periods.
+    Dates,
+    /// The steps of a funnel.
+    Steps,
+    /// Labels without an order.
+    #[serde(other)]
+    Categories,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Column {
+    /// The heading in a table, where a column of shares directly follows the column that it refers to.
+    pub heading: String,
+    /// A name that also identifies the column on its own.
+    pub name: String,
+    pub decimals: u8,
+    /// Whether the figures are shares between 0 and 1.
+    pub is_share: bool,
+    /// The margin of error of every group, or `None` if each group has its own interval.
+    pub margin: Option<Figure>,
+    /// Whether a bound has cut people, and can only have lowered the figures.
+    pub is_at_least: bool,
+}
+
+/// One group of people.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Row {
+    /// For each grouping, the index of the group's label.
+    pub labels: Vec<usize>,
+    /// One entry for each column, or nothing if the group is too small to show.
+    pub cells: Vec<Cell>,
+    /// Whether the group is so near the threshold that it is probably shown only because noise raised its count.
+    pub is_probably_too_high: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Cell {
+    Estimate(Estimate),
+    /// The noise is too large for the figure to mean anything.
+    TooUncertain,
+    Empty,
+}
+
+/// A noisy figure.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Estimate {
+    pub value: Figure,
+    pub uncertainty: Uncertainty,
+}
+
+/// How far the noise can have moved a figure, at 95% confidence.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Uncertainty {
+    Margin(Figure),
+    Interval(Figure, Figure),
+}
+
+/// A quantile of the last grouping, with one entry for each combination of the other groupings.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Quantile {
+    pub heading: String,
+    pub decimals: u8,
+    pub values: Vec<Option<QuantileBand>>,
+}
+
+/// The band that contains a quantile, and the quantile's 95% interval. `None` is an open end.
+#[derive(Debug, Clone, PartialEq)]
+pub struct QuantileBand {
+    pub label: String,
+    pub low: Option<Figure>,
+    pub high: Option<Figure>,
+}
+
+impl Report {
+    /// Returns the components of a group's name.
+    pub fn labels<'a>(&'a self, row: &'a Row) -> impl Iterator<Item = &'a str> {
+        let labels = self.groupings.iter().zip(&row.labels);
+        labels.map(|(grouping, index)| grouping.labels.get(*index).map_or("", String::as_str))
+    }
+
+    /// Returns the name of the row of totals.
+    #[must_use]
+    pub fn total_label(&self) -> &'static str {
+        if self.rows.iter().any(Row::is_hidden) {
+            "Total of the groups shown"
+        } else {
+            "Total"
+        }
+    }
+
+    /// Returns the number of consecutive rows that each entry of a [`Quantile`] summarises.
+    #[must_use]
+    pub fn rows_per_quantile(&self) -> usize {
+        self.groupings.last().map_or(1, |last| last.labels.len().max(1))
+    }
+
+    /// Returns the quantiles as a table of text, starting with its headings. It is empty if there are no quantiles.
+    #[must_use]
+    pub fn quantile_table(&self) -> Vec<Vec<String>> {
+        if self.quantiles.is_empty() {
+            return Vec::new();
+        }
+        let others = self.groupings.len().saturating_sub(1);
+        let groupings = self.groupings.iter().take(others).map(|grouping| &grouping.heading);
+        let headings = groupings.chain(self.quantiles.iter().map(|quantile| &quantile.heading));
+        let mut table = vec![headings.cloned().collect()];
+        for (index, row) in self.rows.iter().step_by(self.rows_per_quantile()).enumerate() {
+            let labels = self.labels(row).take(others).map(str::to_owned);
+            let values = self.quantiles.iter().map(|quantile| quantile.describe(index));
+            table.push(labels.chain(values).collect());
+        }
+        table
+    }
+
+    /// Explains the threshold for small groups, as far as it affects this answer.
+    pub(super) fn add_threshold_notes(&mut self, smallest_shown: Option<u64>) {
+        if let Some(smallest) = smallest_shown.filter(|_| self.rows.iter().any(Row::is_hidden)) {
+            self.notes.push(format!(
+                "A group is shown only if its count, including noise, is at least {smallest}."
+            ));
+        }
+        if self.rows.iter().all(Row::is_hidden) {
+            self.notes
+                .push("To get larger groups, group by fewer columns or include more people.".into());
+        }
+        if self.rows.iter().any(|row| row.is_probably_too_high) {
+            self.notes.push(format!(
+                "Groups marked \"{PROBABLY_TOO_HIGH}\" only just reach the smallest count that is shown. Such groups \
+                 tend to appear when the noise has raised their count, so they miss the margin of error more often."
+            ));
+        }
+    }
+
+    /// Shortens overlong labels and headings, because they are repeated for each group.
+    pub(super) fn shorten_labels(&mut self) {
+        for grouping in &mut self.groupings {
+            shorten(&mut grouping.heading);
+            grouping.labels.iter_mut().for_each(shorten);
+        }
+        for column in &mut self.columns {
+            shorten(&mut column.heading);
+            shorten(&mut column.name);
+        }
+        let bands = self.quantiles.iter_mut().flat_map(|quantile| &mut quantile.values);
+        bands.flatten().for_each(|band| shorten(&mut band.label));
+    }
+}
+
+fn shorten(text: &mut String) {
+    if let Some((end, _)) = text.char_indices().nth(MAX_LABEL_CHARS) {
+        text.truncate(end);
+        text.push('…');
+    }
+}
+
+impl Column {
+    /// Writes one of the column's figures for a reader.
+    #[must_use]
+    pub fn format(&self, figure: Figure) -> String {
+        if self.is_share {
+            percentage(figure)
+        } else {
+            figure.plain(self.decimals)
+        }
+    }
+}
+
+impl Row {
+    #[must_use]
+    pub fn is_hidden(&self) -> bool {
+        self.cells.is_empty()
+    }
+
+    #[must_use]
+    pub fn estimate(&self, column: usize) -> Option<Estimate> {
+        match self.cells.get(column)? {
+            Cell::Estimate(estimate) => Some(*estimate),
+            Cell::TooUncertain | Cell::Empty => None,
+        }
+    }
+}
+
+impl From<Option<Estimate>> for Cell {
+    fn from(estimate: Option<Estimate>) -> Self {
+        estimate.map_or(Self::Empty, Self::Estimate)
+    }
+}
+
+impl Estimate {
+    /// Returns both ends of the 95% interval.
+    #[must_use]
+    pub fn range(self) -> (f64, f64) {
+        let value = self.value.to_f64();
+        match self.uncertainty {
+            Uncertainty::Margin(margin) => (value - margin.to_f64(), value + margin.to_f64()),
+            Uncertainty::Interval(low, high) => (low.to_f64(), high.to_f64()),
+        }
+    }
+}
+
+impl Uncertainty {
+    /// Returns `± 14` or `(290.1 to 330.0)`, with each figure written by `format`.
+    pub fn describe(self, format: impl Fn(Figure) -> String) -> String {
+        match self {
+            Self::Margin(margin) => format!("± {}", format(margin)),
+            Self::Interval(low, high) => format!("({} to {})", format(low), format(high)),
+        }
+    }
+}
+
+impl Quantile {
+    fn describe(&self, index: usize) -> String {
+        let Some(Some(band)) = self.values.get(index) else {
+            return TOO_FEW.to_owned();
+        };
+        let plain = |end: Option<Figure>| end.map(|end| end.plain(self.decimals));
+        let interval = match (plain(band.low), plain(band.high)) {
+            (Some(low), Some(high)) => format!("{low} to {high}"),
+            (Some(low), None) => format!("{low} or more"),
+            (None, Some(high)) => format!("{high} or less"),
+            (None, None) => "any value".to_owned(),
+        };
+        format!("{} ({interval})", band.label)
+    }
+}
