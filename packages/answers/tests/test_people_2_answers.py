@@ -130,7 +130,11 @@ def test_all_answers_to_an_analysis_have_one_length(text: str) -> None:
         contents.append(mechanism.answer_from(Exact(tuple(numbers), (most,) * len(plan.cuts), 3 * most)))
     texts = [encoded(approved.filled_up(content)) for content in contents]
     assert set(map(len, texts)) == {approved.length}
-    assert not any(b"e-0" in one or b"e+" in one for one in texts), "the sidecar spells exponents differently"
+
+
+def test_tiny_numbers_are_measured_as_the_sidecar_spells_them() -> None:
+    content = ['"1e-05', 0.0001, -0.00005, 0.0000125, 0.00000125, 0.00000001]
+    assert encoded(content) == b'["\\"1e-05",0.0001,-0.00005,0.0000125,1.25e-6,1e-8]'
 
 
 def test_10000_groups_fit_unless_they_have_too_many_measures() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -11,10 +12,9 @@ if TYPE_CHECKING:
 
 MEAN_DECIMALS = 2
 """Decimal places that a mean has beyond those of its values."""
-PLAIN_DECIMALS = 4
-"""Python writes smaller fractions than 0.0001 with an exponent."""
 LARGEST_FRACTION = 10**15
 """From this number on, a float has no reliable decimal places."""
+STRING_OR_TINY_NUMBER = re.compile(r'"(?:[^"\\]|\\.)*"|([0-9])(?:\.([0-9]+))?e-0([5-9])')
 
 
 @dataclass(frozen=True)
@@ -33,19 +33,14 @@ class NumberFormat:
 
     def figure(self, scaled: float, rounding: Callable[[float], int] = round) -> int | float:
         """Returns a scaled number within the range, in the column's unit."""
-        return in_unit(min(max(rounding(scaled), self.least), self.most), self.decimals, rounding)
+        return in_unit(min(max(rounding(scaled), self.least), self.most), self.decimals)
 
 
-def in_unit(scaled: int, decimals: int, rounding: Callable[[float], int] = round) -> int | float:
-    """Converts a scaled integer to the column's unit, so that 652 with two decimals becomes 6.52.
-
-    The result never has an exponent. The sidecar would spell one differently, which would change the answer's length.
-    """
+def in_unit(scaled: int, decimals: int) -> int | float:
+    """Converts a scaled integer to the column's unit, so that 652 with two decimals becomes 6.52."""
     scale: int = 10**decimals
     if decimals == 0 or abs(scaled) >= LARGEST_FRACTION * scale:
         return (scaled + scale // 2) // scale
-    if abs(scaled) * 10**PLAIN_DECIMALS < scale:
-        return rounding(scaled * 10**PLAIN_DECIMALS / scale) / int(10**PLAIN_DECIMALS)
     return scaled / scale
 
 
@@ -62,4 +57,13 @@ def rounded_up(number: int) -> int:
 
 def encoded(content: Any) -> bytes:
     """Returns an answer, or a part of one, as the sidecar writes it."""
-    return json.dumps(content, ensure_ascii=False, separators=(",", ":")).encode()
+    text = json.dumps(content, ensure_ascii=False, separators=(",", ":"))
+    return (STRING_OR_TINY_NUMBER.sub(respelled, text) if "e-0" in text else text).encode()
+
+
+def respelled(match: re.Match[str]) -> str:
+    """Spells a number below 0.0001 as the sidecar does: Python's `2e-05` is `0.00002`, and its `2e-06` is `2e-6`."""
+    first, rest, exponent = match.groups()
+    if exponent is None:
+        return match[0]
+    return f"0.0000{first}{rest or ''}" if exponent == "5" else match[0].replace("e-0", "e-")

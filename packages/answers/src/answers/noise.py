@@ -6,7 +6,7 @@ import math
 from dataclasses import dataclass
 from fractions import Fraction
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from .figures import rounded_up
 
@@ -144,12 +144,17 @@ def scale(change: int, epsilon: Fraction) -> float:
     return found
 
 
-def with_noise(numbers: Sequence[int], scale: float) -> list[int]:
-    """Adds discrete Laplace noise to each number. OpenDP draws it exactly, from the random numbers of the system."""
-    # It takes half a second, which trials on made-up rows save.
+def load_opendp() -> Any:
+    """Imports OpenDP, which only the room needs, and which takes at least half a second."""
     import opendp.prelude as dp  # noqa: PLC0415
 
     dp.enable_features("contrib")
+    return dp
+
+
+def with_noise(numbers: Sequence[int], scale: float) -> list[int]:
+    """Adds discrete Laplace noise to each number. OpenDP draws it exactly, from the random numbers of the system."""
+    dp = load_opendp()
     space = dp.vector_domain(dp.atom_domain(T="i64")), dp.l1_distance(T="i64")
     # Python adds the numbers, which can be larger than those of OpenDP.
     noise = dp.m.make_laplace(*space, scale=scale)([0] * len(numbers))

@@ -19,6 +19,7 @@ from .approved import LANGUAGES, Approved, BudgetError
 from .compute import exact_result
 from .database import Database, RowsError
 from .loading import needs_sha256
+from .noise import load_opendp
 from .opened import OpenedFiles
 from .queries import MOST_SECONDS, QueryError
 
@@ -66,6 +67,8 @@ class Room:
 
     def run(self, *, wait: float | None = None) -> None:
         """Answers questions until the program is told to stop, or until none has come for `wait` seconds."""
+        # During the first question, the import could make the work overrun the release time.
+        load_opendp()
         self._announce()
         for question in self._room.questions(wait=wait, languages=list(LANGUAGES)):
             try:

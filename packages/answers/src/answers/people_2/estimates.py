@@ -100,7 +100,7 @@ class Measures:
             entry["bounds"] = self.bounds(index)
         pairs = zip(column.values, column.is_shown, strict=True)
         entry["values"] = [self._writer.figure(value if is_shown else None, column.form) for value, is_shown in pairs]
-        entry["within"] = in_unit(self.within(index), decimals, math.ceil)
+        entry["within"] = in_unit(self.within(index), decimals)
         if self._has_total(index):
             entry["total"] = self._total(column)
         if kind != "withValue" and self._has_shares(index):
@@ -179,8 +179,8 @@ class Measures:
                 low = grouping.bands[first][0]
                 high = grouping.bands[last][1]
             entry["values"].append(self._writer.one_of(label, width))
-            entry["low"].append(self._writer.figure(low, form, math.floor))
-            entry["high"].append(self._writer.figure(high, form, math.ceil))
+            entry["low"].append(self._writer.figure(low, form))
+            entry["high"].append(self._writer.figure(high, form))
         return entry
 
     def _column(self, index: int) -> Column:
@@ -242,7 +242,7 @@ class Measures:
         within = intervals.margin(column.variance * len(groups))
         return {
             "value": self._writer.figure(value, column.form),
-            "within": self._writer.figure(within, widest, math.ceil),
+            "within": self._writer.figure(within, widest),
         }
 
     def _shares(self, column: Column) -> dict[str, Any]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 from typing import TYPE_CHECKING
 
-from ..noise import SLACK, WIDEST, TooWideError, check_bounds
+from ..noise import SLACK, WIDEST, TooWideError, check_bounds, load_opendp
 from .plan import Exact, Sum
 
 if TYPE_CHECKING:
@@ -79,10 +79,7 @@ def squared_sensitivity(measure: Measure, most_groups: int) -> int:
 
 def with_noise(numbers: Sequence[int], scale: float) -> list[int]:
     """Adds discrete Gaussian noise to each number. OpenDP samples it exactly, from a cryptographic generator."""
-    # Only the room needs OpenDP.
-    import opendp.prelude as dp  # noqa: PLC0415
-
-    dp.enable_features("contrib")
+    dp = load_opendp()
     space = dp.vector_domain(dp.atom_domain(T="i64")), dp.l2_distance(T="f64")
     # Python adds the noise, so that a large sum can neither overflow nor change the time that OpenDP takes.
     noise = dp.m.make_gaussian(*space, scale=scale)([0] * len(numbers))
