@@ -198,6 +198,18 @@ const SIMULATIONS: &[Simulation] = &[
     Simulation {
         package: "answers",
         suite: PYTHON,
+        test: "test_people_2_neighbours_are_within_the_sensitivity",
+        length: Length::Seeds(100),
+    },
+    Simulation {
+        package: "answers",
+        suite: PYTHON,
+        test: "test_people_2_work_does_not_depend_on_a_person_with_many_rows",
+        length: Length::Whole("SEEDS", "1"),
+    },
+    Simulation {
+        package: "answers",
+        suite: PYTHON,
         test: "test_random_analyses_equal_sqlite",
         length: Length::Seeds(200),
     },
