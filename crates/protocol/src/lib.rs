@@ -14,6 +14,7 @@ pub mod owner_access;
 mod principals;
 mod questions;
 mod rehearsal;
+pub mod table_documents;
 pub mod tables;
 pub mod terms;
 

@@ -67,6 +67,7 @@ mod signed_question;
 pub mod signing;
 pub mod software;
 pub mod statements;
+mod table_documents;
 pub mod terms;
 mod trusted_host;
 mod unconfirmed_members;

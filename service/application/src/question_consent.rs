@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use handler::{ApiError, Result};
 use kv::Tx;
+use protocol::table_documents::{MAX_VERSIONS, document_id};
 use serde_json::Value;
 
 use crate::{
@@ -79,6 +80,8 @@ pub(crate) fn is_open_to(
 /// A data table that a question may read.
 struct QuestionTable {
     name: String,
+    /// The IDs of the table's descriptions. They share one key and one file, so withdrawing any of them stops all.
+    documents: Vec<String>,
     /// The name of the secret that holds the table's key.
     key_name: String,
     /// The IDs of the members who approved the table and accepted the question's analysis.
@@ -88,7 +91,7 @@ struct QuestionTable {
 impl QuestionTable {
     /// Reads the data table `name`, if the contract has such a table.
     fn find(tx: &mut Tx, contract: &str, name: &str, analysis: &ApprovedAnalysis) -> Result<Option<Self>> {
-        let id = format!("{contract}.{name}");
+        let id = document_id(contract, name, 1);
         let document = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
         let data = document.pointer("/data/table/data").and_then(Value::as_str);
         let Some(data) = data.filter(|_| document.text("contractId") == Some(contract)) else {
@@ -98,9 +101,20 @@ impl QuestionTable {
         // member or user can store a table description, and must not be able to block a question by withdrawing consent
         // to it.
         let mut owners = stored_approvers(&document)?;
+        let mut documents = vec![id];
+        for id in (2..=MAX_VERSIONS).map(|version| document_id(contract, name, version)) {
+            let Some(wider) = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())? else {
+                break;
+            };
+            let is_table = wider.text("contractId") == Some(contract) && wider.pointer("/data/table").is_some();
+            if is_table && stored_approvers(&wider)? == owners {
+                documents.push(id);
+            }
+        }
         owners.retain(|owner| owner.kind == PrincipalKind::Member && analysis.is_accepted_by(&owner.id));
         Ok((!owners.is_empty()).then(|| Self {
             name: name.to_owned(),
+            documents,
             key_name: data.split_once('/').map_or(data, |(_, key_name)| key_name).to_owned(),
             owners: owners.into_iter().map(|owner| owner.id).collect(),
         }))
@@ -128,7 +142,9 @@ fn tables_of(tx: &mut Tx, contract: &str, question: &QuestionRecord) -> Result<V
 /// Checks the consent and the key for a data table.
 fn require_table_consent(tx: &mut Tx, contract: &str, table: &QuestionTable) -> Result {
     let name = &table.name;
-    require_document_consent(tx, contract, &format!("{contract}.{name}"))?;
+    for document in &table.documents {
+        require_document_consent(tx, contract, document)?;
+    }
     for owner in &table.owners {
         if secrets::is_deleted(tx, contract, &table.secret_id(owner))? {
             let message = format!(

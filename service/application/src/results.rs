@@ -46,7 +46,7 @@ use access::require_result_terms;
 use announcement::PrivateRecord;
 pub use announcement::announce;
 pub(crate) use announcement::{check_id, check_pending};
-pub use content::{ResultContent, get_content};
+pub use content::{ResultContent, delete_lost_answers, get_content, has_lost_answers};
 pub(crate) use content::{announce_answer, check_answerable, is_announced, is_answer};
 pub(crate) use list::awaiting;
 pub use list::{Results, list_results};

@@ -25,6 +25,7 @@ use crate::{
     principal::{approvers, stored_approvers},
     records::{self, JsonFields, invalid},
     schemas::{ApproverBallot, Labels},
+    table_documents::{self, NewDocument},
 };
 pub(crate) use ballots::awaiting;
 pub use ballots::{UserBallot, reconsider, submit_ballot};
@@ -130,7 +131,7 @@ pub fn put_proposal(
         return Err(ApiError::new(409, "ProposalAlreadyExists", message));
     }
     let action = request.read()?.into_value();
-    let document_id = check_action(tx, &action)?;
+    let document_id = check_action(tx, caller, &action)?;
     let proposer = caller.principal();
     let info = json!({
         "proposerId": proposer.id, "proposerIdType": proposer.kind.name(), "state": OPEN, "ballots": [],
@@ -192,7 +193,7 @@ pub fn withdraw(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Us
 // Validation of new proposals.
 
 /// Validates a new proposal and returns the ID of the proposed document.
-fn check_action(tx: &mut Tx, action: &Value) -> Result<String> {
+fn check_action(tx: &mut Tx, caller: &Caller, action: &Value) -> Result<String> {
     let approvers = parse_approvers(action)?;
     check_type(action)?;
     let args = action.get("args").filter(|args| args.is_object());
@@ -204,7 +205,7 @@ fn check_action(tx: &mut Tx, action: &Value) -> Result<String> {
     let id = records::text(id, "args.documentId")?;
     USER_DOCUMENT.check_changeable(tx, id)?;
     check_not_proposed(tx, id)?;
-    check_matches_draft(tx, id, args.get("document").unwrap_or(&Value::Null), &approvers)?;
+    check_matches_draft(tx, caller, id, args.get("document").unwrap_or(&Value::Null), &approvers)?;
     Ok(id.to_owned())
 }
 
@@ -246,7 +247,7 @@ fn check_not_proposed(tx: &mut Tx, document_id: &str) -> Result {
 }
 
 /// Checks that the proposed document matches the stored draft and that the proposal lists the draft's approvers (D13).
-fn check_matches_draft(tx: &mut Tx, id: &str, document: &Value, named: &[Principal]) -> Result {
+fn check_matches_draft(tx: &mut Tx, caller: &Caller, id: &str, document: &Value, named: &[Principal]) -> Result {
     let Some(draft) = records::get(tx, USER_DOCUMENT.drafts, id.as_bytes())? else {
         return Err(USER_DOCUMENT.not_found());
     };
@@ -264,7 +265,18 @@ fn check_matches_draft(tx: &mut Tx, id: &str, document: &Value, named: &[Princip
     }
     check_approvers(named, stored_approvers(&draft)?)?;
     let contract = draft.text("contractId").unwrap_or_default();
-    analyses::check_document(tx, contract, draft.get("data").unwrap_or(&Value::Null), named)
+    let data = draft.get("data").unwrap_or(&Value::Null);
+    analyses::check_document(tx, contract, data, named)?;
+    table_documents::check(
+        tx,
+        caller,
+        &NewDocument {
+            id,
+            contract,
+            data,
+            approvers: named,
+        },
+    )
 }
 
 /// Returns a field normalised to the form in which it would be stored. Null counts as absent.

@@ -6,7 +6,7 @@ use std::io;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{sha256, streaming_aead};
 use handler::{ApiError, Caller, Input, Output, Result};
-use kv::Tx;
+use kv::{State, Tx};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -19,12 +19,16 @@ use crate::{
     attested::{AdmittedRequest, AttestedContext},
     authorisation::authorise,
     question_consent::require_data_consent,
-    records::{JsonFields, MEMBERS_CERTS},
+    records::{self, JsonFields, MEMBERS_CERTS},
     result_record::{ResultRecord, ResultState},
+    terms::{CONTRACT_TERMS, EffectiveTerms},
 };
 
 /// The fixed summary used for every answer. The details are already public in the question.
 const SUMMARY: &str = "The answer to a question";
+
+/// Maximum number of answers that one transaction deletes.
+const MAX_DELETIONS: usize = 1000;
 
 /// Returns the name of the private table that maps a result ID to its encrypted content.
 fn contents_table(contract: &str) -> String {
@@ -103,6 +107,37 @@ pub(super) fn remove(tx: &mut Tx, contract: &str, id: &str) {
     }
 }
 
+/// Returns whether [`delete_lost_answers`] would delete anything.
+#[must_use]
+pub fn has_lost_answers(state: State) -> bool {
+    table_of_lost_answers(&mut Tx::new(state)).is_some()
+}
+
+/// Deletes some answers of a replaced contract. A replacement is final, so nobody can ever open them again.
+///
+/// # Errors
+/// Never fails. The return type is that of a handler.
+pub fn delete_lost_answers(tx: &mut Tx) -> Result<Output> {
+    if let Some(table) = table_of_lost_answers(tx) {
+        for id in tx.keys_after(&table, None, MAX_DELETIONS) {
+            tx.remove(&table, id);
+        }
+    }
+    Ok(Output::no_content())
+}
+
+fn table_of_lost_answers(tx: &mut Tx) -> Option<String> {
+    tx.entries(CONTRACT_TERMS).into_iter().find_map(|(contract, _)| {
+        let contract = records::lossy(&contract);
+        let table = contents_table(&contract);
+        (!tx.base().is_empty(&table) && is_replaced(tx, &contract)).then_some(table)
+    })
+}
+
+fn is_replaced(tx: &mut Tx, contract: &str) -> bool {
+    EffectiveTerms::read(tx, contract).is_ok_and(|in_force| in_force.replaced_by.is_some())
+}
+
 /// A result's encrypted file.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct ResultContent {
@@ -132,6 +167,8 @@ pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
     let content = tx.get(&contents_table(contract), id.as_bytes()).ok_or_else(|| {
         let message = if record.state == ResultState::Rejected {
             format!("Result {id} was rejected, and its content has been deleted.")
+        } else if is_replaced(tx, contract) {
+            format!("Contract {contract} was replaced, so the service no longer stores its answers.")
         } else {
             format!(
                 "The service does not store the file for result {id} because it is not an answer to a question. The \

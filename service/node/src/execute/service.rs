@@ -230,13 +230,14 @@ impl NodeService {
     }
 
     /// Re-evaluates open proposals after startup, or if the voting members or the rules have changed since the last
-    /// run. Then deletes personal data that is no longer needed. Slow evaluations continue in the background after this
-    /// method returns.
+    /// run. Then deletes personal data and answers that are no longer needed. Slow evaluations continue in the
+    /// background after this method returns.
     pub(crate) async fn resolve_open_again(&self) {
         let inner = self.inner.clone();
         let work = tokio::spawn(async move {
             inner.governance.resolve_open_again(&inner.resolved_again).await;
             inner.governance.delete_unused_personal_data().await;
+            inner.governance.delete_lost_answers().await;
         });
         match tokio::time::timeout(REEVALUATION_WAIT_TIMEOUT, work).await {
             Ok(Ok(())) => {}

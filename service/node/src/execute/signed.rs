@@ -30,7 +30,10 @@ use std::{
     },
 };
 
-use application::personal_data::{self, PersonalData};
+use application::{
+    personal_data::{self, PersonalData},
+    results,
+};
 use crypto::AesKey;
 use governance::envelope::{CONTENT_TYPE, MAX_CREATED_AT, MessageType, Policy, SignedRequest, VerifiedEnvelope};
 use handler::{ApiError, Input, Result};
@@ -70,6 +73,8 @@ pub(crate) struct Governance {
     private_tables: PrivateTablesReader,
     /// Seqno of the last governance decision after which personal data that is no longer needed was deleted.
     people_up_to: AtomicU64,
+    /// Seqno of the last change to a contract's terms after which the answers of replaced contracts were deleted.
+    answers_up_to: AtomicU64,
 }
 
 impl Governance {
@@ -85,6 +90,7 @@ impl Governance {
             previews,
             private_tables,
             people_up_to: AtomicU64::new(0),
+            answers_up_to: AtomicU64::new(0),
         }
     }
 
@@ -177,6 +183,29 @@ impl Governance {
                      with the next decision");
             }
         }
+    }
+
+    /// Deletes the answers of replaced contracts. Like personal data, they are checked after every decision and at
+    /// startup.
+    pub(crate) async fn delete_lost_answers(&self) {
+        let change = self.executor.state().changed(application::terms::CONTRACT_TERMS).seqno;
+        if change <= self.answers_up_to.load(SeqCst) {
+            return;
+        }
+        loop {
+            let state = self.executor.state();
+            let deleted = match blocking(move || results::has_lost_answers(state)).await {
+                Ok(true) => self.executor.write(results::delete_lost_answers).await.map(drop),
+                Ok(false) => break,
+                Err(error) => Err(error),
+            };
+            if let Err(error) = deleted {
+                tracing::warn!(%error, "failed to delete the answers of a replaced contract; they will be deleted with \
+                     the next decision");
+                return;
+            }
+        }
+        self.answers_up_to.fetch_max(change, SeqCst);
     }
 
     /// Runs the members' policy script on verified statements about a node's host data.

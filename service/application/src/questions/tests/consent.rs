@@ -91,11 +91,13 @@ fn withdrawal_blocks_every_step_until_consent_is_restored() {
     for (item, code) in [
         ("counts", DISABLED),
         ("c.patients", DISABLED),
+        ("c.patients.v2", DISABLED),
         ("patients", "TableKeyDeleted"),
     ] {
         let mut world = World::with_analysis(|_| json!({"amounts": {"privacy": 100}}));
         let [ada, birch] = [&world.ada, &world.birch].map(|person| person.id.clone());
         world.add_table("patients", &birch);
+        world.add_table("patients.v2", &birch);
         for id in ["pending", "unwanted", "approved"] {
             world.complete(id);
         }
@@ -232,4 +234,34 @@ fn trusted_host_can_fail_question_that_no_attested_clean_room_could_answer() {
     assert_eq!(refused(world.send_from(&host, begin, &json!({}))), NOT_ALLOWED);
     world.send_from(&host, fail, &json!({"code": "DataMissing"})).unwrap();
     assert_eq!(world.states(), ["Failed"]);
+}
+
+#[test]
+fn another_member_cannot_block_a_table_with_a_version_of_its_own() {
+    let mut world = World::new();
+    let [ada, birch] = [&world.ada, &world.birch].map(|person| person.id.clone());
+    world.add_table("patients", &birch);
+    world.add_table("patients.v2", &ada);
+    world.set_granted(&ada, "c.patients.v2", false);
+    world.complete("q");
+    assert!(world.get_content(&ada, "q").is_ok());
+}
+
+#[test]
+fn answers_are_deleted_once_their_contract_is_replaced() {
+    let mut world = World::new();
+    let ada = world.ada.id.clone();
+    world.complete("q");
+    results::delete_lost_answers(&mut world.tx).unwrap();
+    assert!(world.tx.is_read_only());
+
+    let mut record = records::get(&mut world.tx, CONTRACT_TERMS, b"c").unwrap().unwrap();
+    record["replacedBy"] = json!("next");
+    world.tx.put(CONTRACT_TERMS, "c", record.to_string());
+    world.tx = commit(world.tx.clone());
+    assert!(results::has_lost_answers(world.tx.base().clone()));
+    results::delete_lost_answers(&mut world.tx).unwrap();
+    world.tx = commit(world.tx.clone());
+    assert!(!results::has_lost_answers(world.tx.base().clone()));
+    assert_eq!(refused(world.get_content(&ada, "q")), (404, "ResultContentNotFound"));
 }
