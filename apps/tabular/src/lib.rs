@@ -1,8 +1,8 @@
 //! Table descriptions, and the conversion of data files to the format that clean rooms read.
 //!
 //! [`Table`] is the description that the data owner signs. [`guess()`] proposes a description for a file, and
-//! [`convert()`] validates each row of the file against it. Both accept files as users and spreadsheets save them, and
-//! run in bounded memory.
+//! [`convert()`] validates each row of the file against it. Both accept CSV files as users and spreadsheets save them,
+//! gzipped CSV, `.xlsx` and Parquet, and run in bounded memory.
 //!
 //! ```
 //! use tabular::{convert, guess};
@@ -16,26 +16,37 @@
 //! # Ok::<(), tabular::FileError>(())
 //! ```
 
+mod assumption;
 mod conversion;
 mod description;
+mod encoding;
 mod file;
 mod formats;
 mod guess;
+mod key;
 mod misfits;
 mod repeats;
+mod summary;
 mod tally;
 mod values;
 mod warning;
+mod widening;
+mod wording;
 
-pub use conversion::{ConversionSummary, convert, convert_leaving_out};
+pub use assumption::Assumption;
+pub use conversion::{convert, convert_leaving_out};
 pub use description::{
     Column, DEFAULT_ROW_LIMIT, InvalidTable, MAX_DECIMALS, MAX_ROW_LIMIT, Person, Rows, Table, decimal_scale,
-    find_other_choice, is_name,
+    find_other_choice, is_name, parse_choices,
 };
-pub use file::FileError;
-pub use formats::{DateForm, NumberForm, PersonKind};
-pub use guess::{Guess, InferredColumn, guess};
+pub use encoding::UnknownEncoding;
+pub use file::{CellChange, FileError, FileFormat, FileNote, Source};
+pub use formats::{DateForm, NumberForm};
+pub use guess::{Guess, InferredColumn, KeyHints, guess, guess_with_hints};
+pub use key::{ContractKey, JoinKey, KeyNote, LetterCase, Matching, PersonKind, Removal};
 pub use misfits::{Misfit, Misfits};
+pub use summary::{ColumnSummary, ConversionSummary, StatedAssumption};
 pub use tally::MIN_PEOPLE;
-pub use values::Reason;
+pub use values::{FixedPoint, Reason};
 pub use warning::{LeftOut, PUBLICATION_NOTICE, TableWarning};
+pub use widening::NotWider;

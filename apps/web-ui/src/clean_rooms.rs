@@ -68,7 +68,7 @@ pub(crate) async fn parts(visit: &PageContext, contract: &str) -> Result<CleanRo
     let view = ContractContext::new(visit, contract);
     let (consent, questions, results, log, proof) = tokio::join!(
         consent::section(view),
-        questions::section(visit, contract),
+        open_questions(visit, contract),
         results::section(view),
         log::section(view),
         proof::section(view)
@@ -92,6 +92,16 @@ pub(crate) async fn parts(visit: &PageContext, contract: &str) -> Result<CleanRo
         log: log?,
         proof: proof?,
     })
+}
+
+/// Renders the questions section, unless the contract was replaced. The tables section then says that its questions
+/// have ended.
+async fn open_questions(visit: &PageContext, contract: &str) -> Result<Safe<String>> {
+    let status = visit.service().contract_terms(contract).await;
+    if status.is_ok_and(|status| status.replaced_by.is_some()) {
+        return Ok(Safe(String::new()));
+    }
+    questions::section(visit, contract).await
 }
 
 #[derive(Template)]

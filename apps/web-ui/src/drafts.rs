@@ -13,6 +13,7 @@ mod marked;
 mod merge;
 mod naming;
 mod new;
+mod questions;
 mod readers;
 mod removed;
 mod terms;
@@ -54,6 +55,7 @@ pub(crate) use removed::show as show_removed;
 pub(crate) fn routes() -> Routes {
     let new = Routes::new()
         .page("/ui/drafts/new", new::form)
+        .page("/ui/drafts/budget", questions::explain)
         .form(
             "/ui/drafts/new",
             FormPermission::Draft,
@@ -209,6 +211,8 @@ struct NextSteps<'a> {
     may_have_reason: bool,
     /// A problem that would prevent the contract's clean room from being deployed.
     mistake: Option<String>,
+    /// Warnings of the answers that would be lost with the contract that the draft replaces.
+    losses: Vec<String>,
     obstacle: Option<&'a ProposalObstacle>,
 }
 
@@ -325,7 +329,12 @@ pub(crate) async fn render_next_steps(
     {
         return Ok(FormSection::default());
     }
+    let losses = match now.known_terms().replaces {
+        Some(replaced) => workflows::check::check_replacement(&replaced, visit.service()).await?,
+        None => Vec::new(),
+    };
     let next = NextSteps {
+        losses: losses.iter().map(|loss| text_diff::sentence(&loss.text)).collect(),
         now,
         form_token: visit.site.form_token(),
         me: visit.me(),

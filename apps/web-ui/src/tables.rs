@@ -1,17 +1,24 @@
 //! Pages for a contract's data tables, which clean rooms answer questions about: a summary of the owners' table
 //! descriptions, and a page for each table.
 
+mod carry_over;
 mod consent;
 mod delivery;
 mod describe;
 mod fields;
+mod folder;
 mod owner_view;
 mod problem;
+mod section;
 mod sign;
 mod store;
+mod structure;
 mod summary;
 mod update;
 mod uploads;
+mod usage;
+mod wider;
+mod wider_fields;
 
 use std::{
     fs::File,
@@ -24,11 +31,10 @@ use axum::{
     body::{Body, Bytes},
     extract::Path,
 };
-use client::{Precondition, TermsStatus};
+use client::Precondition;
 use futures_util::stream;
 use http::StatusCode;
-use protocol::terms::Terms;
-use tabular::TableWarning;
+use tabular::ConversionSummary;
 use tokio::sync::mpsc;
 
 use crate::{
@@ -36,15 +42,16 @@ use crate::{
     context::PageContext,
     drafts::TextPages as _,
     error_page::{Refusal, Result},
-    page::{PageLayout, Section, download, render},
+    page::{PageLayout, Section, download},
     questions::catalog::{self, DescribedTable},
     routes::Routes,
     text::{attachment, segment},
-    user::{ApprovalPage, FormAction, FormSection, approval_page},
+    user::{ApprovalPage, FormAction, approval_page},
 };
 use delivery::{Delivery, Destination, FileStatus};
-use owner_view::{OwnerView, WaitingFile, is_undelivered};
+use owner_view::{OwnerView, WaitingFile};
 use problem::Problem;
+pub(crate) use section::section;
 use uploads::{Attempt, MAX_UPLOAD_BYTES, PendingUploads, disk_refusal};
 
 /// Size of each chunk of a file download, in bytes. `QUEUE` is the number of chunks buffered for the browser.
@@ -94,6 +101,33 @@ pub(crate) fn routes() -> Routes {
             FormPermission::Keys,
             update::take_back,
         )
+        .form(
+            "/ui/contracts/{id}/carry-over",
+            FormPermission::Proposals,
+            carry_over::sign,
+        )
+        .form(
+            "/ui/contracts/{id}/table-folder",
+            FormPermission::MemberKey,
+            folder::choose,
+        )
+        .upload(
+            "/ui/contracts/{id}/tables/{name}/wider",
+            FormPermission::Keys,
+            MAX_UPLOAD_BYTES,
+            wider::upload,
+        )
+        .page("/ui/contracts/{id}/tables/{name}/wider/{file}", wider::show)
+        .form(
+            "/ui/contracts/{id}/tables/{name}/wider/{file}/look",
+            FormPermission::Look,
+            wider::preview,
+        )
+        .form(
+            "/ui/contracts/{id}/tables/{name}/wider/{file}/sign",
+            FormPermission::Proposals,
+            wider::sign,
+        )
         .with_extension(PendingUploads::default())
 }
 
@@ -110,24 +144,6 @@ fn table_url(contract: &str, name: &str) -> String {
     format!("{}/{}", tables_url(contract), segment(name))
 }
 
-// The tables section of the contract page.
-
-/// Section of the contract page that lists the tables of a contract that supports questions.
-#[derive(Template)]
-#[template(path = "tables/section.html")]
-struct TablesSection {
-    frame: PageLayout,
-    address: String,
-    /// URL that lists the user's uploads that are not signed yet.
-    begun: String,
-    /// Explanation of what the terms lack in order to support questions, if anything.
-    missing: Option<&'static str>,
-    tables: Vec<TableRow>,
-    /// Whether the current member owns any of the tables.
-    has_own: bool,
-    is_member: bool,
-}
-
 /// Summary of a table, as visible to the other parties.
 struct TableRow {
     name: String,
@@ -139,8 +155,6 @@ struct TableRow {
     time: Option<i64>,
     /// Whether clean rooms may currently use the table.
     is_allowed: bool,
-    /// Whether the viewer owns the table and may still have to deliver its file. Set only for the contract page.
-    is_undelivered: bool,
 }
 
 impl TableRow {
@@ -153,62 +167,9 @@ impl TableRow {
             words: summary::describe_table(&one.table),
             time: one.time,
             is_allowed: one.is_allowed,
-            is_undelivered: false,
         }
     }
 }
-
-/// Checks whether a contract's terms support questions. Returns `None` if the terms do not concern questions at all,
-/// `Some(Some(reason))` if something is missing, and `Some(None)` if they are complete.
-pub(crate) fn missing_terms(terms: &Terms) -> Option<Option<&'static str>> {
-    match (terms.budgets.is_empty(), terms.results.is_some()) {
-        (true, false) => None,
-        (true, true) => Some(Some(
-            "This contract does not support questions, because its terms do not include a privacy budget.",
-        )),
-        (false, false) => Some(Some(
-            "This contract does not support questions, because its terms do not say who reviews and receives results.",
-        )),
-        (false, true) => Some(None),
-    }
-}
-
-/// Renders the tables section of a contract page. The section is empty if the terms do not concern questions.
-///
-/// # Errors
-/// Fails if a request to the service fails.
-pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<FormSection> {
-    let terms = status.map(workflows::terms::in_force);
-    let Some(missing) = terms.as_ref().and_then(missing_terms) else {
-        return Ok(FormSection::default());
-    };
-    let tables = match missing {
-        Some(_) => Vec::new(),
-        None => catalog::tables(visit.service(), contract).await?,
-    };
-    let mut rows = Vec::new();
-    for table in &tables {
-        let mut row = TableRow::new(contract, table, visit);
-        if row.is_mine && row.is_allowed {
-            let delivery = Delivery::new(visit.site.agent(), contract, &table.owner, &table.name)?;
-            row.is_undelivered = is_undelivered(visit.service(), contract, &table.name, &delivery).await?;
-        }
-        rows.push(row);
-    }
-    let section = TablesSection {
-        frame: visit.frame(Section::Contracts),
-        address: tables_url(contract),
-        begun: format!("/ui/contracts/{}/new-tables", segment(contract)),
-        missing,
-        has_own: rows.iter().any(|row| row.is_mine),
-        tables: rows,
-        is_member: crate::proposals::create::require_membership(visit).is_ok(),
-    };
-    let upload = (missing.is_none() && section.is_member).then(|| FormAction::new(&section.address, "upload"));
-    Ok(FormSection::new(render(&section)?, upload))
-}
-
-// The page for a single table.
 
 #[derive(Template)]
 #[template(path = "tables/page.html")]
@@ -225,12 +186,16 @@ struct TablePage<'a> {
     made_up: Vec<Vec<String>>,
     /// URL of the signed table description.
     document: String,
+    /// URLs of the earlier, narrower descriptions.
+    earlier: Vec<String>,
+    /// The contract that has replaced this contract, where the table is managed from then on.
+    successor: Option<String>,
     /// The state of the file and the key, if the viewer owns the table.
     own: Option<OwnerView>,
     waiting: Option<WaitingFile>,
     problem: Option<Problem>,
-    /// Warnings about the file that has just replaced the previous one.
-    warnings: &'a [TableWarning],
+    /// The import report of the file that has just replaced the previous one.
+    report: Option<&'a ConversionSummary>,
     read_at: Precondition,
 }
 
@@ -262,11 +227,12 @@ impl ApprovalPage for TablePage<'_> {
     fn actions(&self) -> Vec<FormAction> {
         let TableRow { name, address, .. } = &self.row;
         let action = |step: &str, label: &str| FormAction::from_label(format!("{address}/{step}"), label);
-        let mut actions = match (self.row.is_mine, self.row.is_allowed) {
+        let mut actions = match (self.own.is_some(), self.row.is_allowed) {
             (false, _) => Vec::new(),
             (true, false) => vec![action("newer", "restore the table")],
             (true, true) => vec![
                 action("newer", "replace the file"),
+                action("wider", "upload"),
                 action("take-back", &format!("withdraw the table {name}")),
             ],
         };
@@ -321,10 +287,16 @@ impl LoadedTable {
         files: &PendingUploads,
         contract: &str,
         problem: Option<Problem>,
-        warnings: &[TableWarning],
+        report: Option<&ConversionSummary>,
     ) -> Result {
         let row = TableRow::new(contract, &self.0, visit);
-        let own = if row.is_mine {
+        let successor = visit.service().contract_terms(contract).await?.replaced_by;
+        let earlier = self
+            .0
+            .versions
+            .iter()
+            .filter(|version| version.document != self.0.document);
+        let own = if row.is_mine && successor.is_none() {
             let delivery = self.delivery(visit, contract)?;
             Some(OwnerView::read(visit.service(), contract, &row.name, &self.secret_id(), delivery).await?)
         } else {
@@ -342,10 +314,14 @@ impl LoadedTable {
                 columns: summary::columns(&self.0.table),
                 made_up: summary::synthetic_rows(&self.0.table),
                 document: workflows::TextKind::UserDocument.address(&self.0.document),
+                earlier: earlier
+                    .map(|version| workflows::TextKind::UserDocument.address(&version.document))
+                    .collect(),
+                successor,
                 own,
                 waiting: waiting.first().map(|file| WaitingFile::new(file)),
                 problem,
-                warnings,
+                report,
                 read_at: self.1,
             },
         ))
@@ -358,7 +334,7 @@ async fn show(
     Path((contract, name)): Path<(String, String)>,
 ) -> Result {
     let found = LoadedTable::read(&visit, &contract, &name).await?;
-    found.page(&visit, &files, &contract, None, &[]).await
+    found.page(&visit, &files, &contract, None, None).await
 }
 
 /// Serves the encrypted file as a download, for an owner whose clean room reads from a different location.

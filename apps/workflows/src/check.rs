@@ -6,6 +6,7 @@
 mod issuers;
 mod members;
 mod policies;
+mod replacement;
 
 use std::{collections::BTreeMap, fmt};
 
@@ -17,6 +18,8 @@ use text_diff::one_line;
 
 use crate::policy_lint;
 pub(crate) use members::proposed_threshold;
+pub use replacement::check_replacement;
+pub(crate) use replacement::check_replacements;
 
 /// An error, warning or note that a member should see before signing a proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -57,7 +60,9 @@ pub(crate) struct ServiceState {
 /// # Errors
 /// Fails if the service is unreachable or its response is invalid.
 pub async fn check_actions(actions: &[Action], service: &Service) -> client::Result<Vec<ProposalFinding>> {
-    Ok(ServiceState::read(actions, service).await?.check(actions))
+    let mut findings = ServiceState::read(actions, service).await?.check(actions);
+    findings.extend(check_replacements(actions, service).await?);
+    Ok(findings)
 }
 
 impl ProposalFinding {

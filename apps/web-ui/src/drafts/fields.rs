@@ -10,6 +10,8 @@ use protocol::{
 use serde_json::{Map, Value, json};
 use workflows::CurrentText;
 
+use super::questions::BudgetFields;
+
 /// The kinds of key release whose limits are editable, as `(kind, field name suffix, label)`.
 const LIMIT_KINDS: [(LimitedKind, &str, &str); 4] = [
     (LimitedKind::Secret, "", "Keys"),
@@ -47,6 +49,7 @@ pub(super) struct TermFields {
     pub(super) limits: [LimitFields; LIMIT_KINDS.len()],
     pub(super) replaces: String,
     pub(super) sealed: bool,
+    pub(super) budget: BudgetFields,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -87,7 +90,10 @@ impl TermFields {
     }
 
     pub(super) fn from_form(form: &[(String, String)]) -> Self {
-        let mut fields = Self::default();
+        let mut fields = Self {
+            budget: BudgetFields::from_form(form),
+            ..Self::default()
+        };
         for (name, value) in form {
             let value = value.trim().to_owned();
             match name.as_str() {
@@ -122,8 +128,7 @@ impl TermFields {
             sealed,
             valid_until,
             limits,
-            // The form has no fields for budgets, and `apply` keeps them.
-            budgets: _,
+            budgets,
             results,
             replaces,
         } = terms.map(Terms::from_json_lossy).unwrap_or_default();
@@ -157,6 +162,7 @@ impl TermFields {
             limits,
             replaces: replaces.unwrap_or_default(),
             sealed,
+            budget: BudgetFields::from_budgets(&budgets),
         }
     }
 
@@ -193,6 +199,10 @@ impl TermFields {
         if self.parties.is_empty() && self.sealed {
             return Err("Select the parties. Only the parties and their clean rooms can read a sealed text.".into());
         }
+        let adds_budget = self.budget.adds_to(terms);
+        if self.parties.is_empty() && adds_budget {
+            return Err("Select the parties. Only parties can publish tables and ask questions.".into());
+        }
         if self.parties.is_empty() && !self.reviewers.is_empty() {
             return Err("Select the parties. Only parties can approve results.".into());
         }
@@ -224,8 +234,27 @@ impl TermFields {
         set(key::LIMITS, self.all_limits(&old)?);
         set(key::REPLACES, (!self.replaces.is_empty()).then(|| json!(self.replaces)));
         set(key::SEALED, self.sealed.then_some(Value::Bool(true)));
-        set(key::RESULTS, self.results(&old)?);
+        set(key::BUDGETS, self.budget.apply(&old)?);
+        let with_roles = adds_budget.then(|| self.with_default_roles());
+        set(key::RESULTS, with_roles.as_ref().unwrap_or(self).results(&old)?);
         Ok(new.into())
+    }
+
+    /// Gives all parties the roles for which nobody is selected, because questions need reviewers and recipients.
+    fn with_default_roles(&self) -> Self {
+        let mut fields = self.clone();
+        if fields.recipients.is_empty() {
+            fields.recipients.clone_from(&self.parties);
+        }
+        if fields.reviewers.is_empty() {
+            fields.reviewers.clone_from(&self.parties);
+        }
+        // A reviewer that is also a recipient sees an answer last, which only one reviewer can do.
+        let both: BTreeSet<String> = fields.reviewers.intersection(&fields.recipients).cloned().collect();
+        if fields != *self && fields.first.is_empty() && both.len() > 1 {
+            fields.first = both;
+        }
+        fields
     }
 
     /// Returns the `validUntil` timestamp: the end of the last day in UTC. If the day is unchanged, the existing time
@@ -378,6 +407,7 @@ mod tests {
             "validUntil": "2027-06-30T12:00:00Z",
             "limits": [{"kind": "token", "most": 5, "perSeconds": 60}, {"kind": "secret", "most": 20}],
             "moon": 1,
+            "budgets": [{"name": "money", "most": 5}, {"name": "privacy of people", "most": 8000, "warnAt": 50}],
             "sealed": true,
             "results": {
                 "reviewers": ["ada", "birch"], "needs": 1,
@@ -411,6 +441,40 @@ mod tests {
             "validUntil": "2028-02-01T00:00:00Z", "limits": [{"kind": "secret", "most": 7}], "parties": ["ada", "birch"],
         });
         assert_eq!(new.unwrap(), expected);
+    }
+
+    #[test]
+    fn contract_for_questions_gets_budget_reviewers_and_recipients() {
+        let form = [
+            ("party", "ada"),
+            ("party", "birch"),
+            ("questions", "yes"),
+            ("budget", "1"),
+        ];
+        let terms = fields(&form).apply(None).unwrap();
+        assert_eq!(
+            terms["budgets"],
+            json!([{"name": "privacy of people", "most": 1000, "unit": "rho"}])
+        );
+        let results = Terms::parse(&terms).unwrap().results.unwrap();
+        assert_eq!((results.needs, results.recipients.len()), (2, 2));
+        assert!(results.is_reviewable());
+        assert_eq!(
+            TermFields::from_terms("2.1", Some(&terms)).apply(Some(&terms)).unwrap(),
+            terms
+        );
+
+        let chosen = fields(&[&form[..], &[("reviewer", "ada"), ("recipient", "birch")]].concat());
+        assert_eq!(
+            chosen.apply(None).unwrap()["results"],
+            json!({"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "birch", "idType": "member"}]})
+        );
+        assert!(
+            fields(&form[2..])
+                .apply(None)
+                .unwrap_err()
+                .contains("Select the parties")
+        );
     }
 
     #[test]

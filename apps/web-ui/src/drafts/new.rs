@@ -191,7 +191,8 @@ pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewDraftForm>
 
 pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclosure: Disclosure) -> Result {
     let mut new = NewDraftForm::from_form(&form);
-    let fields = TermFields::from_form(&form);
+    let mut fields = TermFields::from_form(&form);
+    fields.budget.inherit_unit(&fields.replaces, visit.service()).await?;
     new.load_contract_seal(visit.service()).await?;
     if form.iter().any(|(name, value)| name == "file" && !value.is_empty()) {
         let why = "You chose a file but have not imported its text. Choose the file again and select “Import text”.";

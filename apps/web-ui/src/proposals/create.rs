@@ -106,6 +106,7 @@ async fn preview_proposal(visit: &PageContext, what: &str, mut fields: ProposalF
     require_membership(visit)?;
     let actions = match members::actions(what, &mut fields, visit).await {
         Ok(None) if what == "deployment" => deployments::actions(&fields, visit).await.map(Some),
+        Ok(None) if what == "trusted-host" => deployments::trusted_host_actions(&fields, visit).await.map(Some),
         Ok(None) => service::actions(what, &mut fields, visit).await,
         made => made,
     };
@@ -150,7 +151,7 @@ struct RetryFormPage<'a> {
 }
 
 /// The proposal forms that can be shown again after a validation error.
-const RETRYABLE_FORMS: [&str; 7] = [
+const RETRYABLE_FORMS: [&str; 8] = [
     "member",
     "member-data",
     "user",
@@ -158,6 +159,7 @@ const RETRYABLE_FORMS: [&str; 7] = [
     "invitation",
     "issuer",
     "deployment",
+    "trusted-host",
 ];
 
 impl<'a> RetryFormPage<'a> {
@@ -190,7 +192,7 @@ impl<'a> RetryFormPage<'a> {
 fn section(what: &str) -> Section {
     match what {
         "issuer" => Section::Service,
-        "deployment" => Section::Contracts,
+        "deployment" | "trusted-host" => Section::Contracts,
         _ => Section::Members,
     }
 }

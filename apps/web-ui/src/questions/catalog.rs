@@ -6,13 +6,15 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use client::{ChangeKind, ClientError, ContractState, QuestionState, Service, Switch, UserBallot, UserDocument};
+use client::{ChangeKind, ClientError, ContractState, QuestionState, Service, UserBallot, UserDocument};
 use futures_util::future::join_all;
-use serde::Deserialize as _;
 use serde_json::Value;
 use supervisor::Mutex;
-use tabular::{Table, is_name};
-use workflows::answers::AnalysisText;
+use tabular::Table;
+use workflows::{
+    answers::AnalysisText,
+    tables::{PublishedTable, TableVersion, read_terms},
+};
 
 use super::analysis::Analysis;
 use crate::context::MAX_CONCURRENT_FETCHES;
@@ -28,7 +30,7 @@ const MAX_RECENT_QUESTIONS: usize = 200;
 pub(crate) struct DescribedTable {
     /// The table's name, as used in analyses.
     pub(crate) name: String,
-    /// ID of the table description document.
+    /// ID of the document that contains `table`.
     pub(crate) document: String,
     /// Member ID of the data owner that accepted the description.
     pub(crate) owner: String,
@@ -36,7 +38,10 @@ pub(crate) struct DescribedTable {
     pub(crate) time: Option<i64>,
     /// Whether clean rooms are currently allowed to use the table.
     pub(crate) is_allowed: bool,
+    /// The newest description, unless [`as_pinned`] has selected another.
     pub(crate) table: Table,
+    /// All descriptions, oldest first.
+    pub(crate) versions: Vec<TableVersion>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -50,8 +55,8 @@ pub(super) struct ApprovedAnalysis {
 
 /// An accepted document and its acceptance time.
 #[derive(Debug)]
-struct AcceptedDocument {
-    document: Arc<UserDocument>,
+pub(crate) struct AcceptedDocument {
+    pub(crate) document: Arc<UserDocument>,
     time: Option<i64>,
 }
 
@@ -80,38 +85,76 @@ pub(crate) async fn has_tables(service: &Service, contract: &str) -> client::Res
 /// # Errors
 /// Fails if a request to the service fails.
 pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<Vec<DescribedTable>> {
-    let mut found = all_tables(service, contract).await?;
-    let allowed = found
+    let (published, mut tables): (Vec<_>, Vec<_>) = published_tables(service, contract).await?.into_iter().unzip();
+    let allowed: Vec<_> = published
         .iter()
-        .map(|table| service.document_consent(contract, &table.document));
-    let allowed = join_all(allowed.collect::<Vec<_>>()).await;
-    for (table, consent) in found.iter_mut().zip(allowed) {
-        table.is_allowed = consent?.status.status == Switch::Enabled;
+        .map(|table| table.is_allowed(service, contract))
+        .collect();
+    for (table, is_allowed) in tables.iter_mut().zip(join_all(allowed).await) {
+        table.is_allowed = is_allowed?;
     }
-    Ok(found)
+    Ok(tables)
 }
 
 /// Returns a contract's tables, sorted by name, without checking consent. `is_allowed` is always true.
 pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Result<Vec<DescribedTable>> {
-    let prefix = format!("{contract}.");
-    let mut found = Vec::new();
-    for agreed in accepted_documents(service, contract).await? {
-        let UserDocument { id, data, .. } = &*agreed.document;
-        let name = id.strip_prefix(&prefix).filter(|name| is_name(name));
-        let table = sole_field(data, "table").and_then(|table| Table::deserialize(table).ok());
-        if let Some((name, table)) = name.zip(table) {
-            found.push(DescribedTable {
-                name: name.to_owned(),
-                document: id.clone(),
-                owner: owner(&agreed.document),
-                time: agreed.time,
-                is_allowed: true,
-                table,
-            });
-        }
+    let published = published_tables(service, contract).await?;
+    Ok(published.into_iter().map(|(_, table)| table).collect())
+}
+
+async fn published_tables(service: &Service, contract: &str) -> client::Result<Vec<(PublishedTable, DescribedTable)>> {
+    let accepted = accepted_documents(service, contract).await?;
+    if accepted.is_empty() {
+        return Ok(Vec::new());
     }
-    found.sort_by(|first, other| first.name.cmp(&other.name));
-    Ok(found)
+    let terms = read_terms(service, contract).await?;
+    let published = PublishedTable::all_in(contract, &terms, accepted.iter().map(|agreed| &*agreed.document));
+    let describe = |table: PublishedTable| {
+        let first = accepted
+            .iter()
+            .find(|agreed| agreed.document.id == table.first.document);
+        let described = DescribedTable {
+            name: table.name.clone(),
+            document: table.newest().document.clone(),
+            owner: table.owner.clone(),
+            time: first.and_then(|first| first.time),
+            is_allowed: true,
+            table: table.newest().table.clone(),
+            versions: table.versions().cloned().collect(),
+        };
+        (table, described)
+    };
+    Ok(published.into_iter().map(describe).collect())
+}
+
+/// Returns the `tables` field with which a new analysis reads the newest descriptions of the tables in `names`. A table
+/// that has only its first description needs no pin, so that older services accept the analysis.
+pub(super) fn pins<'a>(
+    tables: &[DescribedTable],
+    names: impl IntoIterator<Item = &'a str>,
+) -> BTreeMap<String, String> {
+    let names: BTreeSet<&str> = names.into_iter().collect();
+    let read = tables.iter().filter(|table| names.contains(table.name.as_str()));
+    read.filter_map(|table| Some((table.name.clone(), table.versions.get(1..)?.last()?.digest.clone())))
+        .collect()
+}
+
+/// Returns the tables as an analysis with these pins reads them. A table without a pin has its first description, and a
+/// table whose pin matches none of its descriptions is left out.
+pub(super) fn as_pinned(mut tables: Vec<DescribedTable>, pins: &BTreeMap<String, String>) -> Vec<DescribedTable> {
+    tables.retain_mut(|table| {
+        let pin = pins.get(&table.name);
+        let version = table
+            .versions
+            .iter()
+            .find(|version| pin.is_none_or(|pin| *pin == version.digest));
+        if let Some(version) = version {
+            table.table = version.table.clone();
+            table.document.clone_from(&version.document);
+        }
+        version.is_some() || pin.is_none()
+    });
+    tables
 }
 
 /// Returns whether a clean room has recently answered a question about a table, and started on that question after
@@ -204,6 +247,16 @@ pub(crate) fn is_for_questions(data: &Value) -> bool {
 
 /// Returns a contract's accepted user documents.
 async fn accepted_documents(service: &Service, contract: &str) -> client::Result<Vec<AcceptedDocument>> {
+    let mut accepted = all_accepted(service).await?;
+    accepted.retain(|agreed| agreed.document.contract_id == contract);
+    Ok(accepted)
+}
+
+/// Returns the accepted user documents of all contracts.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn all_accepted(service: &Service) -> client::Result<Vec<AcceptedDocument>> {
     let accepted = service.changes(ChangeKind::AcceptedUserDocuments).await?;
     let times: BTreeMap<String, Option<i64>> = accepted.into_iter().map(|change| (change.id, change.time)).collect();
     let url = service.connection().url().to_owned();
@@ -239,22 +292,13 @@ async fn accepted_documents(service: &Service, contract: &str) -> client::Result
             time: *time,
         })
     });
-    Ok(found.filter(|agreed| agreed.document.contract_id == contract).collect())
+    Ok(found.collect())
 }
 
 /// Returns the field `name` if it is the JSON object's only field.
 fn sole_field<'a>(data: &'a Value, name: &str) -> Option<&'a Value> {
     let members = data.as_object().filter(|members| members.len() == 1)?;
     members.get(name)
-}
-
-/// Returns the table's owner, the only member that accepted its description. Returns an empty string if several did.
-fn owner(document: &UserDocument) -> String {
-    let mut accepted = approvers(document);
-    match (accepted.next(), accepted.next()) {
-        (Some(owner), None) => owner.clone(),
-        _ => String::new(),
-    }
 }
 
 /// Returns the IDs of the approvers that accepted a document.

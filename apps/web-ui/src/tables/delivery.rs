@@ -7,10 +7,15 @@
 use std::{fs, io};
 
 use agent::{Agent, Failure};
+use client::{ChangeKind, Service};
+use crypto::age::Recipient;
 use owner_services::StoredFile;
 use protocol::owner_access::OwnGrant;
 use serde::{Deserialize, Serialize};
-use workflows::owner_store::{ProfileStore, UploadError};
+use workflows::{
+    owner_store::{ProfileStore, UploadError},
+    tables::replaced_contracts,
+};
 
 use super::store::{Store, Version};
 
@@ -93,6 +98,26 @@ struct History {
     current: Option<String>,
     /// The uploads, oldest first. No other object in a store is ever deleted.
     uploads: Vec<Upload>,
+    /// The ID by which clean rooms report the current file.
+    #[serde(default)]
+    current_id: Option<String>,
+    /// Whether the current file's key also opens the files before it.
+    #[serde(default)]
+    shares_key: bool,
+    #[serde(default)]
+    key: Option<StoredKey>,
+    /// The replaced contract whose note applies instead of this one, because the table was carried over from it.
+    #[serde(default)]
+    origin: Option<String>,
+}
+
+/// The key that this web UI stored last in the service.
+#[derive(Debug, Serialize, Deserialize)]
+struct StoredKey {
+    /// The public key, which can encrypt files but not read them.
+    public: String,
+    /// The transaction that stored the key. Another transaction means that someone has replaced the key.
+    transaction: String,
 }
 
 /// The location of a table's current file, as its owner sees it. Times are in seconds since the Unix epoch.
@@ -104,10 +129,8 @@ pub(super) enum FileStatus {
     Uploaded { time: i64, address: String },
     /// The grant specifies a file that this web UI did not upload.
     GrantedElsewhere { file: String },
-    /// The owner must deliver the file, and no clean room is known to have read it.
-    Undelivered { time: i64 },
-    /// The owner has delivered the file, because a clean room has answered a question from it.
-    Delivered { time: i64 },
+    /// The owner is responsible for delivering the file.
+    DeliveredByOwner { time: i64 },
 }
 
 /// The encrypted files of one table, on this machine and in the owner's stores. Changes must not run concurrently.
@@ -122,20 +145,35 @@ pub(super) struct Delivery {
 
 impl Delivery {
     pub(super) fn new(agent: &Agent, contract: &str, owner: &str, name: &str) -> Result<Self, Failure> {
-        let digest = crypto::sha256(format!("{contract}\n{owner}\n{name}").as_bytes());
+        let origin = origin(agent, contract, owner, name);
         Ok(Self {
             agent: agent.clone(),
-            files: Store::new(agent, contract, owner, name)?,
+            files: Store::new(agent, &origin, owner, name)?,
             destination: Destination::read(agent),
-            note: format!("table-{}", hex::encode(digest)),
+            note: note_name(&origin, owner, name),
         })
+    }
+
+    /// Records that a table under `contract` continues with the files that it had under the replaced contract `from`.
+    pub(super) fn carry_over(
+        agent: &Agent,
+        from: &str,
+        contract: &str,
+        owner: &str,
+        name: &str,
+    ) -> Result<(), Failure> {
+        let history = History {
+            origin: Some(origin(agent, from, owner, name)),
+            ..History::default()
+        };
+        agent.save_note(&note_name(contract, owner, name), &history)
     }
 
     fn history(&self) -> History {
         // A table that an earlier cgs version published has no note, and its latest file is the current one.
         self.agent.note(&self.note).unwrap_or_else(|| History {
             current: self.files.latest(),
-            uploads: Vec::new(),
+            ..History::default()
         })
     }
 
@@ -160,10 +198,52 @@ impl Delivery {
         self.history().current
     }
 
+    pub(super) fn current_id(&self) -> Option<String> {
+        self.history().current_id
+    }
+
+    /// Returns whether the current file's key also opens the files before it.
+    pub(super) fn shares_key(&self) -> bool {
+        self.history().shares_key
+    }
+
+    /// Records that the service has just stored a version's key as the secret with the ID `secret`.
+    pub(super) async fn remember_key(&self, version: &Version, service: &Service, contract: &str, secret: &str) {
+        // Without the transaction, the next file gets a new key.
+        let transaction = last_key_change(service, contract, secret).await.ok().flatten();
+        let public = version.public_key.to_string();
+        self.update(|history| history.key = transaction.map(|transaction| StoredKey { public, transaction }));
+    }
+
+    /// Returns the public key for which a file must be encrypted so that it takes over as soon as the owner delivers it.
+    /// Returns `None` if the web UI delivers the file, or does not know the key that clean rooms receive.
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails.
+    pub(super) async fn reusable_key(
+        &self,
+        service: &Service,
+        contract: &str,
+        secret: &str,
+    ) -> client::Result<Option<Recipient>> {
+        let History {
+            current, uploads, key, ..
+        } = self.history();
+        // The grant of a file in a remote store specifies that file.
+        let is_remote =
+            |upload: &Upload| current.as_ref() == Some(&upload.file) && matches!(upload.store, ProfileStore::Remote(_));
+        let is_by_hand = matches!(self.destination, Destination::Unset) && !uploads.iter().any(is_remote);
+        let Some(key) = key.filter(|_| is_by_hand) else {
+            return Ok(None);
+        };
+        let is_current = last_key_change(service, contract, secret).await? == Some(key.transaction);
+        Ok(key.public.parse().ok().filter(|_| is_current))
+    }
+
     /// Returns the location of the table's current file, or `None` if it is unknown. `grant` describes the current
     /// grant, which the owner may have replaced from the command line.
     pub(super) fn status(&self, grant: &OwnGrant) -> Option<FileStatus> {
-        let History { current, uploads } = self.history();
+        let History { current, uploads, .. } = self.history();
         let upload = uploads.iter().find(|upload| current.as_ref() == Some(&upload.file));
         let granted_here = upload.filter(|upload| matches!(upload.store, ProfileStore::Remote(_)));
         if grant.has_key_service || grant.file.as_ref() != granted_here.map(|upload| &upload.file) {
@@ -176,13 +256,13 @@ impl Delivery {
                 address: upload.address(),
             },
             (None, Destination::SharedFolder) => FileStatus::InSharedFolder { time },
-            (None, _) => FileStatus::Undelivered { time },
+            (None, _) => FileStatus::DeliveredByOwner { time },
         })
     }
 
     /// Returns the addresses of a withdrawn table's uploads that could not be deleted.
     pub(super) fn leftovers(&self) -> Vec<String> {
-        let History { current, uploads } = self.history();
+        let History { current, uploads, .. } = self.history();
         let left = uploads.iter().filter(|_| current.is_none());
         left.map(Upload::address).collect()
     }
@@ -218,7 +298,11 @@ impl Delivery {
     /// Records that the service may have stored a version's key. Nothing is deleted, because clean rooms could receive
     /// either key.
     pub(super) fn assume_current(&self, version: &Version) {
-        self.update(|history| history.current = Some(version.name.clone()));
+        self.update(|history| {
+            history.current = Some(version.name.clone());
+            history.current_id = Some(version.id.clone());
+            history.shares_key = version.shares_key;
+        });
     }
 
     /// Records that the service has stored a version's key, and deletes the uploads before the previous version.
@@ -231,7 +315,10 @@ impl Delivery {
 
     /// Deletes all files of a table whose key has been deleted.
     pub(super) async fn delete_all(&self) {
-        self.update(|history| history.current = None);
+        self.update(|history| {
+            history.current = None;
+            history.key = None;
+        });
         self.files.keep_only(None);
         self.delete_uploads(|_| true).await;
     }
@@ -254,6 +341,29 @@ impl Delivery {
             }
         }
     }
+}
+
+fn note_name(contract: &str, owner: &str, name: &str) -> String {
+    let digest = crypto::sha256(format!("{contract}\n{owner}\n{name}").as_bytes());
+    format!("table-{}", hex::encode(digest))
+}
+
+/// Returns the contract under which this web UI keeps a table's files.
+fn origin(agent: &Agent, contract: &str, owner: &str, name: &str) -> String {
+    let history: Option<History> = agent.note(&note_name(contract, owner, name));
+    history
+        .and_then(|history| history.origin)
+        .unwrap_or_else(|| contract.to_owned())
+}
+
+/// Returns the transaction that stored the value of `secret` that a contract's clean rooms receive.
+async fn last_key_change(service: &Service, contract: &str, secret: &str) -> client::Result<Option<String>> {
+    for holder in std::iter::once(contract.to_owned()).chain(replaced_contracts(service, contract).await?) {
+        if let Some(change) = service.changes_to(&ChangeKind::Secrets(holder), &[secret]).await?.pop() {
+            return Ok(Some(change.transaction_id));
+        }
+    }
+    Ok(None)
 }
 
 fn describe_failure(why: &UploadError) -> String {
@@ -376,7 +486,7 @@ mod tests {
                 file: file.map(str::to_owned),
             })
         };
-        assert!(matches!(status(false, None), Some(FileStatus::Undelivered { .. })));
+        assert!(matches!(status(false, None), Some(FileStatus::DeliveredByOwner { .. })));
         assert_eq!(status(true, None), None);
 
         let store = RemoteStore::from_url("https://data.ada.example/tables", &StoreOptions::default()).unwrap();

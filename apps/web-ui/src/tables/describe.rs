@@ -11,7 +11,7 @@ use axum::{
 };
 use http::StatusCode;
 use protocol::terms::Budget;
-use tabular::{FileError, Guess, Table, TableWarning, convert_leaving_out, guess};
+use tabular::{ConversionSummary, FileError, Guess, Table, convert_leaving_out};
 use tokio::task::spawn_blocking;
 use workflows::tables::{NewTable, Progress};
 
@@ -22,6 +22,7 @@ use super::{
     problem::Problem,
     sign::{NewVersion, UPLOAD_FAILED},
     store::Version,
+    structure::infer_structure,
     summary, table_url,
     uploads::{Attempt, LEAVE_OUT, PendingUpload, PendingUploads, disk_refusal},
 };
@@ -92,20 +93,21 @@ impl ApprovalPage for DescribePage<'_> {
     }
 }
 
-struct DescriptionPreview {
-    people: String,
+pub(super) struct DescriptionPreview {
+    pub(super) people: String,
     /// Each column's name and a description of its allowed values.
-    columns: Vec<(String, Safe<String>)>,
-    made_up: Vec<Vec<String>>,
+    pub(super) columns: Vec<(String, Safe<String>)>,
+    pub(super) made_up: Vec<Vec<String>>,
     /// The document as it will be signed.
-    document: String,
-    seen: String,
-    /// Warnings for the owner to read before signing.
-    doubts: Vec<String>,
+    pub(super) document: String,
+    pub(super) seen: String,
+    /// Warnings about the form's settings.
+    pub(super) doubts: Vec<String>,
+    pub(super) report: ConversionSummary,
 }
 
 impl DescriptionPreview {
-    fn new(table: &Table, seen: String, doubts: Vec<String>) -> Self {
+    pub(super) fn new(table: &Table, seen: String, doubts: Vec<String>, report: ConversionSummary) -> Self {
         let document = table.to_document();
         Self {
             people: summary::people(table),
@@ -113,6 +115,7 @@ impl DescriptionPreview {
             made_up: summary::synthetic_rows(table),
             seen,
             doubts,
+            report,
             document: serde_json::to_string_pretty(&document).unwrap_or_default(),
         }
     }
@@ -132,67 +135,31 @@ pub(super) async fn upload(
     let file = files.receive(&site, &contract, None, form).await.map_err(again)?;
     // Check now that the file can be parsed as a table, so that the error appears on upload rather than on the
     // description form.
-    if let Err(why) = infer_structure(&file, None).await {
+    if let Err(why) = infer_structure(&file, &[], None).await {
         files.remove(&file.id);
         return Err(again(why));
     }
     Ok(redirect_to(&new_table_url(&contract, &file.id)))
 }
 
-/// Returns the inferred structure of a file. The result is cached, and the file is read again only if the owner has
-/// chosen a different person column.
-async fn infer_structure(file: &Arc<PendingUpload>, person: Option<usize>) -> Result<Arc<Guess>> {
-    let known = file.guess.lock().clone();
-    let column = known
-        .as_ref()
-        .zip(person)
-        .and_then(|(known, number)| known.columns.get(number));
-    let chosen = column.map(|column| column.name.clone());
-    if let Some(known) = known.filter(|known| chosen.is_none() || known.person == person) {
-        return Ok(known);
-    }
-    let reading = Arc::clone(file);
-    let found =
-        spawn_blocking(move || guess(reading.open().map_err(FileError::Read)?, u64::MAX, chosen.as_deref())).await;
-    let found = found.map_err(|why| disk_refusal(&io::Error::other(why)))?;
-    let found = found.map_err(|why| {
-        let why = match why {
-            FileError::NotText(_) => format!(
-                "{} is not a CSV file. Open it in Excel or LibreOffice, use File > Save As to save it in CSV format, \
-                 and upload the new file.",
-                file.name
-            ),
-            why => format!("{}: {why}.", file.name),
-        };
-        Refusal::invalid("This file cannot be read as a table.", why)
-    })?;
-    if found.rows == 0 {
-        let why = format!(
-            "{} contains no data rows. The first line must list the column names, followed by one line for each row.",
-            file.name
-        );
-        return Err(Refusal::invalid("This file cannot be read as a table.", why));
-    }
-    let found = Arc::new(found);
-    *file.guess.lock() = Some(Arc::clone(&found));
-    Ok(found)
-}
-
-/// Does a dry run of converting the file with the given description, and returns the warnings or the reason for
-/// failure. The last result is cached.
-async fn dry_run_conversion(file: &Arc<PendingUpload>, table: &Table) -> Result<Result<Vec<TableWarning>, String>> {
+/// Does a dry run of converting the file with the given description, and returns the import report or the reason
+/// for failure. The last result is cached.
+pub(super) async fn dry_run_conversion(
+    file: &Arc<PendingUpload>,
+    table: &Table,
+) -> Result<Result<ConversionSummary, String>> {
     let key = (table.file_schema(), table.row_limit());
-    let known = file.warnings.lock().clone();
-    if let Some((_, warnings)) = known.filter(|(known, _)| *known == key) {
-        return Ok(Ok(warnings));
+    let known = file.report.lock().clone();
+    if let Some((_, report)) = known.filter(|(known, _)| *known == key) {
+        return Ok(Ok(report));
     }
     let (source, table) = (Arc::clone(file), table.clone());
     let converted =
         spawn_blocking(move || convert_leaving_out(&table, source.open().map_err(FileError::Read)?, io::sink())).await;
     match converted.map_err(|why| disk_refusal(&io::Error::other(why)))? {
         Ok(converted) => {
-            *file.warnings.lock() = Some((key, converted.warnings.clone()));
-            Ok(Ok(converted.warnings))
+            *file.report.lock() = Some((key, converted.clone()));
+            Ok(Ok(converted))
         }
         Err(why) => Ok(Err(Problem::from_file_error(why, &file.name)?.text)),
     }
@@ -248,9 +215,11 @@ impl<'a> DescriptionDraft<'a> {
     ) -> Result<Self> {
         crate::proposals::create::require_membership(visit)?;
         let file = files.get(contract, None, file)?;
-        let guess = infer_structure(&file, TableFields::chosen_person(form)).await?;
+        let declared = workflows::tables::contract_key(visit.service(), contract).await?;
+        let guess = infer_structure(&file, form, declared.clone()).await?;
         let budgets = own_budgets(visit, contract).await?;
         let mut fields = TableFields::new(&guess, &file.name, &budgets);
+        fields.key.declared = declared;
         fields.fill(form);
         let mut host = HostPermission::read(visit.service(), contract).await?;
         let choice = form.iter().find(|(field, _)| field == host_permission::FIELD);
@@ -269,9 +238,13 @@ impl<'a> DescriptionDraft<'a> {
     }
 
     /// Returns the digest of what the page shows for signing. It covers the trusted hosts that the checkbox lists, but
-    /// not the checkbox's state, which the browser shows without a new preview.
+    /// not the checkbox's state or the table's name, which the browser shows without a new preview.
     fn digest(&self, table: &Table) -> String {
-        seen(&(table.to_document(), self.destination.address(), self.host.digest()))
+        let unnamed = Table {
+            data: owner_name(self.visit),
+            ..table.clone()
+        };
+        seen(&(unnamed.to_document(), self.destination.address(), self.host.digest()))
     }
 
     fn table(&self) -> Result<Table, String> {
@@ -281,9 +254,8 @@ impl<'a> DescriptionDraft<'a> {
     async fn page(&self, problem: Option<Problem>) -> Result {
         let described = match self.table() {
             Ok(table) => {
-                let warnings = dry_run_conversion(&self.file, &table).await?;
-                warnings
-                    .map(|warnings| DescriptionPreview::new(&table, self.digest(&table), self.fields.doubts(&warnings)))
+                let report = dry_run_conversion(&self.file, &table).await?;
+                report.map(|report| DescriptionPreview::new(&table, self.digest(&table), self.fields.doubts(), report))
             }
             Err(why) => Err(why),
         };
@@ -373,7 +345,7 @@ pub(super) async fn sign_for(
     Path((contract, file)): Path<(String, String)>,
     Form(form): Form<Vec<(String, String)>>,
 ) -> Result {
-    let mut described = DescriptionDraft::read(&visit, &files, &contract, &file, &form).await?;
+    let described = DescriptionDraft::read(&visit, &files, &contract, &file, &form).await?;
     let again = |text: String| described.page(Some(Problem::new(text)));
     let table = match described.table() {
         Ok(table) => table,
@@ -410,10 +382,7 @@ pub(super) async fn sign_for(
     let leaves_out = form.iter().any(|(field, _)| field == LEAVE_OUT);
     let version = match encrypt_file(&delivery, table, &described.file, leaves_out).await? {
         Ok(version) => version,
-        Err(problem) => {
-            described.fields.flag_ambiguous_columns(&problem.misfits);
-            return described.page(Some(problem)).await;
-        }
+        Err(problem) => return described.page(Some(problem)).await,
     };
     let version = NewVersion {
         contract: &contract,
@@ -460,6 +429,7 @@ pub(super) async fn encrypt_file(
 
 #[cfg(test)]
 mod tests {
+    use tabular::guess;
     use workflows::owner_store::ProfileStore;
 
     use super::*;
@@ -474,6 +444,7 @@ mod tests {
         let budgets = [serde_json::from_value(serde_json::json!({"name": "privacy", "most": 8000})).unwrap()];
         let fields = TableFields::new(&guess(file.as_bytes(), u64::MAX, None).unwrap(), "wards.csv", &budgets);
         let table = fields.table("ada").unwrap();
+        let report = tabular::convert(&table, file.as_bytes(), io::sink()).unwrap();
         let page = DescribePage {
             frame: PageLayout::bare(""),
             contract: "trial",
@@ -485,7 +456,7 @@ mod tests {
             budgets: &budgets,
             destination,
             host,
-            described: Ok(DescriptionPreview::new(&table, "ab12".into(), Vec::new())),
+            described: Ok(DescriptionPreview::new(&table, "ab12".into(), Vec::new(), report)),
             problem: None,
         };
         request_view(|| approval_page(StatusCode::OK, &page)).unwrap()
@@ -499,6 +470,10 @@ mod tests {
         let intent = view.intent("/ui/t/describe", &[]).unwrap();
         assert_eq!(intent.wants, "publish the table wards in trial");
         assert!(view.content.contains("<bdi>wards</bdi> contains"), "{}", view.content);
+        assert!(
+            view.content
+                .contains("60 rows read and 0 dropped, which leaves 60 rows for 60 people.")
+        );
         assert!(
             !view.content.contains("<form") && !view.content.contains("<input"),
             "{}",

@@ -6,14 +6,21 @@ use protocol::owner_access::OwnGrant;
 use super::{
     delivery::{Delivery, Destination, FileStatus},
     uploads::{Attempt, PendingUpload},
+    usage::OpenedFiles,
 };
 use crate::{error_page::Result, host_permission::HostPermission, own_grant::own_grant, questions::catalog};
 
 /// The state of a table's file and key.
 pub(super) struct OwnerView {
     pub(super) file: Option<FileStatus>,
+    /// Whether a clean room has read the latest file.
+    pub(super) is_read: bool,
+    /// Whether the key of the latest file also opens the files before it.
+    pub(super) shares_key: bool,
     /// Where a new file would go.
     pub(super) destination: Destination,
+    /// Whether a new file would keep the current key, unless the owner changes the permission for trusted hosts.
+    pub(super) keeps_key: bool,
     /// Whether the owner's key service holds the current key.
     pub(super) has_key_service: bool,
     /// The contract's trusted hosts, and whether they can receive the current key.
@@ -34,17 +41,23 @@ impl OwnerView {
         secret: &str,
         delivery: Delivery,
     ) -> Result<Self> {
-        let (grant, host) = tokio::join!(
+        let (grant, host, opened, kept) = tokio::join!(
             own_grant(service, contract, name),
-            HostPermission::read(service, contract)
+            HostPermission::read(service, contract),
+            OpenedFiles::read(service, contract),
+            delivery.reusable_key(service, contract, secret)
         );
-        let (grant, mut host) = (grant?, host?);
+        let grant = grant?;
+        let mut host = host?;
         if host.is_offered() {
             let allowed = service.trusted_host_secrets(contract).await?;
             host.is_allowed = allowed.iter().any(|id| id == secret);
         }
         Ok(Self {
-            file: file_status(service, contract, name, &delivery, &grant).await?,
+            file: delivery.status(&grant),
+            is_read: is_read(service, contract, name, &delivery, &opened).await?,
+            shares_key: delivery.shares_key(),
+            keeps_key: kept?.is_some(),
             has_key_service: grant.has_key_service,
             host,
             leftovers: delivery.leftovers(),
@@ -57,32 +70,37 @@ impl OwnerView {
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(super) async fn is_undelivered(service: &Service, contract: &str, name: &str, delivery: &Delivery) -> Result<bool> {
-    let is_pending = |status| matches!(status, Some(FileStatus::Undelivered { .. }));
-    // Most tables need no request.
-    if !is_pending(delivery.status(&OwnGrant::default())) {
-        return Ok(false);
-    }
-    let grant = own_grant(service, contract, name).await?;
-    Ok(is_pending(
-        file_status(service, contract, name, delivery, &grant).await?,
-    ))
-}
-
-async fn file_status(
+pub(super) async fn is_undelivered(
     service: &Service,
     contract: &str,
     name: &str,
     delivery: &Delivery,
-    grant: &OwnGrant,
-) -> Result<Option<FileStatus>> {
-    let status = delivery.status(grant);
-    if let Some(FileStatus::Undelivered { time }) = status
-        && catalog::was_read_since(service, contract, name, time).await?
-    {
-        return Ok(Some(FileStatus::Delivered { time }));
+    opened: &OpenedFiles,
+) -> Result<bool> {
+    let is_by_hand = |grant: &OwnGrant| matches!(delivery.status(grant), Some(FileStatus::DeliveredByOwner { .. }));
+    // Most tables need no request.
+    Ok(is_by_hand(&OwnGrant::default())
+        && is_by_hand(&own_grant(service, contract, name).await?)
+        && !is_read(service, contract, name, delivery, opened).await?)
+}
+
+/// Returns whether a clean room has read the latest file that this web UI encrypted.
+async fn is_read(
+    service: &Service,
+    contract: &str,
+    name: &str,
+    delivery: &Delivery,
+    opened: &OpenedFiles,
+) -> Result<bool> {
+    if let Some(is_last) = delivery.current_id().and_then(|id| opened.is_last(name, &id)) {
+        return Ok(is_last);
     }
-    Ok(status)
+    // Without a report, an answer proves that the file was read only if its key opens no other file.
+    let time = delivery.current().and_then(|file| delivery.files.time_of(&file));
+    Ok(match time.filter(|_| !delivery.shares_key()) {
+        Some(time) => catalog::was_read_since(service, contract, name, time).await?,
+        None => false,
+    })
 }
 
 /// A file that the viewer has chosen to replace a table's data, and whose key has not been stored.

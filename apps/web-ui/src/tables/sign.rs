@@ -64,6 +64,10 @@ impl NewVersion<'_> {
     pub(super) async fn replace(&self, session: &Session) -> Result<(), Failure> {
         let may_be_stored = &AtomicBool::new(false);
         let signing = session.signed(|service| async move {
+            // The current grant covers the file already. A team portal still authorises and logs the replacement.
+            if self.version.shares_key {
+                return Ok(());
+            }
             let grant = self.upload(&service).await?;
             self.store(&grant, may_be_stored, &service).await?;
             // Do not restore consent here for a team portal user. Giving consent requires a different role and possibly
@@ -116,7 +120,10 @@ impl NewVersion<'_> {
         let stored = with_precondition(Some(self.read_at), storing).await;
         let is_refused = stored.as_ref().is_err_and(|why| !why.is_outcome_unknown());
         may_be_stored.store(!is_refused, Ordering::Relaxed);
-        stored.map(drop)
+        self.delivery
+            .remember_key(self.version, service, self.contract, &stored?)
+            .await;
+        Ok(())
     }
 
     /// Deletes the files that no clean room can need any longer.

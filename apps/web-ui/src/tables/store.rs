@@ -1,8 +1,9 @@
 //! Stores tables as encrypted files, whose keys are released only to clean rooms.
 //!
-//! Each version has its own key and file. The secret in the service switches atomically from one key to the next, and a
-//! sidecar uses whichever file its key decrypts. No key is retained on this machine. If the owner delivers the files by
-//! hand, clean rooms cannot open any version between the switch and the delivery of the new file.
+//! A version normally has its own key. The secret in the service switches atomically from one key to the next, and a
+//! sidecar uses whichever file its key decrypts. If the owner delivers the files by hand, that switch would stop all
+//! questions until the delivery, so the version is encrypted for the current key instead. That needs only the public
+//! key. No private key is retained on this machine.
 
 use std::{
     fs,
@@ -15,11 +16,11 @@ use std::{
 use agent::{Agent, Failure};
 use crypto::{
     Zeroizing,
-    age::{Encryptor, Identity},
+    age::{Decryptor, Encryptor, Identity, Recipient},
     dataset::{DataLabel, GrantedFiles},
 };
 use owner_services::{Grant, StoredFile};
-use tabular::{FileError, Table, TableWarning, convert, convert_leaving_out};
+use tabular::{ConversionSummary, FileError, Table, convert, convert_leaving_out};
 
 use super::uploads::PendingUpload;
 
@@ -32,6 +33,8 @@ pub(super) struct Store {
     name: String,
     /// Common prefix of the table's file names.
     prefix: String,
+    /// The key that clean rooms already receive, if the next version is to be opened with it.
+    pub(super) reused_key: Option<Recipient>,
 }
 
 /// A newly encrypted version of a table, whose key has not been shared yet.
@@ -40,11 +43,16 @@ pub(super) struct Version {
     pub(super) file: PathBuf,
     /// The file's name, which no other version has.
     pub(super) name: String,
+    /// The ID by which clean rooms report that they have opened the file.
+    pub(super) id: String,
+    /// Whether the key that clean rooms already receive opens the file, so that `key_file` is not released.
+    pub(super) shares_key: bool,
+    pub(super) public_key: Recipient,
     /// The key to release to clean rooms. It decrypts only this version.
     key_file: Zeroizing<String>,
     granted: GrantedFiles,
-    /// Warnings about the rows, for the table's owner.
-    pub(super) warnings: Vec<TableWarning>,
+    /// The import report, for the table's owner.
+    pub(super) report: ConversionSummary,
 }
 
 impl Version {
@@ -70,6 +78,7 @@ impl Store {
             },
             name: name.to_owned(),
             prefix: format!("{name}.{}.", mark.get(..8).unwrap_or_default()),
+            reused_key: None,
         })
     }
 
@@ -90,11 +99,8 @@ impl Store {
             .permissions(fs::Permissions::from_mode(0o644))
             .tempfile_in(&self.folder)
             .map_err(FileError::Write)?;
-        let output = Encryptor::labelled(
-            &[key.recipient()],
-            &label.to_bytes(),
-            io::BufWriter::new(begun.as_file()),
-        );
+        let recipients: Vec<Recipient> = self.reused_key.into_iter().chain([key.recipient()]).collect();
+        let output = Encryptor::labelled(&recipients, &label.to_bytes(), io::BufWriter::new(begun.as_file()));
         let mut output = output.map_err(|why| FileError::Write(why.into()))?;
         let converted = if leaves_out {
             convert_leaving_out(table, source, &mut output)?
@@ -111,6 +117,7 @@ impl Store {
             left_out = converted.left_out,
             "encrypted a table"
         );
+        let id = file_id(begun.path(), &key).map_err(FileError::Write)?;
         let name = format!("{}{number}{FILE_SUFFIX}", self.prefix);
         let path = self.path_of(&name);
         begun
@@ -126,9 +133,12 @@ impl Store {
         Ok(Version {
             file: path,
             name,
+            id,
+            shares_key: self.reused_key.is_some(),
+            public_key: key.recipient(),
             key_file,
             granted,
-            warnings: converted.warnings,
+            report: converted,
         })
     }
 
@@ -182,7 +192,7 @@ impl Store {
     }
 
     /// Deletes all of the table's files except `file`. A failed deletion is retried after the next version, and is
-    /// harmless because the file's key no longer exists.
+    /// harmless because the file is encrypted.
     pub(super) fn keep_only(&self, file: Option<&Path>) {
         for (_, path) in self.files().unwrap_or_default() {
             if file != Some(path.as_path())
@@ -194,11 +204,19 @@ impl Store {
     }
 }
 
+/// Returns the ID that a sidecar gives to an encrypted file.
+fn file_id(path: &Path, key: &Identity) -> io::Result<String> {
+    let file = fs::File::open(path)?;
+    let length = file.metadata()?.len();
+    let parts = Decryptor::new(std::slice::from_ref(key), file)?.parts(length);
+    Ok(hex::encode(parts.ok_or(io::ErrorKind::UnexpectedEof)?.id()))
+}
+
 #[cfg(test)]
 pub(super) mod tests {
     use std::io::Read as _;
 
-    use crypto::{age::Decryptor, dataset::DataGrant};
+    use crypto::dataset::DataGrant;
     use serde_json::json;
 
     use super::*;
@@ -219,6 +237,7 @@ pub(super) mod tests {
             folder: folder.path().to_owned(),
             name: "patients".into(),
             prefix: "patients.0a1b2c3d.".into(),
+            reused_key: None,
         };
         let others = folder.path().join("patients.ffffffff.1.age");
         fs::write(&others, "of somebody else").unwrap();
@@ -248,6 +267,18 @@ pub(super) mod tests {
         );
         assert_eq!(opened(&second, &first), None);
         assert_eq!(store.path_of(&store.latest().unwrap()), second.file);
+
+        let reusing = Store {
+            reused_key: Some(first.public_key),
+            ..store.clone()
+        };
+        let third = reusing
+            .add(&table(), &pending_upload(folder.path(), rows), false)
+            .unwrap();
+        let grant = DataGrant::read(&first.grant(None).unwrap()).unwrap();
+        assert_eq!(file_id(&third.file, &grant.keys[0]).unwrap(), third.id);
+        assert!(third.shares_key && third.id != first.id);
+
         store.keep_only(Some(&second.file));
         assert!(!first.file.exists() && second.file.exists() && others.exists());
     }
@@ -259,6 +290,7 @@ pub(super) mod tests {
             folder: folder.path().to_owned(),
             name: "patients".into(),
             prefix: "patients.0a1b2c3d.".into(),
+            reused_key: None,
         };
         let refused = store.add(
             &table(),

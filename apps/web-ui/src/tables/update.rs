@@ -81,7 +81,7 @@ async fn use_file(
     let attempt = file.begin_attempt();
     let reject = |problem: Problem| {
         files.remove(&file.id);
-        found.page(visit, files, contract, Some(problem), &[])
+        found.page(visit, files, contract, Some(problem), None)
     };
     let mut host = HostPermission::read(visit.service(), contract).await?;
     if let Err(why) = host.choose(&file.host_choice) {
@@ -91,7 +91,14 @@ async fn use_file(
         return reject(Problem::new(KEY_WOULD_MOVE)).await;
     }
     let changing = files.changing.lock().await;
-    let delivery = found.delivery(visit, contract)?;
+    let mut delivery = found.delivery(visit, contract)?;
+    // The permission for trusted hosts is stored with the key, so changing it needs a new key.
+    let secret = found.secret_id();
+    let service = visit.service();
+    let was_allowed = host.is_offered() && service.trusted_host_secrets(contract).await?.contains(&secret);
+    if found.0.is_allowed && host.is_allowed == was_allowed {
+        delivery.files.reused_key = delivery.reusable_key(service, contract, &secret).await?;
+    }
     let version = match encrypt_file(&delivery, found.0.table.clone(), file, file.leaves_out).await? {
         Ok(version) => version,
         Err(problem) => return reject(problem).await,
@@ -115,17 +122,10 @@ async fn use_file(
     }
     attempt.end(problem.clone());
     drop(changing);
-    if problem.is_none() && version.warnings.is_empty() {
-        return Ok(redirect_to(&table_url(contract, name)));
-    }
-    let warnings = if problem.is_none() {
-        version.warnings.as_slice()
-    } else {
-        &[]
-    };
+    let report = problem.is_none().then_some(&version.report);
     let found = LoadedTable::read(visit, contract, name).await?;
     found
-        .page(visit, files, contract, problem.map(Problem::new), warnings)
+        .page(visit, files, contract, problem.map(Problem::new), report)
         .await
 }
 
@@ -146,8 +146,9 @@ pub(super) async fn take_back(
         .await?;
     files.remove_replacements(&contract, &name);
     let _one = files.changing.lock().await;
-    // A colleague may have restored the table in the meantime.
-    if !visit.service().secrets(&contract).await?.contains(&found.secret_id()) {
+    // A colleague may have restored the table in the meantime, and the contract's next version may use the same files.
+    let is_replaced = visit.service().contract_terms(&contract).await?.replaced_by.is_some();
+    if !is_replaced && !visit.service().secrets(&contract).await?.contains(&found.secret_id()) {
         found.delivery(&visit, &contract)?.delete_all().await;
     }
     Ok(redirect_to(&table_url(&contract, &name)))

@@ -185,6 +185,11 @@ impl Plan {
             let is_refused = dry_run::check(&mut plan.entries, wanted, &present, service).await?;
             // The dry run can also fail because another member proposed the same entry after the state was read.
             if !is_refused || attempt == MAX_ATTEMPTS || service.proposals().await? == before {
+                for entry in &mut plan.entries {
+                    entry
+                        .findings
+                        .extend(crate::check::check_replacements(&entry.actions, service).await?);
+                }
                 plan.earlier_proposals = before.into_iter().map(|proposal| proposal.id).collect();
                 return Ok((plan, present));
             }

@@ -2,12 +2,15 @@
 //!
 //! Files use the age format, so other tools can read and write them. A folder is encrypted as a tar archive.
 
+mod catalog;
 mod copy;
 mod decrypt;
 mod encrypt;
 mod folder;
 mod grant;
+mod join_key;
 mod kek_options;
+mod publish;
 mod record;
 mod services;
 mod setup;
@@ -143,7 +146,7 @@ pub(crate) enum DataCommand {
     Grant(Box<grant::GrantArgs>),
     /// Alias for `cgs table publish`
     #[command(hide = true)]
-    Sign(Box<table::SignArgs>),
+    Sign(Box<publish::SignArgs>),
     /// Decrypt data inside a clean room, using a key from the sidecar
     ///
     /// Specify the data as OWNER/NAME, where OWNER is the member that granted access and NAME is the name
@@ -160,7 +163,7 @@ pub(crate) enum DataCommand {
 /// Subcommands of `cgs table`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum TableCommand {
-    /// Generate a table description from a CSV or TSV file
+    /// Generate a table description from a CSV, Excel or Parquet file
     ///
     /// The table description tells the query engine which column identifies a person and which values the
     /// other columns can contain. A text value is listed only if at least 20 people have it. A column's
@@ -172,6 +175,7 @@ pub(crate) enum TableCommand {
     ///
     ///   cgs table describe claims.csv > claims.json
     ///   cgs table describe visits.csv --person patient_id > visits.json
+    ///   cgs table describe orders.xlsx --sheet Orders --contract study > orders.json
     ///   cgs table describe claims.csv --data birch/claims --budget "privacy of people" > claims.json
     #[command(verbatim_doc_comment)]
     Describe(table::DescribeArgs),
@@ -185,17 +189,48 @@ pub(crate) enum TableCommand {
     /// Clean rooms accept the file you most recently encrypted with this description, and later files
     /// encrypted for this contract with --contract. They reject all other files.
     ///
+    /// To add values, larger ranges or columns to a published table, encrypt a file with the wider
+    /// description and publish it under the same name. Approved analyses keep their groups.
+    ///
     ///   cgs table publish study claims.json --key data.key
     #[command(verbatim_doc_comment)]
-    Publish(Box<table::SignArgs>),
+    Publish(Box<publish::SignArgs>),
+    /// List a contract's tables, with the digest of each version of their descriptions
+    ///
+    /// An analysis reads the first version of a table, unless its `tables` field maps the table's name to
+    /// the digest of another version.
+    ///
+    ///   cgs table list study
+    #[command(verbatim_doc_comment)]
+    List(catalog::ListArgs),
+    /// Carry your tables and approved analyses over to the next version of a contract
+    ///
+    /// Signs your tables again under the new contract, with the same descriptions, files and keys, and
+    /// approves each analysis that you approved before. Every party runs this command once. Withdrawn
+    /// tables and paused analyses are left out.
+    ///
+    ///   cgs table carry-over study-2 --dry-run
+    ///   cgs table carry-over study-2
+    #[command(verbatim_doc_comment)]
+    CarryOver(catalog::CarryOverArgs),
 }
 
 pub(crate) async fn run_table(verb: TableCommand, context: &Context) -> Result {
     match verb {
         TableCommand::Describe(args) => table::describe(args, context).await,
+        TableCommand::List(args) => {
+            context
+                .online(async |session| catalog::list(&args, session, context).await)
+                .await
+        }
+        TableCommand::CarryOver(args) => {
+            context
+                .online(async |session| catalog::carry_over(&args, session, context).await)
+                .await
+        }
         TableCommand::Publish(args) => {
             context
-                .online(async |session| table::sign(*args, session, context).await)
+                .online(async |session| publish::sign(*args, session, context).await)
                 .await
         }
     }

@@ -2,8 +2,9 @@
 //! and Azure's tools, or for the built-in query engine.
 
 use askama::filters::Safe;
-use attestation::EvidenceKind;
+use attestation::{EvidenceKind, TrustedOperator};
 use client::{Action, ContractState};
+use crypto::PublicKey;
 use deployment::{
     Files, GenerateInput, GeneratedDeployment, Release, ReleaseError,
     answers::{self, ReleaseImages},
@@ -70,6 +71,28 @@ pub(super) async fn actions(fields: &ProposalFields, visit: &PageContext) -> Res
         return Err(ProposeError::input("Choose a template, a policy or both."));
     }
     Ok(actions)
+}
+
+/// Returns the actions that admit a trusted host to a contract, given its operator's name and public key.
+pub(super) async fn trusted_host_actions(
+    fields: &ProposalFields,
+    visit: &PageContext,
+) -> Result<Vec<Action>, ProposeError> {
+    let contract = fields.required("of", "a contract")?;
+    let name = fields.required("operator", "the operator's name")?;
+    let pem = fields
+        .contents()
+        .next()
+        .and_then(|(_, content)| std::str::from_utf8(content).ok());
+    let key = pem.and_then(|pem| PublicKey::from_pem(pem).ok()).ok_or_else(|| {
+        let file = fields.file_name();
+        ProposeError::input(format!(
+            "{file} is not a public key. Choose the operator's file that ends in .pub."
+        ))
+    })?;
+    let mut chosen = UploadedDeployment::default();
+    chosen.merge_change(PolicyChange::for_trusted_host(&TrustedOperator::new(&key, &name)));
+    Ok(chosen.actions(&contract, visit.service().policy(&contract).await?.claims))
 }
 
 /// Returns whether this build knows the container images for the query engine's clean room.
@@ -220,7 +243,13 @@ pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageCont
         named.filter_map(|action| action.args.as_ref())
     };
     let spec = arguments("set_deployment_spec").next();
-    let contract = spec.or_else(|| arguments("set_clean_room_policy").next());
+    // A trusted host runs no deployment that could be checked.
+    let is_deployed = |change: &&Value| {
+        change
+            .get("claims")
+            .is_none_or(|claims| claims.get(TrustedOperator::CLAIM).is_none())
+    };
+    let contract = spec.or_else(|| arguments("set_clean_room_policy").find(is_deployed));
     let Some(contract) = contract.and_then(|arguments| arguments.text("contractId")) else {
         return Ok(None);
     };

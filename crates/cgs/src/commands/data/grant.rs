@@ -109,12 +109,23 @@ impl GrantArgs {
         }
     }
 
+    /// Sets whether the grant replaces an existing grant even if that has another key.
+    pub(super) fn replacing(self, replace: bool) -> Self {
+        Self { replace, ..self }
+    }
+
     /// Determines which files the grant covers, without changing anything. `table` is the table description, if the
-    /// data is a table.
-    pub(super) async fn prepare(&self, table: Option<&Table>, context: &Context) -> Result<PreparedGrant> {
+    /// data is a table. `replaced` lists the contracts from which the contract has inherited the table.
+    pub(super) async fn prepare(
+        &self,
+        table: Option<&Table>,
+        replaced: &[String],
+        context: &Context,
+    ) -> Result<PreparedGrant> {
         let (keys, key_file) = self.key.read_with_text(context)?;
         let keys: Arc<[Identity]> = keys.into();
-        let record = KeyRecord::load(&self.key.key);
+        let mut record = KeyRecord::load(&self.key.key);
+        record.inherit(replaced, &self.name);
         let table = table.map(|table| TableGrant {
             name: self.name.clone(),
             since: TableGrant::NO_FILE,
@@ -172,7 +183,11 @@ impl GrantArgs {
 pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) -> Result {
     let GrantArgs { contract, name, .. } = args;
     let table = signed_table::signed_description(contract, name, session).await?;
-    let grant = args.prepare(table.as_ref(), context).await?;
+    let replaced = match table {
+        Some(_) => workflows::tables::replaced_contracts(session, contract).await?,
+        None => Vec::new(),
+    };
+    let grant = args.prepare(table.as_ref(), &replaced, context).await?;
     if grant.lacks_file() {
         return Err(usage!(
             "no file of the table {name} has been encrypted on this machine with the description published in \
@@ -459,6 +474,7 @@ async fn store(data: &GrantedData<'_>, services: &ChosenServices, session: &Sess
         .record
         .granted(contract, name)
         .into_iter()
+        .chain(data.record.inherited().iter().cloned())
         .chain([GrantedFiles::Any])
     {
         match put(&DataGrant::write(key_file, &earlier), false).await {

@@ -48,6 +48,9 @@ pub(super) struct KeyRecord {
     /// here, so that a kind of service from a later cgs version does not make the whole record unreadable.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     services: BTreeMap<String, Value>,
+    /// The grants that [`Self::inherit`] has set aside.
+    #[serde(skip)]
+    inherited: Vec<GrantedFiles>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -131,6 +134,19 @@ impl KeyRecord {
         if self.tables.len() > MAX_NAMES {
             self.tables.remove(0);
         }
+    }
+
+    /// Sets aside the grants of `name` to replaced contracts, which have ended and so do not compete for its files.
+    pub(super) fn inherit(&mut self, replaced: &[String], name: &str) {
+        for contract in replaced {
+            self.inherited.extend(self.granted(contract, name));
+            self.granted.remove(&grant_id(contract, name));
+        }
+    }
+
+    /// Returns the grants that the contract may have inherited from the contracts that it replaced.
+    pub(super) fn inherited(&self) -> &[GrantedFiles] {
+        &self.inherited
     }
 
     /// Returns the names of the encrypted files, newest first.
@@ -248,7 +264,8 @@ impl KeyRecord {
     pub(super) fn was_in_service(&self, keys: &[Identity]) -> bool {
         // Older cgs versions record no fingerprints, and always store the key in the service.
         let is_legacy = self.in_service.is_empty() && self.in_key_service.is_empty();
-        (is_legacy && !self.granted.is_empty()) || !self.in_service.is_disjoint(&fingerprints(keys))
+        (is_legacy && !(self.granted.is_empty() && self.inherited.is_empty()))
+            || !self.in_service.is_disjoint(&fingerprints(keys))
     }
 
     /// Returns whether one of `keys` has been granted through a key service.

@@ -7,33 +7,30 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::ClientError;
 use crypto::shell_path;
 use serde_json::{Value, json};
 use tabular::{
-    ConversionSummary, FileError, Guess, PUBLICATION_NOTICE, Table, TableWarning, convert, convert_leaving_out, guess,
+    ContractKey, ConversionSummary, FileError, Guess, KeyHints, PUBLICATION_NOTICE, Source, Table, TableWarning,
+    convert, convert_leaving_out, guess_with_hints,
 };
-use workflows::tables::{NewTable, Progress as TableProgress};
+use workflows::tables::DEFAULT_BUDGET;
 
-use super::{
-    IoLocation, KeyOption, Progress, grant::GrantArgs, record::file_time, services::ServiceOptions,
-    signed_table::data_name,
-};
+use super::{IoLocation, Progress, join_key};
 use crate::{
-    context::{Context, Session},
+    context::Context,
     error::{CliError, Result, usage},
-    support::{files, members::MemberDirectory, new_file::InterruptibleWork},
+    support::{files, new_file::InterruptibleWork},
 };
 
-/// The budget name in a generated table description, which the owner can change.
-const DEFAULT_BUDGET: &str = "privacy of people";
 /// Maximum number of candidates for the person column to list in an error.
 const MAX_CANDIDATES: usize = 10;
+/// Maximum number of bytes from a pipe that are kept in memory, so that the import report can read them a second time.
+const MAX_RECORDED_BYTES: usize = 64 << 20;
 
 /// Arguments of `cgs table describe`.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(crate) struct DescribeArgs {
-    /// CSV or tab-separated file; use `-` to read from standard input
+    /// CSV file (also tab-separated or gzipped), .xlsx workbook or Parquet file; use `-` to read from standard input
     file: PathBuf,
     /// Owner and name of the table. OWNER is your member name [default: your profile name as OWNER and the file name as
     /// NAME]
@@ -45,9 +42,31 @@ pub(crate) struct DescribeArgs {
     /// Column that identifies a person [default: the only plausible column]
     #[arg(long, value_name = "COLUMN")]
     person: Option<String>,
+    /// Follow the person column and matching rules of this contract's first table, so that the tables can be joined
+    #[arg(long, value_name = "CONTRACT")]
+    contract: Option<String>,
+    /// Treat the person column as phone numbers, which are from this country unless they have a calling code
+    #[arg(long, value_name = "COUNTRY_CODE")]
+    region: Option<String>,
+    /// Sheet of the workbook to read [default: the first large visible sheet]
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+    /// Character encoding of a text file, such as windows-1250 [default: UTF-8 or UTF-16, otherwise Windows-1252]
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<String>,
+    /// Take a column's choices from a public code list, which is a text file with one code per line; can be repeated
+    #[arg(long, value_name = "COLUMN=FILE", value_parser = parse_code_list)]
+    choices: Vec<(String, PathBuf)>,
 }
 
-/// Infers a table description from a data file and prints it.
+fn parse_code_list(text: &str) -> std::result::Result<(String, PathBuf), &'static str> {
+    let (column, file) = text
+        .split_once('=')
+        .ok_or("use the form COLUMN=FILE, such as icd=codes.txt")?;
+    Ok((column.to_owned(), file.into()))
+}
+
+/// Infers a table description from a data file and prints it, along with the import report for that description.
 pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     let from = IoLocation::from_path(&args.file, "standard input");
     let data = match &args.data {
@@ -59,29 +78,34 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
         ),
     };
     let place = from.clone();
-    let person = args.person.clone();
-    let found = InterruptibleWork::run(move |work| {
-        let read = |source: &mut dyn Read, total| {
-            let mut progress = Progress::new(total, work);
-            // Read the whole file. Its last rows may contain later dates or new values, which a description inferred
-            // from a sample would reject.
-            let found = guess(ProgressReader::new(source, &mut progress), u64::MAX, person.as_deref());
-            progress.end();
-            found.map_err(|why| to_cli_error(why, &place, &place))
-        };
-        match &place {
-            IoLocation::Stream(_) => read(&mut io::stdin().lock(), None),
-            IoLocation::File(path) => {
-                let mut file = File::open(path).map_err(place.error_mapper())?;
-                let total = file.metadata().map_err(place.error_mapper())?.len();
-                read(&mut file, Some(total))
-            }
-        }
-    })
-    .await?;
+    let declared = match &args.contract {
+        Some(contract) => join_key::declared(contract, context).await?,
+        None => None,
+    };
+    let options = args.clone();
+    let followed = declared.clone();
+    let (mut found, recorded) =
+        InterruptibleWork::run(move |work| infer_description(&place, &options, followed.as_ref(), work)).await?;
+    for (column, file) in &args.choices {
+        use_code_list(&mut found, column, file)?;
+    }
     let table = found.table(&data, &args.budget);
     let table = table.ok_or_else(|| unknown_person_error(&found, &from))?;
-    warn(&found.warnings(), context);
+    if !args.choices.is_empty() || args.region.is_some() {
+        table.check().map_err(|why| usage!("{why}"))?;
+    }
+    let place = from.clone();
+    let proposed = table.clone();
+    match InterruptibleWork::run(move |work| dry_run(&proposed, &place, recorded, work)).await? {
+        Ok(report) => print_report(&report.with_warnings(found.warnings()), context),
+        Err(why) => {
+            warn(&found.warnings(), context);
+            context.note(format!("warning: there is no import report: {why}"));
+        }
+    }
+    if let Some(conflict) = declared.and_then(|declared| declared.check(&table.person.key())) {
+        context.note(format!("warning: {conflict}"));
+    }
     let guessed = if found.is_person_guessed {
         " (this is a guess; confirm or change it with --person COLUMN)"
     } else {
@@ -98,6 +122,104 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
         table.person.header()
     ));
     Ok(context.output.json(&table.to_document())?)
+}
+
+/// The means of reading a table's source a second time.
+enum Recorded {
+    File(PathBuf),
+    /// The bytes that came from a pipe, or `None` if there were too many.
+    Pipe(Option<Vec<u8>>),
+}
+
+/// Reads the whole source and proposes a description. The last rows may contain later dates or new values, which a
+/// description inferred from a sample would not cover.
+fn infer_description(
+    from: &IoLocation,
+    args: &DescribeArgs,
+    contract: Option<&ContractKey>,
+    work: &InterruptibleWork,
+) -> Result<(Guess, Recorded)> {
+    let region = args.region.as_deref().map(str::to_uppercase);
+    let hints = KeyHints {
+        person: args.person.as_deref(),
+        region: region.as_deref(),
+        contract,
+    };
+    let read = |source: Source<'_>, total| {
+        let source = source
+            .with_sheet(args.sheet.clone())
+            .with_encoding(args.encoding.clone());
+        let found = with_progress(source, total, work, |source| guess_with_hints(source, u64::MAX, hints));
+        found.map_err(|why| to_cli_error(why, from, from))
+    };
+    let source: Box<dyn Read> = match from {
+        IoLocation::Stream(_) => Box::new(io::stdin().lock()),
+        IoLocation::File(path) => {
+            let file = File::open(path).map_err(from.error_mapper())?;
+            let metadata = file.metadata().map_err(from.error_mapper())?;
+            if metadata.is_file() {
+                return Ok((
+                    read(Source::file(file), Some(metadata.len()))?,
+                    Recorded::File(path.clone()),
+                ));
+            }
+            Box::new(file)
+        }
+    };
+    let mut pipe = RecordingReader {
+        source,
+        bytes: Some(Vec::new()),
+    };
+    Ok((read(Source::from(&mut pipe), None)?, Recorded::Pipe(pipe.bytes)))
+}
+
+/// Converts the source without writing it anywhere. Returns the import report, or the reason why there is none.
+fn dry_run(
+    table: &Table,
+    from: &IoLocation,
+    recorded: Recorded,
+    work: &InterruptibleWork,
+) -> Result<std::result::Result<ConversionSummary, String>> {
+    if let Err(why) = table.check() {
+        return Ok(Err(why.to_string()));
+    }
+    let converted = match recorded {
+        Recorded::File(path) => {
+            let file = File::open(path).map_err(from.error_mapper())?;
+            let total = file.metadata().map_err(from.error_mapper())?.len();
+            with_progress(Source::file(file), Some(total), work, |source| {
+                convert_leaving_out(table, source, io::sink())
+            })
+        }
+        Recorded::Pipe(Some(bytes)) => convert_leaving_out(table, bytes.as_slice(), io::sink()),
+        Recorded::Pipe(None) => {
+            return Ok(Err(format!(
+                "{from} is too large to read twice. Specify a file instead, or read the report that `cgs data encrypt` \
+                 prints"
+            )));
+        }
+    };
+    match converted {
+        Err(FileError::Read(why)) => Err(from.error_mapper()(why)),
+        converted => Ok(converted.map_err(|why| why.to_string())),
+    }
+}
+
+/// Replaces the proposal for a column with the choices in a code list.
+fn use_code_list(found: &mut Guess, column: &str, file: &Path) -> Result {
+    let mut columns = found.columns.iter_mut().enumerate();
+    match columns.find(|(_, inferred)| inferred.name == column || inferred.header == column) {
+        Some((at, _)) if Some(at) == found.person => Err(usage!(
+            "--choices: {column:?} identifies the person, so it cannot have choices"
+        )),
+        Some((_, inferred)) => {
+            inferred.use_code_list(&files::text(file)?);
+            Ok(())
+        }
+        None => Err(usage!(
+            "--choices: the table has no column {column:?}. Enter the name as it appears in the header row"
+        )),
+    }
 }
 
 /// Derives a table name from a file name, for example `claims` from `claims 2025.csv`.
@@ -132,114 +254,16 @@ fn unknown_person_error(found: &Guess, from: &IoLocation) -> CliError {
     )
 }
 
-/// Prints warnings about a file and its description.
-pub(super) fn warn(warnings: &[TableWarning], context: &Context) {
+/// Prints an import report to standard error.
+pub(super) fn print_report(report: &ConversionSummary, context: &Context) {
+    context.note(report);
+    warn(&report.warnings, context);
+}
+
+fn warn(warnings: &[TableWarning], context: &Context) {
     for warning in warnings {
         context.note(format!("warning: {warning}"));
     }
-}
-
-/// Arguments of `cgs table publish`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct SignArgs {
-    /// Contract ID
-    contract: String,
-    /// Table description generated by `cgs table describe`
-    table: PathBuf,
-    #[command(flatten)]
-    key: KeyOption,
-    /// Encrypted file for clean rooms to read [default: the newest file encrypted on this machine with this
-    /// description]
-    #[arg(long, value_name = "FILE")]
-    since: Option<PathBuf>,
-    #[command(flatten)]
-    services: ServiceOptions,
-}
-
-/// Signs a table as its owner: proposes the table description, stores the data key and accepts the proposal.
-pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -> Result {
-    let SignArgs {
-        contract,
-        table: file,
-        key,
-        since,
-        services,
-    } = args;
-    let table = read(&file)?;
-    let name = data_name(&table);
-    session.require_accepted(&contract).await?;
-    let me = session.me().ok_or(ClientError::NoIdentity)?;
-    check_owner(&table, me, &MemberDirectory::new(session.members().await?))?;
-    check_budget(&table, &contract, session).await?;
-    let new = NewTable::new(&contract, name, me, &table);
-    let progress = new.progress(session).await?;
-    if let TableProgress::Taken(why) = &progress {
-        return Err(usage!("{why} Choose a different table name in {}", file.display()));
-    }
-    let granting = GrantArgs::for_signing(&contract, name, key, since, services);
-    let grant = granting.prepare(Some(&table), context).await?;
-    let services = granting.choose_services(&grant, session, context).await?;
-    context.note(PUBLICATION_NOTICE);
-    let proposal = new.propose(progress, session).await?;
-    let id = granting.store(&grant, &services, session, context).await?;
-    if let Some(proposal) = proposal {
-        new.accept(&proposal, session).await?;
-    }
-    if grant.lacks_file() {
-        context.remark(&format!(
-            "warning: clean rooms cannot read {name} yet, because no file has been encrypted on this machine with \
-             this description. To encrypt one, run: cgs data encrypt FILE --table {} --contract {contract}\nor, to \
-             grant a file that is already encrypted: cgs data grant {contract} {name} --since FILE",
-            shell_path(&file)
-        ));
-    }
-    let document = workflows::tables::document(&contract, name);
-    let granted = grant
-        .table_file()
-        .map(|file| format!(" for the file encrypted at {}", file_time(file)));
-    let granted = granted.unwrap_or_default();
-    let mut value = json!({ "document": document, "secretId": id, "table": name });
-    files::extend(&mut value, "", services.to_json());
-    context.show(&value, || {
-        context.complete(&format!(
-            "published the table {name} in {contract}, and granted its clean rooms the key{granted}{}\nto see the \
-             description you signed, run: cgs user-document show {document}",
-            services.describe()
-        ))
-    })
-}
-
-/// Rejects a table description that specifies a different owner, because clean rooms would look for that owner's data
-/// instead.
-fn check_owner(table: &Table, me: &str, people: &MemberDirectory) -> Result {
-    let owner = table.data.split_once('/').map_or("", |(owner, _)| owner);
-    if people.id(owner).is_ok_and(|id| id == me) {
-        return Ok(());
-    }
-    let own = people.name(me);
-    Err(usage!(
-        "table.data: the owner is {owner:?}, but you are {own:?}. Change the value to {own}/{}",
-        data_name(table)
-    ))
-}
-
-/// Rejects a table description whose budget does not exist in the contract, because the description cannot be changed
-/// after signing.
-async fn check_budget(table: &Table, contract: &str, session: &Session) -> Result {
-    let budgets = session.budgets(contract).await?;
-    if budgets.iter().any(|budget| budget.name == table.budget) {
-        return Ok(());
-    }
-    let names: Vec<String> = budgets.iter().map(|budget| format!("{:?}", budget.name)).collect();
-    let known = if names.is_empty() {
-        "none".to_owned()
-    } else {
-        names.join(", ")
-    };
-    Err(usage!(
-        "table.budget: {contract} has no budget named {:?}. Available budgets: {known}",
-        table.budget
-    ))
 }
 
 pub(super) fn read(file: &Path) -> Result<Table> {
@@ -263,21 +287,16 @@ pub(super) fn write(
     work: &InterruptibleWork,
 ) -> Result<ConversionSummary> {
     let (from, to) = places;
-    let mut progress = match &source {
-        Some(file) => Progress::new(Some(file.metadata().map_err(from.error_mapper())?.len()), work),
-        None => Progress::new(None, work),
-    };
-    let source: Box<dyn Read> = match source {
-        Some(file) => Box::new(file),
-        None => Box::new(io::stdin().lock()),
-    };
-    let source = ProgressReader::new(source, &mut progress);
-    let converted = if conversion.leaves_out {
-        convert_leaving_out(conversion.table, source, output)
-    } else {
-        convert(conversion.table, source, output)
-    };
-    progress.end();
+    let metadata = source.as_ref().map(File::metadata).transpose();
+    let total = metadata.map_err(from.error_mapper())?.map(|metadata| metadata.len());
+    let source = source.map_or_else(|| Source::from(io::stdin().lock()), Source::file);
+    let converted = with_progress(source, total, work, |source| {
+        if conversion.leaves_out {
+            convert_leaving_out(conversion.table, source, output)
+        } else {
+            convert(conversion.table, source, output)
+        }
+    });
     converted.map_err(|why| to_cli_error(why, from, to))
 }
 
@@ -307,34 +326,47 @@ pub(super) fn summarise_counts(converted: &ConversionSummary) -> String {
     text
 }
 
-/// Returns the row counts and warnings of a conversion as JSON.
+/// Returns an import report as JSON.
 pub(super) fn as_json(converted: &ConversionSummary) -> Value {
     json!({
         "rows": converted.rows, "rowsWithoutPerson": converted.without_person, "valuesLeftOut": converted.left_out,
+        "rowsRead": converted.rows_read(), "rowsRepeatingPerson": converted.repeated, "people": converted.people,
+        "isPeopleEstimated": converted.is_people_estimated, "columns": converted.columns,
         "warnings": converted.warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
     })
 }
 
-/// A reader that reports its progress, and fails once the command is interrupted.
-struct ProgressReader<'a, 'b, R> {
+/// A reader that keeps a copy of what it reads, until there are more than [`MAX_RECORDED_BYTES`].
+struct RecordingReader<R> {
     source: R,
-    progress: &'a mut Progress<'b>,
+    bytes: Option<Vec<u8>>,
 }
 
-impl<'a, 'b, R> ProgressReader<'a, 'b, R> {
-    fn new(source: R, progress: &'a mut Progress<'b>) -> Self {
-        Self { source, progress }
-    }
-}
-
-impl<R: Read> Read for ProgressReader<'_, '_, R> {
+impl<R: Read> Read for RecordingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.source.read(buffer)?;
-        self.progress
-            .add(read)
-            .map_err(|_| io::Error::other("the command was interrupted"))?;
+        self.bytes.take_if(|bytes| bytes.len() + read > MAX_RECORDED_BYTES);
+        if let Some(bytes) = &mut self.bytes {
+            bytes.extend_from_slice(buffer.get(..read).unwrap_or_default());
+        }
         Ok(read)
     }
+}
+
+/// Passes `read` a source that reports its progress, and that fails once the command is interrupted.
+fn with_progress<T>(
+    source: Source<'_>,
+    total: Option<u64>,
+    work: &InterruptibleWork,
+    read: impl FnOnce(Source<'_>) -> T,
+) -> T {
+    let mut progress = Progress::new(total, work);
+    let result = read(source.on_progress(|bytes| {
+        let added = progress.add(bytes);
+        added.map_err(|_| io::Error::other("the command was interrupted"))
+    }));
+    progress.end();
+    result
 }
 
 #[cfg(test)]

@@ -1,0 +1,202 @@
+//! The fields of the form for a wider description: the values and ranges of each column, and the columns to add.
+
+use tabular::{Column, Table};
+
+/// The form's fields, which start from the current description widened to what the new file suggests.
+#[derive(Debug)]
+pub(super) struct WiderFields {
+    /// The table's name.
+    pub(super) name: String,
+    current: Table,
+    pub(super) columns: Vec<WiderColumn>,
+}
+
+#[derive(Debug)]
+pub(super) struct WiderColumn {
+    pub(super) name: String,
+    /// Whether the current description lacks the column.
+    pub(super) is_new: bool,
+    /// A new column is included only if the owner selects it, because the owner may have left it out on purpose.
+    pub(super) is_included: bool,
+    column: Column,
+    pub(super) values: FieldValues,
+}
+
+/// A column's allowed values, as they are typed.
+#[derive(Debug)]
+pub(super) enum FieldValues {
+    /// `input` is the type of the HTML input.
+    Range {
+        input: &'static str,
+        least: String,
+        most: String,
+    },
+    /// One value per line.
+    Choices(String),
+}
+
+impl WiderFields {
+    /// `proposed` is the description that the new file would get as a new table. `form` is empty for a new form.
+    pub(super) fn new(name: &str, current: &Table, proposed: &Table, form: &[(String, String)]) -> Self {
+        let header = |name: &str, column: &Column| column.from().unwrap_or(name).to_owned();
+        let mut columns: Vec<(String, Column)> = current.columns.clone().into_iter().collect();
+        for (name, suggested) in &proposed.columns {
+            let same = columns
+                .iter_mut()
+                .find(|(known, column)| header(known, column) == header(name, suggested));
+            match same {
+                Some((_, column)) => column.widen_to(suggested),
+                None if current.columns.contains_key(name) || *name == current.person.column => {}
+                None => columns.push((name.clone(), suggested.clone())),
+            }
+        }
+        let columns = columns.into_iter().map(|(name, column)| {
+            let field = |part: &str| {
+                let wanted = format!("{part}-{name}");
+                form.iter()
+                    .find(|(field, _)| *field == wanted)
+                    .map(|(_, value)| value.trim().to_owned())
+            };
+            let range = |input, least: String, most: String| FieldValues::Range {
+                input,
+                least: field("least").unwrap_or(least),
+                most: field("most").unwrap_or(most),
+            };
+            let values = match &column {
+                Column::Integer { least, most, .. } => range("text", least.to_string(), most.to_string()),
+                Column::Date { least, most, .. } => range("date", least.clone(), most.clone()),
+                Column::Text { choices, .. } => {
+                    FieldValues::Choices(field("choices").unwrap_or_else(|| choices.join("\n")))
+                }
+            };
+            let is_new = !current.columns.contains_key(&name);
+            WiderColumn {
+                is_included: !is_new || field("add").is_some(),
+                name,
+                is_new,
+                column,
+                values,
+            }
+        });
+        Self {
+            name: name.to_owned(),
+            columns: columns.collect(),
+            current: current.clone(),
+        }
+    }
+
+    /// Returns the description that the fields specify.
+    ///
+    /// # Errors
+    /// Returns a user-facing message if the description is invalid or not wider.
+    pub(super) fn table(&self) -> Result<Table, String> {
+        let mut table = self.current.clone();
+        for column in self.columns.iter().filter(|column| column.is_included) {
+            table.columns.insert(column.name.clone(), column.typed()?);
+        }
+        let in_form = |field: &str| {
+            field
+                .trim_start_matches("table.")
+                .replacen("columns.", "The column ", 1)
+        };
+        table
+            .check()
+            .map_err(|why| format!("{}: {}.", in_form(&why.field), why.why))?;
+        let checked = table.check_wider_than(&self.current);
+        checked.map_err(|why| format!("{} {}.", in_form(&why.field), why.why))?;
+        if table == self.current {
+            let why = "The description has not changed. Add a value, extend a range or select a new column. To keep the \
+                 description, replace the file on the table's page instead.";
+            return Err(why.into());
+        }
+        Ok(table)
+    }
+}
+
+impl WiderColumn {
+    fn typed(&self) -> Result<Column, String> {
+        let number = |text: &str| {
+            let name = &self.name;
+            text.parse()
+                .map_err(|_| format!("The range of {name} needs whole numbers, but {text:?} was entered."))
+        };
+        let mut column = self.column.clone();
+        match (&mut column, &self.values) {
+            (
+                Column::Integer { least, most, .. },
+                FieldValues::Range {
+                    least: low, most: high, ..
+                },
+            ) => {
+                *least = number(low)?;
+                *most = number(high)?;
+            }
+            (
+                Column::Date { least, most, .. },
+                FieldValues::Range {
+                    least: first,
+                    most: last,
+                    ..
+                },
+            ) => {
+                least.clone_from(first);
+                most.clone_from(last);
+            }
+            (Column::Text { choices, .. }, FieldValues::Choices(lines)) => {
+                let lines = lines.lines().map(str::trim).filter(|line| !line.is_empty());
+                *choices = lines.map(str::to_owned).collect();
+            }
+            _ => {}
+        }
+        Ok(column)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn table(columns: &Value) -> Table {
+        let person = json!({"column": "email", "kind": "email"});
+        let table =
+            json!({"data": "ada/patients", "budget": "privacy", "person": person, "rows": "one", "columns": columns});
+        Table::from_document(&json!({ "table": table })).unwrap()
+    }
+
+    #[test]
+    fn form_widens_known_columns_and_adds_only_selected_ones() {
+        let years = |most| json!({"type": "integer", "least": 0, "most": most, "from": "Age"});
+        let wards = json!({"type": "text", "choices": ["heart"]});
+        let current = table(&json!({"years": years(100)}));
+        let proposed = table(&json!({"Age": {"type": "integer", "least": 0, "most": 200}, "ward": wards}));
+        let described = |form: &[(&str, &str)]| {
+            let form: Vec<_> = form
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect();
+            WiderFields::new("patients", &current, &proposed, &form).table()
+        };
+        assert_eq!(described(&[]), Ok(table(&json!({"years": years(200)}))));
+        assert_eq!(
+            described(&[
+                ("most-years", "120"),
+                ("add-ward", "yes"),
+                ("choices-ward", "heart\r\n lungs\r\n")
+            ]),
+            Ok(table(
+                &json!({"years": years(120), "ward": {"type": "text", "choices": ["heart", "lungs"]}})
+            ))
+        );
+        assert_eq!(
+            described(&[("most-years", "99")]).unwrap_err(),
+            "The column years must include the range 0 to 100."
+        );
+        assert!(
+            described(&[("most-years", "100")])
+                .unwrap_err()
+                .contains("has not changed")
+        );
+    }
+}

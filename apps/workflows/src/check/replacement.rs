@@ -1,0 +1,72 @@
+//! Warns of the answers that are lost when a contract is replaced. Their key shares are bound to the contract, whereas
+//! their charges carry over to its next version.
+
+use std::collections::BTreeMap;
+
+use client::{Action, QuestionState, ResultState, Service};
+use serde_json::Value;
+
+use super::{ProposalFinding, arguments_of, unless_refused};
+
+/// Maximum number of answers that get a warning of their own.
+const MAX_LISTED: usize = 20;
+
+/// Returns the warnings for the contracts that the actions replace.
+pub(crate) async fn check_replacements(actions: &[Action], service: &Service) -> client::Result<Vec<ProposalFinding>> {
+    let contracts = arguments_of(actions, "set_contract");
+    let replaced: Vec<&str> = contracts
+        .filter_map(|args| args.pointer("/contract/terms/replaces").and_then(Value::as_str))
+        .collect();
+    let mut findings = Vec::new();
+    for contract in replaced {
+        findings.extend(check_replacement(contract, service).await?);
+    }
+    Ok(findings)
+}
+
+/// Returns a warning for each paid answer that replacing `contract` would make unavailable. The answers that nobody can
+/// have saved yet come first.
+///
+/// # Errors
+/// Fails if the service is unreachable or its response is invalid.
+pub async fn check_replacement(contract: &str, service: &Service) -> client::Result<Vec<ProposalFinding>> {
+    let status = unless_refused(service.contract_terms(contract).await)?;
+    if status.is_none_or(|status| status.replaced_by.is_some()) {
+        return Ok(Vec::new());
+    }
+    let questions = unless_refused(service.questions(contract).await)?.unwrap_or_default();
+    let results = unless_refused(service.results(contract).await)?.unwrap_or_default();
+    let reviews: BTreeMap<&str, ResultState> = results
+        .iter()
+        .map(|result| (result.id.as_str(), result.state))
+        .collect();
+    let mut lost = Vec::new();
+    for question in &questions {
+        let (urgency, advice) = match (question.state, reviews.get(question.id.as_str())) {
+            (QuestionState::Begun, _) => (0, "It is still being computed. Wait for it, then review and save it"),
+            (QuestionState::Answered, Some(ResultState::Pending)) => (1, "Review and save it"),
+            (QuestionState::Answered, Some(ResultState::Rejected)) => continue,
+            (QuestionState::Answered, _) => (2, "It is approved. Save it"),
+            _ => continue,
+        };
+        let text = format!(
+            "the paid answer to question {} (analysis {}) will be lost when {contract} is replaced, and its budget \
+             charge is not refunded. {advice} before the parties sign",
+            question.id, question.analysis
+        );
+        lost.push((urgency, text));
+    }
+    lost.sort_by_key(|(urgency, _)| *urgency);
+    let mut findings: Vec<ProposalFinding> = lost
+        .iter()
+        .take(MAX_LISTED)
+        .map(|(_, text)| ProposalFinding::warning(text))
+        .collect();
+    if lost.len() > MAX_LISTED {
+        findings.push(ProposalFinding::warning(format!(
+            "{} paid answers of {contract} will be lost in total. To list them all, run `cgs result list {contract}`",
+            lost.len()
+        )));
+    }
+    Ok(findings)
+}

@@ -1,0 +1,378 @@
+//! Carries a member's tables and approvals of analyses over to the contract that replaced their contract.
+//!
+//! Documents belong to one contract, so each owner signs copies under the new contract. Until then, no question can use
+//! the owner's table there. The keys need no copy, because a contract inherits them, and so the files stay as they are.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::{Approver, ApproverKind, ClientError, ContractState, Service, UserBallot, UserDocument, UserDraft};
+use protocol::{
+    JsonFields as _,
+    terms::{Moment, Terms},
+};
+use serde_json::{Map, Value};
+
+use super::{
+    new_table::{NewTable, Progress, write_and_propose},
+    published::{PublishedTable, TableVersion, find_document, read_terms, replaced_contracts, signing_members},
+};
+use crate::answers::AnalysisText;
+
+/// What one member can still carry over to a contract.
+#[derive(Debug, Clone, Default)]
+pub struct CarryOver {
+    contract: String,
+    member: String,
+    pub tables: Vec<CarriedTable>,
+    pub analyses: Vec<CarriedAnalysis>,
+    /// The documents that cannot be carried over, by ID, each with the reason.
+    pub left_behind: Vec<(String, &'static str)>,
+}
+
+/// One of the member's tables.
+#[derive(Debug, Clone)]
+pub struct CarriedTable {
+    pub name: String,
+    /// The replaced contract in which the table was last published.
+    pub from: String,
+    /// Whether the new contract has no version of the table yet.
+    pub is_new: bool,
+    /// The versions that the new contract lacks, oldest first.
+    pub versions: Vec<TableVersion>,
+}
+
+/// An analysis that the member approved under a replaced contract.
+#[derive(Debug, Clone)]
+pub struct CarriedAnalysis {
+    /// The analysis's ID without its contract.
+    pub name: String,
+    /// ID of the document that was approved.
+    pub from: String,
+    /// ID of the copy.
+    pub document: String,
+    /// The copy's data. It pins each table's description, so that the analysis keeps its meaning even if an owner
+    /// publishes something else under the table's name.
+    pub data: Value,
+    /// Everyone who must approve the copy.
+    pub approvers: Vec<Approver>,
+    /// The copy, if another approver or an earlier attempt has already written it.
+    existing: Option<UserDocument>,
+}
+
+/// The state from which a [`CarryOver`] is computed.
+struct Source<'a> {
+    service: &'a Service,
+    /// The new contract's terms.
+    terms: Terms,
+    /// The new contract's tables.
+    tables: Vec<PublishedTable>,
+    secrets: Vec<String>,
+}
+
+const NO_BUDGET: &str = "the new contract does not have its budget";
+const NAME_TAKEN: &str = "another document in the new contract has its name";
+
+impl CarryOver {
+    /// Determines what `member` can carry over to `contract`. `accepted` must include the accepted documents of that
+    /// contract and of the contracts that it replaced.
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails.
+    pub async fn read(
+        service: &Service,
+        contract: &str,
+        member: &str,
+        accepted: &[&UserDocument],
+    ) -> client::Result<Self> {
+        let mut plan = Self {
+            contract: contract.to_owned(),
+            member: member.to_owned(),
+            ..Self::default()
+        };
+        let terms = read_terms(service, contract).await?;
+        if terms.replaces.is_none() || terms.has_party(member) == Some(false) {
+            return Ok(plan);
+        }
+        let source = Source {
+            service,
+            tables: PublishedTable::all_in(contract, &terms, accepted.iter().copied()),
+            secrets: service.secrets(contract).await?,
+            terms,
+        };
+        // A name counts only in the most recent contract that has it, where it may have been withdrawn.
+        let mut table_names = BTreeSet::new();
+        let mut analysis_names = BTreeSet::new();
+        for replaced in replaced_contracts(service, contract).await? {
+            let terms = read_terms(service, &replaced).await?;
+            let tables = PublishedTable::all_in(&replaced, &terms, accepted.iter().copied());
+            for table in &tables {
+                if table_names.insert(table.name.clone()) && table.owner == member {
+                    plan.add_table(&source, &replaced, table).await?;
+                }
+            }
+            for document in accepted.iter().filter(|document| document.contract_id == replaced) {
+                let name = document
+                    .id
+                    .strip_prefix(&format!("{replaced}."))
+                    .unwrap_or(&document.id);
+                let Some(data) = pinned_copy(&document.data, &tables) else {
+                    continue;
+                };
+                let copy = format!("{contract}.{name}");
+                let is_done = accepted.iter().any(|other| other.id == copy);
+                if analysis_names.insert(name) && !is_done && signing_members(document).contains(&member) {
+                    let analysis = CarriedAnalysis {
+                        name: name.to_owned(),
+                        from: document.id.clone(),
+                        document: copy,
+                        approvers: approvers_under(&source.terms, document),
+                        data,
+                        existing: None,
+                    };
+                    plan.add_analysis(&source, &replaced, analysis).await?;
+                }
+            }
+        }
+        Ok(plan)
+    }
+
+    async fn add_table(&mut self, source: &Source<'_>, from: &str, table: &PublishedTable) -> client::Result<()> {
+        let present = source.tables.iter().find(|present| present.name == table.name);
+        let present: Vec<&TableVersion> = present.into_iter().flat_map(PublishedTable::versions).collect();
+        let is_copy = table
+            .versions()
+            .zip(&present)
+            .all(|(old, new)| old.digest == new.digest);
+        let versions: Vec<TableVersion> = table.versions().skip(present.len()).cloned().collect();
+        // A table that was published anew supersedes the previous one.
+        if !is_copy || versions.is_empty() {
+            return Ok(());
+        }
+        let has_key = source.secrets.contains(&format!("{}_{}", self.member, table.name));
+        let obstacle = if !has_key || !table.is_allowed(source.service, from).await? {
+            "you have withdrawn it"
+        } else if source.terms.budget(&table.first.table.budget).is_none() {
+            NO_BUDGET
+        } else {
+            self.tables.push(CarriedTable {
+                name: table.name.clone(),
+                from: from.to_owned(),
+                is_new: present.is_empty(),
+                versions,
+            });
+            return Ok(());
+        };
+        self.left_behind.push((table.first.document.clone(), obstacle));
+        Ok(())
+    }
+
+    async fn add_analysis(
+        &mut self,
+        source: &Source<'_>,
+        from: &str,
+        mut analysis: CarriedAnalysis,
+    ) -> client::Result<()> {
+        let service = source.service;
+        analysis.existing = find_document(service, &analysis.document).await?;
+        let is_other = |found: &UserDocument| {
+            found.data != analysis.data
+                || found.contract_id != self.contract
+                || found.approvers.as_ref() != Some(&analysis.approvers)
+        };
+        let obstacle = if let Some(obstacle) = analysis.obstacle(&source.terms) {
+            obstacle
+        } else if analysis.existing.as_ref().is_some_and(is_other) {
+            NAME_TAKEN
+        } else if !service
+            .document_consent(from, &analysis.from)
+            .await?
+            .disabled_by
+            .is_empty()
+        {
+            "an approver has paused it"
+        } else {
+            if !analysis.has_vote_of(&self.member, service).await? {
+                self.analyses.push(analysis);
+            }
+            return Ok(());
+        };
+        self.left_behind.push((analysis.from, obstacle));
+        Ok(())
+    }
+
+    /// Returns whether there is nothing to sign.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.tables.is_empty() && self.analyses.is_empty()
+    }
+
+    /// Returns the names of the tables and analyses.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let tables = self.tables.iter().map(|table| table.name.as_str());
+        tables.chain(self.analyses.iter().map(|analysis| analysis.name.as_str()))
+    }
+
+    /// Removes the tables and analyses that are not named in `names`.
+    pub fn keep_only(&mut self, names: &[String]) {
+        self.tables.retain(|table| names.contains(&table.name));
+        self.analyses.retain(|analysis| names.contains(&analysis.name));
+    }
+
+    /// Signs the tables, and approves the analyses. After an error, read the plan again to continue.
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails, or with 409 `TableNameTaken`.
+    pub async fn sign(&self, service: &Service) -> client::Result<()> {
+        for table in &self.tables {
+            for version in &table.versions {
+                let copy = NewTable::copy_of(&self.contract, &table.name, &self.member, version);
+                let progress = copy.progress(service).await?;
+                if let Progress::Taken(why) = progress {
+                    return Err(ClientError::Refused {
+                        status: 409,
+                        code: "TableNameTaken".into(),
+                        message: format!("The table {} cannot be carried over. {why}", table.name),
+                    });
+                }
+                if let Some(proposal) = copy.propose(progress, service).await? {
+                    copy.accept(&proposal, service).await?;
+                }
+            }
+        }
+        for analysis in &self.analyses {
+            let proposal = match &analysis.existing {
+                Some(found) if found.state == ContractState::Proposed => found.proposal_id.clone(),
+                draft => {
+                    let draft = UserDraft {
+                        contract: &self.contract,
+                        data: analysis.data.clone(),
+                        approvers: Some(analysis.approvers.clone()),
+                        version: draft.as_ref().map(|draft| draft.version.as_str()),
+                        ..UserDraft::default()
+                    };
+                    write_and_propose(&analysis.document, &draft, service).await?
+                }
+            };
+            service.decide_user_proposal(&proposal, UserBallot::Accepted).await?;
+        }
+        Ok(())
+    }
+}
+
+impl CarriedAnalysis {
+    /// Returns the reason, if any, why the analysis could never run under these terms.
+    fn obstacle(&self, terms: &Terms) -> Option<&'static str> {
+        let analysis = self.data.get("analysis")?;
+        let members = self
+            .approvers
+            .iter()
+            .filter(|approver| approver.kind == ApproverKind::Member);
+        let askers = analysis.list("askers").iter().filter_map(Value::as_str);
+        let mut involved = members.map(|member| member.id.as_str()).chain(askers);
+        let until = analysis
+            .text("until")
+            .and_then(|until| Moment::try_from(until.to_owned()).ok());
+        if budget_names(&self.data).any(|name| terms.budget(name).is_none()) {
+            Some(NO_BUDGET)
+        } else if involved.any(|id| terms.has_party(id) == Some(false)) {
+            Some("one of its approvers or askers is not a party to the new contract")
+        } else {
+            until.filter(|until| until.0 <= client::now()).map(|_| "it has expired")
+        }
+    }
+
+    async fn has_vote_of(&self, member: &str, service: &Service) -> client::Result<bool> {
+        Ok(match &self.existing {
+            Some(found) if found.state == ContractState::Proposed => {
+                let ballots = service.user_proposal(&found.proposal_id).await?.ballots;
+                ballots.iter().any(|ballot| ballot.approver_id == member)
+            }
+            found => found
+                .as_ref()
+                .is_some_and(|found| found.state == ContractState::Accepted),
+        })
+    }
+}
+
+fn budget_names(data: &Value) -> impl Iterator<Item = &String> {
+    let amounts = data.pointer("/analysis/amounts").and_then(Value::as_object);
+    amounts.into_iter().flat_map(Map::keys)
+}
+
+/// Returns the approvers of an analysis, followed by any further owners that its budgets have under `terms`.
+fn approvers_under(terms: &Terms, analysis: &UserDocument) -> Vec<Approver> {
+    let mut approvers = analysis.approvers.clone().unwrap_or_default();
+    let budgets = budget_names(&analysis.data).filter_map(|name| terms.budget(name));
+    for id in budgets
+        .filter_map(|budget| budget.owners.as_ref().or(terms.parties.as_ref()))
+        .flatten()
+    {
+        let owner = Approver {
+            id: id.clone(),
+            kind: ApproverKind::Member,
+        };
+        if !approvers.contains(&owner) {
+            approvers.push(owner);
+        }
+    }
+    approvers
+}
+
+/// Returns an analysis's data with a pin for each table that it reads, or `None` if the data is not an analysis.
+fn pinned_copy(data: &Value, tables: &[PublishedTable]) -> Option<Value> {
+    let mut copy = data.as_object().filter(|fields| fields.len() == 1)?.clone();
+    let analysis = copy.get_mut("analysis")?.as_object_mut()?;
+    let names = AnalysisText::from_document(data).map(AnalysisText::possible_tables);
+    let names = names.unwrap_or_default();
+    let read = tables.iter().filter(|table| names.contains(table.name.as_str()));
+    let mut pins: BTreeMap<String, Value> = read
+        .map(|table| (table.name.clone(), table.first.digest.as_str().into()))
+        .collect();
+    pins.extend(
+        analysis
+            .get("tables")
+            .and_then(Value::as_object)
+            .cloned()
+            .unwrap_or_default(),
+    );
+    if !pins.is_empty() {
+        analysis.insert("tables".into(), Map::from_iter(pins).into());
+    }
+    Some(copy.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::tables::published::tests::{accepted, ages_up_to};
+
+    #[test]
+    fn copy_pins_the_versions_that_the_analysis_has_used() {
+        let documents = [
+            accepted("study.patients", &["ada"], &ages_up_to(100)),
+            accepted("study.patients.v2", &["ada"], &ages_up_to(120)),
+            accepted("study.unread", &["ada"], &ages_up_to(9)),
+        ];
+        let tables = PublishedTable::all_in("study", &Terms::default(), &documents);
+        let mut data = json!({"analysis": {"language": "people_1", "text": "people in patients"}});
+        let pins = |data: &Value| pinned_copy(data, &tables).unwrap()["analysis"]["tables"].clone();
+        assert_eq!(pins(&data), json!({"patients": tables[0].first.digest}));
+        data["analysis"]["tables"] = json!({"patients": tables[0].newest().digest});
+        assert_eq!(pins(&data), data["analysis"]["tables"]);
+        assert_eq!(pinned_copy(&ages_up_to(9), &tables), None);
+    }
+
+    #[test]
+    fn new_owner_of_a_budget_becomes_an_approver() {
+        let data = json!({"analysis": {"amounts": {"privacy": 20}}});
+        let terms = json!({"parties": ["ada", "birch", "cedar"], "budgets": [{"name": "privacy", "most": 1000}]});
+        let approvers = approvers_under(
+            &Terms::from_json_lossy(&terms),
+            &accepted("a", &["birch", "ada"], &data),
+        );
+        let ids: Vec<&str> = approvers.iter().map(|approver| approver.id.as_str()).collect();
+        assert_eq!(ids, ["birch", "ada", "cedar"]);
+    }
+}
