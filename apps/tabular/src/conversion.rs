@@ -2,53 +2,42 @@
 //! quoting. The first line holds the names of the described columns, and an empty field is a missing value.
 
 mod adjustments;
+mod columns;
+mod counts;
 mod report;
 
 use std::{
     borrow::Cow,
-    io::{BufWriter, Read, Write},
+    io::{BufWriter, Write},
 };
 
-use indexmap::IndexSet;
-use time::Date;
-
 use self::{
-    adjustments::Adjustment,
+    columns::ColumnConverter,
     report::{ConversionReport, Outcome},
 };
 use crate::{
-    Column, DateForm, FileError, NumberForm, PersonKind, Reason, Rows, Table, TableWarning,
-    description::parse_date_bound,
-    file::{Layout, Row, TableFile, decode},
+    Column, ConversionSummary, FileError, NumberForm, Reason, Rows, Source, Table, TableWarning,
+    file::{Row, TableFile, decode, find_header, positions},
+    key::KeyCensus,
     misfits::Misfits,
     repeats::Repeats,
-    values::{WrittenDay, WrittenNumber, check_person, is_missing, normalise_person_id, whole_id},
 };
 
 /// Maximum number of people whose rows are counted exactly. With more people than this, duplicate or excess rows can go
 /// undetected.
 const MAX_TRACKED_PEOPLE: usize = 1 << 20;
 
-/// Statistics and warnings from converting a file.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ConversionSummary {
-    pub rows: u64,
-    /// Number of rows dropped because they identify no person and so cannot contribute to any answer.
-    pub without_person: u64,
-    /// Number of values omitted because they do not match the table description.
-    pub left_out: u64,
-    /// Warnings for the data owner about the written rows.
-    pub warnings: Vec<TableWarning>,
-}
-
 /// Validates each row of a file, and writes the described columns in the format that clean rooms read.
 ///
 /// # Errors
 /// Returns [`FileError`], in which case the output written so far is incomplete. Validation continues to the end of the
 /// file after the first mismatch.
-pub fn convert(table: &Table, source: impl Read, target: impl Write) -> Result<ConversionSummary, FileError> {
-    let (converted, misfits) = write_table(table, source, target, false)?;
+pub fn convert<'a>(
+    table: &Table,
+    source: impl Into<Source<'a>>,
+    target: impl Write,
+) -> Result<ConversionSummary, FileError> {
+    let (converted, misfits) = write_table(table, source.into(), target, false)?;
     if misfits.total > 0 || !misfits.excessive.is_empty() {
         return Err(FileError::Misfits(misfits));
     }
@@ -60,12 +49,12 @@ pub fn convert(table: &Table, source: impl Read, target: impl Write) -> Result<C
 ///
 /// # Errors
 /// Returns any [`FileError`] except [`FileError::Misfits`].
-pub fn convert_leaving_out(
+pub fn convert_leaving_out<'a>(
     table: &Table,
-    source: impl Read,
+    source: impl Into<Source<'a>>,
     target: impl Write,
 ) -> Result<ConversionSummary, FileError> {
-    let (converted, misfits) = write_table(table, source, target, true)?;
+    let (converted, misfits) = write_table(table, source.into(), target, true)?;
     Ok(ConversionSummary {
         left_out: misfits.total,
         ..converted
@@ -76,17 +65,26 @@ pub fn convert_leaving_out(
 /// first invalid value.
 fn write_table(
     table: &Table,
-    source: impl Read,
+    source: Source<'_>,
     target: impl Write,
     leaves_out: bool,
 ) -> Result<(ConversionSummary, Misfits), FileError> {
     table.check()?;
     let fields = Field::all(table)?;
     let headers: Vec<&str> = fields.iter().map(|field| field.header).collect();
-    let mut file = TableFile::open(source, |readings| find_header(readings, &headers))?;
+    let mut file = TableFile::open(source.described_by(table), |readings| find_header(readings, &headers))?;
     let positions = positions(&file.headers, &headers);
     let columns = file.headers.len();
     let fields: Vec<(usize, Field<'_>)> = positions.into_iter().flatten().zip(fields).collect();
+    for ((at, _), column) in fields.iter().skip(1).zip(table.columns.values()) {
+        if let Column::Integer {
+            written: Some(NumberForm::DecimalComma),
+            ..
+        } = column
+        {
+            file.use_decimal_comma(*at);
+        }
+    }
 
     let mut target = BufWriter::with_capacity(64 << 10, target);
     let names = std::iter::once(table.person.column.as_str()).chain(table.columns.keys().map(String::as_str));
@@ -96,13 +94,14 @@ fn write_table(
     let mut misfits = Misfits::default();
     let mut line = Vec::new();
     let mut people = (table.rows == Rows::One).then(|| Repeats::new(MAX_TRACKED_PEOPLE));
+    let mut keys = KeyCensus::new(table.person.key());
     let mut outcomes = Vec::new();
     let mut report = ConversionReport::new(table);
     while let Some(row) = file.next_row()? {
         line.clear();
         outcomes.clear();
         let before = misfits.total;
-        let has_person = write_row(&fields, row, columns, &mut line, &mut outcomes, &mut misfits);
+        let has_person = write_row(&fields, row, columns, &mut keys, &mut line, &mut outcomes, &mut misfits);
         if misfits.total > before && !leaves_out {
             continue;
         }
@@ -110,12 +109,11 @@ fn write_table(
             converted.without_person += 1;
             continue;
         }
-        let person = person_of(&line);
-        if people
-            .as_mut()
-            .is_some_and(|people| people.add(normalise_person_id(&person)))
-        {
+        let written = person_of(&line);
+        let person = keys.comparable(&written);
+        if people.as_mut().is_some_and(|people| people.add(&person)) {
             misfits.add(row.line(), table.person.header(), Reason::SecondRow);
+            converted.repeated += 1;
             continue;
         }
         converted.rows += 1;
@@ -129,7 +127,12 @@ fn write_table(
         return Err(FileError::NoRows);
     }
     target.flush().map_err(FileError::Write)?;
-    converted.warnings = report.warnings(converted.without_person);
+    let notes = file.notes(|at| fields.iter().any(|(used, _)| *used == at));
+    converted.warnings.extend(notes.into_iter().map(TableWarning::File));
+    converted
+        .warnings
+        .extend(keys.notes().into_iter().map(TableWarning::Key));
+    report.complete(&mut converted);
     misfits.excessive = report.excessive_adjustments();
     Ok((converted, misfits))
 }
@@ -140,6 +143,7 @@ fn write_row(
     fields: &[(usize, Field<'_>)],
     row: Row<'_>,
     columns: usize,
+    keys: &mut KeyCensus,
     line: &mut Vec<u8>,
     outcomes: &mut Vec<Outcome>,
     misfits: &mut Misfits,
@@ -155,7 +159,7 @@ fn write_row(
     for (at, field) in fields {
         let start = line.len();
         let written = match row.field(*at) {
-            Some(value) => field.write(value, line),
+            Some(value) => field.write(value, row.line(), keys, line),
             // Report a short row only once, not for every missing field.
             None if is_short => Ok(Outcome::Missing),
             None => {
@@ -164,10 +168,11 @@ fn write_row(
             }
         };
         outcomes.push(written.unwrap_or_else(|reason| {
-            misfits.add(row.line(), field.header, reason);
-            Outcome::Missing
+            let line = row.line();
+            misfits.add(line, field.header, reason.clone());
+            Outcome::Invalid { line, reason }
         }));
-        if matches!(field.values, Values::Person(_)) {
+        if matches!(field.values, Values::Person) {
             has_person = line.len() > start;
         }
         line.push(b'\t');
@@ -191,23 +196,8 @@ struct Field<'a> {
 }
 
 enum Values<'a> {
-    Person(PersonKind),
-    Date {
-        least: Date,
-        most: Date,
-        clamp: bool,
-        written: Option<DateForm>,
-    },
-    Text {
-        choices: IndexSet<&'a str>,
-        other: Option<&'a str>,
-    },
-    Integer {
-        least: i64,
-        most: i64,
-        clamp: bool,
-        written: Option<NumberForm>,
-    },
+    Person,
+    Column(ColumnConverter<'a>),
 }
 
 impl<'a> Field<'a> {
@@ -215,123 +205,41 @@ impl<'a> Field<'a> {
     fn all(table: &'a Table) -> Result<Vec<Self>, FileError> {
         let mut fields = vec![Self {
             header: table.person.header(),
-            values: Values::Person(table.person.kind),
+            values: Values::Person,
         }];
         for (name, column) in &table.columns {
-            let values = match column {
-                Column::Date {
-                    least,
-                    most,
-                    clamp,
-                    written,
-                    ..
-                } => Values::Date {
-                    least: parse_date_bound(name, least)?,
-                    most: parse_date_bound(name, most)?,
-                    clamp: *clamp,
-                    written: *written,
-                },
-                Column::Text { choices, other, .. } => Values::Text {
-                    choices: choices.iter().map(String::as_str).collect(),
-                    other: other.as_deref(),
-                },
-                Column::Integer {
-                    least,
-                    most,
-                    clamp,
-                    written,
-                    ..
-                } => Values::Integer {
-                    least: *least,
-                    most: *most,
-                    clamp: *clamp,
-                    written: *written,
-                },
-            };
             fields.push(Self {
                 header: column.header(name),
-                values,
+                values: Values::Column(ColumnConverter::new(name, column)?),
             });
         }
         Ok(fields)
     }
 
     /// Validates a value and appends it to `line` in the output format. Appends nothing for a missing value.
-    fn write(&self, value: &[u8], line: &mut Vec<u8>) -> Result<Outcome, Reason> {
+    fn write(
+        &self,
+        value: &[u8],
+        line_number: u64,
+        keys: &mut KeyCensus,
+        line: &mut Vec<u8>,
+    ) -> Result<Outcome, Reason> {
         let decoded = decode(value);
         let text = decoded.trim();
-        if let Values::Text { choices, .. } = &self.values
-            && let Some(at) = choices.get_index_of(text)
-        {
-            line.extend_from_slice(text.as_bytes());
-            return Ok(Outcome::Choice(at));
-        }
-        if is_missing(text) {
-            return Ok(Outcome::Missing);
-        }
-        let mut outcome = Outcome::Unchanged;
         match &self.values {
-            Values::Text { other: Some(other), .. } => {
-                outcome = Outcome::Adjusted(Adjustment::for_unlisted(text));
-                line.extend_from_slice(other.as_bytes());
-            }
-            Values::Text { .. } if may_be_misdecoded(value, text) => return Err(Reason::Encoding),
-            Values::Text { .. } => return Err(Reason::NoChoice),
-            Values::Person(_) if may_be_misdecoded(value, text) => return Err(Reason::Encoding),
-            Values::Person(_) if text.contains(char::is_control) => return Err(Reason::Control),
-            Values::Person(kind) => {
-                check_person(text, *kind)?;
-                let person = match kind {
-                    PersonKind::Id => whole_id(text),
-                    PersonKind::Email | PersonKind::EmailSha256 => text.into(),
+            Values::Column(column) => {
+                return match column.write(text, line) {
+                    Err(Reason::NoChoice) if may_be_misdecoded(value, text) => Err(Reason::Encoding),
+                    converted => converted.map(Outcome::Converted),
                 };
-                line.extend_from_slice(person.as_bytes());
             }
-            Values::Date {
-                least,
-                most,
-                clamp,
-                written,
-            } => {
-                let day = WrittenDay::read(text, *written).map_err(|why| {
-                    let is_other = written.is_some() && WrittenDay::read(text, None).is_ok();
-                    if is_other { Reason::OtherForm } else { why }
-                })?;
-                let day = match day.within(*least, *most) {
-                    Err(Reason::DayOutside) if *clamp => {
-                        return Ok(Outcome::Adjusted(Adjustment::out_of_range(
-                            day.with_default_century()? < *least,
-                        )));
-                    }
-                    day => day?,
-                };
-                write!(line, "{day}").map_err(|_| Reason::NoDay)?;
-            }
-            Values::Integer {
-                least,
-                most,
-                clamp,
-                written,
-            } => {
-                let number = WrittenNumber::read(text, *written).map_err(|why| {
-                    let is_other = written.is_some() && WrittenNumber::read(text, None).is_ok();
-                    if is_other { Reason::OtherForm } else { why }
-                })?;
-                if let (Some(form), None) = (number.decimals, written) {
-                    return Err(Reason::Decimals(form));
-                }
-                let is_outside = !(*least..=*most).contains(&number.whole);
-                if is_outside && !clamp {
-                    return Err(Reason::NumberOutside);
-                }
-                outcome = Outcome::Number {
-                    clamped: is_outside.then(|| Adjustment::out_of_range(number.whole < *least)),
-                    is_rounded: number.decimals.is_some(),
-                };
-                write!(line, "{}", number.whole.clamp(*least, *most)).map_err(|_| Reason::NoNumber)?;
-            }
+            Values::Person if may_be_misdecoded(value, text) => return Err(Reason::Encoding),
+            Values::Person => match keys.read(text, line_number)? {
+                Some(key) => line.extend_from_slice(key.as_bytes()),
+                None => return Ok(Outcome::Missing),
+            },
         }
-        Ok(outcome)
+        Ok(Outcome::Unchanged)
     }
 }
 
@@ -339,70 +247,4 @@ impl<'a> Field<'a> {
 /// character.
 fn may_be_misdecoded(value: &[u8], text: &str) -> bool {
     std::str::from_utf8(value).is_err() || text.contains(char::REPLACEMENT_CHARACTER)
-}
-
-// Header row detection.
-
-/// Finds the separator and header row under which the file contains all described columns.
-fn find_header(readings: &[(u8, Vec<Vec<String>>)], described: &[&str]) -> Result<Layout, FileError> {
-    let mut best: Option<(usize, Layout)> = None;
-    for (separator, rows) in readings {
-        for (at, row) in rows.iter().enumerate() {
-            let found = positions(row, described).into_iter().flatten().count();
-            // Prefer the candidate header row that contains the most described columns, and then the row with the most
-            // fields. The tie-break is needed because a single described column can match under every separator.
-            let rank = |found: usize, headers: &[String]| (found, headers.len());
-            let is_better = best
-                .as_ref()
-                .is_none_or(|(most, layout)| rank(found, row) > rank(*most, &layout.headers));
-            if found > 0 && is_better {
-                let layout = Layout {
-                    separator: *separator,
-                    at,
-                    headers: row.clone(),
-                };
-                best = Some((found, layout));
-            }
-        }
-    }
-    let Some((_, layout)) = best else {
-        let widest = readings
-            .iter()
-            .filter_map(|(_, rows)| rows.first())
-            .max_by_key(|row| row.len());
-        return Err(match (described.first(), widest) {
-            (Some(missing), Some(row)) => FileError::MissingColumn {
-                missing: (*missing).to_owned(),
-                found: row.clone(),
-            },
-            _ => FileError::NoHeader,
-        });
-    };
-    for (header, position) in described.iter().zip(positions(&layout.headers, described)) {
-        if layout.headers.iter().filter(|found| found == header).count() > 1 {
-            return Err(FileError::RepeatedColumn((*header).to_owned()));
-        }
-        if position.is_none() {
-            return Err(FileError::MissingColumn {
-                missing: (*header).to_owned(),
-                found: layout.headers,
-            });
-        }
-    }
-    Ok(layout)
-}
-
-/// Returns the position of each described column in a header row. Matching is case-insensitive, unless two headers
-/// differ only in case.
-fn positions(row: &[String], described: &[&str]) -> Vec<Option<usize>> {
-    let position = |header: &&str| {
-        let is_like = |found: &String| found.to_lowercase() == header.to_lowercase();
-        let exact = row.iter().position(|found| found == header);
-        exact.or_else(|| {
-            row.iter()
-                .position(is_like)
-                .filter(|at| row.iter().skip(at + 1).all(|found| !is_like(found)))
-        })
-    };
-    described.iter().map(position).collect()
 }

@@ -5,14 +5,16 @@ use std::{
     fmt,
 };
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize, de::Error};
 use serde_json::{Value, json};
 use time::{Date, format_description::BorrowedFormatItem, macros::format_description};
 
 use crate::{
-    TableWarning,
-    formats::{DateForm, NumberForm, PersonKind},
+    encoding::find_encoding,
+    formats::{DateForm, NumberForm},
+    key::{JoinKey, Matching, PersonKind, is_default},
 };
 
 /// Maximum number of rows per person that clean rooms use, unless the description sets a different limit.
@@ -23,9 +25,10 @@ pub const MAX_ROW_LIMIT: u32 = 10_000;
 /// Maximum number of decimal places in a number column.
 pub const MAX_DECIMALS: u8 = 6;
 /// The catch-all choice that is proposed for unlisted values.
-pub(crate) const OTHER: &str = "other";
+const OTHER: &str = "other";
+pub(crate) const UTC: &str = "UTC";
 
-const MAX_COLUMNS: usize = 256;
+pub(crate) const MAX_COLUMNS: usize = 256;
 /// Maximum number of choices in a text column. An answer cannot have more groups than this.
 pub(crate) const MAX_CHOICES: usize = 1000;
 /// Maximum number of missing-value codes in a column.
@@ -58,6 +61,13 @@ pub struct Table {
     /// Maximum number of rows per person that clean rooms use. `None` means [`DEFAULT_ROW_LIMIT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub most_rows: Option<u32>,
+    /// The sheet to read if a data file is a workbook.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sheet: Option<String>,
+    /// The character encoding of text files without a byte order mark. If `None`, values that are not UTF-8 are read as
+    /// Windows-1252, with a warning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encoding: Option<String>,
     /// The remaining columns in order, keyed by name.
     pub columns: IndexMap<String, Column>,
 }
@@ -72,6 +82,9 @@ pub struct Person {
     /// The column's header in data files, if it differs from the column name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
+    /// How identifiers are normalised before they are compared.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub matching: Matching,
 }
 
 /// The number of rows that a table can have per person.
@@ -194,15 +207,19 @@ impl Table {
     }
 
     /// Returns a canonical serialisation of the fields that determine an encrypted file's content: the person column,
-    /// the rows per person and the columns. The labels and grants of encrypted data store the digest of this string, so
-    /// the output for an existing description must never change.
+    /// the rows per person, the columns, the sheet and the encoding. The labels and grants of encrypted data store the
+    /// digest of this string, so the output for an existing description must never change.
     ///
     /// The owner, the budget and the row limit are omitted, so that they can be corrected between encrypting the file
     /// and signing the description.
     #[must_use]
     pub fn file_schema(&self) -> String {
         let columns: BTreeMap<&String, &Column> = self.columns.iter().collect();
-        json!([self.person, self.rows, columns]).to_string()
+        let mut schema = vec![json!(self.person), json!(self.rows), json!(columns)];
+        if self.sheet.is_some() || self.encoding.is_some() {
+            schema.push(json!([self.sheet, self.encoding]));
+        }
+        Value::from(schema).to_string()
     }
 
     /// Validates the description's names, ranges and limits.
@@ -229,6 +246,10 @@ impl Table {
         }
         check_name("person.column", &self.person.column)?;
         check_header("person.from", self.person.from.as_deref())?;
+        let matching = self.person.matching.check(self.person.kind);
+        matching.map_err(|why| invalid("person.matching", why))?;
+        let encoding = self.encoding.as_deref().map(find_encoding).transpose();
+        encoding.map_err(|why| invalid("encoding", why))?;
         if !(1..=MAX_ROW_LIMIT).contains(&self.row_limit()) {
             let why = format!(
                 "the row limit must be between 1 and {MAX_ROW_LIMIT}, but is {}",
@@ -273,6 +294,15 @@ impl Table {
 }
 
 impl Person {
+    /// Returns how the table identifies people.
+    #[must_use]
+    pub fn key(&self) -> JoinKey {
+        JoinKey {
+            kind: self.kind,
+            matching: self.matching.clone(),
+        }
+    }
+
     /// Returns the person column's header in data files.
     #[must_use]
     pub fn header(&self) -> &str {
@@ -292,25 +322,6 @@ impl Column {
     /// Returns the column's header in data files, which defaults to `name`.
     pub(crate) fn header<'a>(&'a self, name: &'a str) -> &'a str {
         self.from().unwrap_or(name)
-    }
-
-    /// Returns the warning that `values` values in this column were clamped, emptied or replaced by the `other` choice.
-    /// Returns `None` if `values` is zero.
-    pub(crate) fn adjustment_warning(&self, header: &str, values: u64) -> Option<TableWarning> {
-        let column = (values > 0).then(|| header.to_owned())?;
-        match self {
-            Self::Text { other, .. } => other
-                .clone()
-                .map(|other| TableWarning::Folded { column, values, other }),
-            Self::Date { least, most, .. } => {
-                let range = format!("{least} to {most}");
-                Some(TableWarning::DatesDropped { column, values, range })
-            }
-            Self::Integer { least, most, .. } => {
-                let range = format!("{least} to {most}");
-                Some(TableWarning::Clamped { column, values, range })
-            }
-        }
     }
 
     /// Returns the codes that data files write instead of a missing value in this column.
@@ -390,6 +401,24 @@ pub fn find_other_choice(choices: &[String]) -> Option<String> {
         .cloned()
 }
 
+/// Parses a list of choices with one value per line, such as a public code list. Any text after a tab is a label, and is
+/// ignored.
+#[must_use]
+pub fn parse_choices(list: &str) -> Vec<String> {
+    let lines = list.trim_start_matches('\u{feff}').split(['\r', '\n']);
+    let values = lines.filter_map(|line| line.trim().split('\t').next()).map(str::trim);
+    let distinct: IndexSet<&str> = values.filter(|value| !value.is_empty()).collect();
+    distinct.into_iter().map(str::to_owned).collect()
+}
+
+/// Appends the catch-all `other` choice, unless it is already listed.
+pub(crate) fn with_other_choice(mut choices: Vec<String>) -> Vec<String> {
+    if find_other_choice(&choices).is_none() {
+        choices.push(OTHER.to_owned());
+    }
+    choices
+}
+
 fn check_choices(choices: &[String]) -> Result<(), String> {
     if !(1..=MAX_CHOICES).contains(&choices.len()) {
         return Err(format!("choices must contain 1 to {MAX_CHOICES} strings"));
@@ -458,6 +487,23 @@ fn is_day(text: &str) -> bool {
 /// Returns an error that identifies `column` if the date is invalid.
 pub(crate) fn parse_date_bound(column: &str, text: &str) -> Result<Date, InvalidTable> {
     Date::parse(text, DAY).map_err(|why| invalid(&format!("columns.{column}"), why))
+}
+
+/// Looks up a date column's time zone. [`Table::check`] does not do so, because other parties must be able to read the
+/// description even if their time zone database is older or absent.
+///
+/// # Errors
+/// Returns an error that identifies `column` if this machine does not know the time zone.
+pub(crate) fn parse_time_zone(column: &str, name: &str) -> Result<TimeZone, InvalidTable> {
+    if name == UTC {
+        return Ok(TimeZone::UTC);
+    }
+    TimeZone::get(name).map_err(|_| {
+        let why = format!(
+            "{name:?} is not in this machine's time zone database. Use UTC or an IANA name such as Europe/Berlin"
+        );
+        invalid(&format!("columns.{column}.timeZone"), why)
+    })
 }
 
 fn invalid(field: &str, why: impl fmt::Display) -> InvalidTable {

@@ -4,32 +4,43 @@
 //! proposed only if enough distinct people share them. This is statistical disclosure control, not differential
 //! privacy.
 
+mod choices;
 mod columns;
+mod dates;
 mod header;
+mod interpretation;
+mod key;
+mod numbers;
 mod people;
+mod placeholders;
 mod ranges;
+mod topics;
 mod vocabulary;
 
-use std::{collections::HashSet, hash::RandomState, io::Read};
+use std::collections::{HashMap, HashSet};
 
 use indexmap::IndexMap;
+use jiff::{Timestamp, tz::TimeZone};
 
+pub use self::key::KeyHints;
 use self::{
     columns::ColumnStatistics,
+    interpretation::SourceColumn,
+    key::KeyProposal,
     people::{NamedColumn, PersonProposal},
 };
 use crate::{
-    Column, FileError, Person, PersonKind, Rows, Table, TableWarning,
-    description::{MAX_NAME_BYTES, is_name},
+    Column, ContractKey, FileError, Matching, Person, PersonKind, Rows, Source, Table, TableWarning,
+    description::{MAX_COLUMNS, MAX_NAME_BYTES, find_other_choice, is_name, parse_choices, with_other_choice},
     file::{TableFile, decode},
-    tally::PersonHash,
-    values::is_missing,
     warning::LeftOut,
 };
 
 /// Number of bytes at the start of a file that are used to check the header row and find the person column. The sample
 /// is buffered in memory, because the source may be a pipe.
 const SAMPLE_BYTES: u64 = 2 << 20;
+/// Maximum number of omitted columns that get a warning of their own.
+const MAX_LISTED_OMISSIONS: usize = 100;
 
 /// The structure inferred from a data file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +59,14 @@ pub struct Guess {
     pub rows: u64,
     /// Whether the whole file was read.
     pub is_complete: bool,
+    /// The proposed normalisation of the person column.
+    pub matching: Matching,
+    /// The sheet that was read, if it was chosen or the workbook offers a choice.
+    pub sheet: Option<String>,
+    /// The character encoding, if it was chosen.
+    pub encoding: Option<String>,
+    /// Assumptions about the file and its person column.
+    pub notes: Vec<TableWarning>,
 }
 
 /// The properties inferred for one column of a file.
@@ -66,10 +85,23 @@ pub struct InferredColumn {
     pub repeats: bool,
     /// Warnings about values that may be misinterpreted.
     pub doubts: Vec<TableWarning>,
-    /// Number of values that the proposed description would clamp, empty or replace with the `other` choice.
-    pub adjusted: u64,
-    /// Number of values that the proposed description would round.
-    pub rounded: u64,
+    /// The choices to offer if the data owner makes this a text column, which are the values that enough people share.
+    /// Empty if the values identify people.
+    pub common_values: Vec<String>,
+}
+
+impl InferredColumn {
+    /// Replaces the proposal with a text column whose choices come from a code list, with one code per line. Unlisted
+    /// values count as `other`.
+    pub fn use_code_list(&mut self, list: &str) {
+        let choices = with_other_choice(parse_choices(list));
+        self.doubts.clear();
+        self.values = Ok(Column::Text {
+            other: find_other_choice(&choices),
+            choices,
+            from: (self.header != self.name).then(|| self.header.clone()),
+        });
+    }
 }
 
 impl Guess {
@@ -97,31 +129,36 @@ impl Guess {
                 column: person.name.clone(),
                 kind: person.person,
                 from: (person.header != person.name).then(|| person.header.clone()),
+                matching: self.matching.clone(),
             },
             rows,
             most_rows: None,
+            sheet: self.sheet.clone(),
+            encoding: self.encoding.clone(),
             columns,
         })
     }
 
-    /// Returns warnings for the data owner about the proposed description.
+    /// Returns warnings for the data owner about the proposed description. Only a conversion reports what happens to
+    /// the values.
     #[must_use]
     pub fn warnings(&self) -> Vec<TableWarning> {
         let mut warnings = Vec::from_iter(self.person_warning());
+        warnings.extend(self.notes.iter().cloned());
+        let mut omissions = Vec::new();
         for column in self.others() {
             match &column.values {
-                Ok(values) => {
-                    warnings.extend(column.doubts.iter().cloned());
-                    warnings.extend(values.adjustment_warning(&column.header, column.adjusted));
-                    warnings.extend(TableWarning::rounded(&column.header, column.rounded));
-                }
+                Ok(_) => warnings.extend(column.doubts.iter().cloned()),
                 Err(LeftOut::Empty) => {}
-                Err(why) => warnings.push(TableWarning::LeftOut {
+                Err(why) => omissions.push(TableWarning::LeftOut {
                     column: column.header.clone(),
                     why: *why,
                 }),
             }
         }
+        let columns = omissions.len().saturating_sub(MAX_LISTED_OMISSIONS) as u64;
+        warnings.extend(omissions.into_iter().take(MAX_LISTED_OMISSIONS));
+        warnings.extend((columns > 0).then_some(TableWarning::MoreLeftOut { columns }));
         warnings
     }
 
@@ -156,7 +193,21 @@ impl Guess {
 ///
 /// # Errors
 /// Returns [`FileError`] if the file cannot be read as a table or has no column named `person`.
-pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<Guess, FileError> {
+pub fn guess<'a>(source: impl Into<Source<'a>>, max_bytes: u64, person: Option<&str>) -> Result<Guess, FileError> {
+    let hints = KeyHints {
+        person,
+        ..KeyHints::default()
+    };
+    guess_with_hints(source.into(), max_bytes, hints)
+}
+
+/// Like [`guess()`], but with further knowledge about the person column.
+///
+/// # Errors
+/// See [`guess()`].
+pub fn guess_with_hints(source: Source<'_>, max_bytes: u64, hints: KeyHints<'_>) -> Result<Guess, FileError> {
+    let sheet = source.sheet.clone();
+    let encoding = source.encoding.clone();
     let mut file = TableFile::open(source, header::find)?;
     let headers = file.headers.clone();
     let names = derive_column_names(&headers);
@@ -169,14 +220,22 @@ pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<
     }
     header::check(&headers, &names, &sample)?;
     let is_named = usable_headers(&headers);
-    let proposed = find_person(&names, &is_named, &sample);
-    let is_person_guessed = person.is_none() && proposed.is_guess;
-    let person = match person {
+    let proposed = find_person(&names, &is_named, &sample, hints.contract);
+    let is_person_guessed = hints.person.is_none() && proposed.is_guess;
+    let person = match hints.person {
         Some(chosen) => Some(chosen_column_index(chosen, &names, &headers)?),
         None => proposed.column,
     };
 
-    let mut statistics = FileStatistics::new(headers.len(), person);
+    let key = person.and_then(|at| {
+        let ids: Vec<&str> = sample
+            .iter()
+            .filter_map(|row| row.get(at))
+            .map(String::as_str)
+            .collect();
+        Some((at, KeyProposal::new(names.get(at)?, &ids, hints)))
+    });
+    let mut statistics = FileStatistics::new(headers.len(), key);
     for row in sample {
         statistics.add(&row);
     }
@@ -189,44 +248,78 @@ pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<
         let fields: Vec<_> = (0..headers.len()).map_while(|at| row.field(at)).map(decode).collect();
         statistics.add(&fields);
     }
+    let this_year = TimeZone::UTC.to_datetime(Timestamp::now()).year().into();
     let columns = headers.into_iter().zip(names).zip(is_named).zip(&statistics.columns);
     let columns = columns.map(|(((header, name), is_named), values)| {
-        let from = (header != name).then(|| header.clone());
-        let proposal = match values.propose(from, file.separator) {
+        let (proposal, doubts) = values.propose(&SourceColumn {
+            header: &header,
+            name: &name,
+            separator: file.separator,
+            this_year,
+        });
+        let identifying = identifying_content(&name, values);
+        let proposal = match proposal {
             Err(LeftOut::Empty) => Err(LeftOut::Empty),
             _ if !is_named => Err(LeftOut::NoName),
             _ if person.is_none() => Err(LeftOut::NoPerson),
-            words @ (Ok((Column::Text { .. }, _)) | Err(LeftOut::RareWords | LeftOut::TooManyTexts)) => {
-                identifying_content(&name, values).map_or(words, Err)
+            words @ (Ok(Column::Text { .. }) | Err(LeftOut::RareWords | LeftOut::TooManyTexts)) => {
+                identifying.map_or(words, Err)
             }
             proposal => proposal,
         };
         InferredColumn {
-            person: values.person_kind(),
+            person: values.shapes.kind(&name, None),
             repeats: values.repeats(),
-            doubts: values.doubts(&header),
-            adjusted: proposal.as_ref().map_or(0, |(_, adjusted)| *adjusted),
-            rounded: proposal.as_ref().map_or(0, |(column, _)| values.rounded(column)),
-            values: proposal.map(|(column, _)| column),
+            doubts,
+            common_values: identifying.map_or_else(|| values.common_values(), |_| Vec::new()),
+            values: proposal,
             header,
             name,
         }
     });
-    Ok(Guess {
+    let mut found = Guess {
         columns: columns.collect(),
         person,
         is_person_guessed,
         candidates: proposed.candidates,
         rows: statistics.rows,
         is_complete,
-    })
+        matching: Matching::default(),
+        sheet: sheet.or_else(|| file.sheet.clone()),
+        encoding,
+        notes: Vec::new(),
+    };
+    complete(&mut found, statistics.key, &file);
+    Ok(found)
+}
+
+/// Applies the column limit, and adds the proposed key and the notes about the file.
+fn complete(found: &mut Guess, key: Option<(usize, KeyProposal)>, file: &TableFile<'_>) {
+    let person = found.person;
+    let others = found.columns.iter_mut().enumerate();
+    let described = others.filter(|(at, column)| Some(*at) != person && column.values.is_ok());
+    for (_, column) in described.skip(MAX_COLUMNS) {
+        column.values = Err(LeftOut::TooManyColumns);
+    }
+    let is_used = |at| Some(at) == person || found.columns.get(at).is_some_and(|column| column.values.is_ok());
+    found.notes = file.notes(is_used).into_iter().map(TableWarning::File).collect();
+    if let Some((at, key)) = key
+        && let Some(column) = found.columns.get_mut(at)
+    {
+        let proposed = key.finish();
+        column.person = proposed.key.kind;
+        column.repeats = proposed.repeats;
+        found.matching = proposed.key.matching;
+        found.notes.extend(proposed.notes.into_iter().map(TableWarning::Key));
+    }
 }
 
 /// Returns a reason to omit a column if its values identify people. The check does not rely on counts of people, so it
 /// works even if the person column is wrong.
 fn identifying_content(name: &str, values: &ColumnStatistics) -> Option<LeftOut> {
     let names_people = vocabulary::suggests_person_id(name) && !values.is_flag();
-    if names_people || vocabulary::suggests_ids(name) || values.person_kind() != PersonKind::Id {
+    let names_ids = vocabulary::suggests_ids(name) && !topics::suggests_category_ids(name);
+    if names_people || names_ids || !matches!(values.shapes.kind(name, None), PersonKind::Id | PersonKind::Phone) {
         return Some(LeftOut::Ids);
     }
     vocabulary::suggests_personal_details(name).then_some(LeftOut::PersonalDetails)
@@ -235,27 +328,24 @@ fn identifying_content(name: &str, values: &ColumnStatistics) -> Option<LeftOut>
 /// Statistics for all columns of a file, with people counted by the person column.
 struct FileStatistics {
     columns: Vec<ColumnStatistics>,
-    person: Option<usize>,
+    /// The index of the person column, and the proposal for its key.
+    key: Option<(usize, KeyProposal)>,
     rows: u64,
-    hasher: RandomState,
 }
 
 impl FileStatistics {
-    fn new(columns: usize, person: Option<usize>) -> Self {
+    fn new(columns: usize, key: Option<(usize, KeyProposal)>) -> Self {
         Self {
             columns: (0..columns).map(|_| ColumnStatistics::new(columns)).collect(),
-            person,
+            key,
             rows: 0,
-            hasher: RandomState::new(),
         }
     }
 
     fn add(&mut self, row: &[impl AsRef<str>]) {
         self.rows += 1;
-        let id = self.person.and_then(|at| row.get(at)).map(|id| id.as_ref().trim());
-        let person = id
-            .filter(|id| !is_missing(id))
-            .map(|id| PersonHash::new(&self.hasher, id));
+        let key = self.key.as_mut();
+        let person = key.and_then(|(at, key)| key.add(row.get(*at)?.as_ref().trim()));
         for (column, field) in self.columns.iter_mut().zip(row) {
             column.add(field.as_ref().trim(), person);
         }
@@ -263,7 +353,12 @@ impl FileStatistics {
 }
 
 /// Searches a sample of rows for the person column.
-fn find_person(names: &[String], is_named: &[bool], sample: &[Vec<String>]) -> PersonProposal {
+fn find_person(
+    names: &[String],
+    is_named: &[bool],
+    sample: &[Vec<String>],
+    contract: Option<&ContractKey>,
+) -> PersonProposal {
     let mut statistics = FileStatistics::new(names.len(), None);
     for row in sample {
         statistics.add(row);
@@ -272,7 +367,7 @@ fn find_person(names: &[String], is_named: &[bool], sample: &[Vec<String>]) -> P
     let columns = columns
         .filter(|(_, ((_, is_named), values))| **is_named && !values.is_empty())
         .map(|(at, ((name, _), values))| NamedColumn { at, name, values });
-    people::find(&columns.collect::<Vec<_>>())
+    people::find(&columns.collect::<Vec<_>>(), contract)
 }
 
 /// Returns the index of the column that the data owner chose, matching either its name in the description or its header
@@ -298,6 +393,8 @@ fn usable_headers(headers: &[String]) -> Vec<bool> {
 /// Derives a unique description name from each header, using only letters, digits and underscores.
 fn derive_column_names(headers: &[String]) -> Vec<String> {
     let mut taken = HashSet::new();
+    // The next suffix for each name, so that many equal headers do not take quadratic time.
+    let mut suffixes: HashMap<String, std::ops::RangeFrom<u64>> = HashMap::new();
     let mut named = Vec::new();
     for (at, header) in headers.iter().enumerate() {
         let name = if is_name(header) {
@@ -305,7 +402,10 @@ fn derive_column_names(headers: &[String]) -> Vec<String> {
         } else {
             plain_name(header, at + 1)
         };
-        let numbered = (2..).map(|number| format!("{name}_{number}"));
+        let numbered = suffixes
+            .entry(name.clone())
+            .or_insert(2..)
+            .map(|number| format!("{name}_{number}"));
         let mut free = std::iter::once(name.clone())
             .chain(numbered)
             .filter(|name| !taken.contains(name));

@@ -5,8 +5,6 @@ use std::{
     hash::{BuildHasher as _, RandomState},
 };
 
-use crate::values::normalise_person_id;
-
 /// Minimum number of people who must share a value before it is proposed as a choice. The same number of people is
 /// ignored at each end of a range.
 pub const MIN_PEOPLE: usize = 20;
@@ -16,8 +14,9 @@ pub const MIN_PEOPLE: usize = 20;
 pub(crate) struct PersonHash(u64);
 
 impl PersonHash {
+    /// Hashes an ID that has already been normalised.
     pub(crate) fn new(hasher: &RandomState, id: &str) -> Self {
-        Self(hasher.hash_one(normalise_person_id(id)))
+        Self(hasher.hash_one(id))
     }
 }
 
@@ -89,6 +88,11 @@ impl RowCounts {
             *rows -= 1;
             *rows > 0
         });
+    }
+
+    /// Returns the number of people, which is a lower bound unless [`Self::is_exact`].
+    pub(crate) fn people(&self) -> u64 {
+        self.rows.len() as u64
     }
 
     /// Returns the number of people with more than `most` rows, which is a lower bound unless [`Self::is_exact`].

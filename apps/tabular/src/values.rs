@@ -4,19 +4,19 @@
 
 mod dates;
 mod numbers;
+mod times;
 
-use std::{borrow::Cow, fmt};
+use std::fmt;
 
-use crate::{NumberForm, PersonKind};
+use crate::NumberForm;
 pub(crate) use dates::WrittenDay;
+pub use numbers::FixedPoint;
 pub(crate) use numbers::WrittenNumber;
-use numbers::without_exponent;
+pub(crate) use numbers::without_exponent;
+pub(crate) use times::TimeOfDay;
 
 /// Strings that programs commonly write for a missing value.
-const MISSING: [&str; 10] = ["NULL", "null", "\\N", "NA", "N/A", "n/a", "#N/A", "NaN", "nan", "None"];
-
-/// Maximum length of a person identifier, in characters.
-const MAX_PERSON_CHARS: usize = 200;
+pub(crate) const MISSING_WORDS: [&str; 10] = ["NULL", "null", "\\N", "NA", "N/A", "n/a", "#N/A", "NaN", "nan", "None"];
 
 /// The reason why a value does not match the table description.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,17 +35,23 @@ pub enum Reason {
     NoDay,
     /// The date is ambiguous.
     DayTwoWays,
+    /// The year has two digits, and the column's range contains the date in two centuries.
+    CenturyTwoWays,
     /// The date is outside the column's range.
     DayOutside,
     NoNumber,
     /// The number is ambiguous.
     NumberTwoWays,
-    /// The number has a fractional part, but the description does not enable rounding.
+    /// The number has a fractional part, but the description specifies neither decimals nor a number format.
     Decimals(NumberForm),
     /// The number is outside the column's range.
     NumberOutside,
     NoEmail,
-    /// The value is not a hex-encoded SHA-256 hash.
+    /// The value is not a phone number of a possible length.
+    NoPhone,
+    /// The phone number has no calling code, and the description specifies no region.
+    NoRegion,
+    /// The value is not a SHA-256 hash in hex or base64.
     NoHash,
     /// A spreadsheet has converted the number to scientific notation, losing its last digits.
     Shortened,
@@ -66,27 +72,41 @@ impl fmt::Display for Reason {
             Self::LongRow => {
                 "the row has too many fields. If a value contains the separator, enclose the value in quotation marks"
             }
-            Self::Encoding => "the value is not valid UTF-8. Save the file as UTF-8 (in Excel, choose \"CSV UTF-8\")",
+            Self::Encoding => {
+                "the value is not valid UTF-8. Save the file as UTF-8 (in Excel, choose \"CSV UTF-8\"), or specify \
+                 the \"encoding\" in the description"
+            }
             Self::Control => "the value contains a tab, line break or other control character. Remove that character",
             Self::NoChoice => "the value is not one of the choices. Correct it, or add it to the choices",
             Self::NoDay => "the value is not a date such as 2025-01-31",
             Self::DayTwoWays => {
                 "the date is ambiguous. Add \"written\": \"31/12/2025\" or \"12/31/2025\" to the column's description"
             }
+            Self::CenturyTwoWays => {
+                "the two-digit year is ambiguous. Narrow the column's range to at most 100 years, or export four-digit \
+                 years"
+            }
             Self::DayOutside => "the value is not between least and most. Correct it, or widen the range",
-            Self::NoNumber => "the value is not a whole number",
+            Self::NoNumber => "the value is not a number",
             Self::NumberTwoWays => {
                 "the number is ambiguous. Add \"written\": \"1.234,5\" or \"1,234.5\" to the column's description"
             }
             Self::Decimals(NumberForm::DecimalComma) => {
-                "the number has decimals. To round it, add \"written\": \"1.234,5\" to the column's description"
+                "the number has decimals. To keep them, add \"decimals\" to the column's description. To round it, \
+                 add \"written\": \"1.234,5\""
             }
             Self::Decimals(NumberForm::DecimalPoint) => {
-                "the number has decimals. To round it, add \"written\": \"1,234.5\" to the column's description"
+                "the number has decimals. To keep them, add \"decimals\" to the column's description. To round it, \
+                 add \"written\": \"1,234.5\""
             }
             Self::NumberOutside => "the value is not between least and most. Correct it, or widen the range",
             Self::NoEmail => "the value is not an email address",
-            Self::NoHash => "the value is not a SHA-256 hash of 64 hex digits",
+            Self::NoHash => "the value is not a SHA-256 hash of 64 hex digits or 44 base64 characters",
+            Self::NoPhone => "the value is not one complete phone number, with an area code and without an extension",
+            Self::NoRegion => {
+                "the phone number has no calling code. Specify its country under \"person\" in the description, such \
+                 as \"matching\": {\"region\": \"DE\"}"
+            }
             Self::Shortened => {
                 "a spreadsheet has shortened this number to a form such as 4.9E+12. Format the column as text and \
                  export the file again"
@@ -103,51 +123,11 @@ impl fmt::Display for Reason {
 
 /// Returns whether a trimmed field represents a missing value.
 pub(crate) fn is_missing(text: &str) -> bool {
-    text.is_empty() || MISSING.contains(&text)
-}
-
-// Person identifiers.
-
-/// Validates a person identifier of the given kind.
-pub(crate) fn check_person(text: &str, kind: PersonKind) -> Result<(), Reason> {
-    match kind {
-        PersonKind::Email if !is_email(text) => Err(Reason::NoEmail),
-        PersonKind::EmailSha256 if !is_hash(text) => Err(Reason::NoHash),
-        PersonKind::Id if is_shortened(text) => Err(Reason::Shortened),
-        _ if text.len() > MAX_PERSON_CHARS && text.chars().count() > MAX_PERSON_CHARS => Err(Reason::LongId),
-        _ => Ok(()),
-    }
-}
-
-/// Restores a numeric ID to its plain form, so that it matches across tables. Programs that treat IDs as numbers write
-/// `1001.0` if the column has missing values, or use notation such as `1e+05`.
-pub(crate) fn whole_id(text: &str) -> Cow<'_, str> {
-    let is_whole = |digits: &&str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    match text.strip_suffix(".0").filter(is_whole) {
-        Some(whole) => whole.into(),
-        None => without_exponent(text).map_or(text.into(), Cow::Owned),
-    }
-}
-
-/// Normalises a person identifier to the lower-case form in which clean rooms compare it.
-pub(crate) fn normalise_person_id(text: &str) -> String {
-    whole_id(text).to_lowercase()
-}
-
-fn is_email(text: &str) -> bool {
-    let is_odd = |c: char| c.is_whitespace() || c.is_control() || matches!(c, ',' | ';' | '<' | '>' | '@' | '"');
-    text.split_once('@').is_some_and(|(local, host)| {
-        let has_parts = !local.is_empty() && host.contains('.') && !host.starts_with('.') && !host.ends_with('.');
-        has_parts && !local.contains(is_odd) && !host.contains(is_odd)
-    })
-}
-
-fn is_hash(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+    text.is_empty() || MISSING_WORDS.contains(&text)
 }
 
 /// Returns whether `text` is a number in a spreadsheet's lossy scientific notation, such as `4.91522E+12`.
-fn is_shortened(text: &str) -> bool {
+pub(crate) fn is_shortened(text: &str) -> bool {
     text.split_once("E+").is_some_and(|(digits, exponent)| {
         let is_number = digits
             .bytes()
@@ -155,37 +135,4 @@ fn is_shortened(text: &str) -> bool {
         let has_exponent = !exponent.is_empty() && exponent.bytes().all(|byte| byte.is_ascii_digit());
         is_number && !digits.is_empty() && has_exponent
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn malformed_person_identifiers_are_rejected() {
-        assert_eq!(check_person("ann@ada.example", PersonKind::Email), Ok(()));
-        for text in [
-            "ann",
-            "@ada.example",
-            "ann@ada",
-            "Ann <ann@ada.example>",
-            "a@b.example;c@d.example",
-        ] {
-            assert_eq!(check_person(text, PersonKind::Email), Err(Reason::NoEmail), "{text}");
-        }
-        assert_eq!(check_person("007", PersonKind::Id), Ok(()));
-        assert_eq!(check_person("4,91522E+12", PersonKind::Id), Err(Reason::Shortened));
-        assert_eq!(check_person("E+12", PersonKind::Id), Ok(()));
-        assert_eq!(check_person(&"0f".repeat(32), PersonKind::EmailSha256), Ok(()));
-        assert_eq!(check_person("0f", PersonKind::EmailSha256), Err(Reason::NoHash));
-        for (text, id) in [
-            ("1001.0", "1001"),
-            ("1e+05", "100000"),
-            ("1001.5", "1001.5"),
-            ("v.0", "v.0"),
-            (".0", ".0"),
-        ] {
-            assert_eq!(whole_id(text), id);
-        }
-    }
 }

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::{MIN_PEOPLE, Reason};
+use crate::{FileNote, KeyNote, MAX_DECIMALS, MIN_PEOPLE, Reason, description::MAX_COLUMNS, wording::pluralise};
 
 /// The notice, shown before a data owner signs a table description, that the description is public and permanent.
 pub const PUBLICATION_NOTICE: &str = "Anyone with a copy of the ledger can read the table description, including its \
@@ -15,7 +15,20 @@ const WRONG_PERSON: &str = "If the person column identifies a row, a visit or an
 
 /// Explains how to keep values that are outside a column's range.
 const WIDEN_RANGE: &str = "To keep these values, widen the column's range in the description (\"least\" and \"most\") before you \
-                           sign. If the table is already signed, describe it again under a new name.";
+                           sign. If the table is already signed, publish a wider version of its description.";
+
+const AMBIGUOUS_DATES: &str = "the dates are ambiguous, because day and month could be in either order. Set the \
+     column's format (\"written\") to \"31/12/2025\" or \"12/31/2025\".";
+const AMBIGUOUS_NUMBERS: &str = "numbers such as 1.234 are ambiguous. Check whether the column's format (\"written\") \
+     should be \"1.234,5\" or \"1,234.5\".";
+const MAYBE_DATES: &str = "the values are treated as numbers, but could be spreadsheet dates (45658 is 2025-01-01). If \
+     they are dates, change the column's type to date and its format (\"written\") to \"spreadsheet\".";
+const CODES: &str = "the values appear to be codes rather than quantities, so they are listed as choices and kept exactly \
+     as written. If they are quantities, change the column's type.";
+const MIXED_DATE_ORDER: &str = "some dates start with the day and others with the month. Check the file, because dates \
+     from different sources may have been combined.";
+const MIXED_CURRENCIES: &str = "the values have different currency symbols, but are not converted. Export all amounts in \
+     the same currency.";
 
 /// Maximum number of rare choices quoted in a warning.
 const MAX_QUOTED: usize = 5;
@@ -33,18 +46,33 @@ pub enum TableWarning {
     UniquePerson { column: String, other: String },
     /// The proposed description omits a column.
     LeftOut { column: String, why: LeftOut },
-    /// Some values do not match the column's type.
-    OddValues { column: String, values: u64 },
+    /// Some values do not match the description. `line` and `reason` refer to the first of them.
+    InvalidValues {
+        column: String,
+        values: u64,
+        line: u64,
+        reason: Reason,
+    },
     /// The column's values are ambiguous.
     Ambiguous { column: String, why: Reason },
-    /// A string is treated as a missing value, although it may be meant as a choice.
-    MaybeMissing { column: String, word: &'static str },
+    /// A number is treated as a real value, although it may stand for a missing value.
+    MaybeMissingCode { column: String, code: i64, values: u64 },
+    /// A column is proposed as numbers, although they may be spreadsheet dates.
+    MaybeDates { column: String },
+    /// A column of numbers is proposed as choices, because the numbers appear to be codes.
+    Codes { column: String },
+    /// Some of a column's dates start with the day, and others with the month.
+    MixedDateOrder { column: String },
+    /// A column's numbers have different currency symbols.
+    MixedCurrencies { column: String },
+    /// This many distinct values are not listed as choices, although at least [`MIN_PEOPLE`] people share each of them.
+    NewValues { column: String, values: u64 },
     /// Values that the description does not list as choices are replaced by the column's catch-all `other` choice.
     Folded { column: String, values: u64, other: String },
     /// Out-of-range numbers are clamped to the nearest bound.
     Clamped { column: String, values: u64, range: String },
-    /// Fractional numbers are rounded to integers.
-    Rounded { column: String, values: u64 },
+    /// Fractional numbers are rounded to the column's number of decimal places.
+    Rounded { column: String, values: u64, decimals: u8 },
     /// Dates outside the range become missing values.
     DatesDropped { column: String, values: u64, range: String },
     /// The description lists choices that are shared by fewer than [`MIN_PEOPLE`] people.
@@ -53,14 +81,14 @@ pub enum TableWarning {
     TooManyRows { people: u64, most: u32, is_exact: bool },
     /// Some rows have no value in the person column.
     WithoutPerson { rows: u64 },
-}
-
-impl TableWarning {
-    /// Returns the warning that `values` values were rounded, or `None` if `values` is zero.
-    pub(crate) fn rounded(header: &str, values: u64) -> Option<Self> {
-        let column = (values > 0).then(|| header.to_owned())?;
-        Some(Self::Rounded { column, values })
-    }
+    /// The proposed description omits more columns than can be listed.
+    MoreLeftOut { columns: u64 },
+    /// An assumption or change was made while reading the file.
+    File(FileNote),
+    /// The person column may not match people as expected.
+    Key(KeyNote),
+    /// Some rows repeat a person, although the description allows only one row per person.
+    RepeatedPeople { rows: u64 },
 }
 
 impl fmt::Display for TableWarning {
@@ -83,73 +111,41 @@ impl fmt::Display for TableWarning {
                  {other:?} repeat. {WRONG_PERSON}"
             ),
             Self::LeftOut { column, why } => write!(f, "Column {column:?} is omitted. {why}"),
-            Self::OddValues { column, values } => {
+            Self::InvalidValues {
+                column,
+                values,
+                line,
+                reason,
+            } => {
                 let values = pluralise(*values, "value does", "values do");
-                write!(
-                    f,
-                    "Column {column:?}: {values} not match the column type. The affected lines are listed when you \
-                     encrypt the file."
-                )
+                let advice = format!("{values} not match the description. The first is on line {line}: {reason}.");
+                about(f, column, &advice)
             }
             Self::Ambiguous {
                 column,
                 why: Reason::DayTwoWays,
-            } => write!(
+            } => about(f, column, AMBIGUOUS_DATES),
+            Self::Ambiguous { column, .. } => about(f, column, AMBIGUOUS_NUMBERS),
+            Self::MaybeMissingCode { column, code, values } => about(f, column, &explain_missing_code(*code, *values)),
+            Self::MaybeDates { column } => about(f, column, MAYBE_DATES),
+            Self::Codes { column } => about(f, column, CODES),
+            Self::MixedDateOrder { column } => about(f, column, MIXED_DATE_ORDER),
+            Self::MixedCurrencies { column } => about(f, column, MIXED_CURRENCIES),
+            Self::NewValues { column, values } => about(f, column, &explain_new_values(*values)),
+            Self::Folded { column, values, other } => about(f, column, &explain_folded(*values, other)),
+            Self::Clamped { column, values, range } => about(f, column, &explain_clamped(*values, range)),
+            Self::Rounded {
+                column,
+                values,
+                decimals,
+            } => about(f, column, &explain_rounded(*values, *decimals)),
+            Self::DatesDropped { column, values, range } => about(f, column, &explain_dropped_dates(*values, range)),
+            Self::RareChoices { column, choices } => about(f, column, &explain_rare_choices(choices)),
+            Self::RepeatedPeople { rows } => write!(
                 f,
-                "Column {column:?}: the dates are ambiguous. In the description, set \"written\" to \"31/12/2025\" \
-                 or \"12/31/2025\"."
+                "{} a person who already has a row, but the description allows only one row per person.",
+                pluralise(*rows, "row repeats", "rows repeat")
             ),
-            Self::Ambiguous { column, .. } => write!(
-                f,
-                "Column {column:?}: numbers such as 1.234 are ambiguous. Check whether \"written\" in the \
-                 description should be \"1.234,5\" or \"1,234.5\"."
-            ),
-            Self::MaybeMissing { column, word } => write!(
-                f,
-                "Column {column:?}: {word} counts as a missing value. If it is a real value, add it to the column's \
-                 choices."
-            ),
-            Self::Folded { column, values, other } => {
-                let values = pluralise(*values, "value is", "values are");
-                write!(
-                    f,
-                    "Column {column:?}: {values} not among the choices and will count as {other:?}. A value is only \
-                     suggested as a choice if at least {MIN_PEOPLE} people share it."
-                )
-            }
-            Self::Clamped { column, values, range } => {
-                let values = pluralise(*values, "value is", "values are");
-                write!(
-                    f,
-                    "Column {column:?}: {values} outside the range {range} and will be capped at the nearest limit. \
-                     Values above the range make sums too low, and values below it make sums too high. The margin of \
-                     error does not account for this. {WIDEN_RANGE}"
-                )
-            }
-            Self::Rounded { column, values } => {
-                let values = pluralise(*values, "value has", "values have");
-                write!(
-                    f,
-                    "Column {column:?}: {values} decimals and will be rounded to whole numbers. To keep the decimals, export the \
-                     column in a smaller unit, such as cents."
-                )
-            }
-            Self::DatesDropped { column, values, range } => {
-                let values = pluralise(*values, "date is", "dates are");
-                write!(
-                    f,
-                    "Column {column:?}: {values} outside the range {range} and will count as missing, so questions \
-                     that use this column will skip these rows. {WIDEN_RANGE}"
-                )
-            }
-            Self::RareChoices { column, choices } => {
-                let quoted = quote_choices(choices);
-                write!(
-                    f,
-                    "Column {column:?}: the description lists values shared by fewer than {MIN_PEOPLE} people, which \
-                     could reveal information about them: {quoted}."
-                )
-            }
             Self::TooManyRows { people, most, is_exact } => {
                 let at_least = if *is_exact { "" } else { "At least " };
                 let people = pluralise(*people, "person has", "people have");
@@ -159,6 +155,13 @@ impl fmt::Display for TableWarning {
                      Clean rooms use only {most} rows per person."
                 )
             }
+            Self::File(note) => note.fmt(f),
+            Self::Key(note) => note.fmt(f),
+            Self::MoreLeftOut { columns } => write!(
+                f,
+                "{} omitted. A description can have at most {MAX_COLUMNS} columns.",
+                pluralise(*columns, "more column is", "more columns are")
+            ),
             Self::WithoutPerson { rows } => {
                 let rows = pluralise(*rows, "row has", "rows have");
                 write!(f, "{rows} no value in the person column and will be omitted.")
@@ -187,9 +190,73 @@ impl fmt::Display for LeftOut {
                 "Too few people have a value in this column to suggest a range that hides the {MIN_PEOPLE} most \
                  extreme values. You can enter a range yourself."
             ),
+            Self::TooManyColumns => write!(f, "A description can have at most {MAX_COLUMNS} columns."),
             Self::NoPerson => f.write_str("Its values will be suggested after you choose the person column."),
         }
     }
+}
+
+fn about(f: &mut fmt::Formatter<'_>, column: &str, explanation: &str) -> fmt::Result {
+    write!(f, "Column {column:?}: {explanation}")
+}
+
+fn explain_missing_code(code: i64, values: u64) -> String {
+    let values = pluralise(values, "value is", "values are");
+    format!(
+        "{values} {code}, which is treated as a real number but is often a code for a missing value. If it is such a \
+         code, add it to the column's missing-value codes (\"missing\")."
+    )
+}
+
+fn explain_new_values(values: u64) -> String {
+    let values = pluralise(values, "unlisted value is", "unlisted values are each");
+    format!(
+        "{values} shared by at least {MIN_PEOPLE} people. If a category is new or was renamed, add it to the choices. \
+         If the table is already signed, publish a wider version of its description."
+    )
+}
+
+fn explain_folded(values: u64, other: &str) -> String {
+    let values = pluralise(values, "value is", "values are");
+    format!(
+        "{values} not among the choices and will count as {other:?}. A value is only suggested as a choice if at least \
+         {MIN_PEOPLE} people share it."
+    )
+}
+
+fn explain_clamped(values: u64, range: &str) -> String {
+    let values = pluralise(values, "value is", "values are");
+    format!(
+        "{values} outside the range {range} and will be capped at the nearest limit. Values above the range make sums \
+         too low, and values below it make sums too high. The margin of error does not account for this. {WIDEN_RANGE}"
+    )
+}
+
+fn explain_rounded(values: u64, decimals: u8) -> String {
+    let values = pluralise(values, "value", "values");
+    let precision = match decimals {
+        0 => "whole numbers".to_owned(),
+        _ => pluralise(decimals.into(), "decimal place", "decimal places"),
+    };
+    let advice = if decimals < MAX_DECIMALS {
+        " To keep more digits, increase the column's decimal places (\"decimals\") before you sign."
+    } else {
+        ""
+    };
+    format!("{values} will be rounded to {precision}.{advice}")
+}
+
+fn explain_dropped_dates(values: u64, range: &str) -> String {
+    let values = pluralise(values, "date is", "dates are");
+    format!("{values} outside the range {range} and will count as missing. {WIDEN_RANGE}")
+}
+
+fn explain_rare_choices(choices: &[String]) -> String {
+    format!(
+        "the description lists values shared by fewer than {MIN_PEOPLE} people, which could reveal information about \
+         them unless the list comes from a public source: {}.",
+        quote_choices(choices)
+    )
 }
 
 /// Formats the first few choices as a quoted list.
@@ -203,10 +270,6 @@ fn quote_choices(choices: &[String]) -> String {
         quoted.push(format!("and {} more", choices.len() - MAX_QUOTED));
     }
     quoted.join(", ")
-}
-
-fn pluralise(number: u64, one: &str, several: &str) -> String {
-    format!("{number} {}", if number == 1 { one } else { several })
 }
 
 /// The reason why a column is omitted from a proposed description.
@@ -228,4 +291,6 @@ pub enum LeftOut {
     FewPeople,
     /// People cannot be counted, because the person column has not been chosen yet.
     NoPerson,
+    /// The description already has the maximum number of columns.
+    TooManyColumns,
 }

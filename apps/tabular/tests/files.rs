@@ -12,6 +12,14 @@
 mod adjustments;
 #[path = "files/disclosure.rs"]
 mod disclosure;
+#[path = "files/formats.rs"]
+mod formats;
+#[path = "files/keys.rs"]
+mod keys;
+#[path = "files/report.rs"]
+mod report;
+#[path = "files/values.rs"]
+mod values;
 
 use serde_json::{Value, json};
 use tabular::{FileError, LeftOut, Misfits, Reason, Table, TableWarning, convert, convert_leaving_out, guess};
@@ -226,16 +234,16 @@ fn guess_hides_individual_values_and_detects_formats() {
         "person": { "column": "patient", "kind": "id" },
         "rows": { "several": "day" },
         "columns": {
-            "day": { "type": "date", "least": "2025-01-01", "most": "2025-12-31", "clamp": true, "written": "12/31/2025" },
+            "day": { "type": "date", "least": "2025-01-01", "most": "2026-12-31", "clamp": true, "written": "12/31/2025" },
             "age": { "type": "integer", "least": 0, "most": 100, "clamp": true },
-            "cost": { "type": "integer", "least": 0, "most": 100_000, "clamp": true, "written": "1,234.5" },
+            "cost": { "type": "integer", "least": 0, "most": 100_000, "decimals": 1, "clamp": true, "written": "1,234.5" },
             "grade": { "type": "integer", "least": 0, "most": 5, "clamp": true },
         },
     }});
     assert_eq!(table.to_document(), document);
     let text = converted(&table, file.as_bytes()).unwrap();
     assert!(
-        text.starts_with("patient\tday\tage\tcost\tgrade\nP0\t2025-01-01\t23\t1001\t0\n"),
+        text.starts_with("patient\tday\tage\tcost\tgrade\nP0\t2025-01-01\t23\t1000.5\t0\n"),
         "{text}"
     );
 }
@@ -290,6 +298,17 @@ fn invalid_descriptions_are_rejected() {
         (
             table(|table| table["mostRows"] = 0.into()),
             "table.mostRows: the row limit must be between 1 and 10000, but is 0",
+        ),
+        (
+            table(|table| table["columns"]["amount"]["decimals"] = 7.into()),
+            "decimals must be at most 6, but is 7",
+        ),
+        (
+            table(|table| {
+                table["columns"]["amount"]["decimals"] = 6.into();
+                table["columns"]["amount"]["most"] = 9_007_199_255_i64.into();
+            }),
+            "must be at most 9007199254 in magnitude",
         ),
         (table(|table| table["mostRows"] = 10_001.into()), "10000, but is 10001"),
     ] {
@@ -389,21 +408,12 @@ fn few_invalid_values_do_not_change_column_type() {
         );
     }
     let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
-    let odd = |column: &str, values| TableWarning::OddValues {
-        column: column.into(),
-        values,
-    };
-    let missing = TableWarning::MaybeMissing {
-        column: "region".into(),
-        word: "NA",
-    };
-    assert_eq!(found.warnings(), [odd("day", 1), odd("amount", 2), missing]);
     let table = found.table("ada/payments", "privacy").unwrap();
     table.check().unwrap();
     let columns = table.to_document()["table"]["columns"].clone();
     assert_eq!(
         (table.person.kind, &columns["day"]["most"], &columns["amount"]["type"]),
-        (tabular::PersonKind::Email, &json!("2025-12-31"), &json!("integer"))
+        (tabular::PersonKind::Email, &json!("2026-12-31"), &json!("integer"))
     );
     assert_eq!(misfits(&table, &file).total, 4);
 }

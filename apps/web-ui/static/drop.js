@@ -126,3 +126,30 @@ document.addEventListener("submit", (event) => {
     say(form, "");
   });
 });
+
+// Leaving a field with `data-previews-while-typing` must not refresh the preview again. The refresh would replace the Sign
+// button while the user is pressing it.
+document.addEventListener(
+  "change",
+  (event) => {
+    if (event.target instanceof HTMLInputElement && event.target.dataset.previewsWhileTyping !== undefined) {
+      event.stopPropagation();
+    }
+  },
+  true,
+);
+
+// A code list is read in the browser, into the text area whose ID is in `data-fills`.
+document.addEventListener("change", async ({ target: input }) => {
+  if (!(input instanceof HTMLInputElement) || input.dataset.fills === undefined) {
+    return;
+  }
+  const list = document.getElementById(input.dataset.fills);
+  const file = input.files?.[0];
+  if (file === undefined || !(list instanceof HTMLTextAreaElement)) {
+    return;
+  }
+  const codes = (await file.text()).trim();
+  list.value = /^other$/im.test(codes) ? codes : `${codes}\nother`;
+  list.dispatchEvent(new Event("change", { bubbles: true }));
+});

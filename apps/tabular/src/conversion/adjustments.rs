@@ -12,10 +12,13 @@ use std::{
 
 use crate::{description::can_be_choice, repeats::Repeats, tally::PersonHash};
 
-/// Maximum number of people in a column whose values can lie beyond one end of the described range, or who can share
-/// one value that is not a listed choice. With more, the file is considered not to match its description.
+/// Maximum number of people in a column whose values can lie beyond one end of the described range. With more, the file
+/// is considered not to match its description.
 const MAX_PEOPLE_PER_ADJUSTMENT: usize = 50;
 const _: () = assert!(MAX_PEOPLE_PER_ADJUSTMENT > 2 * crate::MIN_PEOPLE);
+/// Percentage of a number column's values that can be clamped regardless of [`MAX_PEOPLE_PER_ADJUSTMENT`], because the
+/// number of outliers grows with the file.
+const MAX_CLAMPED_PERCENT: u64 = 1;
 /// A column is considered not to match its description if values that are not listed choices account for more than this
 /// percentage of both its values and its people.
 const MAX_FOLDED_PERCENT: u64 = 75;
@@ -54,7 +57,7 @@ impl Adjustment {
 /// Counts the values in one column that were changed during conversion.
 pub(super) struct Adjustments {
     pub(super) values: u64,
-    folded: u64,
+    pub(super) folded: u64,
     /// The distinct people whose value is not a listed choice. `word_people` holds the distinct people with any value,
     /// for comparison.
     folded_people: Repeats,
@@ -99,16 +102,26 @@ impl Adjustments {
         }
     }
 
+    /// Returns the number of distinct unlisted values that enough people share to be proposed as choices.
+    pub(super) fn common_unlisted_values(&self) -> u64 {
+        let is_common = |(adjustment, people): &(&Adjustment, &Vec<PersonHash>)| {
+            matches!(adjustment, Adjustment::Unlisted(_)) && people.len() >= crate::MIN_PEOPLE
+        };
+        self.people.iter().filter(is_common).count() as u64
+    }
+
     /// Returns whether more of the column's values were clamped, emptied or replaced by the `other` choice than
-    /// outliers and rare values can explain. `filled` is the number of non-empty values in the column.
-    pub(super) fn are_excessive(&self, filled: u64) -> bool {
+    /// outliers, rare values and new categories can explain. `filled` is the number of non-empty values in the column.
+    pub(super) fn are_excessive(&self, filled: u64, is_number: bool) -> bool {
         let is_most = |part: u64, all: u64| part * 100 > all * MAX_FOLDED_PERCENT;
+        let has_many_outside = [Adjustment::Below, Adjustment::Above]
+            .iter()
+            .filter_map(|end| self.people.get(end))
+            .any(|people| people.len() > MAX_PEOPLE_PER_ADJUSTMENT);
+        let are_outliers = is_number && self.values * 100 <= filled * MAX_CLAMPED_PERCENT;
         (self.values > 0 && self.values == filled)
             || (is_most(self.folded, filled)
                 && is_most(self.folded_people.distinct_count(), self.word_people.distinct_count()))
-            || self
-                .people
-                .values()
-                .any(|people| people.len() > MAX_PEOPLE_PER_ADJUSTMENT)
+            || (has_many_outside && !are_outliers)
     }
 }

@@ -1,63 +1,48 @@
-//! Collects statistics on how a conversion changes the rows, in order to warn the data owner.
+//! Collects the import report while a file is converted.
 
 use std::hash::RandomState;
 
-use super::{
-    MAX_TRACKED_PEOPLE,
-    adjustments::{Adjustment, Adjustments},
-};
+use super::{MAX_TRACKED_PEOPLE, columns::ConvertedValue, counts::ColumnCounts};
 use crate::{
-    Column, MIN_PEOPLE, Rows, Table, TableWarning,
-    tally::{PersonHash, RowCounts, Tally},
+    ConversionSummary, Reason, Rows, Table, TableWarning,
+    repeats::Repeats,
+    tally::{PersonHash, RowCounts},
 };
 
-#[derive(Debug, Clone, Copy)]
+/// Size of the sample from which the number of people is estimated, if there are too many to count.
+const PEOPLE_SAMPLE: usize = 1 << 16;
+
+#[derive(Debug, Clone)]
 pub(super) enum Outcome {
-    /// The field is empty, or its value does not match the description.
+    /// The person identifier is empty, or the row ends before this field.
     Missing,
-    /// The value is a person identifier or a date, and was written unchanged.
+    /// The value is a person identifier.
     Unchanged,
-    /// The value is the listed choice with this index.
-    Choice(usize),
-    /// The value is a number, which may have been clamped or rounded.
-    Number {
-        clamped: Option<Adjustment>,
-        is_rounded: bool,
-    },
-    /// The value was emptied or replaced by the `other` choice.
-    Adjusted(Adjustment),
+    /// The value does not match the description.
+    Invalid { line: u64, reason: Reason },
+    /// The value belongs to a date, number or text column.
+    Converted(ConvertedValue),
 }
 
 pub(super) struct ConversionReport<'a> {
     table: &'a Table,
     /// Per-column counts, in the order of the table's columns.
-    columns: Vec<ColumnCounts>,
+    columns: Vec<ColumnCounts<'a>>,
     rows: RowCounts,
+    people: Repeats,
     hasher: RandomState,
-}
-
-struct ColumnCounts {
-    filled: u64,
-    rounded: u64,
-    adjusted: Adjustments,
-    choices: Vec<Tally>,
 }
 
 impl<'a> ConversionReport<'a> {
     pub(super) fn new(table: &'a Table) -> Self {
-        let counts = |column: &Column| ColumnCounts {
-            filled: 0,
-            rounded: 0,
-            adjusted: Adjustments::new(table.columns.len()),
-            choices: match column {
-                Column::Text { choices, .. } => vec![Tally::default(); choices.len()],
-                Column::Date { .. } | Column::Integer { .. } => Vec::new(),
-            },
-        };
+        let columns = table.columns.iter();
         Self {
             table,
-            columns: table.columns.values().map(counts).collect(),
+            columns: columns
+                .map(|(name, column)| ColumnCounts::new(name, column, table.columns.len()))
+                .collect(),
             rows: RowCounts::new(MAX_TRACKED_PEOPLE),
+            people: Repeats::new(PEOPLE_SAMPLE),
             hasher: RandomState::new(),
         }
     }
@@ -67,24 +52,14 @@ impl<'a> ConversionReport<'a> {
         let person = PersonHash::new(&self.hasher, person);
         if self.table.rows != Rows::One {
             self.rows.add(person);
+            self.people.add(person);
         }
         for (counts, outcome) in self.columns.iter_mut().zip(outcomes.iter().skip(1)) {
-            counts.filled += u64::from(!matches!(outcome, Outcome::Missing));
             match outcome {
-                Outcome::Missing | Outcome::Unchanged => {}
-                Outcome::Adjusted(adjustment) => counts.adjusted.add(*adjustment, person),
-                Outcome::Number { clamped, is_rounded } => {
-                    counts.rounded += u64::from(*is_rounded);
-                    if let Some(adjustment) = clamped {
-                        counts.adjusted.add(*adjustment, person);
-                    }
-                }
-                Outcome::Choice(at) => {
-                    counts.adjusted.add_listed(person);
-                    if let Some(tally) = counts.choices.get_mut(*at) {
-                        tally.add(person);
-                    }
-                }
+                Outcome::Unchanged => {}
+                Outcome::Missing => counts.add_missing(),
+                Outcome::Invalid { line, reason } => counts.add_invalid(*line, reason),
+                Outcome::Converted(value) => counts.add(value, person),
             }
         }
     }
@@ -92,43 +67,33 @@ impl<'a> ConversionReport<'a> {
     /// Returns a warning for each column with so many adjustments that the file probably does not match the
     /// description.
     pub(super) fn excessive_adjustments(&self) -> Vec<TableWarning> {
-        let columns = self.table.columns.iter().zip(&self.columns);
-        columns
-            .filter(|(_, counts)| counts.adjusted.are_excessive(counts.filled))
-            .filter_map(|((name, column), counts)| {
-                column.adjustment_warning(column.header(name), counts.adjusted.values)
-            })
-            .collect()
+        let columns = self.columns.iter();
+        columns.filter_map(ColumnCounts::excessive_adjustments).collect()
     }
 
-    pub(super) fn warnings(&self, without_person: u64) -> Vec<TableWarning> {
-        let mut warnings = Vec::new();
-        for ((name, column), counts) in self.table.columns.iter().zip(&self.columns) {
-            let header = column.header(name);
-            warnings.extend(column.adjustment_warning(header, counts.adjusted.values));
-            warnings.extend(TableWarning::rounded(header, counts.rounded));
-            let Column::Text { choices, other, .. } = column else {
-                continue;
-            };
-            let rare = choices
-                .iter()
-                .zip(&counts.choices)
-                .filter(|(choice, tally)| (1..MIN_PEOPLE).contains(&tally.people()) && Some(*choice) != other.as_ref());
-            let choices: Vec<String> = rare.map(|(choice, _)| choice.clone()).collect();
-            if !choices.is_empty() {
-                let column = header.to_owned();
-                warnings.push(TableWarning::RareChoices { column, choices });
-            }
-        }
+    /// Adds the people, the columns and the warnings to a summary that contains the row counts.
+    pub(super) fn complete(&self, summary: &mut ConversionSummary) {
+        let is_exact = self.rows.is_exact();
+        summary.is_people_estimated = !is_exact;
+        summary.people = match self.table.rows {
+            Rows::One => summary.rows,
+            Rows::Several(_) if is_exact => self.rows.people(),
+            Rows::Several(_) => self.people.distinct_count(),
+        };
+        summary.columns = self.columns.iter().map(ColumnCounts::summary).collect();
+        let warnings = &mut summary.warnings;
+        warnings.extend(self.columns.iter().flat_map(ColumnCounts::warnings));
         let most = self.table.row_limit();
         let people = self.rows.people_above(most);
         if people > 0 {
-            let is_exact = self.rows.is_exact();
             warnings.push(TableWarning::TooManyRows { people, most, is_exact });
         }
-        if without_person > 0 {
-            warnings.push(TableWarning::WithoutPerson { rows: without_person });
+        if summary.without_person > 0 {
+            let rows = summary.without_person;
+            warnings.push(TableWarning::WithoutPerson { rows });
         }
-        warnings
+        if summary.repeated > 0 {
+            warnings.push(TableWarning::RepeatedPeople { rows: summary.repeated });
+        }
     }
 }

@@ -13,6 +13,7 @@ use crate::{
 /// years.
 const LONG_SPAN: i64 = 10;
 const YEAR_BLOCK: i64 = 5;
+const MAX_YEAR: i64 = 9999;
 
 /// Tallies of a column's values by bucket. The bucket is the year for a date, and the rounded [`step`] for a number.
 #[derive(Debug, Clone, Default)]
@@ -21,6 +22,22 @@ pub(super) struct Histogram(BTreeMap<i64, Tally>);
 impl Histogram {
     pub(super) fn add(&mut self, step: i64, person: PersonHash) {
         self.0.entry(step).or_default().add(person);
+    }
+
+    pub(super) fn merge(&mut self, step: i64, tally: &Tally) {
+        self.0.entry(step).or_default().merge(tally);
+    }
+
+    /// Adds the tallies of another histogram, moving each to the bucket that `step` returns for it.
+    pub(super) fn with(mut self, other: &Self, step: impl Fn(i64) -> i64) -> Self {
+        for (bucket, tally) in &other.0 {
+            self.merge(step(*bucket), tally);
+        }
+        self
+    }
+
+    pub(super) fn buckets(&self) -> impl Iterator<Item = i64> {
+        self.0.keys().copied()
     }
 
     /// Returns the proposed range for a number column, or `None` if there are too few people. The range always includes
@@ -33,19 +50,15 @@ impl Histogram {
         Some((least.min(0), most.max(1)))
     }
 
-    /// Returns the first and last year of the proposed date range, or `None` if there are too few people.
+    /// Returns the first and last year of the proposed date range, or `None` if there are too few people. The range
+    /// includes the year after the data, so that the description accepts later files.
     pub(super) fn years(&self) -> Option<(i64, i64)> {
         let (first, last) = self.bounds().filter(|(first, last)| first <= last)?;
+        let last = (last + 1).min(MAX_YEAR);
         if last - first + 1 < LONG_SPAN {
             return Some((first, last));
         }
         Some((first - first % YEAR_BLOCK, last - last % YEAR_BLOCK + YEAR_BLOCK - 1))
-    }
-
-    /// Returns the number of values whose bucket is outside the given inclusive range.
-    pub(super) fn outside(&self, (least, most): (i64, i64)) -> u64 {
-        let outside = self.0.iter().filter(|(step, _)| !(least..=most).contains(*step));
-        outside.map(|(_, tally)| tally.values).sum()
     }
 
     fn bounds(&self) -> Option<(i64, i64)> {

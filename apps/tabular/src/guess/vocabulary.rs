@@ -156,6 +156,20 @@ pub(super) fn suggests_personal_details(name: &str) -> bool {
     suggests_personal_names(name) || CONTACT_DETAILS.iter().any(|detail| stem.ends_with(detail))
 }
 
+/// Returns whether a column name indicates email addresses.
+pub(super) fn suggests_email(name: &str) -> bool {
+    name.to_lowercase().contains("mail")
+}
+
+/// Returns whether a column name indicates phone numbers. `mobile_id` does not, because it identifies a device.
+pub(super) fn suggests_phone(name: &str) -> bool {
+    let lower = name.to_lowercase();
+    let is_named = ["phone", "telefon", "msisdn", "rufnummer", "handy"]
+        .iter()
+        .any(|part| lower.contains(part));
+    is_named || (has_any_word(name, &["tel", "mobile", "mobil", "cell"]) && !has_any_word(name, &["id"]))
+}
+
 /// Returns whether a column name indicates measurements or amounts.
 pub(super) fn suggests_quantity(name: &str) -> bool {
     has_any_word(name, &QUANTITIES)
@@ -174,7 +188,7 @@ fn stem(name: &str) -> String {
 }
 
 /// Splits a name in snake case or camel case into lower-case words.
-fn words(name: &str) -> Vec<String> {
+pub(super) fn words(name: &str) -> Vec<String> {
     let mut spaced = String::new();
     let mut follows_lower_case = false;
     for letter in name.chars() {

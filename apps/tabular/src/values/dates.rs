@@ -1,63 +1,90 @@
 //! Parses dates in the formats that people and spreadsheets use.
 
-use time::{Date, Month};
+use jiff::{Timestamp, tz::TimeZone};
+use time::{Date, Month, OffsetDateTime};
 
-use super::Reason;
+use super::{
+    Reason,
+    numbers::is_digits,
+    times::{TimeOfDay, parse_at_most, split_time},
+};
 use crate::DateForm;
 
-/// Two-digit years from this value upwards are in the 1900s, unless the column's range determines the century (as in
-/// POSIX `strptime`).
-const CENTURY_PIVOT: i32 = 69;
+const SECONDS_PER_DAY: i64 = 86_400;
+/// The spreadsheet serial number of 1970-01-01.
+const UNIX_EPOCH_SERIAL: i64 = 25_569;
+/// The serial number of 1900-03-01. Excel and LibreOffice disagree about earlier dates.
+const MIN_SERIAL: i64 = 61;
+const WEEKDAYS: [&str; 7] = [
+    "Monday",
+    "Tuesday",
+    "Wednesday",
+    "Thursday",
+    "Friday",
+    "Saturday",
+    "Sunday",
+];
 
 /// A date as written in a file, whose year may lack a century.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WrittenDay {
-    year: i32,
-    has_century: bool,
+    /// The year as written, which is below 100 if it has no century.
+    pub(crate) year: i32,
+    pub(crate) has_century: bool,
     month: Month,
-    day: u8,
+    pub(crate) day: u8,
+    pub(crate) time: TimeOfDay,
+    /// The format in which the date was read, unless the text is self-explanatory, as `2025-01-31` is.
+    pub(crate) form: Option<DateForm>,
 }
 
 impl WrittenDay {
-    /// Parses a date, ignoring any time of day that follows it.
+    /// Parses a date and any time of day that follows it.
     pub(crate) fn read(text: &str, form: Option<DateForm>) -> Result<Self, Reason> {
-        let text = without_time(text);
+        if let Some(form) = form.filter(|form| form.is_number())
+            && let Some(number) = integer_part(text)
+        {
+            return Self::from_number(number, form).ok_or(Reason::NoDay);
+        }
+        let (text, time) = split_time(text)?;
+        let day = Self::read_date(without_weekday(text), form)?;
+        Ok(Self { time, ..day })
+    }
+
+    fn read_date(text: &str, form: Option<DateForm>) -> Result<Self, Reason> {
         if let Some((year, month, day)) = split_compact_date(text) {
-            return Self::new(year, month, day);
+            return Self::new(year, month, day, None);
         }
-        let separator = text.chars().find(|c| !c.is_ascii_alphanumeric()).ok_or(Reason::NoDay)?;
-        if !matches!(separator, '-' | '/' | '.' | ' ') {
-            return Err(Reason::NoDay);
+        let [first, second, third] = split_date(text).ok_or(Reason::NoDay)?;
+        if !is_digits(first) {
+            return Self::new(third, first, without_ordinal(second), None);
         }
-        let mut parts = text.split(separator);
-        let (Some(first), Some(second), Some(third), None) = (parts.next(), parts.next(), parts.next(), parts.next())
-        else {
-            return Err(Reason::NoDay);
-        };
         if first.len() == 4 {
-            return Self::new(first, second, third);
+            return Self::new(first, second, third, None);
         }
-        let is_named = second.bytes().all(|byte| byte.is_ascii_alphabetic());
-        if separator == '.' || is_named {
-            return Self::new(third, second, first);
+        if form == Some(DateForm::YearFirst) {
+            return Self::new(first, second, third, form);
         }
-        let day_first = Self::new(third, second, first);
-        let month_first = Self::new(third, first, second);
+        if !is_digits(second) {
+            return Self::new(third, second, first, None);
+        }
+        let day_first = Self::new(third, second, first, Some(DateForm::DayFirst));
+        if text.contains('.') {
+            return day_first;
+        }
+        let month_first = Self::new(third, first, second, Some(DateForm::MonthFirst));
         match (form, day_first, month_first) {
             (Some(DateForm::DayFirst), day, _) | (Some(DateForm::MonthFirst), _, day) => day,
-            (None, Ok(day), Ok(other)) if day == other => Ok(day),
-            (None, Ok(_), Ok(_)) => Err(Reason::DayTwoWays),
-            (None, Ok(day), Err(_)) | (None, Err(_), Ok(day)) => Ok(day),
-            (None, Err(why), Err(_)) => Err(why),
+            (_, Ok(day), Ok(other)) if day.day == other.day => Ok(Self { form: None, ..day }),
+            (_, Ok(_), Ok(_)) => Err(Reason::DayTwoWays),
+            (_, Ok(day), Err(_)) | (_, Err(_), Ok(day)) => Ok(day),
+            (_, Err(why), Err(_)) => Err(why),
         }
     }
 
-    fn new(year: &str, month: &str, day: &str) -> Result<Self, Reason> {
-        let number = |text: &str| -> Option<u8> {
-            let is_short = (1..=2).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
-            is_short.then(|| text.parse().ok())?
-        };
-        let is_year = matches!(year.len(), 2 | 4) && year.bytes().all(|byte| byte.is_ascii_digit());
+    fn new(year: &str, month: &str, day: &str, form: Option<DateForm>) -> Result<Self, Reason> {
+        let number = |text: &str| parse_at_most(text, 31).and_then(|number| u8::try_from(number).ok());
+        let is_year = matches!(year.len(), 2 | 4) && is_digits(year);
         let month = match number(month) {
             Some(number) => Month::try_from(number).ok(),
             None => named_month(month),
@@ -70,86 +97,129 @@ impl WrittenDay {
             has_century: year.len() == 4,
             month,
             day,
+            time: TimeOfDay::Absent,
+            form,
         };
-        read.with_default_century().map(|_| read)
+        read.date(2000, None).map(|_| read).ok_or(Reason::NoDay)
     }
 
-    fn in_year(self, year: i32) -> Result<Date, Reason> {
-        Date::from_calendar_date(year, self.month, self.day).map_err(|_| Reason::NoDay)
+    /// Interprets a Unix time or a spreadsheet's serial number.
+    fn from_number(number: i64, form: DateForm) -> Option<Self> {
+        let seconds = match form {
+            DateForm::SpreadsheetSerial if number < MIN_SERIAL => return None,
+            DateForm::SpreadsheetSerial => (number - UNIX_EPOCH_SERIAL).checked_mul(SECONDS_PER_DAY)?,
+            DateForm::UnixMilliseconds => number.div_euclid(1000),
+            _ => number,
+        };
+        let date = OffsetDateTime::from_unix_timestamp(seconds).ok()?.date();
+        Some(Self {
+            year: date.year(),
+            has_century: true,
+            month: date.month(),
+            day: date.day(),
+            time: match form {
+                DateForm::SpreadsheetSerial => TimeOfDay::Absent,
+                _ => TimeOfDay::Instant(seconds.rem_euclid(SECONDS_PER_DAY)),
+            },
+            form: Some(form),
+        })
     }
 
-    /// Returns the date, using the default century for a two-digit year.
-    pub(crate) fn with_default_century(self) -> Result<Date, Reason> {
-        let century = match self.has_century {
-            true => 0,
-            false if self.year >= CENTURY_PIVOT => 1900,
-            false => 2000,
+    /// Returns the date. `century` is added to a two-digit year, and an instant is converted to `zone` if one is given.
+    pub(crate) fn date(self, century: i32, zone: Option<&TimeZone>) -> Option<Date> {
+        let year = self.year + if self.has_century { 0 } else { century };
+        let date = Date::from_calendar_date(year, self.month, self.day).ok()?;
+        let (TimeOfDay::Instant(seconds), Some(zone)) = (self.time, zone) else {
+            return Some(date);
         };
-        self.in_year(century + self.year)
+        let instant = date.midnight().assume_utc().unix_timestamp() + seconds;
+        let offset = zone.to_offset(Timestamp::from_second(instant).ok()?).seconds();
+        let local = OffsetDateTime::from_unix_timestamp(instant + i64::from(offset));
+        local.ok().map(OffsetDateTime::date)
     }
 
     /// Returns the date if it lies within the given range. The range determines the century of a two-digit year.
-    pub(crate) fn within(self, least: Date, most: Date) -> Result<Date, Reason> {
-        let is_inside = |day: &Date| (least..=most).contains(day);
+    pub(crate) fn within(self, least: Date, most: Date, zone: Option<&TimeZone>) -> Result<Date, Reason> {
+        let inside = |century| self.date(century, zone).filter(|day| (least..=most).contains(day));
         if self.has_century {
-            return self
-                .in_year(self.year)
-                .and_then(|day| is_inside(&day).then_some(day).ok_or(Reason::DayOutside));
+            return inside(0).ok_or(Reason::DayOutside);
         }
-        let centuries = [1900, 2000].map(|century| self.in_year(century + self.year).ok().filter(is_inside));
-        match centuries {
-            [Some(_), Some(_)] => Err(Reason::DayTwoWays),
+        match [1900, 2000].map(inside) {
+            [Some(_), Some(_)] => Err(Reason::CenturyTwoWays),
             [Some(day), None] | [None, Some(day)] => Ok(day),
             [None, None] => Err(Reason::DayOutside),
         }
     }
 }
 
+/// Returns the integer part of a plain number. In a Unix time or serial number, the fraction is less than a day.
+fn integer_part(text: &str) -> Option<i64> {
+    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
+    whole.parse().ok().filter(|_| is_digits(fraction))
+}
+
 /// Splits a compact date such as `20250131` into year, month and day.
 fn split_compact_date(text: &str) -> Option<(&str, &str, &str)> {
-    let is_compact = text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_compact = text.len() == 8 && is_digits(text);
     let (year, rest) = text.split_at_checked(4).filter(|_| is_compact)?;
     let (month, day) = rest.split_at_checked(2)?;
     Some((year, month, day))
 }
 
-/// Strips the time of day from a value such as `2025-01-31T12:30:00Z` or `31.01.2025, 12:30`.
-fn without_time(text: &str) -> &str {
-    let is_time_byte = |byte: u8| byte.is_ascii_digit() || b"T :.,+-ZAPMapm".contains(&byte);
-    let mut days = text.match_indices(['T', ' ']).filter_map(|(at, _)| {
-        let (day, time) = text.split_at(at);
-        let day = day.trim_end_matches(',');
-        let is_day = day.ends_with(|c: char| c.is_ascii_digit());
-        (is_day && time.contains(':') && time.bytes().all(is_time_byte)).then_some(day)
-    });
-    days.next().unwrap_or(text)
+/// Splits a date into its three parts. Unless the month is named, as in `Jan. 2, 2023`, both separators must be equal.
+fn split_date(text: &str) -> Option<[&str; 3]> {
+    let separator = text.chars().find(|c| !c.is_ascii_alphanumeric())?;
+    if !matches!(separator, '-' | '/' | '.' | ' ') {
+        return None;
+    }
+    let is_named = text.contains(|c: char| c.is_ascii_alphabetic());
+    let parts = text.split(|c| c == separator || (is_named && matches!(c, ' ' | ',' | '.')));
+    let mut parts = parts.filter(|part| !is_named || !part.is_empty());
+    let three = [parts.next()?, parts.next()?, parts.next()?];
+    parts.next().is_none().then_some(three)
 }
 
-/// Parses an English month name or its three-letter abbreviation.
+fn without_weekday(text: &str) -> &str {
+    match text.split_once(", ") {
+        Some((first, date)) if WEEKDAYS.iter().any(|weekday| abbreviates(first, weekday)) => date,
+        _ => text,
+    }
+}
+
+fn without_ordinal(day: &str) -> &str {
+    let mut endings = ["st", "nd", "rd", "th"].iter();
+    endings.find_map(|ending| day.strip_suffix(ending)).unwrap_or(day)
+}
+
+/// Parses an English month name or its abbreviation.
 fn named_month(text: &str) -> Option<Month> {
     let mut months = (1..=12).filter_map(|number| Month::try_from(number).ok());
-    months.find(|month| {
-        let name = month.to_string();
-        let short = name.get(..3).unwrap_or(&name);
-        name.eq_ignore_ascii_case(text) || short.eq_ignore_ascii_case(text)
-    })
+    months.find(|month| abbreviates(text, &month.to_string()))
+}
+
+/// Returns whether `text` is `name`, or at least its first three letters.
+fn abbreviates(text: &str, name: &str) -> bool {
+    text.len() >= 3
+        && name
+            .get(..text.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(text))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn read(text: &str, form: Option<DateForm>, zone: Option<&TimeZone>) -> Result<String, Reason> {
+        Ok(WrittenDay::read(text, form)?.date(2000, zone).unwrap().to_string())
+    }
+
     #[test]
     fn date_parses_only_if_unambiguous() {
-        let read = |text, form| {
-            WrittenDay::read(text, form)
-                .and_then(WrittenDay::with_default_century)
-                .map(|day| day.to_string())
-        };
         for text in [
             "2025-01-31",
             "2025-01-31 00:00:00",
             "2025-01-31T23:59:59.5+01:00",
+            "2025-01-31 23:59:59.123456 UTC",
             "2025/1/31",
             "20250131",
             "31.01.2025",
@@ -159,30 +229,57 @@ mod tests {
             "1/31/2025 12:30 PM",
             "31-JAN-25",
             "31 January 2025",
+            "Jan 31, 2025",
+            "January 31st, 2025 1:05 pm",
+            "Fri, 31 Jan 2025 10:00:00 GMT",
         ] {
-            assert_eq!(read(text, None).as_deref(), Ok("2025-01-31"), "{text}");
+            assert_eq!(read(text, None, None).as_deref(), Ok("2025-01-31"), "{text}");
         }
-        assert_eq!(read("01/02/2025", None), Err(Reason::DayTwoWays));
-        assert_eq!(
-            read("01/02/2025", Some(DateForm::DayFirst)).as_deref(),
-            Ok("2025-02-01")
-        );
-        assert_eq!(
-            read("01/02/2025", Some(DateForm::MonthFirst)).as_deref(),
-            Ok("2025-01-02")
-        );
-        assert_eq!(read("02/02/2025", None).as_deref(), Ok("2025-02-02"));
+        assert_eq!(read("01/02/2025", None, None), Err(Reason::DayTwoWays));
+        for (text, form, expected) in [
+            ("02/02/2025", None, "2025-02-02"),
+            ("01/02/2025", Some(DateForm::DayFirst), "2025-02-01"),
+            ("01/02/2025", Some(DateForm::MonthFirst), "2025-01-02"),
+            ("25-01-02", Some(DateForm::YearFirst), "2025-01-02"),
+            ("45688", Some(DateForm::SpreadsheetSerial), "2025-01-31"),
+            ("45688,99", Some(DateForm::SpreadsheetSerial), "2025-01-31"),
+            ("2025-01-31", Some(DateForm::SpreadsheetSerial), "2025-01-31"),
+            ("1738367999", Some(DateForm::UnixSeconds), "2025-01-31"),
+            ("1738368000000", Some(DateForm::UnixMilliseconds), "2025-02-01"),
+            ("-1", Some(DateForm::UnixMilliseconds), "1969-12-31"),
+        ] {
+            assert_eq!(read(text, form, None).as_deref(), Ok(expected), "{text}");
+        }
         for text in [
             "45688",
             "2025-02-30",
             "31.01.",
             "31.01.2025 x",
+            "2025-01-31 10:00 CST",
+            "2025-01-31 25:00",
             "soon",
             "1.2.3.4",
             "13/13/2025",
             "２025-01-31",
         ] {
-            assert_eq!(read(text, None), Err(Reason::NoDay), "{text}");
+            assert_eq!(read(text, None, None), Err(Reason::NoDay), "{text}");
+        }
+    }
+
+    #[test]
+    fn instant_is_converted_to_time_zone() {
+        let pacific = TimeZone::posix("PST8PDT,M3.2.0,M11.1.0").unwrap();
+        for (text, in_utc, in_pacific) in [
+            ("2025-03-01T02:00Z", "2025-03-01", "2025-02-28"),
+            ("2025-02-28T19:00:00-08:00", "2025-03-01", "2025-02-28"),
+            ("2/28/2025 7:00 PM -0800", "2025-03-01", "2025-02-28"),
+            ("2025-01-01 05:15:00+05:30", "2024-12-31", "2024-12-31"),
+            ("2025-01-15 07:30:00 +0000 UTC", "2025-01-15", "2025-01-14"),
+            ("2025-07-15 07:30:00+00", "2025-07-15", "2025-07-15"),
+            ("2025-03-01 02:00", "2025-03-01", "2025-03-01"),
+        ] {
+            assert_eq!(read(text, None, Some(&TimeZone::UTC)).as_deref(), Ok(in_utc), "{text}");
+            assert_eq!(read(text, None, Some(&pacific)).as_deref(), Ok(in_pacific), "{text}");
         }
     }
 
@@ -190,8 +287,9 @@ mod tests {
     fn range_determines_century() {
         let day = |year, month: u8| Date::from_calendar_date(year, Month::try_from(month).unwrap(), 1).unwrap();
         let born = WrittenDay::read("01.05.31", None).unwrap();
-        assert_eq!(born.within(day(1920, 1), day(2010, 1)), Ok(day(1931, 5)));
-        assert_eq!(born.within(day(1920, 1), day(2040, 1)), Err(Reason::DayTwoWays));
-        assert_eq!(born.within(day(1940, 1), day(2010, 1)), Err(Reason::DayOutside));
+        let within = |first, last| born.within(day(first, 1), day(last, 1), None);
+        assert_eq!(within(1920, 2010), Ok(day(1931, 5)));
+        assert_eq!(within(1920, 2040), Err(Reason::CenturyTwoWays));
+        assert_eq!(within(1940, 2010), Err(Reason::DayOutside));
     }
 }

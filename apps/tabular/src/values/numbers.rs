@@ -1,66 +1,184 @@
-//! Parses numbers in the formats that people and spreadsheets use.
+//! Parses numbers in the formats that people and spreadsheets use. All arithmetic is on integers, so decimals are exact.
 
-use super::{Reason, is_shortened};
-use crate::NumberForm;
+use std::fmt;
 
-/// Maximum number of digits in an integer.
+use super::Reason;
+use crate::{MAX_DECIMALS, NumberForm, decimal_scale};
+
+/// Maximum number of digits before the decimal separator.
 const MAX_DIGITS: usize = 16;
+/// Number of decimal places that are parsed. One place beyond the last that a column can keep decides the rounding.
+const PARSED_PLACES: u8 = MAX_DECIMALS + 1;
+/// Spreadsheets show numbers of 12 or more digits in scientific notation, and export only the digits that they show.
+const MIN_SHORTENED_EXPONENT: i16 = 11;
+const CURRENCY_SYMBOLS: [char; 4] = ['€', '$', '£', '¥'];
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A number as written in a file.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct WrittenNumber {
-    /// The value rounded to the nearest integer.
-    pub(crate) whole: i64,
+    /// The value, scaled by and truncated to [`PARSED_PLACES`] decimal places.
+    scaled: i128,
+    /// Whether the truncation removed a digit other than zero.
+    is_truncated: bool,
     /// The number's format, if it has a fractional part.
     pub(crate) decimals: Option<NumberForm>,
+    pub(crate) currency: Option<char>,
+    pub(crate) is_percentage: bool,
+    /// Whether the number is negative because it is in parentheses, as in accounting.
+    pub(crate) is_parenthesised: bool,
 }
 
 impl WrittenNumber {
-    /// Parses a number, which can include separators and a currency symbol.
+    /// Parses a number, which can include separators, an exponent, and a currency symbol or percent sign.
     pub(crate) fn read(text: &str, form: Option<NumberForm>) -> Result<Self, Reason> {
-        let is_plain = (1..=MAX_DIGITS).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
-        if is_plain {
-            let whole = text.parse().map_err(|_| Reason::NoNumber)?;
-            return Ok(Self { whole, decimals: None });
+        if (1..=MAX_DIGITS).contains(&text.len()) && is_digits(text) {
+            return Self::default().with_digits(text, "", 0);
         }
-        let is_around = |c: char| c.is_whitespace() || matches!(c, '€' | '$' | '£' | '¥');
-        let text = text.trim_matches(is_around);
-        if is_shortened(text) {
-            return Err(Reason::Shortened);
-        }
+        let mut number = Self {
+            currency: text.chars().find(|c| CURRENCY_SYMBOLS.contains(c)),
+            ..Self::default()
+        };
+        let text = without_currency(text);
+        let inner = text.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
+        number.is_parenthesised = inner.is_some();
+        let text = without_currency(inner.unwrap_or(text));
+        let percentage = text.strip_suffix('%');
+        number.is_percentage = percentage.is_some();
+        let text = percentage.unwrap_or(text).trim_end();
+
         let minus = ['-', '\u{2212}'];
         // SAP writes the sign after the number.
-        let without_sign = text.strip_prefix(minus).or_else(|| text.strip_suffix(minus));
-        let is_negative = without_sign.is_some();
-        let digits = without_sign.unwrap_or(text).trim_matches(is_around);
-        let digits = digits.strip_prefix('+').filter(|_| !is_negative).unwrap_or(digits);
-        let expanded = without_exponent(digits);
-        let digits = expanded.as_deref().unwrap_or(digits);
-        let decimal = decimal_mark(digits, form)?;
-        let (whole, fraction) = match decimal {
-            Some(mark) => digits.rsplit_once(mark).ok_or(Reason::NoNumber)?,
-            None => (digits, ""),
+        let without_minus = text.strip_prefix(minus).or_else(|| text.strip_suffix(minus));
+        let digits = match without_minus {
+            _ if number.is_parenthesised => text,
+            Some(digits) => digits,
+            None => text.strip_prefix('+').unwrap_or(text),
         };
-        let magnitude = parse_grouped_integer(whole, decimal)?;
-        if whole.is_empty() && fraction.is_empty() {
+        let mut number = number.with_magnitude(without_currency(digits), form)?;
+        if without_minus.is_some() || number.is_parenthesised {
+            number.scaled = -number.scaled;
+        }
+        Ok(number)
+    }
+
+    /// Returns the value as a multiple of the last of `decimals` decimal places. Halves are rounded away from zero.
+    pub(crate) fn rounded_to(self, decimals: u8) -> i128 {
+        let unit = unit(decimals);
+        (self.scaled + self.scaled.signum() * unit / 2) / unit
+    }
+
+    /// Returns whether the value can be written exactly with `decimals` decimal places.
+    pub(crate) fn is_exact_with(self, decimals: u8) -> bool {
+        !self.is_truncated && self.scaled % unit(decimals) == 0
+    }
+
+    /// Returns the number of decimal places that the value has after rounding to [`MAX_DECIMALS`] places. The rounding
+    /// removes the noise in a floating-point export such as `0.30000000000000004`.
+    pub(crate) fn places(self) -> u8 {
+        let rounded = self.rounded_to(MAX_DECIMALS);
+        let is_enough = |places: &u8| rounded % i128::from(decimal_scale(MAX_DECIMALS - places)) == 0;
+        (0..MAX_DECIMALS).find(is_enough).unwrap_or(MAX_DECIMALS)
+    }
+
+    /// Returns the value rounded away from zero to a whole number.
+    pub(crate) fn outer_whole(self) -> i64 {
+        let unit = unit(0);
+        let whole = (self.scaled + self.scaled.signum() * (unit - 1)) / unit;
+        // Cannot fail, because the value has at most `MAX_DIGITS` digits.
+        i64::try_from(whole).unwrap_or(i64::MAX)
+    }
+
+    pub(crate) fn has_same_value(self, other: Self) -> bool {
+        self.scaled == other.scaled && !self.is_truncated && !other.is_truncated
+    }
+
+    /// Parses a number without a sign.
+    fn with_magnitude(self, text: &str, form: Option<NumberForm>) -> Result<Self, Reason> {
+        let (digits, exponent) = split_exponent(text)?;
+        let mark = match exponent {
+            // Scientific notation has no thousands separators.
+            Some(_) => digits.chars().find(|c| matches!(c, '.' | ',')),
+            None => decimal_mark(digits, form)?,
+        };
+        let (whole, fraction) = mark.and_then(|mark| digits.rsplit_once(mark)).unwrap_or((digits, ""));
+        let whole = without_groups(whole, mark)?;
+        if (whole.is_empty() && fraction.is_empty()) || !is_digits(&whole) || !is_digits(fraction) {
             return Err(Reason::NoNumber);
         }
-        if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        let exponent = exponent.unwrap_or(0);
+        let lacks_digits = usize::try_from(exponent).is_ok_and(|exponent| fraction.len() < exponent);
+        if text.contains('E') && exponent >= MIN_SHORTENED_EXPONENT && lacks_digits {
+            return Err(Reason::Shortened);
+        }
+        let mut number = self.with_digits(&whole, fraction, exponent)?;
+        number.decimals = (!number.is_exact_with(0)).then(|| match mark {
+            Some(',') => NumberForm::DecimalComma,
+            Some(_) => NumberForm::DecimalPoint,
+            None => form.unwrap_or(NumberForm::DecimalPoint),
+        });
+        Ok(number)
+    }
+
+    /// Sets the value to `whole.fraction` times ten to the power of `exponent`. Both strings contain only digits.
+    fn with_digits(mut self, whole: &str, fraction: &str, exponent: i16) -> Result<Self, Reason> {
+        let kept = (whole.len() + usize::from(PARSED_PLACES)).saturating_add_signed(exponent.into());
+        if kept > MAX_DIGITS + usize::from(PARSED_PLACES) {
             return Err(Reason::NoNumber);
         }
-        let rounded = magnitude + i64::from(fraction.starts_with(['5', '6', '7', '8', '9']));
-        let has_decimals = fraction.bytes().any(|byte| byte != b'0');
-        Ok(Self {
-            whole: if is_negative { -rounded } else { rounded },
-            decimals: decimal.filter(|_| has_decimals).map(|mark| match mark {
-                ',' => NumberForm::DecimalComma,
-                _ => NumberForm::DecimalPoint,
-            }),
-        })
+        let mut digits = whole.bytes().chain(fraction.bytes());
+        for _ in 0..kept {
+            self.scaled = self.scaled * 10 + digits.next().map_or(0, |digit| i128::from(digit - b'0'));
+        }
+        self.is_truncated = digits.any(|digit| digit != b'0');
+        Ok(self)
     }
 }
 
+/// A scaled integer, displayed with exactly `decimals` decimal places. For example, 650 with two decimals is `6.50`.
+#[derive(Debug, Clone, Copy)]
+pub struct FixedPoint {
+    /// The value, as a multiple of its last decimal place.
+    pub scaled: i128,
+    pub decimals: u8,
+}
+
+impl fmt::Display for FixedPoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.decimals == 0 {
+            return write!(f, "{}", self.scaled);
+        }
+        let sign = if self.scaled < 0 { "-" } else { "" };
+        let scale = u128::from(decimal_scale(self.decimals).unsigned_abs());
+        let magnitude = self.scaled.unsigned_abs();
+        let places = usize::from(self.decimals);
+        write!(f, "{sign}{}.{:0places$}", magnitude / scale, magnitude % scale)
+    }
+}
+
+/// Returns the value of the last of `decimals` decimal places, in the scale of [`WrittenNumber::scaled`].
+fn unit(decimals: u8) -> i128 {
+    decimal_scale(PARSED_PLACES.saturating_sub(decimals)).into()
+}
+
+pub(super) fn is_digits(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn without_currency(text: &str) -> &str {
+    text.trim_matches(|c: char| c.is_whitespace() || CURRENCY_SYMBOLS.contains(&c))
+}
+
+/// Splits off an exponent such as `E+03`. The sign is required, because `1E5` is more often a code than a number.
+fn split_exponent(text: &str) -> Result<(&str, Option<i16>), Reason> {
+    let Some((digits, exponent)) = text.split_once(['e', 'E']) else {
+        return Ok((text, None));
+    };
+    let exponent = exponent.parse().ok().filter(|_| exponent.starts_with(['+', '-']));
+    Ok((digits, Some(exponent.ok_or(Reason::NoNumber)?)))
+}
+
 /// Expands an integer written in exact scientific notation. For example, R writes 100000 as `1e+05`.
-pub(super) fn without_exponent(text: &str) -> Option<String> {
+pub(crate) fn without_exponent(text: &str) -> Option<String> {
     let (digits, exponent) = text.split_once("e+")?;
     let exponent: usize = exponent.parse().ok().filter(|exponent| *exponent < MAX_DIGITS)?;
     let (whole, fraction) = digits.split_once(['.', ',']).unwrap_or((digits, ""));
@@ -96,78 +214,109 @@ fn decimal_mark(digits: &str, form: Option<NumberForm>) -> Result<Option<char>, 
     Ok(Some(mark))
 }
 
-/// Parses an integer whose digits may be grouped in threes.
-fn parse_grouped_integer(text: &str, decimal: Option<char>) -> Result<i64, Reason> {
-    let is_separator = |c: char| {
-        matches!(
-            c,
-            ',' | '.' | '\'' | '\u{2019}' | ' ' | '\u{a0}' | '\u{202f}' | '\u{2009}'
-        )
+/// Removes the separators from an integer whose digits may be grouped in threes.
+fn without_groups(text: &str, decimal: Option<char>) -> Result<String, Reason> {
+    let Some(separator) = text.chars().find(|c| !c.is_ascii_digit()) else {
+        return Ok(text.to_owned());
     };
-    let separator = text.chars().find(|c| !c.is_ascii_digit());
-    let digits = match separator {
-        None => text.to_owned(),
-        Some(separator) if is_separator(separator) && Some(separator) != decimal => {
-            let mut groups = text.split(separator);
-            let first = groups.next().unwrap_or_default();
-            let is_grouped = (1..=3).contains(&first.len()) && groups.all(|group| group.len() == 3);
-            let joined = text.replace(separator, "");
-            is_grouped.then_some(joined).ok_or(Reason::NoNumber)?
-        }
-        Some(_) => return Err(Reason::NoNumber),
-    };
-    let is_number = (1..=MAX_DIGITS).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
-    let number = digits.parse().ok().filter(|_| is_number);
-    // An empty integer part means zero, as in `,5`.
-    let number = number.or_else(|| (digits.is_empty() && decimal.is_some()).then_some(0));
-    number.ok_or(Reason::NoNumber)
+    let is_separator = matches!(
+        separator,
+        ',' | '.' | '\'' | '\u{2019}' | ' ' | '\u{a0}' | '\u{202f}' | '\u{2009}'
+    );
+    let mut groups = text.split(separator);
+    let first = groups.next().unwrap_or_default();
+    // No program groups a number that starts with zero, so `0,125` can only be a fraction.
+    let is_grouped = (1..=3).contains(&first.len()) && !first.starts_with('0') && groups.all(|group| group.len() == 3);
+    if is_separator && Some(separator) != decimal && is_grouped {
+        return Ok(text.replace(separator, ""));
+    }
+    Err(Reason::NoNumber)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{
+        NumberForm::{DecimalComma, DecimalPoint},
+        *,
+    };
+
+    fn written(text: &str, form: Option<NumberForm>, decimals: u8) -> Result<String, Reason> {
+        let scaled = WrittenNumber::read(text, form)?.rounded_to(decimals);
+        Ok(FixedPoint { scaled, decimals }.to_string())
+    }
 
     #[test]
     fn number_parses_only_if_unambiguous() {
-        use NumberForm::{DecimalComma, DecimalPoint};
-        for (text, form, whole, decimals) in [
-            ("1234", None, 1234, None),
-            ("-7", None, -7, None),
-            ("7-", None, -7, None),
-            ("+7", None, 7, None),
-            ("1,234,567", None, 1_234_567, None),
-            ("1.234.567 €", None, 1_234_567, None),
-            ("1'234", None, 1234, None),
-            ("1\u{202f}234,00", None, 1234, None),
-            ("1.234,50", None, 1235, Some(DecimalComma)),
-            ("1,234.49", None, 1234, Some(DecimalPoint)),
-            ("0,125", None, 0, Some(DecimalComma)),
-            ("$12.5", None, 13, Some(DecimalPoint)),
-            (".5", None, 1, Some(DecimalPoint)),
-            ("-1.5e+06", None, -1_500_000, None),
-            ("1,234", Some(DecimalPoint), 1234, None),
-            ("1,234", Some(DecimalComma), 1, Some(DecimalComma)),
-            ("-1.234,5", Some(DecimalComma), -1235, Some(DecimalComma)),
+        for (text, form, expected) in [
+            ("1234", None, "1234.000"),
+            ("-7", None, "-7.000"),
+            ("7-", None, "-7.000"),
+            ("+7", None, "7.000"),
+            ("1,234,567", None, "1234567.000"),
+            ("1.234.567 €", None, "1234567.000"),
+            ("1'234", None, "1234.000"),
+            ("1\u{202f}234,00", None, "1234.000"),
+            ("1.234,50", None, "1234.500"),
+            ("1,234.49", None, "1234.490"),
+            ("0,125", None, "0.125"),
+            ("-$12.5", None, "-12.500"),
+            ("($83.00)", None, "-83.000"),
+            ("$ (0.25)", None, "-0.250"),
+            ("45%", None, "45.000"),
+            ("-4,5 %", None, "-4.500"),
+            (".5", None, "0.500"),
+            ("-1.5e+06", None, "-1500000.000"),
+            ("1.29975E+03", None, "1299.750"),
+            ("1,234E+00", None, "1.234"),
+            ("5e-03", None, "0.005"),
+            ("1e-300", None, "0.000"),
+            ("1,234", Some(DecimalPoint), "1234.000"),
+            ("1,234", Some(DecimalComma), "1.234"),
+            ("-1.234,5", Some(DecimalComma), "-1234.500"),
         ] {
-            let read = WrittenNumber::read(text, form);
-            assert_eq!(read, Ok(WrittenNumber { whole, decimals }), "{text}");
+            assert_eq!(written(text, form, 3).as_deref(), Ok(expected), "{text}");
         }
-        assert_eq!(WrittenNumber::read("1,234", None), Err(Reason::NumberTwoWays));
+        assert_eq!(written("1,234", None, 0), Err(Reason::NumberTwoWays));
+        assert_eq!(written("4.91522E+12", None, 0), Err(Reason::Shortened));
         for text in [
             "",
             "-",
             "€",
             ".",
+            "%",
+            "()",
+            "(-1)",
             "1e5",
-            "12%",
+            "e+5",
+            "1e+300",
             "1,23,456",
             "1.234.56",
             "--1",
             "1-2",
             "12345678901234567",
         ] {
-            assert_eq!(WrittenNumber::read(text, None), Err(Reason::NoNumber), "{text}");
+            assert_eq!(written(text, None, 0), Err(Reason::NoNumber), "{text}");
         }
-        assert_eq!(WrittenNumber::read("0.5", Some(DecimalComma)), Err(Reason::NoNumber));
+        for text in ["0.5", "0.125"] {
+            assert_eq!(written(text, Some(DecimalComma), 0), Err(Reason::NoNumber));
+        }
+    }
+
+    #[test]
+    fn rounding_is_exact_where_floating_point_is_not() {
+        for (text, decimals, expected, is_exact) in [
+            ("1.005", 2, "1.01", false),
+            ("-1.005", 2, "-1.01", false),
+            ("1.00499999999999999999", 2, "1.00", false),
+            ("-0.004", 2, "0.00", false),
+            ("0.9999995", 6, "1.000000", false),
+            ("0.30000000000000004", 1, "0.3", false),
+            ("6.500", 1, "6.5", true),
+            ("9007199254.740991", 6, "9007199254.740991", true),
+        ] {
+            assert_eq!(written(text, Some(DecimalPoint), decimals).as_deref(), Ok(expected));
+            let number = WrittenNumber::read(text, Some(DecimalPoint)).unwrap();
+            assert_eq!(number.is_exact_with(decimals), is_exact, "{text}");
+        }
     }
 }

@@ -32,13 +32,13 @@ fn excessive(table: &Table, file: &str) -> Vec<TableWarning> {
 }
 
 #[test]
-fn next_years_file_is_rejected_and_dates_are_not_clamped() {
+fn file_beyond_date_range_is_rejected_and_dates_are_not_clamped() {
     for people in [5, 1000] {
-        let file = claims(people, people, |_| "2026-01-03,900,heart".into());
+        let file = claims(people, people, |_| "2027-01-03,900,heart".into());
         let dropped = [TableWarning::DatesDropped {
             column: "day".into(),
             values: 3 * people as u64,
-            range: "2025-01-01 to 2025-12-31".into(),
+            range: "2025-01-01 to 2026-12-31".into(),
         }];
         assert_eq!(excessive(&table(), &file), dropped);
         let mut text = Vec::new();
@@ -52,14 +52,39 @@ fn next_years_file_is_rejected_and_dates_are_not_clamped() {
 fn adjustment_affecting_over_fifty_people_is_rejected() {
     for values in [
         "2024-12-31,900,heart",
-        "2026-01-01,900,heart",
+        "2027-01-01,900,heart",
         "2025-03-01,-1,heart",
         "2025-03-01,1001,heart",
-        "2025-03-01,900,Heart",
     ] {
         let refused = |changed| excessive(&table(), &claims(300, changed, |_| values.into())).len();
         assert_eq!((refused(50), refused(51)), (0, 1), "{values}");
     }
+}
+
+#[test]
+fn next_months_file_with_new_category_is_accepted() {
+    let december = proposed(&claims(100, 100, |_| "2025-12-31,900,heart".into()));
+    let january = claims(300, 150, |_| "2026-01-31,900,lungs".into());
+    let warnings = convert(&december, january.as_bytes(), Vec::new()).unwrap().warnings;
+    assert!(
+        matches!(
+            warnings.as_slice(),
+            [
+                TableWarning::Folded { values: 450, .. },
+                TableWarning::NewValues { values: 1, .. }
+            ]
+        ),
+        "{warnings:?}"
+    );
+}
+
+#[test]
+fn large_file_can_have_more_outliers() {
+    let file = |changed| claims(6000, changed, |_| "2025-03-01,1001,heart".into());
+    assert_eq!(
+        [60, 61].map(|changed| excessive(&table(), &file(changed)).len()),
+        [0, 1]
+    );
 }
 
 #[test]
@@ -73,7 +98,7 @@ fn column_of_mostly_unlisted_values_is_rejected() {
 
 #[test]
 fn misfits_and_excessive_changes_are_reported_together() {
-    let file = claims(100, 100, |_| "2026-01-03,900,heart".into()) + "7,soon,900,heart\n";
+    let file = claims(100, 100, |_| "2027-01-03,900,heart".into()) + "7,soon,900,heart\n";
     let said = misfits(&table(), &file).to_string();
     assert!(
         said.contains("line 302") && said.contains("300 dates are outside"),
@@ -121,18 +146,4 @@ fn few_people_with_most_rows_do_not_exclude_column() {
     let table = proposed(&file);
     assert!(table.columns.contains_key("drug"));
     assert_eq!(excessive(&table, &file), []);
-}
-
-#[test]
-fn rounded_values_are_counted_by_guess_and_convert() {
-    let file = file("patient_id,cost", 100, |row| format!("{row},0.{:02}", row % 25));
-    let rounded = [TableWarning::Rounded {
-        column: "cost".into(),
-        values: 96,
-    }];
-    assert_eq!(guess(file.as_bytes(), u64::MAX, None).unwrap().warnings(), rounded);
-    assert_eq!(
-        convert(&proposed(&file), file.as_bytes(), Vec::new()).unwrap().warnings,
-        rounded
-    );
 }

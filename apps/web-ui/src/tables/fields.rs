@@ -1,26 +1,23 @@
 //! The table description form. Its fields are prefilled from the uploaded file, edited by the user, and parsed into a
 //! table description.
 
+mod column;
+mod key;
+
 use std::borrow::Borrow;
 
 use indexmap::IndexMap;
 use protocol::terms::Budget;
-use tabular::{
-    Column, DEFAULT_ROW_LIMIT, DateForm, Guess, InferredColumn, MAX_ROW_LIMIT, Misfit, NumberForm, Person, PersonKind,
-    Reason, Rows, Table, TableWarning, find_other_choice, is_name,
-};
+use tabular::{DEFAULT_ROW_LIMIT, Guess, MAX_ROW_LIMIT, Person, PersonKind, Rows, Table, TableWarning, is_name};
 
+pub(super) use self::{
+    column::{ColumnFieldKind, ColumnFields},
+    key::{FileFields, KeyFields},
+};
 use crate::text::file_name;
 
 /// Maximum length of a suggested table name, in characters.
 const MAX_NAME_CHARS: usize = 64;
-
-/// The day-first date format. The form identifies each date or number format by an example value, as in this constant
-/// and the next three.
-const DAY_FIRST: &str = "31/12/2025";
-const MONTH_FIRST: &str = "12/31/2025";
-const DECIMAL_COMMA: &str = "1.234,5";
-const DECIMAL_POINT: &str = "1,234.5";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TableFields {
@@ -36,47 +33,11 @@ pub(super) struct TableFields {
     pub(super) person: Option<usize>,
     /// Warning that the person column was only guessed.
     pub(super) person_warning: Option<TableWarning>,
+    pub(super) file: FileFields,
+    pub(super) key: KeyFields,
+    /// The sheet to record in the description.
+    sheet: Option<String>,
     pub(super) columns: Vec<ColumnFields>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ColumnFields {
-    /// The column's header in the uploaded file.
-    pub(super) header: String,
-    /// Name by which analyses refer to the column.
-    pub(super) name: String,
-    pub(super) kind: ColumnFieldKind,
-    /// Start of the allowed date range, which ends at `last`.
-    pub(super) first: String,
-    pub(super) last: String,
-    /// Minimum allowed number. `most` is the maximum.
-    pub(super) least: String,
-    pub(super) most: String,
-    /// Allowed values, one per line.
-    pub(super) choices: String,
-    /// Format of ambiguous dates or numbers, given as an example value. Empty to use the format detected in the file.
-    pub(super) written: String,
-    /// Whether the date or number format is ambiguous, so that the form must ask for it.
-    pub(super) is_in_doubt: bool,
-    found: InferredColumn,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ColumnFieldKind {
-    LeftOut,
-    Text,
-    Integer,
-    Date,
-}
-
-impl ColumnFieldKind {
-    /// Every column type, with its form value and its label.
-    pub(super) const ALL: [(Self, &'static str, &'static str); 4] = [
-        (Self::Text, "text", "one of these values"),
-        (Self::Integer, "integer", "a number"),
-        (Self::Date, "date", "a date"),
-        (Self::LeftOut, "out", "leave out"),
-    ];
 }
 
 impl TableFields {
@@ -104,6 +65,9 @@ impl TableFields {
             most_rows: DEFAULT_ROW_LIMIT.to_string(),
             person: guess.person,
             person_warning: guess.person_warning(),
+            file: FileFields::new(guess),
+            key: KeyFields::new(guess),
+            sheet: guess.sheet.clone(),
             columns,
         }
     }
@@ -138,38 +102,14 @@ impl TableFields {
         if text("counted-by").is_some_and(|counted_by| counted_by != self.counted_by()) {
             return;
         }
+        // The same applies to another sheet or encoding.
+        if text("read-as").is_some_and(|read_as| read_as != self.file.read_as()) {
+            return;
+        }
+        self.key.fill(text);
         take(&mut self.rows, "rows");
         for (number, column) in self.columns.iter_mut().enumerate() {
-            let of = |field: &str| format!("{field}-{number}");
-            take(&mut column.name, &of("name"));
-            take(&mut column.first, &of("first"));
-            take(&mut column.last, &of("last"));
-            take(&mut column.least, &of("least"));
-            take(&mut column.most, &of("most"));
-            take(&mut column.choices, &of("choices"));
-            take(&mut column.written, &of("written"));
-            column.is_in_doubt = !column.written.is_empty();
-            let kind = text(&of("kind"));
-            let known = ColumnFieldKind::ALL
-                .into_iter()
-                .find(|(_, name, _)| kind.as_deref() == Some(*name));
-            if let Some((kind, ..)) = known {
-                column.kind = kind;
-            }
-        }
-    }
-
-    /// Flags the columns whose dates or numbers are ambiguous, so that the form asks for their format.
-    pub(super) fn flag_ambiguous_columns(&mut self, misfits: &[Misfit]) {
-        for misfit in misfits {
-            let is_in_doubt = matches!(
-                misfit.reason,
-                Reason::DayTwoWays | Reason::NumberTwoWays | Reason::Decimals(_)
-            );
-            let column = self.columns.iter_mut().find(|column| column.header == misfit.column);
-            if let Some(column) = column.filter(|_| is_in_doubt) {
-                column.is_in_doubt = true;
-            }
+            column.fill(|field| text(&format!("{field}-{number}")));
         }
     }
 
@@ -184,10 +124,10 @@ impl TableFields {
         self.person == Some(*number.borrow())
     }
 
-    /// Returns the warnings that the user should read before signing. `converted` holds the warnings from a dry-run
-    /// conversion.
-    pub(super) fn doubts(&self, converted: &[TableWarning]) -> Vec<String> {
+    /// Returns the warnings about the form's settings. The import report contains the warnings about the values.
+    pub(super) fn doubts(&self) -> Vec<String> {
         let mut doubts: Vec<String> = self.person_warning.iter().map(ToString::to_string).collect();
+        doubts.extend(self.key.doubts());
         let person = self.person.and_then(|number| self.columns.get(number));
         if let Some(person) = person.filter(|person| person.found.repeats && self.rows == "one") {
             doubts.push(format!(
@@ -196,7 +136,7 @@ impl TableFields {
                 person.header
             ));
         }
-        if let Some(person) = person.filter(|person| person.has_names()) {
+        if let Some(person) = person.filter(|person| has_names(person)) {
             doubts.push(format!(
                 "{} appears to contain names. People are matched across tables only if their names are spelled \
                  identically, so an email address or ID number is more reliable.",
@@ -204,9 +144,8 @@ impl TableFields {
             ));
         }
         let described = self.columns.iter().enumerate();
-        let described =
-            described.filter(|(number, column)| column.kind != ColumnFieldKind::LeftOut && !self.is_person(number));
-        let warnings = described.flat_map(|(_, column)| &column.found.doubts).chain(converted);
+        let described = described.filter(|(number, _)| !self.is_person(number));
+        let warnings = described.flat_map(|(_, column)| column.doubts());
         doubts.extend(warnings.map(ToString::to_string));
         doubts
     }
@@ -260,10 +199,13 @@ impl TableFields {
             person: Person {
                 from: person.from(),
                 column: name,
-                kind: person.person(),
+                kind: self.key.key.kind,
+                matching: self.key.key.matching.clone(),
             },
             rows,
             most_rows: Some(self.row_limit()?).filter(|most| *most != DEFAULT_ROW_LIMIT),
+            sheet: self.sheet.clone(),
+            encoding: self.file.encoding.clone(),
             columns,
         };
         table.check().map_err(|why| format!("{why}."))?;
@@ -285,166 +227,14 @@ impl TableFields {
     }
 }
 
-impl ColumnFields {
-    fn new(found: &InferredColumn) -> Self {
-        let mut fields = Self {
-            header: found.header.clone(),
-            name: found.name.clone(),
-            kind: ColumnFieldKind::LeftOut,
-            first: String::new(),
-            last: String::new(),
-            least: String::new(),
-            most: String::new(),
-            choices: String::new(),
-            written: String::new(),
-            is_in_doubt: false,
-            found: found.clone(),
-        };
-        match &found.values {
-            Ok(Column::Date { least, most, .. }) => {
-                fields.kind = ColumnFieldKind::Date;
-                fields.first.clone_from(least);
-                fields.last.clone_from(most);
-            }
-            Ok(Column::Integer { least, most, .. }) => {
-                fields.kind = ColumnFieldKind::Integer;
-                fields.least = least.to_string();
-                fields.most = most.to_string();
-            }
-            Ok(Column::Text { choices, .. }) => {
-                fields.kind = ColumnFieldKind::Text;
-                fields.choices = choices.join("\n");
-            }
-            Err(_) => {}
-        }
-        fields
-    }
-
-    /// Returns the date or number formats that the user can choose from. Empty unless the column is ambiguous.
-    pub(super) fn forms(&self) -> &'static [&'static str] {
-        match self.kind {
-            ColumnFieldKind::Date if self.is_in_doubt => &[DAY_FIRST, MONTH_FIRST],
-            ColumnFieldKind::Integer if self.is_in_doubt => &[DECIMAL_COMMA, DECIMAL_POINT],
-            _ => &[],
-        }
-    }
-
-    /// Returns the reason for suggesting that the column be left out, or an empty string if there is none.
-    pub(super) fn note(&self) -> String {
-        self.found
-            .values
-            .as_ref()
-            .err()
-            .map(ToString::to_string)
-            .unwrap_or_default()
-    }
-
-    /// Returns `true` if the column's name in analyses differs from its header by more than letter case.
-    pub(super) fn is_renamed(&self) -> bool {
-        !self.found.name.eq_ignore_ascii_case(&self.header)
-    }
-
-    /// Returns `true` if the column appears to contain personal names, whose spelling tends to vary.
-    fn has_names(&self) -> bool {
-        self.person() == PersonKind::Id && self.header.to_lowercase().contains("name")
-    }
-
-    /// Returns the kind of person identifier that this column contains.
-    fn person(&self) -> PersonKind {
-        self.found.person
-    }
-
-    /// Returns the column's header in the file, if analyses use a different name for the column.
-    fn from(&self) -> Option<String> {
-        (self.header != self.name).then(|| self.header.clone())
-    }
-
-    fn checked_name(&self) -> Result<String, String> {
-        if is_name(&self.name) {
-            return Ok(self.name.clone());
-        }
-        Err(format!(
-            "{}: {:?} is not a valid column name. Start with a letter, and use only the letters a to z, digits and \
-             underscores.",
-            self.header, self.name
-        ))
-    }
-
-    fn column(&self) -> Result<Column, String> {
-        let from = self.from();
-        let header = &self.header;
-        match self.kind {
-            ColumnFieldKind::Date => {
-                if self.first.is_empty() || self.last.is_empty() || self.first > self.last {
-                    return Err(format!(
-                        "{header}: enter a start date and an end date, with the earlier date first."
-                    ));
-                }
-                let written = match &self.found.values {
-                    _ if self.written == DAY_FIRST => Some(DateForm::DayFirst),
-                    _ if self.written == MONTH_FIRST => Some(DateForm::MonthFirst),
-                    Ok(Column::Date { written, .. }) => *written,
-                    _ => None,
-                };
-                Ok(Column::Date {
-                    least: self.first.clone(),
-                    most: self.last.clone(),
-                    clamp: true,
-                    from,
-                    written,
-                    time_zone: None,
-                    missing: Vec::new(),
-                })
-            }
-            ColumnFieldKind::Integer => {
-                let least = self.number(&self.least)?;
-                let most = self.number(&self.most)?;
-                if least > most {
-                    return Err(format!("{header}: the minimum must not be greater than the maximum."));
-                }
-                let written = match &self.found.values {
-                    _ if self.written == DECIMAL_COMMA => Some(NumberForm::DecimalComma),
-                    _ if self.written == DECIMAL_POINT => Some(NumberForm::DecimalPoint),
-                    Ok(Column::Integer { written, .. }) => *written,
-                    _ => None,
-                };
-                Ok(Column::Integer {
-                    least,
-                    most,
-                    clamp: true,
-                    from,
-                    written,
-                    decimals: 0,
-                    missing: Vec::new(),
-                })
-            }
-            _ => {
-                let lines = self.choices.lines().map(str::trim);
-                let choices: Vec<String> = lines.filter(|line| !line.is_empty()).map(str::to_owned).collect();
-                if choices.is_empty() {
-                    return Err(format!(
-                        "{header}: enter the allowed values, one per line, or leave the column out."
-                    ));
-                }
-                let other = find_other_choice(&choices);
-                Ok(Column::Text { choices, other, from })
-            }
-        }
-    }
-
-    fn number(&self, text: &str) -> Result<i64, String> {
-        let wrong = |_| {
-            format!(
-                "{}: {text:?} is not a whole number. Enter a value such as 110.",
-                self.header
-            )
-        };
-        text.parse().map_err(wrong)
-    }
+/// Returns `true` if a column appears to contain personal names, whose spelling tends to vary.
+fn has_names(column: &ColumnFields) -> bool {
+    column.found.person == PersonKind::Id && column.header.to_lowercase().contains("name")
 }
 
 /// Suggests a table name based on a file name.
 fn table_name(file: &str) -> String {
+    let file = file.strip_suffix(".gz").unwrap_or(file);
     let stem = file.rsplit_once('.').map_or(file, |(stem, _)| stem);
     let mut name = file_name(stem).replace('-', "_");
     if !name.starts_with(|first: char| first.is_ascii_alphabetic()) {
@@ -456,7 +246,7 @@ fn table_name(file: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tabular::guess;
+    use tabular::{Column, guess};
 
     use super::*;
 
@@ -506,14 +296,38 @@ mod tests {
     }
 
     #[test]
-    fn form_suggests_same_description_and_warnings_as_cli() {
-        let found = guess(file().as_bytes(), u64::MAX, None).unwrap();
-        let table = fields().table("ada").unwrap();
-        assert_eq!(Some(&table), found.table("ada/patienten_2025", "privacy").as_ref());
-        let converted = tabular::convert(&table, file().as_bytes(), Vec::new()).unwrap();
-        let warnings: Vec<String> = found.warnings().iter().map(ToString::to_string).collect();
-        assert_eq!(warnings.len(), 1, "{warnings:?}");
-        assert_eq!(fields().doubts(&converted.warnings), warnings);
+    fn form_suggests_same_description_as_cli() {
+        let row = |number: usize| {
+            let dose = if number < 25 { "-99" } else { "0,25" };
+            format!("p{number}@ada.example;{dose};2025-03-01T02:00Z;13/01/25;401.9\n")
+        };
+        let formats = format!("email;dose;seen;day;icd9\n{}", (0..60).map(row).collect::<String>());
+        for file in [file(), formats] {
+            let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
+            let mut fields = TableFields::new(&found, "a.csv", &[]);
+            fields.budget = "privacy".into();
+            assert_eq!(fields.table("ada").ok(), found.table("ada/a", "privacy"));
+        }
+    }
+
+    #[test]
+    fn format_settings_reach_description() {
+        let mut fields = fields();
+        fields.fill(&form(&[
+            ("decimals-2", "2"),
+            ("separators-2", "1.234,5"),
+            ("missing-2", "-99; k.A.;"),
+            ("zone-3", "Europe/Berlin"),
+            ("written-3", "unix-seconds"),
+        ]));
+        let columns = serde_json::json!(fields.table("ada").unwrap().columns);
+        let expected = serde_json::json!({
+            "type": "integer", "least": 0, "most": 100, "decimals": 2, "clamp": true, "written": "1.234,5",
+            "missing": ["-99", "k.A."],
+        });
+        assert_eq!(columns["Alter"], expected);
+        assert_eq!(columns["aufnahme_am"]["timeZone"], "Europe/Berlin");
+        assert_eq!(columns["aufnahme_am"]["written"], "unix-seconds");
     }
 
     #[test]
@@ -571,6 +385,7 @@ mod tests {
             (("name", "1. Quartal"), "Start with a letter"),
             (("most-2", "viele"), "Alter: \"viele\" is not a whole number"),
             (("least-2", "999"), "Alter: the minimum must not be greater"),
+            (("decimals-2", "7"), "Alter: enter 0 to 6 decimal places"),
             (("first-3", ""), "Aufnahme am: enter a start date and an end date"),
             (("choices-1", " \n"), "Station: enter the allowed values"),
             (("name-3", "Aufnahme am"), "is not a valid column name"),
@@ -593,14 +408,10 @@ mod tests {
         let file = format!("id,day\n{rows}");
         let mut fields = TableFields::new(&guess(file.as_bytes(), u64::MAX, None).unwrap(), "a.csv", &[]);
         fields.budget = "privacy".into();
-        let refused = tabular::convert(&fields.table("ada").unwrap(), file.as_bytes(), Vec::new());
-        let Err(tabular::FileError::Misfits(misfits)) = refused else {
-            panic!("{refused:?}")
-        };
-        assert!(fields.columns[1].forms().is_empty());
-        fields.flag_ambiguous_columns(&misfits.first);
-        assert_eq!(fields.columns[1].forms(), [DAY_FIRST, MONTH_FIRST]);
-        fields.fill(&form(&[("written-1", MONTH_FIRST)]));
+        assert!(fields.table("ada").unwrap_err().contains("day: select the date format"));
+        assert!(fields.columns[1].has_format_to_check());
+        fields.fill(&form(&[("written-1", "12/31/2025")]));
+        assert!(!fields.columns[1].has_format_to_check());
         let mut text = Vec::new();
         tabular::convert(&fields.table("ada").unwrap(), file.as_bytes(), &mut text).unwrap();
         assert!(String::from_utf8(text).unwrap().contains("1001\t2025-03-04"));
@@ -610,7 +421,7 @@ mod tests {
     fn guessed_person_column_is_first_warning() {
         let rows: String = (1001..1050).map(|id| format!("{id},heart\n")).collect();
         let found = guess(format!("id,ward\n{rows}").as_bytes(), u64::MAX, None).unwrap();
-        let doubts = TableFields::new(&found, "a.csv", &[]).doubts(&[]);
+        let doubts = TableFields::new(&found, "a.csv", &[]).doubts();
         assert!(
             doubts[0].contains("\"id\" is only a guess, and its value is different in every row"),
             "{doubts:?}"
@@ -619,12 +430,12 @@ mod tests {
 
     #[test]
     fn warnings_are_reported_before_signing() {
-        assert_eq!(fields().doubts(&[]), [""; 0]);
+        assert_eq!(fields().doubts(), [""; 0]);
         // Choosing the ward column (`Station`) to identify people gives many rows per "person", which contradicts
         // `rows=one`.
         let mut fields = fields_by(Some("Station"));
         fields.fill(&form(&[("rows", "one")]));
-        let doubts = fields.doubts(&[]);
+        let doubts = fields.doubts();
         assert!(
             doubts.iter().any(|doubt| doubt.starts_with("Some values of")),
             "{doubts:?}"
@@ -633,7 +444,7 @@ mod tests {
         let fields = TableFields::new(&guess(file.as_bytes(), u64::MAX, None).unwrap(), "a.csv", &[]);
         assert!(
             fields
-                .doubts(&[])
+                .doubts()
                 .iter()
                 .any(|doubt| doubt.starts_with("Name appears to contain names"))
         );

@@ -119,7 +119,7 @@ fn describe_reason(reason: &Reason) -> String {
         Reason::DayOutside | Reason::NumberOutside => "outside the allowed range".into(),
         Reason::DayTwoWays => "the date is ambiguous. Select the date format".into(),
         Reason::NumberTwoWays => "the number is ambiguous. Select the number format".into(),
-        Reason::Decimals(_) => "the number has decimal places. Select the number format to have it rounded".into(),
+        Reason::Decimals(_) => "the number has decimal places. Enter how many decimal places to keep".into(),
         reason => reason.to_string(),
     }
 }

@@ -2,7 +2,7 @@
 
 use askama::filters::Safe;
 use jiff::{ToSpan as _, civil::Date};
-use tabular::{Column, PersonKind, Rows, Table};
+use tabular::{Column, FixedPoint, PersonKind, Rows, Table, decimal_scale};
 
 use crate::text::{count, escape, list};
 
@@ -14,13 +14,13 @@ const EXAMPLE_ROWS: usize = 5;
 /// Positions of the synthetic values within their column's range, in percent.
 const RANGE_PERCENTAGES: [usize; EXAMPLE_ROWS] = [37, 81, 12, 64, 50];
 
-/// Summarises a table as HTML, for example `people identified by email; ward: heart or lungs; age: 0 to 110`.
+/// Summarises a table as HTML, for example `people identified by email address; ward: heart or lungs; age: 0 to 110`.
 pub(super) fn describe_table(table: &Table) -> Safe<String> {
     let rows = match &table.rows {
         Rows::One => "",
         Rows::Several(_) => ", several rows each",
     };
-    let people = format!("people identified by {}{rows}", kind(table.person.kind));
+    let people = format!("people identified by {}{rows}", table.person.key());
     let columns = table
         .columns
         .iter()
@@ -28,22 +28,14 @@ pub(super) fn describe_table(table: &Table) -> Safe<String> {
     Safe(std::iter::once(people).chain(columns).collect::<Vec<_>>().join("; "))
 }
 
-/// Describes how a table identifies people, for example `people identified by email, with one row each`.
+/// Describes how a table identifies people, for example `people identified by email address, with one row each`.
 pub(super) fn people(table: &Table) -> String {
     let rows = match &table.rows {
         Rows::One => "one row each".to_owned(),
         Rows::Several(None) => "several rows each".to_owned(),
         Rows::Several(Some(day)) => format!("several rows each, ordered by {day}"),
     };
-    format!("people identified by {}, with {rows}", kind(table.person.kind))
-}
-
-fn kind(kind: PersonKind) -> &'static str {
-    match kind {
-        PersonKind::Id => "ID",
-        PersonKind::Email => "email",
-        PersonKind::EmailSha256 => "hashed email address (SHA-256)",
-    }
+    format!("people identified by {}, with {rows}", table.person.key())
 }
 
 /// Describes a column's allowed values, as HTML.
@@ -52,21 +44,37 @@ fn values(column: &Column) -> String {
         Column::Date {
             least,
             most,
-            clamp: true,
+            clamp,
+            time_zone,
             ..
-        } => format!(
-            "{} to {} (other dates are treated as missing)",
-            escape(least),
-            escape(most)
-        ),
+        } => {
+            let zone = time_zone.as_ref().map(|zone| format!(" in {}", escape(zone)));
+            let outside = if *clamp {
+                " (other dates are treated as missing)"
+            } else {
+                ""
+            };
+            format!(
+                "{} to {}{}{outside}",
+                escape(least),
+                escape(most),
+                zone.unwrap_or_default()
+            )
+        }
         Column::Integer {
             least,
             most,
-            clamp: true,
+            decimals,
+            clamp,
             ..
-        } => format!("{least} to {most} (other values are capped)"),
-        Column::Date { least, most, .. } => format!("{} to {}", escape(least), escape(most)),
-        Column::Integer { least, most, .. } => format!("{least} to {most}"),
+        } => {
+            let bound = |bound: i64| FixedPoint {
+                scaled: i128::from(bound) * i128::from(decimal_scale(*decimals)),
+                decimals: *decimals,
+            };
+            let outside = if *clamp { " (other values are capped)" } else { "" };
+            format!("{} to {}{outside}", bound(*least), bound(*most))
+        }
         Column::Text { choices, .. } => {
             let mut named: Vec<String> = choices
                 .iter()
@@ -127,11 +135,14 @@ fn synthetic_person(kind: PersonKind, number: usize) -> String {
         .get(number)
         .copied()
         .unwrap_or("ann");
-    let address = format!("{name}@mail.example");
+    let address = match kind.family() {
+        PersonKind::Phone => format!("+1202555010{number}"),
+        _ => format!("{name}@mail.example"),
+    };
     match kind {
         PersonKind::Id => format!("{}", 1001 + number),
-        PersonKind::Email => address,
-        PersonKind::EmailSha256 => {
+        PersonKind::Email | PersonKind::Phone => address,
+        PersonKind::EmailSha256 | PersonKind::PhoneSha256 => {
             let digest = hex::encode(crypto::sha256(address.as_bytes()));
             format!("{}…", digest.get(..8).unwrap_or_default())
         }
@@ -141,9 +152,17 @@ fn synthetic_person(kind: PersonKind, number: usize) -> String {
 /// Returns the value that lies `place` percent of the way through the column's range.
 fn value(column: &Column, place: usize) -> String {
     match column {
-        Column::Integer { least, most, .. } => {
-            let part = (i128::from(*most) - i128::from(*least)) * i128::try_from(place).unwrap_or_default() / 100;
-            (i128::from(*least) + part).to_string()
+        Column::Integer {
+            least, most, decimals, ..
+        } => {
+            let scale = i128::from(decimal_scale(*decimals));
+            let width = (i128::from(*most) - i128::from(*least)) * scale;
+            let scaled = i128::from(*least) * scale + width * i128::try_from(place).unwrap_or_default() / 100;
+            FixedPoint {
+                scaled,
+                decimals: *decimals,
+            }
+            .to_string()
         }
         Column::Text { choices, .. } => {
             let number = choices.len() * place / 100;
@@ -175,7 +194,7 @@ mod tests {
             "columns": {
                 "ward": {"type": "text", "choices": ["<b>heart</b>", "lungs"]},
                 "room": {"type": "text", "choices": choices},
-                "age": {"type": "integer", "least": -5, "most": 110},
+                "age": {"type": "integer", "least": -5, "most": 110, "decimals": 1},
                 "day": {"type": "date", "least": "2025-01-01", "most": "2025-12-31"},
             },
         }});
@@ -186,9 +205,9 @@ mod tests {
     fn table_is_summarised_in_one_sentence() {
         assert_eq!(
             describe_table(&table()).0,
-            "people identified by email, several rows each; ward: <bdi>&#60;b&#62;heart&#60;/b&#62;</bdi> or <bdi>lungs</bdi>; \
+            "people identified by email address, several rows each; ward: <bdi>&#60;b&#62;heart&#60;/b&#62;</bdi> or <bdi>lungs</bdi>; \
              room: <bdi>w1</bdi>, <bdi>w2</bdi>, <bdi>w3</bdi>, <bdi>w4</bdi>, <bdi>w5</bdi>, <bdi>w6</bdi> and 2 more; \
-             age: -5 to 110; day: 2025-01-01 to 2025-12-31"
+             age: -5.0 to 110.0; day: 2025-01-01 to 2025-12-31"
         );
     }
 
@@ -202,7 +221,7 @@ mod tests {
     fn synthetic_rows_match_description() {
         let rows = synthetic_rows(&table());
         assert_eq!(rows.len(), 5);
-        assert_eq!(rows[0], ["ann@mail.example", "<b>heart</b>", "w7", "8", "2025-08-21"]);
+        assert_eq!(rows[0], ["ann@mail.example", "<b>heart</b>", "w7", "8.8", "2025-08-21"]);
         assert_eq!(rows[0][0], rows[1][0]);
         let text: String = rows.iter().map(|row| row.join("\t") + "\n").collect();
         let text = format!("email\tward\troom\tage\tday\n{text}");

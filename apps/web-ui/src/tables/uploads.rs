@@ -19,7 +19,7 @@ use client::Precondition;
 use crypto::age::{Decryptor, Encryptor, Identity};
 use http::StatusCode;
 use supervisor::Mutex;
-use tabular::{Guess, TableWarning};
+use tabular::{ContractKey, ConversionSummary, Guess};
 use tempfile::TempPath;
 use tokio::sync::mpsc;
 
@@ -61,8 +61,8 @@ pub(super) struct PendingUploads {
     pub(super) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Cache key for the warnings from a trial conversion of an uploaded file: the table description's file schema and its
-/// row limit, which together determine those warnings.
+/// Cache key for the import report from a dry-run conversion of an upload: the table description's file schema and its
+/// row limit, which together determine the report.
 type DryRunKey = (String, u32);
 
 /// An uploaded file that is waiting to be signed, encrypted on disk.
@@ -87,10 +87,11 @@ pub(super) struct PendingUpload {
     /// Whether the owner accepts that the service will hold a key that the owner's key service has held so far.
     pub(super) moves_key: bool,
     attempt: Mutex<Attempt>,
-    /// The file's inferred structure, computed with the most recently selected person column.
-    pub(super) guess: Mutex<Option<Arc<Guess>>>,
-    /// Warnings from the last dry-run conversion.
-    pub(super) warnings: Mutex<Option<(DryRunKey, Vec<TableWarning>)>>,
+    /// The file's inferred structure, computed with the most recently selected person column, and the contract's
+    /// key that it follows.
+    pub(super) guess: Mutex<Option<(Arc<Guess>, Option<ContractKey>)>>,
+    /// The import report from the last dry-run conversion.
+    pub(super) report: Mutex<Option<(DryRunKey, ConversionSummary)>>,
     used: Mutex<Instant>,
 }
 
@@ -284,7 +285,7 @@ impl PendingUploads {
             }
         };
         let chosen = chosen.filter(|field| field.file_name().is_some_and(|name| !name.is_empty()));
-        let mut chosen = chosen.ok_or_else(|| upload_refusal("Choose a CSV file first."))?;
+        let mut chosen = chosen.ok_or_else(|| upload_refusal("Choose a file first."))?;
         let name = chosen.file_name().unwrap_or_default().to_owned();
         let directory = directory(site.agent())?;
         let (sender, receiver) = mpsc::channel(QUEUE);
@@ -328,7 +329,7 @@ impl PendingUploads {
             moves_key: fields.moves_key,
             attempt: Mutex::default(),
             guess: Mutex::default(),
-            warnings: Mutex::default(),
+            report: Mutex::default(),
             used: Mutex::new(Instant::now()),
         })
     }
@@ -415,7 +416,7 @@ pub(super) mod tests {
             moves_key: false,
             attempt: Mutex::default(),
             guess: Mutex::default(),
-            warnings: Mutex::default(),
+            report: Mutex::default(),
             used: Mutex::new(Instant::now()),
         }
     }

@@ -252,6 +252,7 @@ fn describe_requires_person_column_and_omits_rare_values() {
     ] {
         let said = person.run_line(&format!("data {command}")).expect_exit(0);
         for warning in [
+            "1800 rows read and 0 dropped, which leaves 1800 rows for 60 people",
             "30 values are not among the choices",
             "300 values are outside the range 0 to 500",
             "can never be changed or removed",
@@ -262,6 +263,15 @@ fn describe_requires_person_column_and_omits_rare_values() {
             );
         }
     }
+
+    let report = person.run_json("data encrypt visits.csv --table visits.json --to again.age");
+    assert_eq!(
+        (&report["people"], &report["columns"][0]["folded"]),
+        (&60.into(), &30.into())
+    );
+    fs::write(file("drugs.txt"), "aspirin\ninsulin\n").unwrap();
+    let listed = person.run_json("data describe visits.csv --person mrn --choices drug=drugs.txt");
+    assert_eq!(listed["table"]["columns"]["drug"]["choices"][1], "insulin");
 
     // Encrypting a later file requires `--leave-out` if a drug that the table description does not list has replaced
     // the most common value.

@@ -123,7 +123,7 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
         record_version(&label, &args.key, context);
     }
     if let EncryptionSummary::Table(converted) = &encrypted {
-        table::warn(&converted.warnings, context);
+        table::print_report(converted, context);
     }
     let IoLocation::File(file) = to else { return Ok(()) };
     let shown = file.display();

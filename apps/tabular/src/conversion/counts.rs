@@ -1,0 +1,181 @@
+//! Counts what a conversion does to the values of one column, for the import report.
+
+use super::{adjustments::Adjustments, columns::ConvertedValue};
+use crate::{
+    Assumption, Column, ColumnSummary, DateForm, MIN_PEOPLE, Reason, StatedAssumption, TableWarning,
+    tally::{PersonHash, Tally},
+    wording::pluralise,
+};
+
+pub(super) struct ColumnCounts<'a> {
+    name: &'a str,
+    column: &'a Column,
+    filled: u64,
+    missing: u64,
+    rounded: u64,
+    invalid: u64,
+    /// The line of the first invalid value, and the reason why it is invalid.
+    first_invalid: Option<(u64, Reason)>,
+    adjusted: Adjustments,
+    choices: Vec<Tally>,
+    /// The number of values for each assumption, in order of first occurrence.
+    assumptions: Vec<(Assumption, u64)>,
+}
+
+impl<'a> ColumnCounts<'a> {
+    /// Creates empty counters for one of a table's `columns`.
+    pub(super) fn new(name: &'a str, column: &'a Column, columns: usize) -> Self {
+        Self {
+            name,
+            column,
+            filled: 0,
+            missing: 0,
+            rounded: 0,
+            invalid: 0,
+            first_invalid: None,
+            adjusted: Adjustments::new(columns),
+            choices: match column {
+                Column::Text { choices, .. } => vec![Tally::default(); choices.len()],
+                Column::Date { .. } | Column::Integer { .. } => Vec::new(),
+            },
+            assumptions: Vec::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, value: &ConvertedValue, person: PersonHash) {
+        self.missing += u64::from(value.is_missing);
+        self.filled += u64::from(!value.is_missing);
+        self.rounded += u64::from(value.is_rounded);
+        if let Some(adjustment) = value.adjustment {
+            self.adjusted.add(adjustment, person);
+        }
+        if let Some(tally) = value.choice.and_then(|at| self.choices.get_mut(at)) {
+            tally.add(person);
+            self.adjusted.add_listed(person);
+        }
+        for assumption in value.assumptions.into_iter().flatten() {
+            match self.assumptions.iter_mut().find(|(known, _)| *known == assumption) {
+                Some((_, values)) => *values += 1,
+                None => self.assumptions.push((assumption, 1)),
+            }
+        }
+    }
+
+    pub(super) fn add_missing(&mut self) {
+        self.missing += 1;
+    }
+
+    pub(super) fn add_invalid(&mut self, line: u64, reason: &Reason) {
+        self.invalid += 1;
+        self.first_invalid.get_or_insert_with(|| (line, reason.clone()));
+    }
+
+    /// Returns a warning if the column has so many adjustments that the file probably does not match the description.
+    pub(super) fn excessive_adjustments(&self) -> Option<TableWarning> {
+        let is_number = matches!(self.column, Column::Integer { .. });
+        self.adjustment_warning()
+            .filter(|_| self.adjusted.are_excessive(self.filled, is_number))
+    }
+
+    pub(super) fn summary(&self) -> ColumnSummary {
+        let state = |&(assumption, values): &(Assumption, u64)| StatedAssumption {
+            assumption,
+            values,
+            text: format!(
+                "Column {:?}: {} {}.",
+                self.header(),
+                pluralise(values, "value", "values"),
+                assumption.explain(self.column)
+            ),
+        };
+        ColumnSummary {
+            name: self.name.to_owned(),
+            missing: self.missing,
+            invalid: self.invalid,
+            out_of_range: self.adjusted.values - self.adjusted.folded,
+            rounded: self.rounded,
+            folded: self.adjusted.folded,
+            assumptions: self.assumptions.iter().map(state).collect(),
+        }
+    }
+
+    pub(super) fn warnings(&self) -> impl Iterator<Item = TableWarning> {
+        let column = || self.header().to_owned();
+        let invalid = self
+            .first_invalid
+            .clone()
+            .map(|(line, reason)| TableWarning::InvalidValues {
+                column: column(),
+                values: self.invalid,
+                line,
+                reason,
+            });
+        let common = self.adjusted.common_unlisted_values();
+        let new_values = (common > 0).then(|| TableWarning::NewValues {
+            column: column(),
+            values: common,
+        });
+        let rounded = match *self.column {
+            Column::Integer { decimals, .. } if self.rounded > 0 => Some(TableWarning::Rounded {
+                column: column(),
+                values: self.rounded,
+                decimals,
+            }),
+            _ => None,
+        };
+        let mixed_order = [DateForm::DayFirst, DateForm::MonthFirst]
+            .iter()
+            .all(|&written| self.count_assumptions(|known| known == Assumption::DateFormat { written }) > 0);
+        let currencies = self.count_assumptions(|known| matches!(known, Assumption::Currency { .. }));
+        let warnings = [
+            invalid,
+            self.adjustment_warning(),
+            new_values,
+            rounded,
+            mixed_order.then(|| TableWarning::MixedDateOrder { column: column() }),
+            (currencies > 1).then(|| TableWarning::MixedCurrencies { column: column() }),
+            self.rare_choices(),
+        ];
+        warnings.into_iter().flatten()
+    }
+
+    fn header(&self) -> &str {
+        self.column.header(self.name)
+    }
+
+    fn count_assumptions(&self, is_wanted: impl Fn(Assumption) -> bool) -> usize {
+        self.assumptions.iter().filter(|(known, _)| is_wanted(*known)).count()
+    }
+
+    /// Returns the warning that values were clamped, emptied or replaced by the `other` choice, if any were.
+    fn adjustment_warning(&self) -> Option<TableWarning> {
+        let values = self.adjusted.values;
+        let column = (values > 0).then(|| self.header().to_owned())?;
+        match self.column {
+            Column::Text { other, .. } => other
+                .clone()
+                .map(|other| TableWarning::Folded { column, values, other }),
+            Column::Date { least, most, .. } => {
+                let range = format!("{least} to {most}");
+                Some(TableWarning::DatesDropped { column, values, range })
+            }
+            Column::Integer { least, most, .. } => {
+                let range = format!("{least} to {most}");
+                Some(TableWarning::Clamped { column, values, range })
+            }
+        }
+    }
+
+    fn rare_choices(&self) -> Option<TableWarning> {
+        let Column::Text { choices, other, .. } = self.column else {
+            return None;
+        };
+        let rare = choices
+            .iter()
+            .zip(&self.choices)
+            .filter(|(choice, tally)| (1..MIN_PEOPLE).contains(&tally.people()) && Some(*choice) != other.as_ref());
+        let choices: Vec<String> = rare.map(|(choice, _)| choice.clone()).collect();
+        let column = self.header().to_owned();
+        (!choices.is_empty()).then_some(TableWarning::RareChoices { column, choices })
+    }
+}

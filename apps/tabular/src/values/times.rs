@@ -1,0 +1,72 @@
+//! Parses the time of day that can follow a date.
+
+use super::{Reason, numbers::is_digits};
+
+/// The time of day in a date value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TimeOfDay {
+    Absent,
+    /// A time without a UTC offset, which therefore cannot be converted to another time zone.
+    Local,
+    /// An instant, in seconds after midnight UTC on the written date. It can be negative or exceed a day.
+    Instant(i64),
+}
+
+/// Splits a value such as `2025-01-31T12:30:00Z` or `31.01.2025, 12:30` into its date and its time of day.
+pub(super) fn split_time(text: &str) -> Result<(&str, TimeOfDay), Reason> {
+    let Some((before, after)) = text.split_once(':') else {
+        return Ok((text, TimeOfDay::Absent));
+    };
+    let (date, hours) = before.rsplit_once(['T', ' ']).ok_or(Reason::NoDay)?;
+    let time = parse_time(hours, after).ok_or(Reason::NoDay)?;
+    Ok((date.trim_end_matches([',', ' ']), time))
+}
+
+/// Parses a time of day, given the text on each side of its first colon.
+fn parse_time(hours: &str, rest: &str) -> Option<TimeOfDay> {
+    let end = rest.find(|c: char| !c.is_ascii_digit() && !matches!(c, ':' | '.' | ','));
+    let (clock, suffix) = rest.split_at_checked(end.unwrap_or(rest.len()))?;
+    // Seconds never affect the date, because UTC offsets are whole minutes.
+    let minutes = parse_at_most(clock.split([':', '.', ',']).next()?, 59)?;
+    let hours = parse_at_most(hours, 24)?;
+    let suffix = suffix.trim_start();
+    let half_day = |names: [&str; 3]| names.iter().find_map(|name| suffix.strip_prefix(name));
+    let (hours, zone) = match (half_day(["AM", "am", "a.m."]), half_day(["PM", "pm", "p.m."])) {
+        (Some(zone), _) => (hours % 12, zone),
+        (_, Some(zone)) => (hours % 12 + 12, zone),
+        _ => (hours, suffix),
+    };
+    Some(match zone.trim_start() {
+        "" => TimeOfDay::Local,
+        zone => TimeOfDay::Instant((hours * 60 + minutes - parse_offset(zone)?) * 60),
+    })
+}
+
+/// Parses a UTC offset such as `Z`, `UTC`, `-08:00` or `GMT+1`, in minutes. Other abbreviations are rejected, because
+/// several time zones share names such as `CST` and `IST`.
+fn parse_offset(text: &str) -> Option<i64> {
+    let after_name = ["UTC", "GMT", "Z"].iter().find_map(|name| text.strip_prefix(name));
+    if after_name == Some("") {
+        return Some(0);
+    }
+    // Go and Java add the zone's name after the offset, as in `+0100 CET` and `+01:00[Europe/Berlin]`.
+    let offset = after_name.unwrap_or(text).split([' ', '[']).next()?;
+    let (sign, digits) = offset.split_at_checked(1)?;
+    let (hours, minutes) = match digits.split_once(':') {
+        Some(parts) => parts,
+        None if digits.len() == 4 => digits.split_at_checked(2)?,
+        None => (digits, "0"),
+    };
+    let minutes = parse_at_most(hours, 23)? * 60 + parse_at_most(minutes, 59)?;
+    match sign {
+        "+" => Some(minutes),
+        "-" => Some(-minutes),
+        _ => None,
+    }
+}
+
+/// Parses a number of one or two digits.
+pub(super) fn parse_at_most(text: &str, most: i64) -> Option<i64> {
+    let number = text.parse().ok().filter(|number| *number <= most);
+    number.filter(|_| text.len() <= 2 && is_digits(text))
+}
