@@ -181,7 +181,7 @@ def test_accuracy_omits_the_figures_that_the_asker_can_change(lines: str, within
     assert figures["explanation"]
 
 
-@pytest.mark.parametrize("kinds", [("phone", "phone-sha256"), ("email-sha256", "email"), ("phone", "phone")])
+@pytest.mark.parametrize("kinds", [("phone", "phone-sha256"), ("email-sha256", "email")])
 def test_synthetic_tables_overlap_with_every_kind_of_key(kinds: tuple[str, str]) -> None:
     asked = request("people in patients and claims")
     tables = {

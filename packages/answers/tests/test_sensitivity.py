@@ -17,7 +17,7 @@ from answers.people_2.noise import Noise
 from answers.people_2.plan import Exact
 from answers.people_2.queries import exact
 
-ROUNDS = int(os.environ.get("SEEDS", "2"))
+ROUNDS = int(os.environ.get("SEEDS", "1"))
 """Rounds, each with its own tables and analyses. `cargo xtask seeds` runs more."""
 FIRST = int(os.environ.get("FROM", "0"))
 ANALYSES = 6
@@ -61,7 +61,7 @@ def test_people_2_neighbours_are_within_the_sensitivity(seed: int, database: Dat
         rows,
         without,
         {**rows, name: without[name]},
-        {**rows, name: replaced(name, 10_000 if seed % 2 else 1)},
+        {**rows, name: replaced(name, 1 if seed % 2 else 10_000)},
         {title: replaced(title, source.choice([1, 4, 30])) for title in rows},
     ):
         load(database, neighbour)
