@@ -10,7 +10,7 @@ contracts:
     party: [ada, birch]
     until: 2027-12-31
     limit: ["secret ada/vitals: 20", "tokens: 1 an hour"]
-    budget: ["privacy of vitals: 8.000; warning at 80%; protects ada"]
+    budget: ["privacy of vitals: 8; warning at 80%; protects ada"]
     reviewer: [ada]
     recipient: [birch]
     # The host data in this policy is a placeholder that admits no workload.

@@ -1,6 +1,8 @@
 //! The list of documents attached to contracts, and the page for each document.
 
-use askama::Template;
+use std::sync::Arc;
+
+use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
 use client::{Approver, ApproverKind, ContractState, EarlierDraft, Names, Service, UserBallot, UserProposal};
 use futures_util::future::join_all;
@@ -23,7 +25,7 @@ use crate::{
     routes::Routes,
     search::{Search, SearchResults},
     signatures::Signature,
-    text::short,
+    text::{first_names, short},
     user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
 
@@ -100,6 +102,8 @@ struct DocumentPage<'a> {
     /// A readable description of the query, if the document is an analysis.
     analysis: Option<AnalysisSections>,
     whole: DocumentView,
+    /// Names of the approvers whose ballots have no signature, as HTML. Empty if there are none.
+    unsigned: Safe<String>,
     /// The document's most recent proposal, if it was not accepted.
     ended: Option<UnsuccessfulProposal>,
     /// The document's digest, present if the viewer can vote on it from this page.
@@ -181,6 +185,13 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
         Some(proposal) => approver_signatures(&now, proposal, &visit),
         None => signatures(&now, &log, signers?.as_deref(), &visit),
     };
+    let unsigned = match &proposal {
+        Some(proposal) if !proposal.ballots.is_empty() => {
+            let signers = service.user_proposal_signers(&now.proposal).await?;
+            unsigned_voters(approvers(&now), proposal, &signers, &visit.names)
+        }
+        _ => Vec::new(),
+    };
     let read = DraftChanges::load(&now, &visit).await?;
     let awaits_me = signatures
         .iter()
@@ -195,6 +206,7 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
             author,
             analysis: questions::document(&visit, &now).await?,
             whole: read.render_text(&now, &ClauseAnnotations::default(), &signatures),
+            unsigned: first_names(&unsigned, "/ui/members"),
             ended: read.ended,
             decides: (now.state == ContractState::Proposed && awaits_me).then(|| seen(&now.signed())),
             next,
@@ -203,12 +215,25 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
     ))
 }
 
-fn approver_signatures(now: &CurrentText, proposal: &UserProposal, visit: &PageContext) -> Vec<Signature> {
-    let approvers = now
-        .user_document
-        .as_ref()
+fn approvers(now: &CurrentText) -> &[Approver] {
+    let document = now.user_document.as_ref();
+    document
         .and_then(|document| document.approvers.as_deref())
-        .unwrap_or_default();
+        .unwrap_or_default()
+}
+
+/// Returns the names of the approvers that have voted without a signature.
+fn unsigned_voters(approvers: &[Approver], proposal: &UserProposal, signers: &[String], names: &Names) -> Vec<String> {
+    let has_voted = |approver: &&Approver| proposal.ballots.iter().any(|ballot| ballot.approver_id == approver.id);
+    let has_signed = |approver: &&Approver| approver.kind == ApproverKind::Member && signers.contains(&approver.id);
+    let unsigned = approvers
+        .iter()
+        .filter(has_voted)
+        .filter(|approver| !has_signed(approver));
+    unsigned.map(|approver| approver_name(approver, names)).collect()
+}
+
+fn approver_signatures(now: &CurrentText, proposal: &UserProposal, visit: &PageContext) -> Vec<Signature> {
     let signature = |approver: &Approver| {
         let ballot = proposal.ballots.iter().find(|ballot| ballot.approver_id == approver.id);
         Signature {
@@ -218,7 +243,7 @@ fn approver_signatures(now: &CurrentText, proposal: &UserProposal, visit: &PageC
             ..Signature::default()
         }
     };
-    approvers.iter().map(signature).collect()
+    approvers(now).iter().map(signature).collect()
 }
 
 fn approver_name(approver: &Approver, names: &Names) -> String {
@@ -262,10 +287,34 @@ async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<S
             ));
         }
     };
-    let proposal = now.proposal.clone();
-    visit
-        .session
-        .signed(|service| async move { service.decide_user_proposal(&proposal, ballot).await })
-        .await?;
+    if let Some(document) = &now.user_document {
+        let vote = |service: Arc<Service>| async move { service.decide_user_document(document, ballot).await };
+        visit.session.signed(vote).await?;
+    }
     Ok(redirect_to(&now.address()))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_ballots_without_a_signature_are_listed_as_unsigned() {
+        let approver = |(id, kind)| json!({"approverId": id, "approverIdType": kind});
+        let approvers = [
+            ("ada", "member"),
+            ("birch", "member"),
+            ("cedar", "member"),
+            ("dana", "user"),
+        ]
+        .map(approver);
+        let approvers: Vec<Approver> = serde_json::from_value(json!(approvers)).unwrap();
+        let ballots = ["ada", "birch", "dana"].map(|id| json!({"approverId": id, "ballot": "accepted"}));
+        let proposal = json!({"proposerId": "ada", "state": "Open", "ballots": ballots});
+        let proposal = serde_json::from_value(proposal).unwrap();
+        let unsigned = unsigned_voters(&approvers, &proposal, &["ada".to_owned()], &Names::default());
+        assert_eq!(unsigned, ["birch", "User dana"]);
+    }
 }

@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use client::{Names, Service, TermsStatus};
-use protocol::terms::{Budget, Terms, TermsDocument};
+use protocol::terms::{Budget, BudgetUnit, Terms, TermsDocument};
 use serde_json::Value;
 use workflows::{
     Phrase,
@@ -96,15 +96,20 @@ pub(crate) fn facts(
     shown
 }
 
-/// Describes each budget. The terms do not specify units, so only the budgets in `privacy_budgets` are known to be
-/// measured in epsilon.
+/// Describes each budget. A budget without a unit can measure anything, so only the budgets in `privacy_budgets` are
+/// known to be measured in epsilon.
 fn budgets(terms: &Terms, phrases: Vec<Phrase>, privacy_budgets: &[&str]) -> String {
     const KNOWN: &str = "This is a privacy budget, measured in epsilon (ε, differential privacy).";
+    const RHO: &str = "This is a privacy budget, measured in rho (zero-concentrated differential privacy).";
     const GENERAL: &str = "Workloads must charge a budget before they compute. Privacy budgets for tables are \
-         measured in epsilon (ε, differential privacy).";
-    let is_privacy = |budget: &Budget| privacy_budgets.contains(&budget.name.as_str());
+         measured in epsilon (ε, differential privacy), unless they specify a unit.";
+    let is_rho = |budget: &Budget| budget.unit == Some(BudgetUnit::Rho);
+    let is_epsilon = |budget: &Budget| budget.unit.is_none() && privacy_budgets.contains(&budget.name.as_str());
+    let is_privacy = |budget: &Budget| is_rho(budget) || is_epsilon(budget);
     let line = |(budget, words): (&Budget, Phrase)| {
-        if is_privacy(budget) {
+        if is_rho(budget) {
+            format!("{} {RHO}", sentence(words))
+        } else if is_epsilon(budget) {
             format!("{} {KNOWN}", sentence(words))
         } else {
             sentence(words)
@@ -273,7 +278,7 @@ mod tests {
         );
         assert!(text.contains("20 secrets, 13 left."), "{text}");
         assert!(
-            text.contains("<bdi>privacy</bdi>: 8.000, 1.500 left; warning at 80% (reached)."),
+            text.contains("<bdi>privacy</bdi>: 8, 1.5 left; warning at 80% (reached)."),
             "{text}"
         );
         assert!(shown(&json!({}), None).contains("All voting members"));
@@ -292,8 +297,8 @@ mod tests {
         };
         assert_eq!(
             budgets(&["people"]),
-            "<bdi>people</bdi>: 8.000. This is a privacy budget, measured in epsilon (ε, differential \
-             privacy).<br><bdi>hours</bdi>: 2.000."
+            "<bdi>people</bdi>: 8. This is a privacy budget, measured in epsilon (ε, differential \
+             privacy).<br><bdi>hours</bdi>: 2."
         );
         let unknown = budgets(&[]);
         assert!(!unknown.contains("This is a privacy budget"), "{unknown}");

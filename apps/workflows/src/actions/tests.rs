@@ -110,7 +110,7 @@ fn request_phrase_includes_action_subject() {
         (
             "extend_contract",
             json!({"contractId": "a", "budgets": [{"name": "privacy", "most": 9000}]}),
-            "increase privacy to 9.000 in the contract a",
+            "increase privacy to 9 in the contract a",
         ),
         (
             "extend_contract",

@@ -426,7 +426,7 @@ fn add_problems(report: &Report, table: &mut Table) {
     }
 }
 
-/// Describes a budget, such as `privacy: 3.345 of 9.000 spent, 5.655 left (2 charges)`.
+/// Describes a budget, such as `privacy: 3.5 of 9 spent, 5.5 left (2 charges)`.
 fn describe_budget(budget: &Budget, has_others: bool) -> String {
     let Budget {
         contract,
@@ -443,7 +443,10 @@ fn describe_budget(budget: &Budget, has_others: bool) -> String {
         String::new()
     };
     format!(
-        "{name}{of}: {spent} of {agreed} spent, {left} left ({})",
+        "{name}{of}: {} of {} spent, {} left ({})",
+        budget.describe(spent).amount,
+        budget.describe(agreed),
+        budget.describe(left).amount,
         pluralise(*charges, "charge")
     )
 }

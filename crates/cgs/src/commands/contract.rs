@@ -203,7 +203,7 @@ impl From<ListedState> for ContractState {
 ///   cgs contract create trial --file trial.json
 ///   cgs contract create trial --file trial.json --party ada --party birch --until 2027-06-30 \
 ///       --limit "secret data-key: 20" --limit "tokens: 1 an hour" \
-///       --budget "privacy of vitals-2025: 8.000; warning at 80%; only approved analyses"
+///       --budget "privacy of vitals-2025: 8; warning at 80%; only approved analyses"
 ///   cgs contract create trial-2 --file trial.json --replaces trial
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]

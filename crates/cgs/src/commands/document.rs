@@ -132,7 +132,7 @@ pub(crate) async fn run(verb: &DocumentCommand, context: &Context) -> Result {
             match verb {
                 DocumentCommand::List => list(session, context).await,
                 DocumentCommand::Show { id, version, output } => {
-                    let plain = |_: &_, _: &_, _: &mut _| String::new();
+                    let plain = |_: &_, _: &_, _: &[String], _: &mut _| String::new();
                     target(id).show_document(version.as_deref(), output, plain).await
                 }
                 DocumentCommand::Versions { id } => target(id).list_versions().await,

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use client::{ClientError, Question, QuestionState, ResultState, Switch, UserDocument};
 use crypto::shell_word;
+use protocol::terms::BudgetUnit;
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
 use workflows::answers::{AnalysisText, tables_of_analysis};
@@ -16,7 +17,7 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Result, argument, usage},
     output::{Table, one_line},
-    support::members::MemberDirectory,
+    support::{files::without_nulls, members::MemberDirectory},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -321,7 +322,10 @@ async fn budget_charges(contract: &str, document: &UserDocument, session: &Sessi
     let charged = budgets.iter().filter_map(|budget| {
         let amount: Amount = serde_json::from_value(amounts.get(&budget.name)?.clone()).ok()?;
         let left = Amount::from_record(budget.left, budget.exact_left.as_deref());
-        Some(json!({ "budget": budget.name, "amount": amount.to_string(), "left": left.to_string() }))
+        let charge = json!({
+            "budget": budget.name, "amount": amount.to_string(), "left": left.to_string(), "unit": budget.unit,
+        });
+        Some(without_nulls(charge))
     });
     Ok(charged.collect())
 }
@@ -340,7 +344,12 @@ fn format_submission(question: &Question, is_new: bool, charge: &[Value]) -> Str
     };
     for charge in charge.iter().filter(|_| is_new) {
         let part = |name: &str| charge.get(name).and_then(Value::as_str).unwrap_or_default();
-        let (budget, amount, left) = (part("budget"), part("amount"), part("left"));
+        let unit = charge.get("unit").and_then(Value::as_str).map(BudgetUnit::from_name);
+        let describe =
+            |name| workflows::privacy::describe(Amount::parse(part(name)).unwrap_or_default(), unit.as_ref());
+        let budget = part("budget");
+        let amount = describe("amount");
+        let left = describe("left").amount;
         text += &format!("\nthe answer will charge {amount} to the budget {budget:?}, which currently has {left} left");
     }
     text

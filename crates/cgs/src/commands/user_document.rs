@@ -190,7 +190,9 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
                         Ok(found) => tables_of_analysis(session, &found.contract_id, &found.data).await?,
                         Err(_) => BTreeMap::new(),
                     };
-                    let describe = |now: &_, people: &_, table: &mut _| describe(now, people, &tables, table, context);
+                    let describe = |now: &_, people: &_, signers: &[String], table: &mut _| {
+                        describe(now, people, signers, &tables, table, context)
+                    };
                     target(id).show_document(version.as_deref(), output, describe).await
                 }
                 UserDocumentCommand::Versions { id } => target(id).list_versions().await,
@@ -234,7 +236,11 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
                     } else {
                         UserBallot::Rejected
                     };
-                    let after = session.decide_user_proposal(&now.proposal, ballot).await?;
+                    let Some(document) = &now.user_document else {
+                        return Ok(());
+                    };
+                    let after = session.decide_user_document(document, ballot).await?;
+                    note_if_unsigned(&now.proposal, session, context).await;
                     print(id, &after, context)
                 }
                 UserDocumentCommand::Withdraw { id } => {
@@ -325,6 +331,19 @@ async fn show_signed(now: &CurrentText, session: &Session, context: &Context) ->
     Ok(())
 }
 
+/// Tells a member if the service has ignored the signature on its ballot.
+async fn note_if_unsigned(proposal: &str, session: &Session, context: &Context) {
+    // The vote has been recorded, so a failure to read the signers must not fail the command.
+    if let (Some(me), Ok(signers)) = (session.me(), session.user_proposal_signers(proposal).await)
+        && !signers.iter().any(|signer| signer == me)
+    {
+        context.note(
+            "note: the service recorded your vote as unsigned. Only members can sign, and only once all nodes \
+             support signed ballots",
+        );
+    }
+}
+
 fn print(id: &str, proposal: &UserProposal, context: &Context) -> Result {
     context.show(proposal, || {
         let count = proposal.ballots.len();
@@ -376,6 +395,7 @@ async fn list(labels: &[String], limit: Option<NonZeroUsize>, session: &Session,
 fn describe(
     now: &CurrentText,
     people: &MemberDirectory,
+    signers: &[String],
     tables: &BTreeMap<String, tabular::Table>,
     table: &mut Table,
     context: &Context,
@@ -394,8 +414,10 @@ fn describe(
             short(id)
         };
         let vote = votes.iter().find(|vote| vote.approver_id == *id);
+        let is_signed = *kind == ApproverKind::Member && signers.contains(id);
         let said = match vote.map(|vote| vote.ballot) {
-            Some(UserBallot::Accepted) => "yes",
+            Some(UserBallot::Accepted) if is_signed => "yes (signed)",
+            Some(UserBallot::Accepted) => "yes (unsigned)",
             Some(UserBallot::Rejected) => "no",
             None => "approver",
         };

@@ -294,11 +294,13 @@ impl<'a> TextTarget<'a> {
     }
 
     /// Shows a document's current version or a previous `version`. For the current version, `end` adds further output.
+    ///
+    /// For an accepted user document, `end` also receives the IDs of the members that signed their approvals.
     pub(crate) async fn show_document(
         &self,
         version: Option<&str>,
         output: &OutputFile,
-        end: impl Fn(&CurrentText, &MemberDirectory, &mut Table) -> String,
+        end: impl Fn(&CurrentText, &MemberDirectory, &[String], &mut Table) -> String,
     ) -> Result {
         let Self { session, context, .. } = self;
         let found = self.fetch_current().await;
@@ -310,17 +312,26 @@ impl<'a> TextTarget<'a> {
         }
         let now = found?;
         self.save(output, &now.data, false).await?;
-        let value = match &now.user_document {
+        let mut value = match &now.user_document {
             Some(document) => json!(document),
             // Round-trip through `MemberDocument` to drop fields added by newer service versions.
             None => json!(serde_json::from_value::<MemberDocument>(now.whole.clone()).ok()),
         };
+        let mut signers = Vec::new();
+        if let Some(accepted) = now
+            .user_document
+            .as_ref()
+            .filter(|document| document.final_votes.is_some())
+        {
+            signers = session.user_proposal_signers(&accepted.proposal_id).await?;
+            files::extend(&mut value, "", json!({ "signedBy": signers }));
+        }
         // Continue without member names on failure, because users who authenticate with a token may not be allowed to
         // list the members.
         let people = MemberDirectory::new(session.members().await.unwrap_or_default());
         context.show(&value, || {
             let mut table = describe(&now, &people);
-            let end = end(&now, &people, &mut table);
+            let end = end(&now, &people, &signers, &mut table);
             format!("{table}\n{}{end}", files::display_or_location(output.path(), &now.data))
         })?;
         text(&now).record_version(&now.version, session, context)

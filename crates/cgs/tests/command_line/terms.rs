@@ -98,7 +98,7 @@ fn renewal_requires_parties_of_both_contracts() {
     founder.decide_with(&ada, "one");
     founder
         .run_line(
-            "contract create two --file c.json --party member0 --replaces one --budget privacy:3 --budget Privacy:3",
+            "contract create two --file c.json --party member0 --replaces one --budget privacy:3 --budget Privacy:rho1",
         )
         .expect_exit(0);
     assert!(
@@ -113,7 +113,7 @@ fn renewal_requires_parties_of_both_contracts() {
         "{shown}"
     );
     assert!(
-        shown.contains("budget:    privacy carries over, with 0.000 already spent")
+        shown.contains("budget:    privacy carries over, with 0 already spent")
             && shown.contains("budget:    Privacy starts from zero"),
         "{shown}"
     );
@@ -127,6 +127,19 @@ fn renewal_requires_parties_of_both_contracts() {
     ada.run_line("proposal vote two --accept").expect_exit(0);
     let accepted = founder.run_line("contract show two").expect_exit(0);
     assert!(accepted.contains("one, which ended when"), "{accepted}");
+    assert!(
+        accepted.contains("Privacy: rho 1 (epsilon 7.8 at delta 10⁻⁶), 1 left") && accepted.contains("right 76% of"),
+        "{accepted}"
+    );
+    founder.run_json("contract extend two --budget Privacy:2 --vote");
+    let extended = founder.run_line("contract show two").expect_exit(0);
+    assert!(extended.contains("Privacy: rho 2 (epsilon 11.7"), "{extended}");
+    let changed =
+        founder.run_line("contract create three --file c.json --party member0 --replaces two --budget Privacy:2");
+    assert!(
+        changed.code != 0 && changed.err.contains("unit cannot change"),
+        "{changed:?}"
+    );
 }
 
 #[test]

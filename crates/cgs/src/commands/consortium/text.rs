@@ -405,7 +405,7 @@ contracts:
     party: [ada, Helio Labs]
     until: 2099-06-30
     limit: [\"secret Helio Labs/vitals: 20\", \"tokens: 1 an hour\"]
-    budget: \"privacy: 8.000; warning at 80%; protects Helio Labs\"
+    budget: \"privacy: 8; warning at 80%; protects Helio Labs\"
     reviewer: ada
     recipient: [Helio Labs, user:4711]
     policy: policy.json

@@ -74,8 +74,10 @@ fn user_documents_have_their_own_approvers() {
         person
             .run_line("user-document show sales")
             .expect_exit(0)
-            .contains("member0:     yes")
+            .contains("member0:     yes (signed)")
     );
+    let accepted = person.run_json("user-document show sales");
+    assert_eq!(accepted["signedBy"], json!([accepted["finalVotes"][0]["approverId"]]));
     person
         .run_line("consent withdraw trial --document sales")
         .expect_exit(0);
