@@ -2,16 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use super::vocabulary::suggests_ids;
+use super::vocabulary::{suggests_ids, suggests_phone};
 use crate::{
     FileError, NumberForm,
     file::Layout,
+    key::PhoneShape,
     values::{WrittenDay, WrittenNumber, is_missing},
 };
 
 /// Minimum length at which a field in the first row is treated as a hash or random ID rather than a column name,
 /// provided that the values below it have the same length.
 const TOKEN_LENGTH: usize = 20;
+/// Maximum number of cells with which the header row is compared.
+const MAX_COMPARED_CELLS: usize = 2 << 20;
 
 /// Finds the separator under which most rows have the same number of fields, and the header row above those rows.
 pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileError> {
@@ -24,10 +27,14 @@ pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
         let usual = lengths.into_iter().max_by_key(|(length, count)| (*count, *length));
         let Some((columns, same)) = usual else { continue };
         let filled = |row: &Vec<String>| row.iter().filter(|field| !field.is_empty()).count();
+        // A table in a sheet need not start in the first column.
+        let is_unused = |at: &usize| rows.iter().all(|row| row.get(*at).is_none_or(String::is_empty));
+        let used = columns - (0..columns).take_while(is_unused).count();
         // Skip title lines, which have fewer fields than the header row.
         let header = rows
             .iter()
-            .position(|row| row.len() >= columns && filled(row) * 2 >= columns);
+            .enumerate()
+            .position(|(at, row)| row.len() >= columns && filled(row) * 2 >= used && !is_title(row, rows.get(at + 1)));
         let Some((at, row)) = header.and_then(|at| Some((at, rows.get(at)?))) else {
             continue;
         };
@@ -46,15 +53,44 @@ pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
     best.map(|(_, layout)| layout).ok_or(FileError::NoHeader)
 }
 
+/// Returns whether a row is the title of a table with two columns: one value above a full row of names.
+fn is_title(row: &[String], next: Option<&Vec<String>>) -> bool {
+    let is_name = |field: &String| !field.is_empty() && !field.contains(|c: char| c.is_ascii_digit() || c == '@');
+    matches!(row, [_, second] if second.is_empty())
+        && next.is_some_and(|next| next.len() == 2 && next.iter().all(is_name))
+}
+
+/// Returns whether a file that seems to have one column really has several, separated by spaces.
+fn is_space_aligned(header: &str, rows: &[Vec<String>]) -> bool {
+    let names = header.split_whitespace().count();
+    let has_columns = |line: &&String| {
+        let has_number = line
+            .split_whitespace()
+            .skip(1)
+            .any(|field| field.starts_with(|c: char| c.is_ascii_digit()));
+        let is_parallel = line.split_whitespace().count() == names && has_number;
+        line.contains("  ")
+            || (is_parallel && (names > 2 || header.split_whitespace().next().is_some_and(suggests_ids)))
+    };
+    let lines = rows.iter().filter_map(|row| row.first());
+    lines.filter(has_columns).count() * 2 > rows.len()
+}
+
 /// Rejects a header row that resembles the data rows below it. `names` are the column names that would be derived from
 /// the headers.
 pub(super) fn check(headers: &[String], names: &[String], rows: &[Vec<String>]) -> Result<(), FileError> {
+    if let ([header], [name]) = (headers, names)
+        && !suggests_phone(name)
+        && is_space_aligned(header, rows)
+    {
+        return Err(FileError::SpaceAligned);
+    }
+    let compared = MAX_COMPARED_CELLS / headers.len().max(1);
     let evidence: Vec<HeaderFieldKind> = headers
         .iter()
         .enumerate()
         .map(|(at, header)| {
-            // Skip copies of the header row, which occur in concatenated files.
-            let values = rows.iter().filter(|row| *row != headers).filter_map(|row| row.get(at));
+            let values = rows.iter().take(compared).filter_map(|row| row.get(at));
             let values: Vec<&str> = values.map(String::as_str).filter(|value| !is_missing(value)).collect();
             HeaderFieldKind::classify(header, &values)
         })
@@ -89,7 +125,11 @@ impl HeaderFieldKind {
         if is_missing(field) {
             return Self::Unknown;
         }
-        if field.contains('@') || WrittenDay::read(field, None).is_ok() || is_hexadecimal_id(field) {
+        if field.contains('@')
+            || WrittenDay::read(field, None).is_ok()
+            || is_hexadecimal_id(field)
+            || is_international_phone(field)
+        {
             return Self::Value;
         }
         if is_number(field) {
@@ -119,6 +159,10 @@ fn is_number(text: &str) -> bool {
         || forms
             .into_iter()
             .any(|form| WrittenNumber::read(text, Some(form)).is_ok())
+}
+
+fn is_international_phone(text: &str) -> bool {
+    PhoneShape::read(text).is_some_and(|number| number.is_international)
 }
 
 /// Returns whether `text` looks like a hex-encoded hash or a UUID.

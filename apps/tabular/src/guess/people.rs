@@ -8,7 +8,7 @@ use super::{
         suggests_personal_names, suggests_quantity,
     },
 };
-use crate::PersonKind;
+use crate::{ContractKey, PersonKind};
 
 /// A column whose header is non-empty and unique.
 pub(super) struct NamedColumn<'a> {
@@ -26,20 +26,30 @@ pub(super) struct PersonProposal {
     pub(super) candidates: Vec<usize>,
 }
 
-pub(super) fn find(columns: &[NamedColumn<'_>]) -> PersonProposal {
+/// Proposes the person column. The key of the `contract`'s first table decides between several candidates.
+pub(super) fn find(columns: &[NamedColumn<'_>], contract: Option<&ContractKey>) -> PersonProposal {
     let (ids, others): (Vec<&NamedColumn<'_>>, Vec<_>) = columns.iter().partition(|column| column.is_id());
     let is_possible =
         |column: &&NamedColumn<'_>| column.may_identify() || (!ids.is_empty() && column.may_number_people());
     let possible: Vec<&NamedColumn<'_>> = others.into_iter().filter(is_possible).collect();
+    let recognised: Vec<&NamedColumn<'_>> = possible
+        .iter()
+        .filter(|column| column.kind() != PersonKind::Id)
+        .copied()
+        .collect();
     let proposed = match (ids.as_slice(), possible.as_slice()) {
         ([only], _) if only.is_unmistakable() => Some(only),
         // The only ID-like column is not clearly a person ID. It might just number the rows, while another column with
         // repeated values identifies the people, so propose it only if no such other column exists.
         ([only], _) if only.values.is_varied() && !possible.iter().any(|other| other.values.repeats()) => Some(only),
         ([], [only]) if suggests_personal_names(only.name) => Some(only),
+        // Phone numbers and hashes in less common notations are proposed only if there is nothing better.
+        ([], _) if recognised.len() == 1 => recognised.first(),
         _ => None,
     };
-    let proposed = proposed.filter(|column| !suggests_event_or_staff(column.name));
+    let proposed = proposed.copied().filter(|column| !suggests_event_or_staff(column.name));
+    let declared = contract.and_then(|contract| follow_contract(ids.iter().chain(&possible).copied(), contract));
+    let proposed = declared.or(proposed);
     PersonProposal {
         column: proposed.map(|column| column.at),
         is_guess: proposed.is_some_and(|column| !column.is_unmistakable()),
@@ -47,20 +57,47 @@ pub(super) fn find(columns: &[NamedColumn<'_>]) -> PersonProposal {
     }
 }
 
+/// Returns the only candidate that fits the key of a contract's first table.
+fn follow_contract<'a, 'b>(
+    candidates: impl Iterator<Item = &'a NamedColumn<'b>>,
+    contract: &ContractKey,
+) -> Option<&'a NamedColumn<'b>> {
+    let family = contract.key.kind.family();
+    let fitting: Vec<&NamedColumn<'_>> = candidates
+        .filter(|column| column.values.shapes.kind(column.name, Some(family)).family() == family)
+        .filter(|column| !suggests_event_or_staff(column.name))
+        .collect();
+    let letters = |name: &str| name.replace('_', "").to_lowercase();
+    let namesake = fitting
+        .iter()
+        .find(|column| letters(column.name) == letters(&contract.column));
+    // Any column can hold IDs, so only its name shows that it holds people's IDs.
+    let mut plausible = fitting
+        .iter()
+        .filter(|column| family != PersonKind::Id || suggests_person_id(column.name));
+    namesake
+        .or_else(|| plausible.next().filter(|_| plausible.next().is_none()))
+        .copied()
+}
+
 /// Returns whether a column certainly identifies people. Looking like a hash is not enough, because anything can be
 /// hashed.
 pub(super) fn is_unmistakable(name: &str, kind: PersonKind) -> bool {
-    suggests_person_id(name) || kind == PersonKind::Email
+    suggests_person_id(name) || matches!(kind, PersonKind::Email | PersonKind::Phone)
 }
 
 impl NamedColumn<'_> {
+    fn kind(&self) -> PersonKind {
+        self.values.shapes.kind(self.name, None)
+    }
+
     fn is_unmistakable(&self) -> bool {
-        is_unmistakable(self.name, self.values.person_kind())
+        is_unmistakable(self.name, self.kind())
     }
 
     /// Returns whether the column's values or name indicate that it contains IDs.
     fn is_id(&self) -> bool {
-        if self.values.person_kind() != PersonKind::Id {
+        if self.values.shapes.has_evident_ids() {
             return true;
         }
         let name = self.name;
@@ -73,7 +110,10 @@ impl NamedColumn<'_> {
 
     /// Returns whether the column could identify people, even though nothing marks it as an ID column.
     fn may_identify(&self) -> bool {
-        self.values.resembles_ids() || has_any_word(self.name, &["name"]) || suggests_personal_names(self.name)
+        self.kind() != PersonKind::Id
+            || self.values.resembles_ids()
+            || has_any_word(self.name, &["name"])
+            || suggests_personal_names(self.name)
     }
 
     /// Returns whether the column could hold sequential person numbers. Only the column name distinguishes such numbers

@@ -27,6 +27,8 @@ DAY = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 
 FOR_FILES = {"from", "written", "timeZone", "missing"}
 """Members of columns that say what they are called and how they are written in the owner's files."""
+OPTIONAL_FIELDS = {"mostRows", "sheet", "encoding"}
+"""The sheet and the encoding only say how the owner's files are read."""
 MATCHING_RULES: dict[str, tuple[object, ...]] = {
     "gmail": (False, True),
     "case": ("ignore", "keep"),
@@ -153,7 +155,7 @@ class Table:
         """Reads the member `table` of an accepted document; `name` is the last part of the document's id."""
         if not NAME.fullmatch(name):
             raise TableRefusedError("", f"{name!r} is not a valid name. Use ASCII letters, digits and underscores")
-        fields = members(description, "", {"data", "budget", "person", "rows", "columns"}, {"mostRows"})
+        fields = members(description, "", {"data", "budget", "person", "rows", "columns"}, OPTIONAL_FIELDS)
         for field in ("data", "budget"):
             if not isinstance(fields[field], str) or not fields[field].strip():
                 raise TableRefusedError(field, "must be a non-empty string")

@@ -1,0 +1,319 @@
+//! Reads delimited text as users save it, detecting the encoding and the separator.
+
+use std::{
+    io::{self, BufRead, BufReader, Cursor, Read},
+    mem,
+};
+
+use csv::{ByteRecord, ReaderBuilder, Terminator};
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs_io::DecodeReaderBytesBuilder;
+use strict_input::text::NotText;
+
+use super::{
+    error::FileError,
+    layout::{MAX_HEADER_ROWS, Reading, header_candidate},
+    notes::FileNote,
+    record::{MAX_ROW_BYTES, Record},
+    source::peek,
+};
+
+/// Number of bytes at the start of a file that are searched for the header row.
+const HEADER_SEARCH_BYTES: u64 = 256 << 10;
+/// Number of lines that the search covers even if they are longer than [`HEADER_SEARCH_BYTES`].
+const MIN_SEARCHED_LINES: usize = 4;
+const BUFFER: usize = 64 << 10;
+
+/// Field separators in order of preference. The comma comes last, because it also occurs within text and numbers.
+const SEPARATORS: [u8; 4] = [b'\t', b';', b'|', b','];
+
+/// A text file whose separator has not been chosen yet.
+pub(super) struct DelimitedText<'a> {
+    /// The start of the file as UTF-8, with `\n` line endings. `rest` continues it.
+    beginning: Vec<u8>,
+    rest: Box<dyn Read + 'a>,
+    separators: Vec<u8>,
+    pub(super) note: Option<FileNote>,
+}
+
+impl<'a> DelimitedText<'a> {
+    /// Reads the start of a file. A byte order mark takes precedence over `encoding`.
+    pub(super) fn open(source: Box<dyn Read + 'a>, encoding: Option<&'static Encoding>) -> Result<Self, FileError> {
+        let (first, source) = peek(source, HEADER_SEARCH_BYTES)?;
+        if let Err(why @ NotText::Document(_)) = strict_input::text::decode(first.iter().take(8).copied().collect()) {
+            return Err(FileError::NotText(why));
+        }
+        let marked = Encoding::for_bom(&first).map(|(marked, _)| marked);
+        let note = encoding
+            .filter(|encoding| marked.is_none() && *encoding != UTF_8 && resembles_utf8(&first))
+            .map(|encoding| FileNote::ProbablyUtf8 {
+                encoding: encoding.name(),
+            });
+        let encoding = match first.as_slice() {
+            [1..=0x7f, 0, ..] => Some(UTF_16LE),
+            [0, 1..=0x7f, ..] => Some(UTF_16BE),
+            _ => marked
+                .filter(|marked| *marked != UTF_8 || encoding.is_some())
+                .or(encoding),
+        };
+        let text = DecodeReaderBytesBuilder::new()
+            .encoding(encoding)
+            .utf8_passthru(true)
+            .strip_bom(true)
+            .build_with_buffer(source, vec![0; BUFFER])
+            .map_err(FileError::Read)?;
+        let text = LineEndingNormaliser {
+            source: BufReader::with_capacity(BUFFER, text),
+            is_after_return: false,
+        };
+        let mut rest = BufReader::with_capacity(BUFFER, text);
+        let mut beginning = read_beginning(&mut rest).map_err(FileError::from_read)?;
+        if beginning.contains(&0) {
+            return Err(FileError::NotText(NotText::Binary));
+        }
+        // Excel takes the separator from a first line such as `sep=;`, and other programs write that line for Excel's
+        // benefit.
+        let named = match beginning.as_slice() {
+            [b's', b'e', b'p', b'=', separator, b'\n', ..] => Some(*separator),
+            _ => None,
+        };
+        if named.is_some() {
+            // Keep the line break, so that later line numbers stay correct.
+            beginning.drain(..5);
+        }
+        Ok(Self {
+            beginning,
+            rest: Box::new(rest),
+            separators: named.map_or(SEPARATORS.to_vec(), |separator| vec![separator]),
+            note,
+        })
+    }
+
+    /// Returns the first records as parsed with each candidate separator.
+    pub(super) fn readings(&self) -> Result<Vec<Reading>, FileError> {
+        let read = |separator: &u8| {
+            let mut reader = Records::new(Box::new(self.beginning.as_slice()), *separator);
+            let mut record = Record::default();
+            let mut rows = Vec::new();
+            while rows.len() < MAX_HEADER_ROWS {
+                match reader.read(&mut record) {
+                    Ok(true) if record.has_value() => rows.push(header_candidate(&record)?),
+                    Ok(true) => {}
+                    Err(why @ FileError::LongRow(_)) if rows.is_empty() => return Err(why),
+                    // Other errors can be due to the wrong separator. Reading the rows reports the real ones.
+                    Ok(false) | Err(_) => break,
+                }
+            }
+            Ok((*separator, rows))
+        };
+        self.separators.iter().map(read).collect()
+    }
+
+    pub(super) fn into_records(self, separator: u8) -> Records<'a> {
+        // Line numbers are only correct if the last line is terminated too.
+        let text = Cursor::new(self.beginning).chain(self.rest).chain(&b"\n"[..]);
+        Records::new(Box::new(text), separator)
+    }
+}
+
+/// Reads the text that is searched for the header row. The text ends with a whole line, unless that line is too long.
+fn read_beginning(text: &mut impl BufRead) -> io::Result<Vec<u8>> {
+    let mut beginning = Vec::new();
+    text.by_ref().take(HEADER_SEARCH_BYTES).read_to_end(&mut beginning)?;
+    let lines = beginning.split(|byte| *byte == b'\n').count() - 1;
+    for _ in 0..MIN_SEARCHED_LINES.saturating_sub(lines).max(1) {
+        text.by_ref().take(MAX_ROW_BYTES).read_until(b'\n', &mut beginning)?;
+    }
+    Ok(beginning)
+}
+
+/// Returns whether the start of a file is valid UTF-8 with characters beyond ASCII, which is rare in other encodings.
+fn resembles_utf8(start: &[u8]) -> bool {
+    // The last character can be cut off.
+    !start.is_ascii()
+        && std::str::from_utf8(start)
+            .err()
+            .is_none_or(|why| why.error_len().is_none())
+}
+
+/// The records of a text file.
+pub(super) struct Records<'a>(csv::Reader<RowValidator<Box<dyn Read + 'a>>>);
+
+impl<'a> Records<'a> {
+    fn new(text: Box<dyn Read + 'a>, separator: u8) -> Self {
+        Self(builder(separator).from_reader(RowValidator::new(text, separator)))
+    }
+
+    /// Reads the next record, and returns `false` at the end of the file.
+    pub(super) fn read(&mut self, record: &mut Record) -> Result<bool, FileError> {
+        let has_more = self
+            .0
+            .read_byte_record(&mut record.fields)
+            .map_err(|why| match why.into_kind() {
+                csv::ErrorKind::Io(why) => FileError::from_read(why),
+                why => FileError::Read(io::Error::other(format!("{why:?}"))),
+            })?;
+        record.line = self.0.position().line().saturating_sub(1 + line_breaks(&record.fields));
+        Ok(has_more)
+    }
+}
+
+fn line_breaks(fields: &ByteRecord) -> u64 {
+    let text = fields.as_slice();
+    // The search is much faster than the count, and almost always finds nothing.
+    if text.contains(&b'\n') {
+        text.split(|byte| *byte == b'\n').count() as u64 - 1
+    } else {
+        0
+    }
+}
+
+fn builder(separator: u8) -> ReaderBuilder {
+    let mut builder = ReaderBuilder::new();
+    builder
+        .has_headers(false)
+        .flexible(true)
+        .terminator(Terminator::Any(b'\n'))
+        .delimiter(separator)
+        .buffer_capacity(BUFFER);
+    builder
+}
+
+/// A reader that strips whitespace at the start of each field, where it would hide an opening quotation mark. Fails if
+/// a row contains an unclosed quotation mark or exceeds the size limit.
+struct RowValidator<R> {
+    text: R,
+    separator: u8,
+    at: FieldState,
+    /// Current line number, starting at 1.
+    line: u64,
+    /// The line on which the current row, or the currently open quotation mark, starts.
+    first_line: u64,
+    /// Number of bytes in the current row so far.
+    length: u64,
+    /// The error that stopped reading, if any.
+    fault: Option<FileError>,
+}
+
+/// The parser's state within a row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum FieldState {
+    FieldStart,
+    Field,
+    Quoted,
+    /// After a quotation mark that either closes the field or is the first half of an escaped quote (`""`).
+    AfterMark,
+}
+
+impl<R> RowValidator<R> {
+    fn new(text: R, separator: u8) -> Self {
+        Self {
+            text,
+            separator,
+            at: FieldState::FieldStart,
+            line: 1,
+            first_line: 1,
+            length: 0,
+            fault: None,
+        }
+    }
+
+    fn follow(&mut self, byte: u8) -> Result<(), FileError> {
+        let ends_line = byte == b'\n';
+        self.at = match (self.at, byte) {
+            (FieldState::FieldStart, b'"') => {
+                self.first_line = self.line;
+                FieldState::Quoted
+            }
+            (FieldState::Quoted, b'"') => FieldState::AfterMark,
+            (FieldState::Quoted, _) | (FieldState::AfterMark, b'"') => FieldState::Quoted,
+            _ if ends_line || byte == self.separator => FieldState::FieldStart,
+            // Text after a closing quote is an error only if the quote spanned several lines. Within one line, as in
+            // `"Ann" Birch`, it is harmless.
+            (FieldState::AfterMark, _) if self.line > self.first_line => {
+                return Err(FileError::OpenQuote(self.first_line));
+            }
+            _ => FieldState::Field,
+        };
+        self.line += u64::from(ends_line);
+        if ends_line && self.at == FieldState::FieldStart {
+            self.length = 0;
+            self.first_line = self.line;
+        }
+        self.length += 1;
+        match self.at {
+            _ if self.length <= MAX_ROW_BYTES => Ok(()),
+            FieldState::Quoted => Err(FileError::OpenQuote(self.first_line)),
+            _ => Err(FileError::LongRow(self.first_line)),
+        }
+    }
+}
+
+impl<R: Read> Read for RowValidator<R> {
+    fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
+        let mut kept = 0;
+        while kept == 0 {
+            if let Some(fault) = self.fault.take() {
+                return Err(io::Error::other(fault));
+            }
+            let read = self.text.read(target)?;
+            if read == 0 {
+                let is_whole = target.is_empty() || self.at != FieldState::Quoted;
+                self.fault = (!is_whole).then_some(FileError::OpenQuote(self.first_line));
+                if is_whole {
+                    break;
+                }
+            }
+            for next in 0..read {
+                let byte = target.get(next).copied().unwrap_or_default();
+                if byte == b' ' && self.at == FieldState::FieldStart {
+                    continue;
+                }
+                if let Err(fault) = self.follow(byte) {
+                    self.fault = Some(fault);
+                    break;
+                }
+                if let Some(place) = target.get_mut(kept) {
+                    *place = byte;
+                }
+                kept += 1;
+            }
+        }
+        Ok(kept)
+    }
+}
+
+/// A reader that converts Windows (CR LF) and classic Mac OS (CR) line endings to `\n`. Spreadsheet programs still
+/// offer both.
+struct LineEndingNormaliser<R> {
+    source: R,
+    is_after_return: bool,
+}
+
+impl<R: BufRead> Read for LineEndingNormaliser<R> {
+    fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
+        let room = target.len();
+        loop {
+            let available = self.source.fill_buf()?;
+            let read = available.len().min(room);
+            if read == 0 {
+                return Ok(0);
+            }
+            let mut free = target.iter_mut();
+            for &byte in available.iter().take(read) {
+                let ends_return = mem::replace(&mut self.is_after_return, byte == b'\r') && byte == b'\n';
+                if ends_return {
+                    continue;
+                }
+                if let Some(place) = free.next() {
+                    *place = if byte == b'\r' { b'\n' } else { byte };
+                }
+            }
+            let written = room - free.len();
+            self.source.consume(read);
+            if written > 0 {
+                return Ok(written);
+            }
+        }
+    }
+}

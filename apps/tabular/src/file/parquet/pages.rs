@@ -1,0 +1,272 @@
+//! Bounds the memory that the pages of a Parquet file can claim. The library allocates whatever a page header asks for,
+//! and a failed allocation aborts the process.
+
+use std::{
+    io::{self, BufReader, Read},
+    mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use bytes::Bytes;
+use flate2::read::MultiGzDecoder;
+use parquet::{
+    basic::{Compression, Encoding},
+    column::page::{Page, PageMetadata, PageReader},
+    errors::{ParquetError, Result},
+    file::{
+        metadata::ColumnChunkMetaData,
+        reader::{ChunkReader, Length, SerializedPageReader},
+    },
+};
+
+use super::thrift::Thrift;
+use crate::file::{
+    error::{FileError, FileFormat},
+    source::RandomAccess,
+};
+
+/// Maximum size of one page. DuckDB writes pages of up to 100 MB, and most other writers 1 MB.
+const MAX_PAGE_BYTES: u64 = 128 << 20;
+/// Maximum total of the largest page of each column in a row group. A column holds its dictionary and a data page.
+const MAX_HELD_BYTES: u64 = 512 << 20;
+/// Memory for one entry of a decoded dictionary.
+const DICTIONARY_ENTRY_BYTES: u64 = 32;
+/// Number of bytes at the start of a page header that contain the page's size.
+const SIZE_FIELDS_BYTES: usize = 32;
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+/// Number of places in a page at which the start of its gzip data is sought.
+const MAX_GZIP_STARTS: usize = 16;
+
+/// A file, and the limits that all of its columns share.
+pub(super) struct PageBudget {
+    data: RandomAccess,
+    state: Mutex<BudgetState>,
+}
+
+struct BudgetState {
+    /// The total size to which the remaining pages may expand.
+    allowance: u64,
+    held: u64,
+    bytes_read: usize,
+    /// The reason why reading stopped, unless the file is damaged.
+    failure: Option<FileError>,
+}
+
+impl PageBudget {
+    pub(super) fn new(data: RandomAccess, allowance: u64) -> Self {
+        let state = Mutex::new(BudgetState {
+            allowance,
+            held: 0,
+            bytes_read: 0,
+            failure: None,
+        });
+        Self { data, state }
+    }
+
+    /// Returns the reason why a column could not be read.
+    pub(super) fn failure(&self) -> FileError {
+        let failure = self.state().failure.take();
+        failure.unwrap_or(FileError::Damaged(FileFormat::Parquet))
+    }
+
+    /// Returns the number of bytes that have been read from the file since the last call.
+    pub(super) fn take_bytes_read(&self) -> usize {
+        mem::take(&mut self.state().bytes_read)
+    }
+
+    fn state(&self) -> MutexGuard<'_, BudgetState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn fail(&self, why: FileError) -> ParquetError {
+        self.state().failure = Some(why);
+        invalid()
+    }
+
+    fn read(&self, start: u64, length: usize) -> Result<Bytes> {
+        let read = self.data.read(start, length);
+        read.map_err(|why| self.fail(FileError::Read(why)))
+    }
+}
+
+fn invalid() -> ParquetError {
+    ParquetError::General("invalid page".into())
+}
+
+/// The bytes of one column in one row group. The library calls `get_read` for each page header, and then `get_bytes`
+/// for the page.
+struct ColumnChunk {
+    budget: Arc<PageBudget>,
+    is_gzip: bool,
+    sizes: Mutex<PageSizes>,
+}
+
+#[derive(Default)]
+struct PageSizes {
+    /// The uncompressed size that the latest page header declares.
+    declared: u64,
+    largest: u64,
+}
+
+impl ColumnChunk {
+    fn sizes(&self) -> MutexGuard<'_, PageSizes> {
+        self.sizes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Accounts for an allocation of `size` bytes.
+    fn reserve(&self, size: u64) -> Result<()> {
+        let mut sizes = self.sizes();
+        let mut state = self.budget.state();
+        state.held += size.saturating_sub(sizes.largest);
+        sizes.largest = sizes.largest.max(size);
+        if size > MAX_PAGE_BYTES || size > state.allowance || state.held > MAX_HELD_BYTES {
+            state.failure = Some(FileError::Expansion(FileFormat::Parquet));
+            return Err(invalid());
+        }
+        state.allowance -= size;
+        Ok(())
+    }
+}
+
+impl Drop for ColumnChunk {
+    fn drop(&mut self) {
+        let largest = self.sizes().largest;
+        self.budget.state().held -= largest;
+    }
+}
+
+impl Length for ColumnChunk {
+    fn len(&self) -> u64 {
+        self.budget.data.length()
+    }
+}
+
+impl ChunkReader for ColumnChunk {
+    type T = BufReader<OffsetReader>;
+
+    fn get_read(&self, start: u64) -> Result<Self::T> {
+        let header = self.budget.read(start, SIZE_FIELDS_BYTES)?;
+        self.sizes().declared = Thrift::new(&header).page_size().ok_or_else(invalid)?;
+        Ok(BufReader::new(OffsetReader {
+            data: self.budget.data.clone(),
+            offset: start,
+        }))
+    }
+
+    fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
+        let declared = self.sizes().declared;
+        self.reserve(declared.max(length as u64))?;
+        let page = self.budget.read(start, length)?;
+        self.budget.state().bytes_read += page.len();
+        if page.len() < length || (self.is_gzip && inflates_beyond(&page, declared)) {
+            return Err(invalid());
+        }
+        Ok(page)
+    }
+}
+
+/// Returns whether a gzip page is larger than its header declares. The library would only notice that after holding all
+/// of it in memory.
+fn inflates_beyond(page: &[u8], declared: u64) -> bool {
+    // In version 2 pages, the compressed values follow uncompressed levels, which can contain the magic bytes too.
+    let starts = page.windows(2).enumerate().filter(|(_, bytes)| *bytes == GZIP_MAGIC);
+    for (start, _) in starts.take(MAX_GZIP_STARTS) {
+        let mut values = MultiGzDecoder::new(page.get(start..).unwrap_or_default()).take(declared + 1);
+        if let Ok(size) = io::copy(&mut values, &mut io::sink()) {
+            return size > declared;
+        }
+    }
+    false
+}
+
+struct OffsetReader {
+    data: RandomAccess,
+    offset: u64,
+}
+
+impl Read for OffsetReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.data.read(self.offset, buffer.len())?.as_ref().read(buffer)?;
+        self.offset += read as u64;
+        Ok(read)
+    }
+}
+
+/// The pages of one column in one row group, with the number of values in each page checked.
+pub(super) struct CheckedPages {
+    pages: SerializedPageReader<ColumnChunk>,
+    chunk: Arc<ColumnChunk>,
+    is_optional: bool,
+}
+
+impl CheckedPages {
+    pub(super) fn new(metadata: &ColumnChunkMetaData, rows: usize, budget: Arc<PageBudget>) -> Option<Self> {
+        let offset = metadata.dictionary_page_offset().unwrap_or(metadata.data_page_offset());
+        if offset < 0 || metadata.compressed_size() < 0 {
+            return None;
+        }
+        let chunk = Arc::new(ColumnChunk {
+            budget,
+            is_gzip: matches!(metadata.compression(), Compression::GZIP(_)),
+            sizes: Mutex::default(),
+        });
+        Some(Self {
+            pages: SerializedPageReader::new(Arc::clone(&chunk), metadata, rows, None).ok()?,
+            chunk,
+            is_optional: metadata.column_descr().max_def_level() > 0,
+        })
+    }
+
+    fn check(&self, page: &Page) -> Result<()> {
+        let values = page.num_values();
+        let length_lists = match page.encoding() {
+            _ if page.is_dictionary_page() => return self.chunk.reserve(u64::from(values) * DICTIONARY_ENTRY_BYTES),
+            Encoding::DELTA_LENGTH_BYTE_ARRAY => 1,
+            Encoding::DELTA_BYTE_ARRAY => 2,
+            _ => return Ok(()),
+        };
+        // These encodings start with the lengths of all values, which are decoded at once to four bytes each.
+        self.chunk.reserve(u64::from(values) * 4 * length_lists)?;
+        let mut lengths = Thrift::new(self.encoded_values(page).ok_or_else(invalid)?);
+        (0..length_lists).try_for_each(|_| lengths.skip_deltas(values).ok_or_else(invalid))
+    }
+
+    /// Returns the part of a data page that follows the levels.
+    fn encoded_values<'a>(&self, page: &'a Page) -> Option<&'a [u8]> {
+        let bytes = page.buffer();
+        let start = match page {
+            Page::DataPageV2 {
+                def_levels_byte_len,
+                rep_levels_byte_len,
+                ..
+            } => def_levels_byte_len.checked_add(*rep_levels_byte_len)?,
+            _ if self.is_optional => u32::from_le_bytes(*bytes.first_chunk()?).checked_add(4)?,
+            _ => 0,
+        };
+        bytes.get(start as usize..)
+    }
+}
+
+impl PageReader for CheckedPages {
+    fn get_next_page(&mut self) -> Result<Option<Page>> {
+        let page = self.pages.get_next_page()?;
+        page.iter().try_for_each(|page| self.check(page))?;
+        Ok(page)
+    }
+
+    fn peek_next_page(&mut self) -> Result<Option<PageMetadata>> {
+        self.pages.peek_next_page()
+    }
+
+    fn skip_next_page(&mut self) -> Result<()> {
+        self.pages.skip_next_page()
+    }
+}
+
+impl Iterator for CheckedPages {
+    type Item = Result<Page>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.get_next_page().transpose()
+    }
+}

@@ -1,0 +1,117 @@
+//! A row of a file as text, and the text form of typed cells.
+
+use std::borrow::Cow;
+
+use csv::ByteRecord;
+use encoding_rs::WINDOWS_1252;
+use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quick};
+
+use super::notes::CellChange;
+
+/// Maximum size of a row, in bytes. Must match the message of `FileError::LongRow`. Clean rooms reject longer rows.
+pub(super) const MAX_ROW_BYTES: u64 = 4 << 20;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Record {
+    pub(super) fields: ByteRecord,
+    /// The kind of each field. Empty for delimited text.
+    pub(super) kinds: Vec<CellKind>,
+    pub(super) line: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CellKind {
+    Text,
+    /// A typed number, written with a decimal point.
+    Number,
+    /// A cell that counts as missing, for the given reason.
+    Unusable(CellChange),
+}
+
+impl Record {
+    pub(super) fn new(line: u64) -> Self {
+        Self {
+            line,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn has_value(&self) -> bool {
+        let is_unusable = |kind: &CellKind| matches!(kind, CellKind::Unusable(_));
+        !self.fields.as_slice().trim_ascii().is_empty() || self.kinds.iter().any(is_unusable)
+    }
+
+    /// Returns the size of the row as delimited text.
+    pub(super) fn size(&self) -> u64 {
+        (self.fields.as_slice().len() + self.fields.len()) as u64
+    }
+
+    fn push(&mut self, text: &[u8], kind: CellKind) {
+        self.fields.push_field(text);
+        self.kinds.push(kind);
+    }
+
+    /// Appends a string, with the same line endings as in delimited text.
+    pub(super) fn push_text(&mut self, text: impl AsRef<[u8]>) {
+        let text = text.as_ref();
+        if text.contains(&b'\r') {
+            let lines: Vec<&[u8]> = text.split(|byte| *byte == b'\r').collect();
+            self.push(&lines.join(&b'\n'), CellKind::Text);
+        } else {
+            self.push(text, CellKind::Text);
+        }
+    }
+
+    pub(super) fn push_unusable(&mut self, why: CellChange) {
+        self.push(b"", CellKind::Unusable(why));
+    }
+
+    /// Appends a number that is written with digits and an optional decimal point.
+    pub(super) fn push_number(&mut self, text: &str) {
+        let Some((whole, fraction)) = text.split_once('.') else {
+            return self.push(text.as_bytes(), CellKind::Number);
+        };
+        let fraction = fraction.trim_end_matches('0');
+        let digits = whole.trim_start_matches('-');
+        let text = match fraction.len() {
+            0 => whole.to_owned(),
+            // Without a fourth decimal, the point in 1.234 could be a thousands separator.
+            3 if digits.len() <= 3 && digits != "0" => format!("{whole}.{fraction}0"),
+            _ => format!("{whole}.{fraction}"),
+        };
+        self.push(text.as_bytes(), CellKind::Number);
+    }
+
+    /// Appends a floating-point number. From `inexact_from` upwards, the format cannot store every integer, so the
+    /// number is written in the scientific notation that marks a rounded ID.
+    pub(super) fn push_float(&mut self, number: f64, inexact_from: f64) {
+        if !number.is_finite() {
+            self.push_text(number.to_string());
+        } else if number.abs() >= inexact_from {
+            let text = format!("{number:E}").replace('E', "E+");
+            self.push(text.as_bytes(), CellKind::Number);
+        } else if number.fract() == 0.0 {
+            // Adding zero removes the sign of a negative zero.
+            self.push_number(&(number + 0.0).to_string());
+        } else {
+            // Digits after the fifteenth are artefacts of binary arithmetic, as in 0.1 + 0.2.
+            let rounded: f64 = format!("{number:.14e}").parse().unwrap_or(number);
+            self.push_number(&rounded.to_string());
+        }
+    }
+}
+
+/// Decodes a field as UTF-8, falling back to Windows-1252. The fallback is a guess, so callers should check the result
+/// against the expected values. The text is normalised to NFC, because some systems write an accented letter as two
+/// characters.
+pub(crate) fn decode(field: &[u8]) -> Cow<'_, str> {
+    let text = match std::str::from_utf8(field) {
+        Ok(text) => Cow::Borrowed(text),
+        Err(_) => WINDOWS_1252.decode_without_bom_handling(field).0,
+    };
+    if is_nfc_quick(text.chars()) == IsNormalized::Yes {
+        text
+    } else {
+        text.nfc().collect::<String>().into()
+    }
+}

@@ -1,0 +1,218 @@
+//! The origin of a data file, and the detection of its format from its first bytes.
+
+use std::{
+    fmt,
+    fs::File,
+    io::{self, Cursor, Read},
+    os::unix::fs::FileExt as _,
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use encoding_rs::Encoding;
+
+use super::{
+    error::{FileError, FileFormat},
+    gzip::GzipReader,
+};
+use crate::{Table, encoding::find_encoding};
+
+/// Maximum size of a file that is held in memory. Workbooks and Parquet files keep their index at the end, and copying
+/// a stream to a temporary file would leave personal data on the disk.
+const MAX_BUFFERED_BYTES: u64 = 256 << 20;
+/// Number of bytes that identify a format.
+const MAGIC_BYTES: u64 = 8;
+
+/// A function that receives the number of bytes read since its last call. It stops the reading by returning an error.
+pub(super) type Progress<'a> = Box<dyn FnMut(usize) -> io::Result<()> + 'a>;
+
+/// A data file to read. Any reader converts into a source.
+pub struct Source<'a> {
+    input: Input<'a>,
+    progress: Option<Progress<'a>>,
+    pub(crate) sheet: Option<String>,
+    pub(crate) encoding: Option<String>,
+}
+
+enum Input<'a> {
+    Stream(Box<dyn Read + 'a>),
+    File(File),
+}
+
+/// A file's content, by format.
+pub(super) enum Content<'a> {
+    Text(Box<dyn Read + 'a>),
+    Workbook(Bytes),
+    Parquet(RandomAccess, Option<Progress<'a>>),
+}
+
+impl fmt::Debug for Source<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Source").finish_non_exhaustive()
+    }
+}
+
+impl<'a, R: Read + 'a> From<R> for Source<'a> {
+    fn from(reader: R) -> Self {
+        Self::new(Input::Stream(Box::new(reader)))
+    }
+}
+
+impl<'a> Source<'a> {
+    fn new(input: Input<'a>) -> Self {
+        Self {
+            input,
+            progress: None,
+            sheet: None,
+            encoding: None,
+        }
+    }
+
+    /// Creates a source that reads a Parquet file in place, so that the file can have any size.
+    #[must_use]
+    pub fn file(file: File) -> Self {
+        Self::new(Input::File(file))
+    }
+
+    /// Calls `progress` with the size of each piece that is read. An error from `progress` stops the reading.
+    #[must_use]
+    pub fn on_progress(mut self, progress: impl FnMut(usize) -> io::Result<()> + 'a) -> Self {
+        self.progress = Some(Box::new(progress));
+        self
+    }
+
+    /// Chooses the sheet of a workbook. Other formats ignore the choice.
+    #[must_use]
+    pub fn with_sheet(mut self, sheet: Option<String>) -> Self {
+        self.sheet = sheet;
+        self
+    }
+
+    /// Chooses the character encoding of a text file, by its name in the WHATWG Encoding Standard. Other formats ignore
+    /// the choice.
+    #[must_use]
+    pub fn with_encoding(mut self, encoding: Option<String>) -> Self {
+        self.encoding = encoding;
+        self
+    }
+
+    /// Applies the sheet and encoding of a description.
+    pub(crate) fn described_by(self, table: &Table) -> Self {
+        self.with_sheet(table.sheet.clone())
+            .with_encoding(table.encoding.clone())
+    }
+
+    pub(super) fn encoding(&self) -> Result<Option<&'static Encoding>, FileError> {
+        Ok(self.encoding.as_deref().map(find_encoding).transpose()?)
+    }
+
+    pub(super) fn into_content(self) -> Result<Content<'a>, FileError> {
+        let stream: Box<dyn Read + 'a> = match self.input {
+            Input::Stream(stream) => stream,
+            Input::File(file) => {
+                let mut magic = [0; 8];
+                // A pipe cannot be read at an offset, and is then treated like any other stream.
+                if file.read_exact_at(&mut magic, 0).is_ok() && detect(&magic) == Some(FileFormat::Parquet) {
+                    let length = file.metadata().map_err(FileError::Read)?.len();
+                    return Ok(Content::Parquet(
+                        RandomAccess::File(Arc::new(file), length),
+                        self.progress,
+                    ));
+                }
+                Box::new(file)
+            }
+        };
+        let stream: Box<dyn Read + 'a> = match self.progress {
+            Some(progress) => Box::new(ProgressReader { stream, progress }),
+            None => stream,
+        };
+        let (mut magic, mut stream) = peek(stream, MAGIC_BYTES)?;
+        if detect(&magic) == Some(FileFormat::Gzip) {
+            (magic, stream) = peek(Box::new(GzipReader::new(stream)), MAGIC_BYTES)?;
+        }
+        Ok(match detect(&magic) {
+            Some(format @ FileFormat::Workbook) => Content::Workbook(buffer(stream, format)?),
+            Some(format @ FileFormat::Parquet) => Content::Parquet(RandomAccess::Memory(buffer(stream, format)?), None),
+            Some(FileFormat::Gzip) | None => Content::Text(stream),
+        })
+    }
+}
+
+fn detect(magic: &[u8]) -> Option<FileFormat> {
+    match magic {
+        [0x1f, 0x8b, ..] => Some(FileFormat::Gzip),
+        [b'P', b'K', 3, 4, ..] => Some(FileFormat::Workbook),
+        // A text file can start with a column called PAR1, but does not continue with a control character.
+        [b'P', b'A', b'R', b'1', next, ..] if next.is_ascii_control() && !next.is_ascii_whitespace() => {
+            Some(FileFormat::Parquet)
+        }
+        _ => None,
+    }
+}
+
+/// Returns up to `length` bytes from the start of a stream, and a reader for the whole stream.
+pub(super) fn peek<'a>(
+    mut stream: Box<dyn Read + 'a>,
+    length: u64,
+) -> Result<(Vec<u8>, Box<dyn Read + 'a>), FileError> {
+    let mut start = Vec::new();
+    let read = stream.by_ref().take(length).read_to_end(&mut start);
+    read.map_err(FileError::from_read)?;
+    Ok((start.clone(), Box::new(Cursor::new(start).chain(stream))))
+}
+
+fn buffer(stream: impl Read, format: FileFormat) -> Result<Bytes, FileError> {
+    let mut bytes = Vec::new();
+    let read = stream.take(MAX_BUFFERED_BYTES + 1).read_to_end(&mut bytes);
+    if read.map_err(FileError::from_read)? as u64 > MAX_BUFFERED_BYTES {
+        return Err(FileError::TooLarge(format, MAX_BUFFERED_BYTES >> 20));
+    }
+    Ok(bytes.into())
+}
+
+struct ProgressReader<'a> {
+    stream: Box<dyn Read + 'a>,
+    progress: Progress<'a>,
+}
+
+impl Read for ProgressReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.stream.read(buffer)?;
+        (self.progress)(read)?;
+        Ok(read)
+    }
+}
+
+/// A file that can be read at any offset.
+#[derive(Clone)]
+pub(super) enum RandomAccess {
+    Memory(Bytes),
+    /// A file on disk, and its length.
+    File(Arc<File>, u64),
+}
+
+impl RandomAccess {
+    pub(super) fn length(&self) -> u64 {
+        match self {
+            Self::Memory(bytes) => bytes.len() as u64,
+            Self::File(_, length) => *length,
+        }
+    }
+
+    /// Returns `length` bytes from offset `start`, or fewer if the file ends before them.
+    pub(super) fn read(&self, start: u64, length: usize) -> io::Result<Bytes> {
+        let available = self.length().saturating_sub(start);
+        let length = usize::try_from(available).map_or(length, |available| available.min(length));
+        match self {
+            Self::Memory(bytes) => {
+                let start = usize::try_from(start).map_or(bytes.len(), |start| start.min(bytes.len()));
+                Ok(bytes.slice(start..start + length))
+            }
+            Self::File(file, _) => {
+                let mut bytes = vec![0; length];
+                file.read_exact_at(&mut bytes, start)?;
+                Ok(bytes.into())
+            }
+        }
+    }
+}

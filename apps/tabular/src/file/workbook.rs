@@ -1,0 +1,190 @@
+//! Reads one sheet of an `.xlsx` workbook.
+
+mod archive;
+
+use std::{io::Cursor, mem};
+
+use calamine::{DataRef, ExcelDateTime, Reader as _, SheetType, SheetVisible, Style, Xlsx, XlsxCellReader};
+
+use super::{
+    error::{FileError, FileFormat},
+    gzip::max_expanded_bytes,
+    notes::{CellChange, FileNote},
+    record::Record,
+    worker::{CELL_COST, RowSender, check_size},
+};
+
+/// Number of cells per sheet that are counted to find the sheet with the table, as opposed to a cover page or summary.
+const MAX_COUNTED_CELLS: usize = 5000;
+/// The number of columns in an Excel sheet.
+const MAX_COLUMNS: usize = 16_384;
+/// Spreadsheets keep 15 significant digits, and replace the other digits of a longer ID with zeros.
+const INEXACT_FROM: f64 = 1e15;
+/// The serial number of 1 January 10000.
+const END_OF_CALENDAR: f64 = 2_958_466.0;
+
+const DAMAGED: FileError = FileError::Damaged(FileFormat::Workbook);
+
+type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
+
+/// Sends the rows of the `chosen` sheet, or of the first large visible sheet.
+pub(super) fn read(bytes: &[u8], chosen: Option<&str>, rows: &mut RowSender) -> Result<(), FileError> {
+    archive::check(bytes)?;
+    rows.allowance = max_expanded_bytes(bytes.len() as u64) * CELL_COST;
+    let open = || Workbook::new(Cursor::new(bytes)).map_err(|_| DAMAGED);
+    let mut workbook = open()?;
+    let (sheet, note) = choose_sheet(&survey(&mut workbook)?, chosen)?;
+    if let Some(note) = note {
+        rows.note(note)?;
+    }
+    let mut cells = workbook.worksheet_cells_reader(&sheet).map_err(|_| DAMAGED)?;
+    let widths: Vec<usize> = cells.styles().iter().map(padded_width).collect();
+    // A reader returns either the formulas or the styles of the cells, so the styles need a second reader.
+    let mut copy = widths.iter().any(|width| *width > 0).then(open).transpose()?;
+    let styles = copy.as_mut().map(|copy| copy.worksheet_cells_reader(&sheet));
+    let mut styles = styles.transpose().map_err(|_| DAMAGED)?;
+
+    let mut record = Record::new(0);
+    while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(|_| DAMAGED)? {
+        let style = styles.as_mut().map(XlsxCellReader::next_cell_with_style_id);
+        let style = style.transpose().map_err(|_| DAMAGED)?.flatten();
+        if cell.value == DataRef::Empty && cell.formula.is_none() {
+            continue;
+        }
+        let line = u64::from(cell.pos.0) + 1;
+        let column = cell.pos.1 as usize;
+        if line > record.line {
+            rows.add(mem::replace(&mut record, Record::new(line)))?;
+        }
+        if line < record.line || column < record.fields.len() || column >= MAX_COLUMNS {
+            return Err(DAMAGED);
+        }
+        for _ in record.fields.len()..column {
+            record.push_text("");
+        }
+        let width = style.and_then(|(_, style)| widths.get(style).copied());
+        push_cell(&mut record, &cell.value, width.unwrap_or_default());
+        check_size(&record)?;
+    }
+    rows.add(record)
+}
+
+struct Sheet {
+    name: String,
+    is_hidden: bool,
+    /// Number of non-empty cells, up to [`MAX_COUNTED_CELLS`].
+    cells: usize,
+}
+
+fn survey(workbook: &mut Workbook<'_>) -> Result<Vec<Sheet>, FileError> {
+    let mut sheets = Vec::new();
+    let mut listed = workbook.sheets_metadata().to_vec();
+    listed.retain(|sheet| sheet.typ == SheetType::WorkSheet);
+    for sheet in listed {
+        let mut reader = workbook.worksheet_cells_reader(&sheet.name).map_err(|_| DAMAGED)?;
+        let mut cells = 0;
+        while cells < MAX_COUNTED_CELLS
+            && let Some(cell) = reader.next_cell().map_err(|_| DAMAGED)?
+        {
+            cells += usize::from(*cell.get_value() != DataRef::Empty);
+        }
+        sheets.push(Sheet {
+            name: sheet.name,
+            is_hidden: sheet.visible != SheetVisible::Visible,
+            cells,
+        });
+    }
+    Ok(sheets)
+}
+
+/// Returns the name of the sheet to read, and a note if that choice leaves out data or differs from `chosen`.
+fn choose_sheet(sheets: &[Sheet], chosen: Option<&str>) -> Result<(String, Option<FileNote>), FileError> {
+    let filled = || sheets.iter().filter(|sheet| sheet.cells > 0);
+    let visible: Vec<&Sheet> = filled().filter(|sheet| !sheet.is_hidden).collect();
+    let sheet = match chosen {
+        // `max_by_key` returns the last of equal elements.
+        None => visible
+            .iter()
+            .rev()
+            .max_by_key(|sheet| sheet.cells)
+            .copied()
+            .or_else(|| filled().next()),
+        Some(chosen) => sheets
+            .iter()
+            .find(|sheet| sheet.name.to_lowercase() == chosen.to_lowercase()),
+    };
+    let sheet = match (sheet, chosen, visible.as_slice()) {
+        (Some(sheet), ..) => sheet,
+        (None, None, _) => return Err(FileError::NoHeader),
+        // A signed description cannot change, but the sheet of a monthly export is often named after the month.
+        (None, Some(described), [only]) => {
+            let note = FileNote::RenamedSheet {
+                described: described.to_owned(),
+                read: only.name.clone(),
+            };
+            return Ok((only.name.clone(), Some(note)));
+        }
+        (None, Some(chosen), _) => {
+            return Err(FileError::UnknownSheet {
+                chosen: chosen.to_owned(),
+                found: sheets.iter().map(|sheet| sheet.name.clone()).collect(),
+            });
+        }
+    };
+    let others: Vec<&Sheet> = filled().filter(|other| other.name != sheet.name).collect();
+    let note = (!others.is_empty()).then(|| FileNote::Sheets {
+        read: sheet.name.clone(),
+        hidden: others.iter().filter(|other| other.is_hidden).count(),
+        others: others.iter().map(|other| other.name.clone()).collect(),
+    });
+    Ok((sheet.name.clone(), note))
+}
+
+/// Returns the number of digits to which a format such as `000000` pads integers, or zero for any other format. The
+/// zeros of an ID or a postal code often exist only in the format.
+fn padded_width(style: &Style) -> usize {
+    let code = style.number_format.as_ref().map_or("", |format| &format.format_code);
+    let is_padding = (2..=32).contains(&code.len()) && code.bytes().all(|byte| byte == b'0');
+    if is_padding { code.len() } else { 0 }
+}
+
+/// Appends a cell that has a value or a formula. Integers are padded with zeros to `width` digits.
+fn push_cell(record: &mut Record, value: &DataRef<'_>, width: usize) {
+    match value {
+        DataRef::Float(number) if width > 0 && number.fract() == 0.0 && (0.0..INEXACT_FROM).contains(number) => {
+            record.push_number(&format!("{number:0width$}"));
+        }
+        DataRef::Float(number) => record.push_float(*number, INEXACT_FROM),
+        DataRef::Int(number) => record.push_number(&number.to_string()),
+        DataRef::SharedString(text) => record.push_text(text),
+        DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => record.push_text(text),
+        DataRef::Bool(flag) => record.push_text(flag.to_string()),
+        DataRef::DateTime(moment) => match format_moment(moment) {
+            Some(text) => record.push_text(text),
+            None => record.push_unusable(CellChange::InvalidDate),
+        },
+        DataRef::Error(_) => record.push_unusable(CellChange::FormulaError),
+        DataRef::Empty => record.push_unusable(CellChange::NoFormulaResult),
+    }
+}
+
+/// Formats a date, a time of day or a duration. Returns `None` for a serial number outside Excel's calendar, which
+/// calamine would move to the nearest valid date.
+fn format_moment(moment: &ExcelDateTime) -> Option<String> {
+    let serial = moment.as_f64();
+    if !(0.0..END_OF_CALENDAR).contains(&serial) {
+        return None;
+    }
+    if moment.is_duration() || serial < 1.0 {
+        let seconds = (serial * 86_400.0).round();
+        let hours = (seconds / 3600.0).floor();
+        let minutes = (seconds / 60.0).floor() % 60.0;
+        return Some(format!("{hours:02}:{minutes:02}:{:02}", seconds % 60.0));
+    }
+    let (year, month, day, hour, minute, second, _) = moment.to_ymd_hms_milli();
+    let date = format!("{year:04}-{month:02}-{day:02}");
+    Some(match (hour, minute, second) {
+        (0, 0, 0) => date,
+        _ => format!("{date}T{hour:02}:{minute:02}:{second:02}"),
+    })
+}

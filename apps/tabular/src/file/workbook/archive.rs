@@ -1,0 +1,78 @@
+//! Checks the ZIP archive of a workbook before it is parsed.
+//!
+//! calamine holds the shared strings and styles in memory whatever their size. It also stops reading a sheet before the
+//! checksum, so it would not notice a damaged value.
+
+use std::io::{Cursor, Read};
+
+use strict_input::text::NotText;
+use zip::ZipArchive;
+
+use crate::file::{
+    error::{FileError, FileFormat},
+    gzip::max_expanded_bytes,
+    record::MAX_ROW_BYTES,
+};
+
+const MAX_PARTS: usize = 10_000;
+/// Maximum size of the shared strings.
+const MAX_STRINGS_BYTES: u64 = 256 << 20;
+/// Maximum size of each other part that is held in memory.
+const MAX_INDEX_BYTES: u64 = 16 << 20;
+
+const DAMAGED: FileError = FileError::Damaged(FileFormat::Workbook);
+const EXPANSION: FileError = FileError::Expansion(FileFormat::Workbook);
+
+/// Decompresses every part, to verify its checksum and that its size is reasonable.
+pub(super) fn check(bytes: &[u8]) -> Result<(), FileError> {
+    let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(|_| DAMAGED)?;
+    if archive.len() > MAX_PARTS {
+        return Err(EXPANSION);
+    }
+    let mut allowance = max_expanded_bytes(bytes.len() as u64);
+    let mut has_workbook = false;
+    for at in 0..archive.len() {
+        let part = archive.by_index(at).map_err(|_| DAMAGED)?;
+        let name = part.name().map_err(|_| DAMAGED)?.to_ascii_lowercase();
+        let name = name.rsplit(['/', '\\']).next().unwrap_or_default();
+        let is_workbook = name.starts_with("workbook") && name.ends_with(".xml");
+        has_workbook |= is_workbook;
+        let most = match name {
+            "sharedstrings.xml" => MAX_STRINGS_BYTES,
+            "styles.xml" | "theme1.xml" | ".rels" | "workbook.xml.rels" => MAX_INDEX_BYTES,
+            _ if is_workbook => MAX_INDEX_BYTES,
+            _ => allowance,
+        };
+        let most = most.min(allowance);
+        if part.size() > most {
+            return Err(EXPANSION);
+        }
+        allowance -= measure(part, most, name.ends_with(".xml"))?;
+    }
+    if !has_workbook {
+        return Err(FileError::NotText(NotText::Document(
+            "a ZIP archive or a document, but not an .xlsx workbook",
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the real size of a part, which can differ from the size that the archive declares.
+fn measure(mut part: impl Read, most: u64, is_xml: bool) -> Result<u64, FileError> {
+    let mut buffer = vec![0; 64 << 10];
+    let mut size = 0;
+    // The XML parser holds the text between two tags in memory.
+    let mut without_tag = 0;
+    loop {
+        let read = part.read(&mut buffer).map_err(|_| DAMAGED)?;
+        if read == 0 {
+            return Ok(size);
+        }
+        size += read as u64;
+        let has_tag = buffer.get(..read).unwrap_or_default().contains(&b'<');
+        without_tag = if has_tag { 0 } else { without_tag + read as u64 };
+        if size > most || (is_xml && without_tag > MAX_ROW_BYTES) {
+            return Err(EXPANSION);
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Decodes a workbook or Parquet file on a thread of its own.
+//!
+//! The thread lets a decoder keep its borrowed state on the stack, and it contains the panics with which the libraries
+//! react to some damaged files.
+
+use std::{
+    cell::Cell,
+    io, mem, panic,
+    sync::{
+        Once,
+        mpsc::{Receiver, SyncSender, sync_channel},
+    },
+    thread, vec,
+};
+
+use super::{
+    error::{FileError, FileFormat},
+    notes::FileNote,
+    record::{MAX_ROW_BYTES, Record},
+    source::Progress,
+};
+
+/// Cost of the rows that are sent together.
+const BATCH_COST: u64 = 64 << 10;
+/// Number of batches that can wait for the reader.
+const QUEUE: usize = 4;
+/// The cost of a cell in addition to its bytes. Empty cells take time too.
+pub(super) const CELL_COST: u64 = 4;
+
+thread_local! {
+    static IS_DECODER: Cell<bool> = const { Cell::new(false) };
+}
+
+enum Message {
+    Note(FileNote),
+    /// Non-empty rows, and the number of bytes of the file that have been read since the previous message.
+    Rows(Vec<Record>, usize),
+    End(Result<(), FileError>),
+}
+
+/// The reader's end of a decoding thread. Dropping it stops the thread at its next batch.
+pub(super) struct Worker<'a> {
+    format: FileFormat,
+    /// `None` after the last row.
+    messages: Option<Receiver<Message>>,
+    batch: vec::IntoIter<Record>,
+    progress: Option<Progress<'a>>,
+    /// The decoder's note about the whole file, which precedes the first row.
+    pub(super) note: Option<FileNote>,
+}
+
+impl<'a> Worker<'a> {
+    pub(super) fn start(
+        format: FileFormat,
+        progress: Option<Progress<'a>>,
+        decode: impl FnOnce(&mut RowSender) -> Result<(), FileError> + Send + 'static,
+    ) -> Result<Self, FileError> {
+        silence_decoder_panics();
+        let (sender, messages) = sync_channel(QUEUE);
+        let run = move || {
+            IS_DECODER.set(true);
+            let mut rows = RowSender {
+                format,
+                sender,
+                batch: Vec::new(),
+                batch_cost: 0,
+                allowance: 0,
+                width: 0,
+                bytes_read: 0,
+            };
+            let result = decode(&mut rows).and_then(|()| rows.flush());
+            // The reader may have gone, in which case nobody needs the result.
+            let _ = rows.send(Message::End(result));
+        };
+        let thread = thread::Builder::new().name("table decoder".into());
+        thread.spawn(run).map_err(FileError::Read)?;
+        Ok(Self {
+            format,
+            messages: Some(messages),
+            batch: Vec::new().into_iter(),
+            progress,
+            note: None,
+        })
+    }
+
+    pub(super) fn next_record(&mut self) -> Result<Option<Record>, FileError> {
+        loop {
+            if let Some(record) = self.batch.next() {
+                return Ok(Some(record));
+            }
+            let Some(messages) = &self.messages else {
+                return Ok(None);
+            };
+            // The channel closes without an end message only if the decoder has panicked.
+            match messages.recv().map_err(|_| FileError::Damaged(self.format))? {
+                Message::Note(note) => self.note = Some(note),
+                Message::Rows(rows, bytes_read) => {
+                    self.batch = rows.into_iter();
+                    if let Some(progress) = &mut self.progress {
+                        progress(bytes_read).map_err(FileError::Read)?;
+                    }
+                }
+                Message::End(result) => {
+                    self.messages = None;
+                    result?;
+                }
+            }
+        }
+    }
+}
+
+/// Keeps the panic messages of decoding threads out of the output, because they can quote a cell. The reader reports
+/// the file as damaged instead.
+fn silence_decoder_panics() {
+    static INSTALLED: Once = Once::new();
+    INSTALLED.call_once(|| {
+        let previous = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            if !IS_DECODER.get() {
+                previous(panic);
+            }
+        }));
+    });
+}
+
+/// The decoder's end of a decoding thread.
+pub(super) struct RowSender {
+    format: FileFormat,
+    sender: SyncSender<Message>,
+    batch: Vec<Record>,
+    batch_cost: u64,
+    /// The total cost that the remaining rows may have. The decoder derives it from the size of the file.
+    pub(super) allowance: u64,
+    /// The number of cells in the widest row so far. Readers treat every row as being this wide.
+    width: usize,
+    /// Number of bytes of the file that have been read but not reported as progress.
+    pub(super) bytes_read: usize,
+}
+
+impl RowSender {
+    pub(super) fn note(&self, note: FileNote) -> Result<(), FileError> {
+        self.send(Message::Note(note))
+    }
+
+    /// Passes a row to the reader, unless it is empty.
+    pub(super) fn add(&mut self, record: Record) -> Result<(), FileError> {
+        check_size(&record)?;
+        self.width = self.width.max(record.fields.len());
+        let cost = record.size() + self.width as u64 * CELL_COST;
+        let remaining = self.allowance.checked_sub(cost);
+        self.allowance = remaining.ok_or(FileError::Expansion(self.format))?;
+        self.batch_cost += cost;
+        if record.has_value() {
+            self.batch.push(record);
+        }
+        if self.batch_cost >= BATCH_COST {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<(), FileError> {
+        self.batch_cost = 0;
+        let rows = Message::Rows(mem::take(&mut self.batch), mem::take(&mut self.bytes_read));
+        self.send(rows)
+    }
+
+    fn send(&self, message: Message) -> Result<(), FileError> {
+        let sent = self.sender.send(message);
+        sent.map_err(|_| FileError::Read(io::ErrorKind::BrokenPipe.into()))
+    }
+}
+
+/// Fails if a row, which may be incomplete, is too large.
+pub(super) fn check_size(record: &Record) -> Result<(), FileError> {
+    if record.size() > MAX_ROW_BYTES {
+        return Err(FileError::LongRow(record.line));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decoder_panic_is_reported_as_damaged_file() {
+        let mut worker = Worker::start(FileFormat::Parquet, None, |_| panic!("a cell")).unwrap();
+        let read = worker.next_record();
+        assert!(matches!(read, Err(FileError::Damaged(FileFormat::Parquet))));
+    }
+}

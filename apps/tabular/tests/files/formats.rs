@@ -1,0 +1,401 @@
+//! Tests that gzip, workbooks and Parquet are read like CSV, and that damaged files are rejected.
+
+use std::{
+    fs::File,
+    io::{Cursor, Write as _},
+};
+
+use flate2::{Compression, write::GzEncoder};
+use serde_json::{Value, json};
+use tabular::{
+    CellChange, FileError, FileFormat, FileNote, KeyNote, LeftOut, Reason, Source, Table, TableWarning, convert,
+    convert_leaving_out, guess,
+};
+use zip::{CompressionMethod, ZipWriter, write::SimpleFileOptions};
+
+use super::{FILE, TEXT, converted, payments, table_from_json};
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
+}
+
+fn parquet_path(name: &str) -> String {
+    format!("{}/tests/files/parquet/{name}.parquet", env!("CARGO_MANIFEST_DIR"))
+}
+
+fn parquet(name: &str) -> Vec<u8> {
+    std::fs::read(parquet_path(name)).unwrap()
+}
+
+/// Builds a workbook from each sheet's name, state and rows. A cell is a string, or `ATTRIBUTES>CONTENT` of its XML.
+/// Style 1 is a date, and style 2 pads with zeros. The parts are not compressed, so that tests can damage them.
+fn workbook(sheets: &[(&str, &str, &[&[&str]])]) -> Vec<u8> {
+    const TYPES: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
+    let cell = |cell: &&str| match cell.contains('>') {
+        true => format!("<c {cell}</c>"),
+        false => format!(r#"<c t="inlineStr"><is><t>{cell}</t></is></c>"#),
+    };
+    let row = |row: &&[&str]| format!("<row>{}</row>", row.iter().map(cell).collect::<String>());
+    let mut parts = Vec::new();
+    let mut listed = String::new();
+    let mut links = String::new();
+    for (at, (name, state, rows)) in sheets.iter().enumerate() {
+        listed += &format!(r#"<sheet name="{name}" state="{state}" r:id="r{at}"/>"#);
+        links += &format!(r#"<Relationship Id="r{at}" Type="{TYPES}/worksheet" Target="sheet{at}.xml"/>"#);
+        let rows: String = rows.iter().map(row).collect();
+        parts.push((
+            format!("xl/sheet{at}.xml"),
+            format!("<worksheet><sheetData>{rows}</sheetData></worksheet>"),
+        ));
+    }
+    let root = format!(r#"<Relationship Id="r" Type="{TYPES}/officeDocument" Target="xl/workbook.xml"/>"#);
+    let styles = r#"<styleSheet><numFmts><numFmt numFmtId="164" formatCode="000000"/></numFmts>
+        <cellXfs><xf numFmtId="0"/><xf numFmtId="14"/><xf numFmtId="164"/></cellXfs></styleSheet>"#;
+    parts.extend([
+        ("_rels/.rels".into(), format!("<Relationships>{root}</Relationships>")),
+        (
+            "xl/workbook.xml".into(),
+            format!("<workbook><sheets>{listed}</sheets></workbook>"),
+        ),
+        (
+            "xl/_rels/workbook.xml.rels".into(),
+            format!("<Relationships>{links}</Relationships>"),
+        ),
+        ("xl/styles.xml".into(), styles.into()),
+    ]);
+    archive(&parts, CompressionMethod::Stored)
+}
+
+fn archive(parts: &[(String, String)], method: CompressionMethod) -> Vec<u8> {
+    let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
+    for (name, text) in parts {
+        let options = SimpleFileOptions::default().compression_method(method);
+        archive.start_file(name.as_str(), options).unwrap();
+        archive.write_all(text.as_bytes()).unwrap();
+    }
+    archive.finish().unwrap().into_inner()
+}
+
+const PAYMENTS: &[&[&str]] = &[
+    &["Payments 2025"],
+    &["email", "day", "Ort", "Betrag (EUR)"],
+    &[
+        "ann@ada.example",
+        r#"s="1"><v>45688.75</v>"#,
+        "Köln",
+        "><f>2469/2</f><v>1234.5</v>",
+    ],
+    &["bob@ada.example", "01.02.2025", ">", "><v>7</v>"],
+];
+
+fn described(person: &str, kind: &str, columns: &Value) -> Table {
+    table_from_json(json!({
+        "data": "ada/t", "budget": "privacy", "person": { "column": person, "kind": kind }, "rows": "one",
+        "columns": columns,
+    }))
+}
+
+/// Converts a file, and returns its rows and the notes about the file.
+fn read<'a>(table: &Table, source: impl Into<Source<'a>>) -> (String, Vec<FileNote>) {
+    let mut text = Vec::new();
+    let summary = convert(table, source, &mut text).unwrap();
+    let notes = summary.warnings.into_iter().filter_map(|warning| match warning {
+        TableWarning::File(note) => Some(note),
+        _ => None,
+    });
+    let text = String::from_utf8(text).unwrap();
+    (text.split_once('\n').unwrap().1.to_owned(), notes.collect())
+}
+
+fn cells(column: &str, change: CellChange, cells: u64) -> FileNote {
+    let column = column.into();
+    FileNote::Cells { column, change, cells }
+}
+
+#[test]
+fn gzip_and_workbook_convert_like_csv() {
+    let (first, second) = FILE.as_bytes().split_at(50);
+    for file in [
+        gzip(FILE.as_bytes()),
+        [gzip(first), gzip(second)].concat(),
+        workbook(&[("Data", "visible", PAYMENTS)]),
+    ] {
+        assert_eq!(converted(&payments(), &file).unwrap(), TEXT);
+        let found = guess(file.as_slice(), u64::MAX, None).unwrap();
+        assert_eq!((found.person, found.rows), (Some(0), 2));
+    }
+}
+
+#[test]
+fn header_rows_of_concatenated_files_are_not_people() {
+    let file = [gzip(b"id\nA1\n"), gzip("\u{feff}id\nA2\n".as_bytes())].concat();
+    let (rows, notes) = read(&described("id", "id", &json!({})), file.as_slice());
+    assert_eq!(
+        (rows.as_str(), notes),
+        ("A1\nA2\n", vec![FileNote::RepeatedHeaders { rows: 1 }])
+    );
+}
+
+#[test]
+fn workbook_cells_keep_their_meaning_or_are_reported() {
+    let rows: &[&[&str]] = &[
+        &["id", "amount", "day", "paid"],
+        &[
+            r#"s="2"><v>123</v>"#,
+            "><v>1.234</v>",
+            r#"s="1"><v>-5</v>"#,
+            r#"t="b"><v>1</v>"#,
+        ],
+        &[
+            "><v>999999999999999</v>",
+            "><v>0.30000000000000004</v>",
+            r#"t="e"><v>#DIV/0!</v>"#,
+        ],
+        &["><v>7</v>", "><f>1+1</f>", r#"s="1"><v>61</v>"#],
+    ];
+    let columns = json!({
+        "amount": { "type": "integer", "least": 0, "most": 5000, "decimals": 3 },
+        "day": { "type": "date", "least": "1899-01-01", "most": "2025-12-31" },
+        "paid": { "type": "text", "choices": ["true", "false"] },
+    });
+    let table = described("id", "id", &columns);
+    let (text, notes) = read(&table, workbook(&[("Data", "visible", rows)]).as_slice());
+    assert_eq!(
+        text,
+        "000123\t1.234\t\ttrue\n999999999999999\t0.300\t\t\n7\t\t1900-03-01\t\n"
+    );
+    let expected = [
+        cells("amount", CellChange::NoFormulaResult, 1),
+        cells("day", CellChange::FormulaError, 1),
+        cells("day", CellChange::InvalidDate, 1),
+    ];
+    assert_eq!(notes, expected);
+
+    let rounded = workbook(&[("Data", "visible", &[rows[0], &[], &["><v>4111111111111110</v>"]])]);
+    let Err(FileError::Misfits(misfits)) = converted(&table, &rounded) else {
+        panic!("a rounded ID was accepted")
+    };
+    assert_eq!(
+        (misfits.first[0].line, &misfits.first[0].reason),
+        (3, &Reason::Shortened)
+    );
+}
+
+#[test]
+fn choice_of_sheet_is_reported_and_recorded() {
+    let old: &[&[&str]] = &[PAYMENTS[1], PAYMENTS[3], PAYMENTS[3], PAYMENTS[3], PAYMENTS[3]];
+    let file = workbook(&[
+        ("Old", "hidden", old),
+        ("Cover", "visible", &[&["Read me"]]),
+        ("Data", "visible", PAYMENTS),
+        ("Empty", "visible", &[]),
+    ]);
+    let found = guess(file.as_slice(), u64::MAX, None).unwrap();
+    let note = FileNote::Sheets {
+        read: "Data".into(),
+        others: vec!["Old".into(), "Cover".into()],
+        hidden: 1,
+    };
+    assert!(found.warnings().contains(&TableWarning::File(note)));
+    assert_eq!(found.table("ada/t", "privacy").unwrap().sheet.as_deref(), Some("Data"));
+
+    let mut table = payments();
+    table.sheet = Some("old".into());
+    assert_eq!(read(&table, file.as_slice()).0.lines().count(), 4);
+    assert_ne!(table.file_schema(), payments().file_schema());
+    let renamed = FileNote::RenamedSheet {
+        described: "old".into(),
+        read: "May".into(),
+    };
+    assert_eq!(
+        read(&table, workbook(&[("May", "visible", PAYMENTS)]).as_slice()).1,
+        [renamed]
+    );
+    table.sheet = Some("June".into());
+    assert!(matches!(converted(&table, &file), Err(FileError::UnknownSheet { .. })));
+}
+
+fn typed_table() -> Table {
+    let date = json!({ "type": "date", "least": "1960-01-01", "most": "2025-12-31", "timeZone": "America/New_York" });
+    let number = json!({ "type": "integer", "least": -1, "most": 5000, "decimals": 3 });
+    let columns = json!({
+        "day": date, "seen": date, "wall": date, "price": number, "dose": number,
+        "paid": { "type": "text", "choices": ["true", "false"] },
+        "ward": { "type": "text", "choices": ["Köln", "Bad Ems"] },
+    });
+    described("id", "id", &columns)
+}
+
+#[test]
+fn parquet_values_keep_their_meaning() {
+    let expected = "18446744073709551615\t1969-12-31\t2025-02-28\t1969-12-31\t1.234\t0.100\ttrue\tKöln\n\
+                    2\t\t\t\t-0.050\t1001.000\tfalse\tBad Ems\n\
+                    3\t\t2025-03-01\t2025-03-01\t\t\t\t\n";
+    let notes = vec![
+        cells("day", CellChange::InvalidDate, 1),
+        cells("ward", CellChange::LineBreak, 1),
+    ];
+    for codec in ["snappy", "gzip", "zstd"] {
+        let in_place = Source::file(File::open(parquet_path(codec)).unwrap());
+        assert_eq!(read(&typed_table(), in_place), (expected.to_owned(), notes.clone()));
+        assert_eq!(read(&typed_table(), parquet(codec).as_slice()).0, expected);
+    }
+
+    let file = parquet("snappy");
+    let mut text = Vec::new();
+    let summary = convert(
+        &described("email_hash", "email-sha256", &json!({})),
+        file.as_slice(),
+        &mut text,
+    )
+    .unwrap();
+    let ann = hex::encode(crypto::sha256(b"ann@ada.example"));
+    assert_eq!(String::from_utf8(text).unwrap().lines().nth(1), Some(ann.as_str()));
+    assert!(
+        summary
+            .warnings
+            .contains(&TableWarning::Key(KeyNote::Placeholders { rows: 1 }))
+    );
+    let Err(FileError::Misfits(misfits)) = converted(&described("rounded", "id", &json!({})), &file) else {
+        panic!("a rounded ID was accepted")
+    };
+    assert_eq!((misfits.total, &misfits.first[0].reason), (1, &Reason::Shortened));
+}
+
+#[test]
+fn unsupported_files_and_bombs_are_rejected() {
+    let error = |file: &[u8]| guess(file, u64::MAX, None).unwrap_err();
+    assert!(matches!(
+        error(&parquet("brotli")),
+        FileError::UnsupportedCodec("Brotli")
+    ));
+    assert!(matches!(error(&parquet("nested")), FileError::NestedColumn(name) if name == "codes"));
+    let document = archive(&[("content.xml".into(), "<a/>".into())], CompressionMethod::Stored);
+    assert!(matches!(error(&document), FileError::NotText(_)));
+
+    // The archive's directory claims that the only part has 4 GB.
+    let mut claiming = document;
+    let directory = claiming.windows(4).position(|bytes| bytes == b"PK\x01\x02").unwrap();
+    claiming[directory + 27] = 0xf0;
+    // A workbook is only decompressed, so that this test does not parse 20 MB of text.
+    let expanding = [gzip(b"PK\x03\x04"), gzip(&[0; 1 << 20]).repeat(300)].concat();
+    for (file, format) in [
+        (parquet("large-page"), FileFormat::Parquet),
+        (parquet("many-rows"), FileFormat::Parquet),
+        (claiming, FileFormat::Workbook),
+        (expanding, FileFormat::Gzip),
+    ] {
+        let error = error(&file);
+        assert!(
+            matches!(error, FileError::Expansion(found) if found == format),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn damaged_files_are_rejected() {
+    let compressed = gzip(FILE.as_bytes());
+    let book = workbook(&[("Data", "visible", PAYMENTS)]);
+    let mut altered = book.clone();
+    let digit = book.windows(6).position(|bytes| bytes == b"1234.5").unwrap();
+    altered[digit] = b'4';
+    let columns = parquet("snappy");
+    for (file, format) in [
+        (&compressed[..compressed.len() - 4], FileFormat::Gzip),
+        (&book[..book.len() - 30], FileFormat::Workbook),
+        (&altered, FileFormat::Workbook),
+        (&columns[..columns.len() - 1], FileFormat::Parquet),
+    ] {
+        let error = converted(&payments(), file).unwrap_err();
+        assert!(matches!(error, FileError::Damaged(found) if found == format), "{error}");
+    }
+
+    // Parquet has no mandatory checksum, so only some damage is detected, but none may end the process.
+    let table = typed_table();
+    let intact = parquet("zstd");
+    let is_rejected = |at: &usize| {
+        let mut file = intact.clone();
+        file[*at] ^= 0xff;
+        convert_leaving_out(&table, file.as_slice(), Vec::new()).is_err()
+    };
+    let places = (0..intact.len()).step_by(7);
+    assert!(places.clone().filter(is_rejected).count() * 4 > places.count());
+}
+
+#[test]
+fn legacy_encoding_is_stated_or_chosen() {
+    let file = [&b"email,city\n"[..], b"ann@ada.example,\xa3\xf3d\x9f\n"].concat();
+    let mut table = described(
+        "email",
+        "email",
+        &json!({ "city": { "type": "text", "choices": ["Łódź", "£ódŸ"] } }),
+    );
+    let assumed = vec![cells("city", CellChange::AssumedEncoding, 1)];
+    assert_eq!(
+        read(&table, file.as_slice()),
+        ("ann@ada.example\t£ódŸ\n".into(), assumed)
+    );
+
+    let source = Source::from(file.as_slice()).with_encoding(Some("windows-1250".into()));
+    table.encoding = guess(source, u64::MAX, None)
+        .unwrap()
+        .table("ada/t", "privacy")
+        .unwrap()
+        .encoding;
+    let right = ("ann@ada.example\tŁódź\n".to_owned(), Vec::new());
+    assert_eq!(read(&table, file.as_slice()), right);
+    assert_eq!(
+        read(&table, "\u{feff}email,city\nann@ada.example,Łódź\n".as_bytes()),
+        right
+    );
+    let unmarked = convert_leaving_out(&table, "email,city\nann@ada.example,Łódź\n".as_bytes(), Vec::new());
+    let doubt = FileNote::ProbablyUtf8 {
+        encoding: "windows-1250",
+    };
+    assert!(unmarked.unwrap().warnings.contains(&TableWarning::File(doubt)));
+    table.encoding = Some("polish".into());
+    assert_eq!(table.check().unwrap_err().field, "table.encoding");
+}
+
+#[test]
+fn columns_aligned_with_spaces_are_rejected() {
+    for file in [
+        "customer_id date cds value\n 00001 19970101  1   11.77\n 00002 19970112  1   12.00\n",
+        " 00001 19970101  1   11.77\n 00002 19970112  1   12.00\n",
+        "user_id age\nA1 40\nA2 41\n",
+    ] {
+        let refused = guess(file.as_bytes(), u64::MAX, None);
+        assert!(matches!(refused, Err(FileError::SpaceAligned)), "{file}");
+    }
+    for file in [
+        "full name\nAnn Birch\nBob Cedar\n",
+        "nhs number\n943 476 5919\n943 476 5870\n",
+    ] {
+        assert_eq!(guess(file.as_bytes(), u64::MAX, None).unwrap().rows, 2);
+    }
+}
+
+#[test]
+fn very_wide_files_are_read_and_described_within_the_column_limit() {
+    let line = |first: String, columns: usize, cell: fn(usize) -> String| {
+        format!("{first}{}\n", (0..columns).map(cell).collect::<String>())
+    };
+    let header = |columns| line("email".into(), columns, |at| format!(",measurement_{at}"));
+    let row = |person: usize, columns| line(format!("p{person}@ada.example"), columns, |_| ",a".into());
+    let file = header(300) + &(0..20).map(|person| row(person, 300)).collect::<String>();
+    let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
+    let table = found.table("ada/t", "privacy").unwrap();
+    assert_eq!((table.columns.len(), table.check()), (256, Ok(())));
+    assert_eq!(found.columns[257].values, Err(LeftOut::TooManyColumns));
+
+    // This header row is longer than the part of a file that is normally searched for it.
+    let file = header(20_000) + &row(0, 20_000);
+    let last = json!({ "measurement_19999": { "type": "text", "choices": ["a"] } });
+    assert_eq!(
+        read(&described("email", "email", &last), file.as_bytes()).0,
+        "p0@ada.example\ta\n"
+    );
+}
