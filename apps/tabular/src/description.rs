@@ -152,8 +152,8 @@ pub enum Column {
         /// The column's header in data files, if it differs from the column name.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         from: Option<String>,
-        /// The number format in data files, needed if the separators are ambiguous. If neither this field nor `decimals`
-        /// is set, a fractional value is an error instead of being rounded.
+        /// The number format in data files, needed if the separators are ambiguous. If neither this field nor
+        /// `decimals` is set, a fractional value is an error instead of being rounded.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         written: Option<NumberForm>,
         /// Codes that data files write instead of a missing value, such as `-99`.
@@ -401,8 +401,8 @@ pub fn find_other_choice(choices: &[String]) -> Option<String> {
         .cloned()
 }
 
-/// Parses a list of choices with one value per line, such as a public code list. Any text after a tab is a label, and is
-/// ignored.
+/// Parses a list of choices with one value per line, such as a public code list. Any text after a tab is a label, and
+/// is ignored.
 #[must_use]
 pub fn parse_choices(list: &str) -> Vec<String> {
     let lines = list.trim_start_matches('\u{feff}').split(['\r', '\n']);

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The format of dates that cannot be recognised from their text alone. An order of day, month and year is serialised as
-/// an example date.
+/// The format of dates that cannot be recognised from their text alone. An order of day, month and year is serialised
+/// as an example date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DateForm {
     #[serde(rename = "31/12/2025")]

@@ -1,5 +1,5 @@
-//! The import report: what a conversion read, dropped, changed and assumed. The command line and the web UI show the same
-//! report. It contains exact counts, so it is only for the data owner and is never part of a description.
+//! The import report: what a conversion read, dropped, changed and assumed. The command line and the web UI show the
+//! same report. It contains exact counts, so it is only for the data owner and is never part of a description.
 
 use std::fmt;
 

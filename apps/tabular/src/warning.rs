@@ -14,8 +14,8 @@ const WRONG_PERSON: &str = "If the person column identifies a row, a visit or an
      The description could then reveal that person's values, and the privacy budget would not protect them.";
 
 /// Explains how to keep values that are outside a column's range.
-const WIDEN_RANGE: &str = "To keep these values, widen the column's range in the description (\"least\" and \"most\") before you \
-                           sign. If the table is already signed, publish a wider version of its description.";
+const WIDEN_RANGE: &str = "To keep these values, widen the column's range in the description (\"least\" and \"most\") \
+                           before you sign. If the table is already signed, publish a wider version of its description.";
 
 const AMBIGUOUS_DATES: &str = "the dates are ambiguous, because day and month could be in either order. Set the \
      column's format (\"written\") to \"31/12/2025\" or \"12/31/2025\".";
@@ -23,12 +23,12 @@ const AMBIGUOUS_NUMBERS: &str = "numbers such as 1.234 are ambiguous. Check whet
      should be \"1.234,5\" or \"1,234.5\".";
 const MAYBE_DATES: &str = "the values are treated as numbers, but could be spreadsheet dates (45658 is 2025-01-01). If \
      they are dates, change the column's type to date and its format (\"written\") to \"spreadsheet\".";
-const CODES: &str = "the values appear to be codes rather than quantities, so they are listed as choices and kept exactly \
-     as written. If they are quantities, change the column's type.";
+const CODES: &str = "the values appear to be codes rather than quantities, so they are listed as choices and kept \
+     exactly as written. If they are quantities, change the column's type.";
 const MIXED_DATE_ORDER: &str = "some dates start with the day and others with the month. Check the file, because dates \
      from different sources may have been combined.";
-const MIXED_CURRENCIES: &str = "the values have different currency symbols, but are not converted. Export all amounts in \
-     the same currency.";
+const MIXED_CURRENCIES: &str = "the values have different currency symbols, but are not converted. Export all amounts \
+     in the same currency.";
 
 /// Maximum number of rare choices quoted in a warning.
 const MAX_QUOTED: usize = 5;
@@ -107,8 +107,8 @@ impl fmt::Display for TableWarning {
             }
             Self::UniquePerson { column, other } => write!(
                 f,
-                "Check the person column before you sign: every row has a different value in {column:?}, while the values of \
-                 {other:?} repeat. {WRONG_PERSON}"
+                "Check the person column before you sign: every row has a different value in {column:?}, while the \
+                 values of {other:?} repeat. {WRONG_PERSON}"
             ),
             Self::LeftOut { column, why } => write!(f, "Column {column:?} is omitted. {why}"),
             Self::InvalidValues {

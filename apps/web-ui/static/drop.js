@@ -127,8 +127,8 @@ document.addEventListener("submit", (event) => {
   });
 });
 
-// Leaving a field with `data-previews-while-typing` must not refresh the preview again. The refresh would replace the Sign
-// button while the user is pressing it.
+// Leaving a field with `data-previews-while-typing` must not refresh the preview again. The refresh would replace the
+// Sign button while the user is pressing it.
 document.addEventListener(
   "change",
   (event) => {

@@ -113,7 +113,8 @@ impl ColumnFields {
         fields
     }
 
-    /// Applies the values that the user submitted. `submitted` returns the trimmed value of one of this column's fields.
+    /// Applies the values that the user submitted. `submitted` returns the trimmed value of one of this column's
+    /// fields.
     pub(super) fn fill(&mut self, submitted: impl Fn(&str) -> Option<String>) {
         for (target, field) in [
             (&mut self.name, "name"),
