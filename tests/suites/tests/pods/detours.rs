@@ -75,6 +75,24 @@ impl LossyProxy {
         });
         Ok(Self { url, answers })
     }
+
+    /// Runs rounds until the proxy has dropped a response. It aims at the last chunk of a round, which is the response
+    /// to the budget charge, and expects as many chunks as in the round before. TCP can merge chunks, so a round may
+    /// end before that number. The next attempt then uses the smaller number, which bounds the attempts.
+    fn lose_last_response(&self, mut round: impl FnMut() -> Result<()>) -> Result<()> {
+        let mut target = usize::MAX;
+        loop {
+            let before = self.answers.carried.load(Relaxed);
+            self.answers.lost.store(target, Relaxed);
+            round()?;
+            let after = self.answers.carried.load(Relaxed);
+            if after >= target {
+                return Ok(());
+            }
+            assert!(after - before > 3, "the sidecar bypasses the proxy");
+            target = after + (after - before);
+        }
+    }
 }
 
 async fn relay(near: TcpStream, far: TcpStream, answers: Arc<ResponseChunks>) -> std::io::Result<()> {
@@ -242,18 +260,7 @@ async fn data_access_survives_lost_responses_and_node_failures() -> Result<()> {
     };
 
     round()?;
-    let before = line.answers.carried.load(Relaxed);
-    round()?;
-    // Measure how many response chunks one round produces, and drop the last chunk of the next round. That chunk is the
-    // response to the budget charge.
-    let count = line.answers.carried.load(Relaxed) - before;
-    assert!(count > 3, "the sidecar takes another line");
-    line.answers.lost.store(before + 2 * count, Relaxed);
-    round()?;
-    assert!(
-        line.answers.carried.load(Relaxed) >= before + 2 * count,
-        "no answer was lost"
-    );
+    line.lose_last_response(&mut round)?;
 
     let renewal = action(
         "set_service_certificate_validity",
