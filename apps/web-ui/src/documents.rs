@@ -123,7 +123,7 @@ impl DocumentPage<'_> {
 
     fn headline(&self) -> RichText {
         match &self.analysis {
-            Some(analysis) => analysis.sentence.clone().add_text("."),
+            Some(analysis) => analysis.title.clone(),
             None => drafts::headline(self.now),
         }
     }

@@ -226,7 +226,7 @@ impl InboxLists {
                 .into_iter()
                 .flat_map(dual_approval_rows)
                 .collect(),
-            news: news::section(&context.site, service, names).await,
+            news: news::section(&context.site, service, names, me).await,
             mine: open
                 .iter()
                 .map(|details| row(details, names, describe_missing_votes(details, names, me)))

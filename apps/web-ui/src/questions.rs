@@ -1,7 +1,7 @@
 //! Questions about the parties' joined data: the plain-language analyses that the parties approve, and the answers from
 //! clean rooms.
 //!
-//! An analysis is a document that its approvers accept once (`new`, `shown`). A question is an analysis with parameter
+//! An analysis is a document that its approvers accept once (`new`, `analysis_view`). A question is an analysis with parameter
 //! values (`ask`), and is tracked (`progress`) until a clean room answers it. The answer is a result, which `results`
 //! displays using `answer`.
 
@@ -9,16 +9,21 @@ mod accuracy;
 mod agreement;
 mod analysis;
 mod analysis_view;
-mod answer;
+pub(crate) mod answer;
 mod ask;
 mod budgets;
 pub(crate) mod catalog;
 mod compose;
 mod dry_run;
+mod fields;
 mod inbox_items;
 mod new;
 mod parameters;
 mod progress;
+mod propose;
+mod selection;
+mod stages;
+mod templates;
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
@@ -37,11 +42,11 @@ use crate::{
     text::{parse, segment},
 };
 pub(crate) use analysis_view::{AnalysisSections, document, size_problem};
-pub(crate) use answer::{csv, html};
+pub(crate) use answer::csv;
 pub use ask::prefilled_question_url;
 use budgets::Budgets;
 use catalog::{ApprovedAnalysis, PendingAnalysis};
-pub(crate) use inbox_items::sentences;
+pub(crate) use inbox_items::{approval_news, sentences};
 pub(crate) use progress::{AnsweredQuestion, question_for_result};
 use progress::{QuestionRow, is_late};
 
@@ -51,8 +56,8 @@ pub(crate) fn routes() -> Routes {
     let question = "/ui/contracts/{id}/questions/{question}";
     Routes::new()
         .page(new, new::show)
-        .form(&format!("{new}/propose"), FormPermission::Proposals, new::propose)
-        .form(&format!("{new}/draft"), FormPermission::Draft, new::save)
+        .form(&format!("{new}/propose"), FormPermission::Proposals, propose::propose)
+        .form(&format!("{new}/draft"), FormPermission::Draft, propose::save)
         .form(
             "/ui/contracts/{id}/trial",
             FormPermission::Look,
@@ -128,6 +133,7 @@ struct QuestionsSection {
 /// An approved analysis that can be run.
 struct AnalysisRow {
     address: String,
+    title: String,
     sentence: Safe<String>,
     answers_left: Option<u64>,
     /// Whether the analysis is enabled, meaning that none of its approvers has paused it.
@@ -136,6 +142,7 @@ struct AnalysisRow {
 
 struct OpenRow {
     address: String,
+    title: String,
     sentence: Safe<String>,
     is_proposed: bool,
 }
@@ -164,7 +171,7 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
         service.open_questions(contract),
         catalog::analyses(service, contract),
         catalog::open_analyses(service, contract),
-        analysis_view::budgets(visit, contract),
+        Budgets::load(visit, contract),
         ready_since(service, contract)
     );
     let budgets = budgets?;
@@ -199,6 +206,7 @@ impl AnalysisRow {
         Ok(Self {
             is_allowed: consent.status.status == Switch::Enabled,
             address: ask_url(contract, &approved.document),
+            title: approved.analysis.title_or(&approved.document).to_owned(),
             sentence: approved.analysis.summary(&serde_json::Map::new()),
             answers_left: budgets.answers_left(&approved.analysis),
         })
@@ -209,6 +217,7 @@ impl OpenRow {
     fn new(open: &PendingAnalysis) -> Self {
         Self {
             address: workflows::TextKind::UserDocument.address(&open.document),
+            title: open.analysis.title_or(&open.document).to_owned(),
             sentence: open.analysis.summary(&serde_json::Map::new()),
             is_proposed: open.is_proposed,
         }
@@ -281,6 +290,8 @@ struct QuestionListData {
     /// The answers to the questions on the page.
     results: Vec<client::CleanRoomResult>,
     terms: client::ResultTerms,
+    /// Whether a later version has replaced the contract.
+    is_replaced: bool,
 }
 
 impl QuestionListData {
@@ -295,16 +306,27 @@ impl QuestionListData {
         let questions = default_if_missing(questions)?;
         let ids: Vec<&str> = questions.items.iter().map(|question| question.id.as_str()).collect();
         let results = service.results_with_ids(contract, &ids).await?;
+        let terms = terms?;
         Ok(Self {
+            is_replaced: terms.replaced_by.is_some(),
             questions,
             approved: approved?,
             results,
-            terms: workflows::terms::in_force(&terms?).results.unwrap_or_default(),
+            terms: workflows::terms::in_force(&terms).results.unwrap_or_default(),
         })
     }
 
     fn rows(&self, view: ContractContext<'_>) -> QuestionRows {
-        let row = |question| QuestionRow::new(view, question, &self.approved, &self.results, &self.terms);
+        let row = |question| {
+            QuestionRow::new(
+                view,
+                question,
+                &self.approved,
+                &self.results,
+                &self.terms,
+                self.is_replaced,
+            )
+        };
         QuestionRows {
             heading: None,
             rows: self.questions.items.iter().map(row).collect(),

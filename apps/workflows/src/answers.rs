@@ -22,7 +22,7 @@ pub use report::{
     Cell, Column, Estimate, Grouping, GroupingKind, PROBABLY_TOO_HIGH, Quantile, QuantileBand, Report, Row, TOO_FEW,
     TOO_UNCERTAIN, Uncertainty,
 };
-pub use text::{AnalysisText, MAX_TEXT_BYTES};
+pub use text::{AnalysisText, Language, MAX_TEXT_BYTES};
 
 /// The content of a clean room's answer to a question.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -63,15 +63,6 @@ impl Answer {
         report.shorten_labels();
         Ok(report)
     }
-}
-
-/// Like [`describe_margins`], for a sum of whole numbers.
-#[must_use]
-pub fn margin_of_error(people_within: u64, sum_within: Option<u64>) -> String {
-    describe_margins(
-        people_within,
-        sum_within.map(|within| i64::try_from(within).unwrap_or(i64::MAX).into()),
-    )
 }
 
 /// Fetches the accepted descriptions of the tables that an analysis can read, keyed by table name. `data` is the
@@ -124,6 +115,7 @@ pub fn warnings_for_approvers(data: &Value, tables: &BTreeMap<String, Table>) ->
     };
     let warnings = [
         ("size", text.check_size().err()),
+        ("funnel", text.funnel_note().map(str::to_owned)),
         ("sum", text.has_sum().then(|| clamping_warning(None))),
         ("rows", text.row_cuts(|name| tables.get(name)).warning()),
     ];

@@ -209,12 +209,17 @@ impl TextKind {
     }
 }
 
-/// Returns the title of a contract or document: the first line of a string, or the `title` field of a JSON object.
+/// Returns the title of a contract or document: the first line of a string, or the `title` field of a JSON object or of
+/// its analysis.
 #[must_use]
 pub fn title(data: &Value) -> Option<&str> {
     let title = match data {
         Value::String(text) => text_diff::title(text),
-        other => other.get("title")?.as_str().map(str::trim),
+        other => other
+            .get("title")
+            .or(other.pointer("/analysis/title"))?
+            .as_str()
+            .map(str::trim),
     };
     title.filter(|title| !title.is_empty() && title.chars().count() <= MAX_TITLE_CHARS && !title.contains('\n'))
 }
@@ -368,6 +373,7 @@ mod tests {
         let whole = json!({"id": "annex", "state": "Draft", "data": "Title\n\ntext", "contractId": "trial"});
         let document = TextKind::Document.parse(whole).unwrap();
         assert_eq!(document.title(), Some("Title"));
+        assert_eq!(title(&json!({"analysis": {"title": "Overlap"}})), Some("Overlap"));
         let (contract, id) = ("trial", "annex");
         assert_eq!(document.draft(), DraftId::MemberDocument { contract, id });
         let removed = TextKind::Document.draft(None, id);

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use serde_json::Value;
 
 use crate::{
+    questions,
     read_marks::shown,
     state::Site,
     text::{escape, last_day_plain, name, phrase},
@@ -32,18 +33,35 @@ struct NewsRow {
 }
 
 /// Renders the news list, or an empty string if there is no news.
-pub(super) async fn section(site: &Site, service: &Service, names: &Names) -> Safe<String> {
+pub(super) async fn section(site: &Site, service: &Service, names: &Names, me: Option<&str>) -> Safe<String> {
     let mut news = site.agent().news().await;
     news.retain(|item| !is_read(site, service, item));
-    let more = news.len().saturating_sub(MAX_ROWS);
-    news.truncate(MAX_ROWS);
-    let rows = news.iter().map(|item| row(item, service, names));
-    let section = NewsSection {
-        rows: join_all(rows.collect::<Vec<_>>()).await,
-        more,
-    };
+    let mut rows = approval_rows(site, service, me).await;
+    let more = (rows.len() + news.len()).saturating_sub(MAX_ROWS);
+    rows.truncate(MAX_ROWS);
+    news.truncate(MAX_ROWS - rows.len());
+    let others = news.iter().map(|item| row(item, service, names));
+    rows.extend(join_all(others.collect::<Vec<_>>()).await);
+    let section = NewsSection { rows, more };
     // Rendering this template cannot fail.
     Safe(section.render().unwrap_or_default())
+}
+
+/// Returns a row for each analysis of the member `me` that the other approvers have recently accepted.
+async fn approval_rows(site: &Site, service: &Service, me: Option<&str>) -> Vec<NewsRow> {
+    let Some(me) = me else {
+        return Vec::new();
+    };
+    let approvals = questions::approval_news(site.agent(), service, me, client::now() - DECISION_SECONDS).await;
+    let rows = approvals.into_iter().map(|approval| NewsRow {
+        address: approval.address,
+        text: Safe(format!(
+            "Approved: your analysis {}. Ask a question",
+            approval.title.html().0
+        )),
+        time: approval.time,
+    });
+    rows.collect()
 }
 
 /// Returns whether the viewer has seen the page that a news item is about. A contract's upcoming expiry remains news

@@ -1,4 +1,4 @@
-//! Parses plain-language analyses from their documents and renders each as a sentence.
+//! Reads analyses from their documents, and renders their titles and texts.
 //!
 //! Only the workload in the clean room interprets the text. The web UI just joins the lines and substitutes values or
 //! form fields for the parameters, so that what it shows is what was signed.
@@ -7,15 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use askama::filters::Safe;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
-use workflows::answers::AnalysisText;
+use workflows::answers::{AnalysisText, Language};
 
-use crate::rich_text::RichText;
-use crate::text::{count, escape, value};
+use crate::{
+    error_page::Refusal,
+    rich_text::RichText,
+    text::{count, escape, list, value},
+};
 
-/// The identifier of the plain-language analysis format.
-pub(super) const LANGUAGE: &str = "people_1";
+/// Maximum length of a title that the service accepts.
+pub(super) const MAX_TITLE_CHARS: usize = 100;
 
 /// Maximum length of a parameter's list of choices for it to be spelled out in a sentence.
 const MAX_SHOWN_CHARS: usize = 60;
@@ -26,9 +29,15 @@ const MAX_SUMMARY_BYTES: usize = 1000;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Analysis {
-    pub(super) language: String,
+    /// The name shown to people. Analyses from older versions of cgs have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) title: Option<String>,
+    pub(super) language: Language,
     /// The analysis text, with one statement per line.
     pub(super) text: String,
+    /// The digest of each table description that the analysis uses instead of the table's first description.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) tables: BTreeMap<String, String>,
     /// The parameters that a question fills in, in document order.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub(super) parameters: Map<String, Value>,
@@ -66,16 +75,60 @@ pub(super) enum ValueRange {
 }
 
 impl Analysis {
-    /// Parses a document's data. Returns `None` if it is not a plain-language analysis or exceeds the size limits.
+    /// Parses a document's data. Returns `None` if it is not an analysis for the query engine, or exceeds
+    /// the size limits.
     pub(super) fn from_document(data: &Value) -> Option<Self> {
         let members = data.as_object().filter(|members| members.len() == 1)?;
         let analysis = Self::deserialize(members.get("analysis")?).ok()?;
-        (analysis.language == LANGUAGE && analysis.source().check_size().is_ok()).then_some(analysis)
+        analysis.source().check_size().is_ok().then_some(analysis)
+    }
+
+    /// Parses a document's data from a hidden form field.
+    pub(super) fn from_field(field: &str) -> Result<Self, Refusal> {
+        let data = serde_json::from_str::<Value>(field).ok();
+        data.as_ref().and_then(Self::from_document).ok_or_else(|| {
+            let why = "The form does not contain a valid analysis. Reload the page and try again.";
+            Refusal::invalid("No changes were made.", why)
+        })
+    }
+
+    pub(super) fn to_document(&self) -> Value {
+        json!({ "analysis": self })
+    }
+
+    /// Returns the title, or the document's `name` if the analysis has no title.
+    pub(super) fn title_or<'a>(&'a self, name: &'a str) -> &'a str {
+        self.title.as_deref().unwrap_or(name)
+    }
+
+    /// Returns the heading of a question: the title, followed by the question's parameter values.
+    pub(super) fn heading(&self, name: &str, values: &Map<String, Value>) -> RichText {
+        let title = RichText::from_name(self.title_or(name));
+        match self.describe_values(values).as_str() {
+            "" => title,
+            values => title.add_text(" (").add_name(values).add_text(")"),
+        }
+    }
+
+    /// Lists parameter values in the order of the parameters, such as `youngest = 60 and group = patients.ward`.
+    pub(super) fn describe_values(&self, values: &Map<String, Value>) -> String {
+        let mut parts = Vec::new();
+        let mut length = 0;
+        for (name, value) in self.parameters.keys().filter_map(|name| values.get_key_value(name)) {
+            let part = format!("{name} = {}", plain(value));
+            length += part.len();
+            if length > MAX_SUMMARY_BYTES {
+                parts.push("other values".to_owned());
+                break;
+            }
+            parts.push(part);
+        }
+        list(&parts)
     }
 
     /// Returns the analysis text together with its parameters.
     pub(super) fn source(&self) -> AnalysisText<'_> {
-        AnalysisText::new(&self.text, &self.parameters)
+        AnalysisText::new(self.language, &self.text, &self.parameters)
     }
 
     /// Returns each parameter's name and allowed values.
@@ -98,11 +151,6 @@ impl Analysis {
 
     /// Renders the analysis as one sentence with the parameter values filled in. A parameter without a value is shown
     /// as its choices, if they are short, or as its name.
-    pub(super) fn sentence(&self, values: &Map<String, Value>) -> Safe<String> {
-        self.rich_sentence(values).html()
-    }
-
-    /// Like [`Self::sentence`], but returns the sentence as both HTML and plain text.
     pub(super) fn rich_sentence(&self, values: &Map<String, Value>) -> RichText {
         self.render(&self.text, |name| self.render_parameter(name, values))
     }
@@ -146,18 +194,6 @@ impl Analysis {
         sentence.html()
     }
 
-    /// Returns the analysis as one plain-text sentence, for use in a title.
-    pub(super) fn plain_sentence(&self, values: &Map<String, Value>) -> String {
-        let lines: Vec<&str> = self.source().lines().collect();
-        let text = lines.join(", ");
-        self.split_line(&text)
-            .into_iter()
-            .fold(String::from("Count "), |words, piece| match piece {
-                LineSegment::Text(text) => words + text,
-                LineSegment::Place(name) => words + &values.get(name).map_or_else(|| "…".to_owned(), plain),
-            })
-    }
-
     /// Renders a parameter's value. Without a value, renders its choices if they are short, or else its name.
     fn render_parameter(&self, name: &str, values: &Map<String, Value>) -> RichText {
         if let Some(value) = values.get(name) {
@@ -181,12 +217,21 @@ impl Analysis {
 
     /// Renders `text`, which may be truncated, as one sentence. `place` renders a parameter given its name.
     fn render(&self, text: &str, mut place: impl FnMut(&str) -> RichText) -> RichText {
-        let mut lines = AnalysisText::new(text, &self.parameters).lines().peekable();
-        let mut sentence = RichText::from_text("Count ");
+        let mut lines = AnalysisText::new(self.language, text, &self.parameters)
+            .lines()
+            .peekable();
+        let mut sentence = RichText::default();
+        let mut is_first = true;
         while let Some(line) = lines.next() {
-            if line.starts_with("sum ") {
-                sentence = sentence.add_text("and ");
-            }
+            let mut words = line.split_whitespace();
+            sentence = sentence.add_text(match (words.next(), words.next()) {
+                (_, Some("is")) if is_first => "Where ",
+                _ if is_first => "Count ",
+                (Some("people"), _) => "count ",
+                (Some("sum" | "mean" | "count" | "quantiles"), _) => "and ",
+                _ => "",
+            });
+            is_first = false;
             let end = if lines.peek().is_some() { "," } else { "" };
             sentence = sentence
                 .append(&render_line(self.split_line(line), end, &mut place))
@@ -248,6 +293,11 @@ pub(super) fn plain(value: &Value) -> String {
 }
 
 impl ValueRange {
+    /// Returns whether `definition` is a parameter definition that the web UI can show.
+    pub(super) fn is_valid(definition: &Value) -> bool {
+        Self::deserialize(definition).is_ok()
+    }
+
     /// Returns the first allowed value, or the last if the parameter is the upper bound of a range.
     fn default_value(&self, is_end: bool) -> Value {
         match self {
@@ -365,13 +415,11 @@ pub(super) fn number(number: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn analysis(text: &str) -> Analysis {
         let data = json!({"analysis": {
-            "language": LANGUAGE, "text": text, "amounts": {"privacy": 500},
+            "language": "people_2", "text": text, "amounts": {"privacy": 500},
             "parameters": {"youngest": {"type": "integer", "least": 40, "most": 70},
                            "group": {"type": "text", "choices": ["patients.ward", "<b>"]}},
         }});
@@ -382,17 +430,32 @@ mod tests {
     fn sentence_contains_analysis_text_and_values() {
         let analysis = analysis("people in patients and claims\nwith patients.age $youngest to 99\n\nby $group");
         let values = json!({"youngest": 60, "group": "<b>"});
-        let sentence = analysis.sentence(values.as_object().unwrap()).0;
+        let sentence = analysis.rich_sentence(values.as_object().unwrap()).html().0;
         assert_eq!(
             sentence,
             "Count people in patients and claims, with patients.age <b>60</b> to 99, by <b>&#60;b&#62;</b>"
         );
-        let open = analysis.sentence(&Map::new()).0;
+        let open = analysis.rich_sentence(&Map::new()).html().0;
         assert!(open.contains(r#"<span class="gap">youngest</span> to 99"#), "{open}");
         assert!(open.contains("patients.ward or &#60;b&#62;"), "{open}");
+    }
+
+    #[test]
+    fn subsets_and_measures_fit_into_the_sentence() {
+        let analysis = analysis("b is a\npeople in b\ncount b up to 5");
+        let sentence = analysis.rich_sentence(&Map::new());
+        assert_eq!(sentence.plain(), "Where b is a, count people in b, and count b up to 5");
+    }
+
+    #[test]
+    fn heading_is_title_or_name_with_values() {
+        let mut analysis = analysis("people in a");
+        let values = json!({"group": "<b>", "youngest": 60});
+        assert_eq!(analysis.heading("wards", &Map::new()).plain(), "wards");
+        analysis.title = Some("<Wards>".into());
         assert_eq!(
-            analysis.plain_sentence(values.as_object().unwrap()),
-            "Count people in patients and claims, with patients.age 60 to 99, by <b>"
+            analysis.heading("wards", values.as_object().unwrap()).html().0,
+            "<bdi>&#60;Wards&#62;</bdi> (<bdi>youngest = 60 and group = &#60;b&#62;</bdi>)"
         );
     }
 
@@ -430,7 +493,7 @@ mod tests {
         );
         assert!(summary.len() < 2000, "{summary}");
         let short = analysis("people in a\nby $group");
-        assert_eq!(short.summary(values).0, short.sentence(values).0);
+        assert_eq!(short.summary(values).0, short.rich_sentence(values).html().0);
     }
 
     #[test]

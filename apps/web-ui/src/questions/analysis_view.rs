@@ -1,22 +1,23 @@
-//! Shows approvers what an analysis says and allows: its text, its margins of error, its budget charge and a sample
-//! answer from synthetic data.
+//! Shows approvers what an analysis says and allows: what it counts, its margins of error, its budget charge and a
+//! sample answer from synthetic data.
 
 use askama::{Template, filters::Safe};
 use axum::extract::Path;
-use client::ClientError;
+use client::{ClientError, ContractState, Service, TermsStatus};
 use serde::Deserialize;
-use serde_json::{Value, json};
 use workflows::{CurrentText, TextKind, answers::AnalysisText};
 
 use super::{
-    accuracy, agreement,
+    accuracy::AccuracyFacts,
+    agreement,
     analysis::Analysis,
     answer::html as html_of,
     budgets::Budgets,
     catalog::{self, ApprovedAnalysis},
-    default_if_missing,
-    dry_run::{DryRun, dry_run},
-    dry_run_url,
+    dry_run::{AnalysisMistake, DryRun, dry_run},
+    dry_run_url, new_analysis_url,
+    propose::SignForm,
+    stages::Stage,
 };
 use crate::{
     context::PageContext,
@@ -25,18 +26,18 @@ use crate::{
     form::Form,
     page::{PageLayout, Section, page, render},
     rich_text::RichText,
-    text::{first_names, list},
+    text::first_names,
 };
 
-/// An analysis and its implications, as shown to approvers.
+/// An analysis and its implications, as shown to its author and its approvers.
 #[derive(Template)]
 #[template(path = "questions/shown.html")]
-struct AnalysisView<'a> {
+pub(super) struct AnalysisView<'a> {
     analysis: &'a Analysis,
+    pub(super) listing: Listing<'a>,
     /// Each parameter's name and allowed values.
     places: Vec<(&'a str, String)>,
-    /// The margins of error, any clamping of a sum, and the threshold for small groups.
-    accuracy: Safe<String>,
+    pub(super) facts: AccuracyFacts,
     /// A description of what each answer charges.
     charge: String,
     answers_left: Option<u64>,
@@ -44,82 +45,101 @@ struct AnalysisView<'a> {
     askers: Option<Safe<String>>,
     /// Names of the members that review each answer.
     reviewers: Safe<String>,
-    /// The analysis document exactly as it is signed.
-    json: String,
     /// URL for running the analysis on synthetic data.
     trial: String,
+    /// URL of the page that shows this view, to which the preview links back.
+    back: String,
     form_token: &'a str,
 }
 
-pub(super) async fn html(visit: &PageContext, contract: &str, analysis: &Analysis) -> Result<Safe<String>> {
-    let budgets = budgets(visit, contract).await?;
-    let tables = catalog::all_tables(visit.service(), contract).await?;
-    let names = |ids: &[String]| {
-        let names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
-        first_names(&names, "/ui/members")
-    };
-    let shown = AnalysisView {
-        places: analysis
+/// An analysis's text, with the query engine's refusal below the line that causes it.
+#[derive(Template)]
+#[template(path = "questions/listing.html")]
+pub(super) struct Listing<'a> {
+    /// The text before the refused line, or the whole text.
+    before: &'a str,
+    refused: Option<(&'a str, AnalysisMistake)>,
+    after: &'a str,
+}
+
+impl<'a> Listing<'a> {
+    fn new(analysis: &'a Analysis, refusal: Option<&AnalysisMistake>) -> Self {
+        let Some(mistake) = refusal else {
+            return Self {
+                before: &analysis.text,
+                refused: None,
+                after: "",
+            };
+        };
+        let [before, line, after] = analysis.source().around_line(mistake.line);
+        Self {
+            before,
+            refused: Some((line, mistake.clone())),
+            after,
+        }
+    }
+}
+
+impl<'a> AnalysisView<'a> {
+    pub(super) async fn load(
+        visit: &'a PageContext,
+        contract: &str,
+        analysis: &'a Analysis,
+        budgets: &Budgets,
+        back: String,
+    ) -> Result<Self> {
+        let tables = catalog::as_pinned(catalog::all_tables(visit.service(), contract).await?, &analysis.tables);
+        let facts = AccuracyFacts::load(&visit.site, &tables, analysis, &analysis.default_values()).await;
+        let names = |ids: &[String]| {
+            let names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
+            first_names(&names, "/ui/members")
+        };
+        let places = analysis
             .choices()
             .into_iter()
-            .map(|(name, range)| (name, range.describe()))
-            .collect(),
-        accuracy: accuracy::html(&visit.site, &tables, analysis).await?,
-        charge: budgets.describe_charge(analysis),
-        answers_left: budgets.answers_left(analysis),
-        askers: analysis.askers.as_deref().map(names),
-        reviewers: names(&reviewers(visit, contract).await?),
-        json: json!({ "analysis": analysis }).to_string(),
-        trial: dry_run_url(contract),
-        form_token: visit.site.form_token(),
-        analysis,
-    };
-    Ok(Safe(render(&shown)?))
+            .map(|(name, range)| (name, range.describe()));
+        Ok(Self {
+            listing: Listing::new(analysis, facts.refusal.as_ref()),
+            places: places.collect(),
+            facts,
+            charge: budgets.describe_charge(analysis),
+            answers_left: budgets.answers_left(analysis),
+            askers: analysis.askers.as_deref().map(names),
+            reviewers: names(&reviewers(terms(visit.service(), contract).await?.as_ref())),
+            trial: dry_run_url(contract),
+            back,
+            form_token: visit.site.form_token(),
+            analysis,
+        })
+    }
+}
+
+/// Returns a contract's terms, or `None` if it has not been accepted or the service is too old to report them.
+pub(super) async fn terms(service: &Service, contract: &str) -> client::Result<Option<TermsStatus>> {
+    match service.contract_terms(contract).await {
+        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
+        status => status.map(Some),
+    }
 }
 
 /// Returns the members that review a contract's answers.
-pub(super) async fn reviewers(visit: &PageContext, contract: &str) -> Result<Vec<String>> {
-    let status = match visit.service().contract_terms(contract).await {
-        Err(ClientError::Refused { status: 404 | 405, .. }) => return Ok(Vec::new()),
-        status => status?,
-    };
-    let results = workflows::terms::in_force(&status).results;
-    Ok(results.map(|results| results.reviewers).unwrap_or_default())
+pub(super) fn reviewers(terms: Option<&TermsStatus>) -> Vec<String> {
+    let results = terms.and_then(|terms| workflows::terms::in_force(terms).results);
+    results.map(|results| results.reviewers).unwrap_or_default()
 }
 
-/// Loads a contract's budgets and their usage.
-pub(super) async fn budgets(visit: &PageContext, contract: &str) -> Result<Budgets> {
-    let service = visit.service();
-    let (budgets, charged, open, approved, tables) = tokio::join!(
-        service.budgets(contract),
-        service.charged_questions(contract),
-        service.open_questions(contract),
-        catalog::analyses(service, contract),
-        catalog::all_tables(service, contract)
-    );
-    let tables = tables?;
-    let privacy_budgets: Vec<&str> = tables.iter().map(|described| described.table.budget.as_str()).collect();
-    Ok(Budgets::new(
-        default_if_missing(budgets)?,
-        &privacy_budgets,
-        &default_if_missing(charged)?,
-        &default_if_missing(open)?,
-        &approved?,
-        &visit.names,
-    ))
-}
-
-/// The sections that a document's page shows for a plain-language analysis.
+/// The sections that a document's page shows for an analysis.
 pub(crate) struct AnalysisSections {
-    pub(crate) sentence: RichText,
+    pub(crate) title: RichText,
+    pub(crate) stages: Safe<String>,
     /// The analysis's implications, such as its accuracy and budget charge.
     pub(crate) shown: Safe<String>,
     /// The approval status, with a link to run the analysis once it is accepted.
     pub(crate) agreement: Safe<String>,
 }
 
-/// Renders the analysis sections for a document's page. Returns `None` if the document is not a plain-language
-/// analysis.
+/// Renders the analysis sections for a document's page. Returns `None` if the document is not an analysis for the query
+/// engine.
 ///
 /// # Errors
 /// Fails if a request to the service fails.
@@ -130,9 +150,16 @@ pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<O
     let Some((analysis, contract)) = analysis.zip(now.contract.as_deref()) else {
         return Ok(None);
     };
+    let budgets = Budgets::load(visit, contract).await?;
+    let view = AnalysisView::load(visit, contract, &analysis, &budgets, now.kind.address(&now.id)).await?;
+    let stage = match now.state {
+        ContractState::Accepted => Stage::Question,
+        ContractState::Draft | ContractState::Proposed => Stage::Approval,
+    };
     Ok(Some(AnalysisSections {
-        sentence: analysis.rich_sentence(&serde_json::Map::new()),
-        shown: html(visit, contract, &analysis).await?,
+        title: RichText::from_name(analysis.title_or(&now.id)),
+        stages: stage.html(),
+        shown: Safe(render(&view)?),
         agreement: agreement::html(visit, contract, &now.id).await?,
     }))
 }
@@ -148,20 +175,30 @@ pub(crate) fn size_problem(now: &CurrentText) -> Option<String> {
 pub(super) struct DryRunForm {
     /// The analysis document's data, as JSON.
     analysis: String,
+    /// URL of the page on which the form was submitted.
+    #[serde(default)]
+    back: String,
 }
 
+/// The preview as a page of its own, for browsers without JavaScript. Other browsers insert its result into the builder
+/// or the analysis's page.
 #[derive(Template)]
 #[template(path = "questions/tried.html")]
 struct DryRunPage<'a> {
     frame: PageLayout,
     contract: &'a str,
     /// URL of the contract page.
-    back: String,
-    sentence: Safe<String>,
-    tried: DryRun,
+    contract_page: String,
+    /// URL of the builder or the analysis's page.
+    back: Option<&'a str>,
+    title: &'a str,
+    listing: Listing<'a>,
+    tried: &'a DryRun,
     /// The parameter values used for the dry run, such as `width = 0`. Empty if there are no parameters.
     values: String,
     answer: Option<Safe<String>>,
+    /// The form that proposes the analysis, if it is new.
+    sign: Option<Safe<String>>,
 }
 
 /// Runs an analysis on synthetic data and shows the answer.
@@ -170,36 +207,32 @@ pub(super) async fn try_analysis(
     Path(contract): Path<String>,
     Form(fields): Form<DryRunForm>,
 ) -> Result {
-    let analysis = parse(&fields.analysis)?;
-    let tables = catalog::tables(visit.service(), &contract).await?;
+    let analysis = Analysis::from_field(&fields.analysis)?;
+    let tables = catalog::as_pinned(catalog::all_tables(visit.service(), &contract).await?, &analysis.tables);
     let values = analysis.default_values();
     let tried = dry_run(&visit.site, &tables, &analysis, &values).await;
     let answer = match &tried {
         DryRun::Answer(answer) => Some(html_of(answer)?),
         _ => None,
     };
-    let assignments = values.iter().map(|(name, value)| format!("{name} = {value}"));
+    let is_new = fields.back.starts_with(&new_analysis_url(&contract));
+    let sign = if is_new && !matches!(tried, DryRun::Refused(_)) {
+        Some(SignForm::html(&visit, &contract, &analysis).await?)
+    } else {
+        None
+    };
     Ok(page(&DryRunPage {
         frame: visit.frame(Section::Contracts),
         contract: &contract,
-        back: TextKind::Contract.address(&contract),
-        sentence: analysis.sentence(&values),
-        values: list(&assignments.collect::<Vec<_>>()),
-        tried,
+        contract_page: TextKind::Contract.address(&contract),
+        back: Some(fields.back.as_str()).filter(|back| back.starts_with("/ui/")),
+        title: analysis.title_or("Preview with synthetic data"),
+        listing: Listing::new(&analysis, None),
+        values: analysis.describe_values(&values),
+        tried: &tried,
         answer,
+        sign,
     }))
-}
-
-/// Parses an analysis from a hidden form field.
-pub(super) fn parse(field: &str) -> Result<Analysis> {
-    let data = serde_json::from_str::<Value>(field).ok();
-    let analysis = data.as_ref().and_then(Analysis::from_document);
-    analysis.ok_or_else(|| {
-        Refusal::invalid(
-            "No changes were made.",
-            "The form does not contain a valid analysis. Reload the page and try again.",
-        )
-    })
 }
 
 /// Looks up one of a contract's approved analyses.

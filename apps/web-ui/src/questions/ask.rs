@@ -1,6 +1,6 @@
 //! The page for running an approved analysis, which shows its sentence with a form field for each parameter.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
@@ -12,11 +12,15 @@ use serde_json::{Map, Value};
 use workflows::TextKind;
 
 use super::{
+    accuracy::AccuracyFacts,
     analysis::{Analysis, plain},
     analysis_view, ask_url,
+    budgets::Budgets,
     catalog::{self, ApprovedAnalysis, DescribedTable},
+    inbox_items::mark_approval_seen,
     parameters::Choices,
     question_url,
+    stages::Stage,
 };
 use crate::{
     context::PageContext,
@@ -27,7 +31,7 @@ use crate::{
     proposals::member_names,
     rich_text::RichText,
     state::Site,
-    text::{first_names, list, name},
+    text::{escape, first_names, list, name},
     user::{ApprovalPage, FormAction, approval_page},
 };
 
@@ -47,9 +51,12 @@ struct AskPage<'a> {
     /// URL of the analysis document.
     document: String,
     address: String,
+    title: String,
+    /// What the analysis counts, and its margins of error and bounds.
+    facts: AccuracyFacts,
     /// The analysis sentence with its form fields.
     sentence: Safe<String>,
-    /// The analysis sentence without form fields, for viewers who cannot run it.
+    /// The analysis sentence without form fields, for viewers who cannot run it and for a second approver.
     words: RichText,
     /// Digest of the analysis as the page shows it.
     seen: String,
@@ -93,12 +100,13 @@ pub(super) async fn show(
     let approved = analysis_view::find_approved(&visit, &contract, &document).await?;
     let given: Map<String, Value> = given.into_iter().map(|(name, value)| (name, value.into())).collect();
     let asked = AskPage::new(&visit, &contract, &approved, &given).await?;
+    mark_approval_seen(visit.site.agent(), visit.service(), &document);
     Ok(approval_page(StatusCode::OK, &asked))
 }
 
 impl ApprovalPage for AskPage<'_> {
     fn plain_headline(&self) -> String {
-        format!("{}.", self.words.plain())
+        self.title.clone()
     }
 
     fn actions(&self) -> Vec<FormAction> {
@@ -153,14 +161,22 @@ impl<'a> AskPage<'a> {
         let consent = consent?;
         let me = visit.session.member_id();
         let has_stopped = |id: &str| consent.disabled_by.iter().any(|member| member == id);
-        let budgets = analysis_view::budgets(visit, contract).await?;
-        let reviewers = analysis_view::reviewers(visit, contract).await?;
+        let budgets = Budgets::load(visit, contract).await?;
+        let terms = analysis_view::terms(service, contract).await?;
+        let reviewers = analysis_view::reviewers(terms.as_ref());
         let reviewers: Vec<String> = reviewers.iter().map(|id| visit.names.of(id).to_owned()).collect();
         let left = budgets.answers_left(analysis);
         let is_asker = |ids: &&Vec<String>| me.is_some_and(|me| ids.iter().any(|id| id == me));
         let askers = analysis.askers.as_ref().filter(|ids| !is_asker(ids));
         let askers = askers.map(|ids| ids.iter().map(|id| visit.names.of(id).to_owned()).collect::<Vec<_>>());
-        let usual = analysis.default_values();
+        let tables = catalog::as_pinned(tables?, &analysis.tables);
+        let prefilled = valid_values(analysis, given);
+        let mut usual = analysis.default_values();
+        usual.extend(prefilled.clone());
+        let replaced = terms
+            .and_then(|terms| terms.replaced_by)
+            .map(|next| describe_replacement(&next));
+        let all = all?;
         let sentence = analysis.sentence_with_fields(|name, range| {
             let chosen = given
                 .get(name)
@@ -175,8 +191,10 @@ impl<'a> AskPage<'a> {
             back: TextKind::Contract.address(contract),
             document: TextKind::UserDocument.address(document),
             address: ask_url(contract, document),
+            title: analysis.title_or(document).to_owned(),
+            facts: AccuracyFacts::load(&visit.site, &tables, analysis, &usual).await,
             sentence,
-            words: analysis.rich_sentence(&Map::new()),
+            words: analysis.rich_sentence(&prefilled),
             seen: seen(analysis),
             id: new_id(document)?,
             has_places: !analysis.parameters.is_empty(),
@@ -188,14 +206,35 @@ impl<'a> AskPage<'a> {
             before: None,
             again: String::new(),
             problem: None,
-            stopped: describe_withdrawn_consent(visit, &all?, &consent),
-            taken_back: withdrawn_tables(analysis, &tables?),
+            stopped: replaced.or_else(|| describe_withdrawn_consent(visit, &all, &consent)),
+            taken_back: withdrawn_tables(analysis, &tables),
             mine: me
                 .filter(|me| approvers.iter().any(|id| id == me))
                 .map(|me| !has_stopped(me)),
             read_at,
         })
     }
+}
+
+/// Returns those of the `given` values that are within their parameters' ranges.
+fn valid_values(analysis: &Analysis, given: &Map<String, Value>) -> Map<String, Value> {
+    let valid = analysis.choices().into_iter().filter_map(|(name, range)| {
+        let value = range.parse(given.get(name)?.as_str()?).ok()?;
+        Some((name.to_owned(), value))
+    });
+    valid.collect()
+}
+
+/// Explains, as HTML, that the contract has been replaced by the contract `next`.
+fn describe_replacement(next: &str) -> Safe<String> {
+    let link = format!(
+        r#"<a href="{}">{}</a>"#,
+        escape(&TextKind::Contract.address(next)),
+        name(next)
+    );
+    Safe(format!(
+        "No questions can be asked in this contract, because it has been replaced by {link}"
+    ))
 }
 
 /// Explains, as HTML, who has withdrawn consent to the whole contract or else paused the analysis.
@@ -219,8 +258,8 @@ fn describe_withdrawn_consent(visit: &PageContext, contract: &Consent, analysis:
 
 /// Lists, as HTML, the analysis's tables that clean rooms are currently not allowed to use.
 fn withdrawn_tables(analysis: &Analysis, tables: &[DescribedTable]) -> Safe<String> {
-    let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let words: BTreeSet<&str> = analysis.text.split(|c: char| !is_in_name(c)).collect();
+    let no_values = Map::new();
+    let words = analysis.source().tables_of_question(&no_values);
     let missing = tables
         .iter()
         .filter(|table| !table.is_allowed && words.contains(table.name.as_str()));

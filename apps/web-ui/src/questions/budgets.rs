@@ -1,14 +1,23 @@
 //! A contract's budgets: how much each member has spent, how much pending questions reserve, and how many answers
 //! remain.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use askama::{Template, filters::Safe};
 use client::{BudgetStatus, ChargedQuestions, Names, Question, QuestionState};
+use protocol::terms::BudgetUnit;
 use strict_input::amount::Amount;
+use workflows::{
+    answers::Language,
+    privacy::{self, format_amount},
+};
 
-use super::{analysis::Analysis, catalog::ApprovedAnalysis};
-use crate::{error_page::Result, page::render};
+use super::{
+    analysis::Analysis,
+    catalog::{self, ApprovedAnalysis},
+    default_if_missing,
+};
+use crate::{context::PageContext, error_page::Result, page::render};
 
 /// Width of a budget bar in its own coordinate units.
 const BAR_WIDTH: u64 = 1000;
@@ -19,8 +28,9 @@ pub(super) struct Budgets(Vec<Budget>);
 #[derive(Debug, Clone)]
 struct Budget {
     name: String,
-    /// Whether this budget protects a table, in which case its amounts are epsilon values.
+    /// Whether this budget protects a table, in which case its amounts are rho or else epsilon.
     is_privacy: bool,
+    unit: Option<BudgetUnit>,
     most: Amount,
     left: Amount,
     /// The amount that pending questions will charge.
@@ -38,8 +48,11 @@ struct BudgetBars {
 struct BudgetBar {
     name: String,
     is_privacy: bool,
-    most: Amount,
+    /// The total with its unit.
+    most: String,
     left: Amount,
+    /// What the total permits an attacker to learn.
+    risk: Option<String>,
     cuts: Vec<BarSegment>,
 }
 
@@ -61,8 +74,36 @@ fn times(amount: Amount, count: usize) -> Amount {
 }
 
 impl Budgets {
+    /// Loads a contract's budgets and their usage.
+    pub(super) async fn load(visit: &PageContext, contract: &str) -> Result<Self> {
+        let service = visit.service();
+        let (budgets, charged, open, approved, tables) = tokio::join!(
+            service.budgets(contract),
+            service.charged_questions(contract),
+            service.open_questions(contract),
+            catalog::analyses(service, contract),
+            catalog::all_tables(service, contract)
+        );
+        let tables = tables?;
+        let privacy_budgets: Vec<&str> = tables.iter().map(|described| described.table.budget.as_str()).collect();
+        Ok(Self::new(
+            default_if_missing(budgets)?,
+            &privacy_budgets,
+            &default_if_missing(charged)?,
+            &default_if_missing(open)?,
+            &approved?,
+            &visit.names,
+        ))
+    }
+
+    /// Returns the names of the budgets that are measured in rho.
+    pub(super) fn in_rho(&self) -> BTreeSet<String> {
+        let budgets = self.0.iter().filter(|budget| budget.unit == Some(BudgetUnit::Rho));
+        budgets.map(|budget| budget.name.clone()).collect()
+    }
+
     /// Totals what a contract's questions have charged to each budget, and what its `open` questions reserve.
-    pub(super) fn new(
+    fn new(
         budgets: Vec<BudgetStatus>,
         privacy_budgets: &[&str],
         charged: &[ChargedQuestions],
@@ -101,22 +142,21 @@ impl Budgets {
         fitting.min()
     }
 
-    /// Describes what one answer charges, such as `ε = 0.5 of the privacy budget of 8 (“people”)`.
+    /// Describes what one answer charges, such as `epsilon 0.5 of the privacy budget “people”, whose total is epsilon
+    /// 8`.
     pub(super) fn describe_charge(&self, analysis: &Analysis) -> String {
         let amounts = analysis.amounts.iter().map(|(name, amount)| {
-            let amount = decimal(*amount);
-            match self.0.iter().find(|budget| budget.name == *name) {
-                Some(budget) if budget.is_privacy => {
-                    format!(
-                        "ε = {amount} of the privacy budget of {} (“{name}”)",
-                        decimal(budget.most)
-                    )
-                }
-                Some(budget) => format!("{amount} of the budget of {} (“{name}”)", decimal(budget.most)),
-                None => format!("{amount} of the budget “{name}”"),
-            }
+            let Some(budget) = self.0.iter().find(|budget| budget.name == *name) else {
+                return format!("{} of the budget “{name}”", format_amount(*amount));
+            };
+            let noun = if budget.is_privacy { "privacy budget" } else { "budget" };
+            let total = budget.describe(budget.most);
+            format!(
+                "{} of the {noun} “{name}”, whose total is {total}",
+                budget.with_unit(*amount)
+            )
         });
-        crate::text::list(&amounts.collect::<Vec<_>>())
+        amounts.collect::<Vec<_>>().join(", and ")
     }
 
     /// Renders a bar for each budget, segmented by which member spent it.
@@ -126,21 +166,40 @@ impl Budgets {
     }
 }
 
-/// Formats an amount without trailing zeros: `0.5` or `8`.
-pub(super) fn decimal(amount: Amount) -> String {
-    let text = amount.to_string();
-    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+/// Formats a charge in the unit that a language uses, such as `rho 0.02` or `epsilon 0.5`.
+pub(super) fn amount_in_unit(amount: Amount, language: Language) -> String {
+    match language {
+        Language::People1 => format!("epsilon {}", format_amount(amount)),
+        Language::People2 => privacy::describe(amount, Some(&BudgetUnit::Rho)).amount,
+    }
 }
 
 impl Budget {
     fn new(status: BudgetStatus, privacy_budgets: &[&str]) -> Self {
+        let unit = privacy::unit_of(&status);
         Self {
-            is_privacy: privacy_budgets.contains(&status.name.as_str()),
+            is_privacy: unit == Some(BudgetUnit::Rho) || privacy_budgets.contains(&status.name.as_str()),
+            unit,
             most: Amount::from_record(status.most, status.exact_most.as_deref()),
             left: Amount::from_record(status.left, status.exact_left.as_deref()),
             name: status.name,
             reserved: Amount::default(),
             spent: BTreeMap::new(),
+        }
+    }
+
+    fn with_unit(&self, amount: Amount) -> String {
+        match &self.unit {
+            None if self.is_privacy => amount_in_unit(amount, Language::People1),
+            unit => privacy::describe(amount, unit.as_ref()).amount,
+        }
+    }
+
+    /// Like [`Self::with_unit`], but an amount of rho is followed by its epsilon.
+    fn describe(&self, amount: Amount) -> String {
+        match &self.unit {
+            None => self.with_unit(amount),
+            unit => privacy::describe(amount, unit.as_ref()).to_string(),
         }
     }
 
@@ -170,7 +229,8 @@ impl Budget {
         BudgetBar {
             name: self.name.clone(),
             is_privacy: self.is_privacy,
-            most: self.most,
+            most: self.describe(self.most),
+            risk: privacy::describe(self.most, self.unit.as_ref()).risk,
             left: self.left.minus(self.reserved),
             cuts,
         }
@@ -227,8 +287,8 @@ mod tests {
 
     #[test]
     fn charge_description_includes_unit_and_total() {
-        let status =
-            json!([{"name": "people", "most": 8000, "left": 10}, {"name": "euros", "most": 100_000, "left": 10}]);
+        let status = json!([{"name": "people", "most": 8000, "left": 10}, {"name": "euros", "most": 100_000, "left": 10},
+                   {"name": "visits", "most": 1000, "left": 980, "unit": "rho"}]);
         let names = crate::names::display_names(&[]);
         let budgets = Budgets::new(
             serde_json::from_value(status).unwrap(),
@@ -242,7 +302,19 @@ mod tests {
         let data = json!({"analysis": {"language": "people_1", "text": "people in a", "amounts": amounts}});
         assert_eq!(
             budgets.describe_charge(&Analysis::from_document(&data).unwrap()),
-            "5 of the budget of 100 (“euros”) and ε = 0.5 of the privacy budget of 8 (“people”)"
+            "5 of the budget “euros”, whose total is 100, and epsilon 0.5 of the privacy budget “people”, whose total \
+             is epsilon 8"
+        );
+        let data = json!({"analysis": {"language": "people_2", "text": "people in a", "amounts": {"visits": 20}}});
+        assert_eq!(
+            budgets.describe_charge(&Analysis::from_document(&data).unwrap()),
+            "rho 0.02 of the privacy budget “visits”, whose total is rho 1 (epsilon 7.8 at delta 10⁻⁶)"
+        );
+        assert_eq!(Vec::from_iter(budgets.in_rho()), ["visits"]);
+        let html = budgets.html().unwrap().0;
+        assert!(
+            html.contains("<b>0.98 left</b> of rho 1") && html.contains("right 76%"),
+            "{html}"
         );
     }
 }

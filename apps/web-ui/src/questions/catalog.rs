@@ -22,6 +22,9 @@ use crate::context::MAX_CONCURRENT_FETCHES;
 /// Maximum number of draft and proposed documents searched for analyses.
 const MAX_OPEN: usize = 20;
 
+/// Maximum number of recently accepted documents searched for news.
+const MAX_RECENTLY_ACCEPTED: usize = 50;
+
 /// Maximum number of recent questions searched for one that used a table.
 const MAX_RECENT_QUESTIONS: usize = 200;
 
@@ -257,7 +260,27 @@ async fn accepted_documents(service: &Service, contract: &str) -> client::Result
 /// # Errors
 /// Fails if a request to the service fails.
 pub(crate) async fn all_accepted(service: &Service) -> client::Result<Vec<AcceptedDocument>> {
-    let accepted = service.changes(ChangeKind::AcceptedUserDocuments).await?;
+    fetch_accepted(service, service.changes(ChangeKind::AcceptedUserDocuments).await?).await
+}
+
+/// Returns the user documents that were most recently accepted after the Unix time `since`, newest first, each with its
+/// acceptance time.
+pub(super) async fn accepted_since(
+    service: &Service,
+    since: i64,
+) -> client::Result<Vec<(Arc<UserDocument>, Option<i64>)>> {
+    let mut changes = service.changes(ChangeKind::AcceptedUserDocuments).await?;
+    changes.retain(|change| change.time > Some(since));
+    changes.truncate(MAX_RECENTLY_ACCEPTED);
+    let mut accepted = fetch_accepted(service, changes).await?;
+    accepted.sort_by_key(|agreed| std::cmp::Reverse(agreed.time));
+    Ok(accepted
+        .into_iter()
+        .map(|agreed| (agreed.document, agreed.time))
+        .collect())
+}
+
+async fn fetch_accepted(service: &Service, accepted: Vec<client::Change>) -> client::Result<Vec<AcceptedDocument>> {
     let times: BTreeMap<String, Option<i64>> = accepted.into_iter().map(|change| (change.id, change.time)).collect();
     let url = service.connection().url().to_owned();
     let missing: Vec<String> = {

@@ -1,21 +1,21 @@
-//! Composes an analysis's text from the fields of the sentence builder.
+//! Composes an analysis from the builder's form, or from a text that the author has written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
-use workflows::answers::AnalysisText;
+use workflows::answers::{AnalysisText, Language};
 
 use super::{
-    analysis::{Analysis, LANGUAGE, ValueRange},
-    catalog::DescribedTable,
-    parameters::{ASKER_CHOICE, Choices, ColumnRef, MAX_CONDITIONS, MAX_GROUPINGS, MAX_STEPS},
+    analysis::{Analysis, MAX_TITLE_CHARS, ValueRange},
+    catalog::{self, DescribedTable},
+    parameters::{ASKER_CHOICE, AvailableTables, Choices, ColumnRef, EACH, MAX_CONDITIONS, row_date},
+    selection::{ColumnGrouping, DEFAULT_SMALLEST_GROUP, FunnelStep, Scale, Selection, default_amount},
 };
+use crate::text::list;
 
-/// The default epsilon charged per answer.
-pub(super) const DEFAULT_AMOUNT: &str = "0.500";
-
-pub(super) const DEFAULT_SMALLEST_GROUP: u64 = 10;
+/// The names of the parameters with which an asker chooses each grouping.
+const GROUP_PARAMETERS: [&str; 4] = ["group", "second_group", "third_group", "fourth_group"];
 
 /// An analysis text under construction, with its parameters.
 #[derive(Default)]
@@ -45,31 +45,53 @@ impl AnalysisBuilder {
     }
 }
 
-/// Builds an analysis from the user's choices in the form.
+/// Returns whether the author is editing the analysis as text instead of using the form.
+pub(super) fn is_typed(choices: &Choices) -> bool {
+    choices.all("text").next().is_some()
+}
+
+/// Builds an analysis from the author's choices, with a suggested title.
 ///
 /// # Errors
 /// Returns a user-facing message about what is missing or invalid.
-pub(super) fn compose(choices: &Choices, tables: &[DescribedTable]) -> Result<Analysis, String> {
-    let chosen = chosen_tables(choices, tables);
-    let typed = choices.value("text");
+pub(super) fn compose(choices: &Choices, tables: &AvailableTables) -> Result<Analysis, String> {
+    let selection = Selection::new(choices, tables);
     let mut draft = AnalysisBuilder::default();
-    if typed.is_empty() {
-        write_sentence(&mut draft, choices, &chosen)?;
-    } else {
-        typed.clone_into(&mut draft.text);
+    if is_typed(choices) {
+        choices.value("text").clone_into(&mut draft.text);
         draft.parameters = parse_parameter_definitions(choices.value("parameters"))?;
+    } else {
+        write_lines(&mut draft, &selection)?;
     }
-    AnalysisText::new(&draft.text, &draft.parameters).check_size()?;
-    let amount = choices.value_or("amount", DEFAULT_AMOUNT);
+    let source = AnalysisText::new(selection.language, &draft.text, &draft.parameters);
+    source.check_size()?;
+    let names = source.possible_tables();
+    let is_used = |table: &&DescribedTable| names.contains(table.name.as_str());
+    let used: Vec<&DescribedTable> = tables.all.iter().filter(is_used).collect();
+    let language = common_language(tables, &used)?;
+    let amount = choices.value_or("amount", default_amount(language));
     let amount = Amount::parse(&amount).filter(|amount| !amount.is_zero());
-    let amount = amount.ok_or("The privacy budget for each answer must be a positive number, such as 0.5.")?;
+    let amount = amount.ok_or("The privacy budget for each answer must be a positive number, such as 0.02.")?;
     let smallest = choices.value_or("smallest", DEFAULT_SMALLEST_GROUP).parse::<u64>().ok();
     let smallest = smallest.filter(|smallest| *smallest > 0);
     let smallest = smallest.ok_or("The minimum group size must be a whole number of at least 1.")?;
-    let named = tables.iter().filter(|table| mentions_table(&draft, &table.name));
-    let amounts: BTreeMap<String, Amount> = named.map(|table| (table.table.budget.clone(), amount)).collect();
+    let amounts: BTreeMap<String, Amount> = used.iter().map(|table| (table.table.budget.clone(), amount)).collect();
+    let title = if is_typed(choices) {
+        format!("Analysis of {}", table_names(&used))
+    } else {
+        suggest_title(&selection)
+    };
     Ok(Analysis {
-        language: LANGUAGE.into(),
+        title: Some(
+            title
+                .chars()
+                .take(MAX_TITLE_CHARS)
+                .collect::<String>()
+                .trim_end()
+                .to_owned(),
+        ),
+        language,
+        tables: catalog::pins(&tables.all, names),
         text: draft.text,
         parameters: draft.parameters,
         smallest_group: Some(smallest),
@@ -79,51 +101,56 @@ pub(super) fn compose(choices: &Choices, tables: &[DescribedTable]) -> Result<An
     })
 }
 
-/// Returns the selected tables. All tables are selected until the user has made any choice.
-pub(super) fn chosen_tables<'a>(choices: &Choices, tables: &'a [DescribedTable]) -> Vec<&'a DescribedTable> {
-    let is_chosen = |table: &&DescribedTable| choices.has("table", &table.name);
-    let chosen: Vec<&DescribedTable> = tables.iter().filter(is_chosen).collect();
-    if chosen.is_empty() && choices.0.is_empty() {
-        // Default to all tables, because questions are usually about people who appear in several parties' data.
-        return tables.iter().collect();
+/// Returns the language that the privacy budgets of all used tables require.
+fn common_language(tables: &AvailableTables, used: &[&DescribedTable]) -> Result<Language, String> {
+    let is_rho = |table: &&DescribedTable| tables.language(table) == Language::People2;
+    let (rho, epsilon): (Vec<&DescribedTable>, Vec<&DescribedTable>) = used.iter().copied().partition(is_rho);
+    match (rho.is_empty(), epsilon.is_empty()) {
+        (true, true) => {
+            let all: Vec<&DescribedTable> = tables.all.iter().collect();
+            Err(format!(
+                "The query does not use any of the contract's tables, which are {}. Start with `people in` and the \
+                 name of a table.",
+                table_names(&all)
+            ))
+        }
+        (false, false) => Err(format!(
+            "The privacy budget is measured in rho for {}, but in epsilon for {}. An analysis can use only one unit, \
+             so remove one of these tables.",
+            table_names(&rho),
+            table_names(&epsilon)
+        )),
+        _ => Ok(tables.language_for(used)),
     }
-    chosen
+}
+
+fn table_names(tables: &[&DescribedTable]) -> String {
+    list(&tables.iter().map(|table| table.name.clone()).collect::<Vec<_>>())
 }
 
 /// Parses the JSON parameter definitions for a hand-written analysis.
 fn parse_parameter_definitions(typed: &str) -> Result<Map<String, Value>, String> {
+    const EXAMPLE: &str = r#"{"youngest": {"type": "integer", "least": 40, "most": 70}}"#;
     if typed.is_empty() {
         return Ok(Map::new());
     }
     match strict_input::json::from_storable_json(typed.as_bytes()) {
-        Ok(Value::Object(parameters)) => Ok(parameters),
-        Ok(_) => Err(r#"The parameters must be a JSON object, such as {"youngest": {"type": "integer", "least": 40, "most": 70}}."#.into()),
+        Ok(Value::Object(parameters)) => match parameters.iter().find(|(_, range)| !ValueRange::is_valid(range)) {
+            Some((name, _)) => Err(format!(
+                "The parameter {name} is not a range of whole numbers, a range of dates or a list of choices. For \
+                 example, write {EXAMPLE}."
+            )),
+            None => Ok(parameters),
+        },
+        Ok(_) => Err(format!("The parameters must be a JSON object, such as {EXAMPLE}.")),
         Err(why) => Err(format!("The parameters are not valid JSON: {why}.")),
     }
 }
 
-/// Returns whether the analysis text or any parameter's choices mention `table`.
-fn mentions_table(draft: &AnalysisBuilder, table: &str) -> bool {
-    let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let has = |text: &str| text.split(|c: char| !is_part(c)).any(|word| word == table);
-    let mut places = draft.parameters.values().filter_map(|place| place.get("choices"));
-    has(&draft.text)
-        || places.any(|choices| {
-            choices
-                .as_array()
-                .into_iter()
-                .flatten()
-                .filter_map(Value::as_str)
-                .any(has)
-        })
-}
-
-fn write_sentence(draft: &mut AnalysisBuilder, choices: &Choices, chosen: &[&DescribedTable]) -> Result<(), String> {
-    let names: Vec<&str> = chosen.iter().map(|table| table.name.as_str()).collect();
-    let steps = steps(choices);
-    let sources = ColumnRef::all(chosen);
-    let of = |name: &str| sources.iter().copied().find(|source| source.full_name() == name);
-    match (names.as_slice(), steps.is_empty()) {
+fn write_lines(draft: &mut AnalysisBuilder, selection: &Selection<'_>) -> Result<(), String> {
+    let choices = selection.choices;
+    let names: Vec<&str> = selection.chosen.iter().map(|table| table.name.as_str()).collect();
+    match (names.as_slice(), selection.steps.is_empty()) {
         ([], _) => return Err("Select at least one table.".into()),
         ([_, _, ..], false) => {
             return Err(
@@ -132,46 +159,76 @@ fn write_sentence(draft: &mut AnalysisBuilder, choices: &Choices, chosen: &[&Des
         }
         _ => {}
     }
-    let link = if choices.value("join") == "or" { " or " } else { " and " };
+    let link = if selection.needs_all() { " and " } else { " or " };
     draft.push_line(&format!("people in {}", names.join(link)));
     for number in 1..=MAX_CONDITIONS {
-        if let Some(source) = of(choices.value(&format!("where{number}"))) {
-            let values = condition(draft, choices, number, source)?;
-            draft.push_line(&format!("with {} {values}", source.full_name()));
+        if let Some(column) = selection.column(&format!("where{number}")) {
+            let values = condition(draft, choices, number, column)?;
+            draft.push_line(&format!("with {} {values}", column.full_name()));
         }
     }
-    for (table, days) in steps {
-        draft.push_line(&format!("then {table} within {days} days"));
+    for step in &selection.steps {
+        draft.push_line(&step_line(step, selection.language)?);
     }
-    for number in 1..=MAX_GROUPINGS {
-        if let Some(grouping) = grouping(draft, choices, number, &sources)? {
+    for (number, parameter) in (1..=selection.max_groupings()).zip(GROUP_PARAMETERS) {
+        if let Some(grouping) = grouping(draft, selection, number, parameter)? {
             draft.push_line(&format!("by {grouping}"));
         }
     }
-    let Some(source) = of(choices.value("sum")) else {
-        return Ok(());
-    };
-    let (from, to) = source.sum_bounds(choices);
-    let line = source
-        .sum((&from, &to))
-        .ok_or("Only numeric columns can be added up.")?;
+    if let Some(column) = selection.column("sum") {
+        draft.push_line(&sum_line(column, choices)?);
+    }
+    Ok(())
+}
+
+/// Checks that a field holds a decimal number, so that it cannot add words to a line. The query engine checks the
+/// number's range.
+fn number<'a>(typed: &'a str, field: &str) -> Result<&'a str, String> {
+    let digits = typed.strip_prefix('-').unwrap_or(typed);
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    if digits.splitn(2, '.').all(is_digits) {
+        return Ok(typed);
+    }
+    let typed: String = typed.chars().take(60).collect();
+    Err(format!(
+        "{field}: “{typed}” is not a number. Use only digits and a decimal point, as in 6.5."
+    ))
+}
+
+fn step_line(step: &FunnelStep<'_>, language: Language) -> Result<String, String> {
+    let table = &step.table.name;
+    let most = number(&step.most, "Days between steps")?;
+    if language == Language::People1 {
+        return Ok(format!("then {table} within {most} days"));
+    }
+    let least = number(&step.least, "Days between steps")?;
+    let mut previous = step.previous.name.clone();
+    if !step.since.is_empty() && Some(step.since.as_str()) != row_date(step.previous) {
+        previous += &format!(".{}", step.since);
+    }
+    Ok(format!(
+        "then {table} {least} to {most} days after {} {previous}",
+        step.after
+    ))
+}
+
+fn sum_line(column: ColumnRef<'_>, choices: &Choices) -> Result<String, String> {
+    let name = column.full_name();
+    if !column.is_number() {
+        return Err("Only numeric columns can be added up.".into());
+    }
+    let (from, to) = column.sum_bounds(choices);
     if from.is_empty() || to.is_empty() {
-        let name = source.full_name();
         return Err(format!(
             "Enter a lower and an upper bound for each person's total of {name} across all their rows."
         ));
     }
-    draft.push_line(&line);
-    Ok(())
-}
-
-/// Returns the steps of a funnel query that follow the first table, as `(table, days)` pairs selected in the form.
-fn steps(choices: &Choices) -> Vec<(&str, String)> {
-    let step = |number: usize| {
-        let table = choices.value(&format!("then{number}"));
-        (!table.is_empty()).then(|| (table, choices.value_or(&format!("days{number}"), 30)))
-    };
-    (1..=MAX_STEPS).filter_map(step).collect()
+    let pick = if column.is_total() { "total " } else { "" };
+    Ok(format!(
+        "sum {pick}{name} {} to {}",
+        number(&from, "Lower bound")?,
+        number(&to, "Upper bound")?
+    ))
 }
 
 /// Returns the part of an analysis's condition line that gives the column's permitted values. If the author leaves the
@@ -179,143 +236,225 @@ fn steps(choices: &Choices) -> Vec<(&str, String)> {
 fn condition(
     draft: &mut AnalysisBuilder,
     choices: &Choices,
-    number: usize,
-    source: ColumnRef<'_>,
+    index: usize,
+    column: ColumnRef<'_>,
 ) -> Result<String, String> {
-    let is_open = !choices.value(&format!("open{number}")).is_empty();
-    let name = source.name;
-    let typed = |end: &str, usual: &str| choices.value_or(&format!("{end}{number}"), usual);
-    match source.range() {
-        ValueRange::Text { choices: all } => {
-            let field = format!("value{number}");
-            let mut some: Vec<String> = all
-                .iter()
-                .filter(|choice| choices.has(&field, choice))
-                .cloned()
-                .collect();
-            if some.is_empty() {
-                some = all;
-            }
-            if is_open {
-                return Ok(draft.add_parameter(name, &ValueRange::Text { choices: some }));
-            }
-            Ok(some
-                .iter()
-                .map(|choice| quote_if_needed(choice))
-                .collect::<Vec<_>>()
-                .join(" or "))
+    let is_open = !choices.value(&format!("open{index}")).is_empty();
+    let name = column.name;
+    let all = column.range();
+    if let ValueRange::Text { choices: all } = all {
+        let field = format!("value{index}");
+        let ticked: BTreeSet<&str> = choices.all(&field).collect();
+        let is_any = all.iter().all(|choice| !ticked.contains(choice.as_str()));
+        let some = all.iter().filter(|choice| is_any || ticked.contains(choice.as_str()));
+        if is_open {
+            let choices = some.cloned().collect();
+            return Ok(draft.add_parameter(name, &ValueRange::Text { choices }));
         }
-        all @ (ValueRange::Integer { .. } | ValueRange::Date { .. }) => {
-            let (least, most) = all.bounds();
-            let from = all.parse(&typed("from", &least)).map_err(|why| problem(source, &why))?;
-            let to = all.parse(&typed("to", &most)).map_err(|why| problem(source, &why))?;
-            let range = all
-                .between(&from, &to)
-                .ok_or_else(|| problem(source, "the start of the range must not be after its end"))?;
-            if is_open {
-                let from = draft.add_parameter(&format!("{name}_from"), &range);
-                let to = draft.add_parameter(&format!("{name}_to"), &range);
-                return Ok(format!("{from} to {to}"));
-            }
-            let (from, to) = range.bounds();
-            Ok(format!("{from} to {to}"))
-        }
+        let quoted: Vec<String> = some.map(|choice| quote_if_needed(choice)).collect();
+        return Ok(quoted.join(" or "));
     }
-}
-
-fn problem(source: ColumnRef<'_>, why: &str) -> String {
-    format!("{}: {why}.", source.full_name())
+    let (least, most) = all.bounds();
+    let from = choices.value_or(&format!("from{index}"), least);
+    let to = choices.value_or(&format!("to{index}"), most);
+    let full_name = column.full_name();
+    if column.has_decimals() && !is_open {
+        return Ok(format!(
+            "{} to {}",
+            number(&from, &full_name)?,
+            number(&to, &full_name)?
+        ));
+    }
+    let hint = if column.has_decimals() {
+        " A filter that each question can narrow takes only whole numbers."
+    } else {
+        ""
+    };
+    let parse = |typed: &str| all.parse(typed).map_err(|why| format!("{full_name}: {why}.{hint}"));
+    let range = all.between(&parse(&from)?, &parse(&to)?);
+    let range = range.ok_or_else(|| format!("{full_name}: the start of the range must not be after its end."))?;
+    if is_open {
+        let from = draft.add_parameter(&format!("{name}_from"), &range);
+        let to = draft.add_parameter(&format!("{name}_to"), &range);
+        return Ok(format!("{from} to {to}"));
+    }
+    Ok(range.describe())
 }
 
 /// Returns the text that follows `by` in a grouping line, or `None` if no grouping is selected.
 fn grouping(
     draft: &mut AnalysisBuilder,
-    choices: &Choices,
-    number: usize,
-    sources: &[ColumnRef<'_>],
+    selection: &Selection<'_>,
+    index: usize,
+    parameter: &str,
 ) -> Result<Option<String>, String> {
-    let chosen = choices.value(&format!("by{number}"));
-    let width = choices.value(&format!("each{number}")).parse::<i64>().ok();
-    let width = width.filter(|width| *width > 0);
-    let of = |name: &str, width: Option<i64>| {
-        let source = sources.iter().copied().find(|source| source.full_name() == name);
-        match source {
-            Some(source) => source.grouping(width),
-            // The name is a table rather than a column. Grouping by a table splits people by whether they appear in
-            // that table.
-            None => name.to_owned(),
-        }
-    };
-    match chosen {
-        "" => Ok(None),
-        ASKER_CHOICE => {
-            let field = format!("among{number}");
-            let among: Vec<String> = choices.all(&field).map(|name| of(name, None)).collect();
-            if among.is_empty() {
-                return Err("Select the groupings that the person asking can choose from.".into());
-            }
-            let name = if number == 1 { "group" } else { "second_group" };
-            Ok(Some(draft.add_parameter(name, &ValueRange::Text { choices: among })))
-        }
-        name => Ok(Some(of(name, width))),
+    if let Some(grouping) = selection.grouping(index) {
+        return grouping_text(&grouping, selection).map(Some);
     }
+    // Grouping by a table splits people by whether they appear in that table.
+    let tables = selection.presence_tables();
+    let presence = |name: &str| tables.iter().any(|table| table.name == name).then(|| name.to_owned());
+    let chosen = selection.choices.value(&format!("by{index}"));
+    if chosen != ASKER_CHOICE {
+        return Ok(presence(chosen));
+    }
+    let mut among = Vec::new();
+    for name in selection.choices.all(&format!("among{index}")) {
+        match ColumnRef::find(&selection.columns, name) {
+            Some(column) => among.push(grouping_text(&selection.single_grouping(column), selection)?),
+            None => among.extend(presence(name)),
+        }
+    }
+    if among.is_empty() {
+        return Err("Select the groupings that the person asking can choose from.".into());
+    }
+    Ok(Some(
+        draft.add_parameter(parameter, &ValueRange::Text { choices: among }),
+    ))
+}
+
+fn grouping_text(grouping: &ColumnGrouping<'_>, selection: &Selection<'_>) -> Result<String, String> {
+    let mut text = format!("{} {}", grouping.pick, grouping.column.full_name());
+    match &grouping.scale {
+        Scale::Fixed => {}
+        Scale::Period(period) => text += &format!(" each {period}"),
+        Scale::PowersOfTwo => text += " in powers of two",
+        Scale::Bands { width, top } => {
+            text += &format!(" each {}", number(width, "Group width")?);
+            if let Some(top) = top {
+                text += &format!(" to {}", number(top, "Start of the last group")?);
+            }
+        }
+    }
+    if grouping.pick == EACH {
+        text += &format!(", up to {}", number(&selection.most_groups(), "Groups per person")?);
+    }
+    Ok(text.trim_start().to_owned())
 }
 
 /// Formats a column value for use in an analysis line, quoting it if it could be mistaken for syntax.
 fn quote_if_needed(text: &str) -> String {
-    let is_word = |word: &str| !word.is_empty() && word != "or" && !word.starts_with(['$', '"']);
-    if text.split(' ').all(is_word) {
+    let is_word = |word: &str| !["", "or", "not"].contains(&word) && !word.starts_with(['$', '"']);
+    if text.split(' ').all(is_word) && !text.contains(',') {
         return text.to_owned();
     }
     format!("\"{}\"", text.replace('"', "\"\""))
 }
 
+/// Suggests a title that says what the form selects.
+fn suggest_title(selection: &Selection<'_>) -> String {
+    let people = table_names(&selection.chosen);
+    let numbers = 1..=selection.max_groupings();
+    let columns: Vec<ColumnGrouping<'_>> = numbers.filter_map(|number| selection.grouping(number)).collect();
+    let names: Vec<String> = columns.iter().map(|by| by.column.name.replace('_', " ")).collect();
+    let by = if names.is_empty() {
+        String::new()
+    } else {
+        format!(" by {}", list(&names))
+    };
+    if let Some(last) = selection.steps.last() {
+        return match selection.steps.as_slice() {
+            [only] if only.table.name == people => format!("Readmission to {people} within {} days{by}", only.most),
+            _ => format!("Conversion from {people} to {}{by}", last.table.name),
+        };
+    }
+    if let Some(column) = selection.column("sum") {
+        return format!("Total {} in {}{by}", column.name.replace('_', " "), column.table.name);
+    }
+    let mut others = selection.presence_tables().into_iter();
+    let other = others.find(|table| table.name == selection.choices.value("by1"));
+    match (columns.as_slice(), other) {
+        (_, Some(other)) => format!("Overlap of {people} with {}{by}", other.name),
+        ([only], None) if matches!(only.scale, Scale::PowersOfTwo) => {
+            format!("Distribution of {} per person", only.column.full_name())
+        }
+        _ if selection.needs_all() => format!("People in {people}{by}"),
+        _ => format!("People in any of {people}{by}"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use super::{super::parameters::sample_tables, *};
 
-    use super::*;
-
-    fn tables() -> Vec<DescribedTable> {
-        let patients = json!({
-            "data": "ada/patients", "budget": "privacy", "person": {"column": "email", "kind": "email"}, "rows": "one",
-            "columns": {"ward": {"type": "text", "choices": ["heart", "lungs or heart"]},
-                        "age": {"type": "integer", "least": 0, "most": 99}},
-        });
-        let claims = json!({
-            "data": "birch/claims", "budget": "privacy", "person": {"column": "email", "kind": "email"},
-            "rows": {"several": "day"},
-            "columns": {"day": {"type": "date", "least": "2025-01-01", "most": "2025-12-31"},
-                        "amount": {"type": "integer", "least": 0, "most": 5000}},
-        });
-        let described = |name: &str, table: Value| DescribedTable {
-            name: name.into(),
-            document: format!("trial.{name}"),
-            owner: "m".into(),
-            time: None,
-            is_allowed: true,
-            table: serde_json::from_value(table).unwrap(),
-        };
-        vec![described("patients", patients), described("claims", claims)]
+    fn composed_in(language: Language, query: &str) -> Result<Analysis, String> {
+        let choices = Choices::from_query(serde_urlencoded::from_str(query).unwrap());
+        compose(&choices, &sample_tables(language, &["patients", "claims", "stays"]))
     }
 
     fn composed(query: &str) -> Result<Analysis, String> {
-        let choices = Choices(serde_urlencoded::from_str(query).unwrap());
-        compose(&choices, &tables())
+        composed_in(Language::People1, query)
     }
 
     #[test]
-    fn form_fields_become_analysis_lines() {
+    fn budget_unit_decides_language_and_default_charge() {
         let query = "table=patients&table=claims&where1=patients.age&from1=60&where2=patients.ward&value2=lungs+or+heart\
-                     &by1=patients.ward&by2=claims.day&sum=claims.amount&sum_to=20000";
-        let analysis = composed(query).unwrap();
-        assert_eq!(
-            analysis.text,
-            "people in patients and claims\nwith patients.age 60 to 99\nwith patients.ward \"lungs or heart\"\n\
-             by patients.ward\nby first claims.day\nsum total claims.amount 0 to 20000"
-        );
-        assert_eq!(json!(analysis.amounts), json!({"privacy": 500}));
-        assert!(analysis.parameters.is_empty());
+                     &value2=not+known&by1=patients.ward&by2=claims.day&sum=claims.amount&sum_to=20000";
+        for (language, by_day, amount) in [
+            (Language::People1, "first claims.day", 500),
+            (Language::People2, "each claims.day each month, up to 3", 20),
+        ] {
+            let text = format!(
+                "people in patients and claims\nwith patients.age 60 to 99\n\
+                 with patients.ward \"lungs or heart\" or \"not known\"\nby patients.ward\nby {by_day}\n\
+                 sum total claims.amount 0 to 20000"
+            );
+            let expected = json!({
+                "title": "Total amount in claims by ward and day", "language": language, "text": text,
+                "smallestGroup": 10, "amounts": {"privacy": amount},
+            });
+            assert_eq!(json!(composed_in(language, query).unwrap()), expected);
+        }
+    }
+
+    #[test]
+    fn people_2_fields_become_lines() {
+        for (query, lines) in [
+            (
+                "table=claims&then1=stays&after1=first&days1=7",
+                "then stays 0 to 7 days after first claims",
+            ),
+            ("table=claims&by1=claims.kind&pick1=last", "by last claims.kind"),
+            (
+                "table=claims&by1=claims.kind&most_groups=2",
+                "by each claims.kind, up to 2",
+            ),
+            (
+                "table=claims&by1=claims.day&pick1=first&period1=year",
+                "by first claims.day each year",
+            ),
+            (
+                "table=claims&by1=claims.amount&top1=9000",
+                "by total claims.amount each 1000 to 9000",
+            ),
+            (
+                "table=patients&by1=patients.hba1c&each1=0.5",
+                "by patients.hba1c each 0.5",
+            ),
+            (
+                "table=patients&by1=patients.age&by1_of=patients.hba1c&each1=0.5",
+                "by patients.age each 10",
+            ),
+            (
+                "table=patients&where1=patients.hba1c&from1=6.5",
+                "with patients.hba1c 6.5 to 20",
+            ),
+        ] {
+            let text = composed_in(Language::People2, query).unwrap().text;
+            assert_eq!(text.split_once('\n').unwrap().1, lines, "{query}");
+        }
+    }
+
+    #[test]
+    fn typed_text_charges_only_its_tables_in_one_unit() {
+        let mut tables = sample_tables(Language::People2, &["patients", "claims"]);
+        tables.all[0].table.budget = "older".into();
+        let typed = |text: &str| compose(&Choices(vec![("text".into(), text.into())]), &tables);
+        let analysis = typed("people in claims\ncount claims, up to 5").unwrap();
+        assert_eq!(analysis.language, Language::People2);
+        assert_eq!(json!(analysis.amounts), json!({"privacy": 20}));
+        let why = typed("people in patients\ncount claims, up to 5").unwrap_err();
+        assert!(why.contains("in rho for claims, but in epsilon for patients"), "{why}");
     }
 
     #[test]
@@ -337,7 +476,8 @@ mod tests {
 
     #[test]
     fn open_conditions_become_bounded_parameters() {
-        let query = "table=patients&where1=patients.age&from1=40&to1=70&open1=on&by1=%3F&among1=patients.ward&among1=patients.age";
+        let query = "table=patients&where1=patients.age&from1=40&to1=70&open1=on&by1=%3F&among1=patients.ward\
+                     &among1=patients.age";
         let analysis = composed(query).unwrap();
         assert_eq!(
             analysis.text,
@@ -364,13 +504,26 @@ mod tests {
                 "the start of the range must not be after its end",
             ),
             (
+                "table=patients&where1=patients.hba1c&from1=6.5&open1=on",
+                "takes only whole numbers",
+            ),
+            (
+                "table=claims&sum=claims.amount&sum_to=5%0Aby+stays",
+                "Upper bound: “5\nby stays” is not a number",
+            ),
+            (
                 "table=patients&table=claims&then1=claims",
                 "A sequence of steps must start from a single table",
             ),
             ("table=patients&amount=0", "The privacy budget for each answer"),
+            ("text=people+in+patient", "tables, which are patients, claims and stays"),
             (
                 "text=people+in+patients&parameters=7",
                 "The parameters must be a JSON object",
+            ),
+            (
+                "text=people+in+patients&parameters={\"a\":7}",
+                "The parameter a is not a range",
             ),
         ] {
             let refused = composed(query).unwrap_err();

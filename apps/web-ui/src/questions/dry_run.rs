@@ -2,6 +2,7 @@
 
 use std::{
     collections::VecDeque,
+    fmt,
     sync::{Arc, LazyLock},
     time::{Duration, Instant},
 };
@@ -76,15 +77,21 @@ pub(super) enum DryRun {
 #[serde(rename_all = "camelCase")]
 pub(super) struct AnalysisMistake {
     /// One-based line number.
-    pub(super) line: u64,
-    pub(super) text: String,
-    pub(super) way_out: String,
+    pub(super) line: usize,
+    text: String,
+    way_out: String,
+}
+
+impl fmt::Display for AnalysisMistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Line {}: {} {}", self.line, self.text, self.way_out)
+    }
 }
 
 #[derive(Serialize)]
 struct Request<'a> {
     tables: Map<String, Value>,
-    analysis: &'a Analysis,
+    analysis: Analysis,
     parameters: &'a Map<String, Value>,
 }
 
@@ -101,8 +108,13 @@ pub(super) async fn dry_run(
 ///
 /// # Errors
 /// Fails if the query engine could not be run or did not respond.
-pub(super) async fn accuracy(site: &Site, tables: &[DescribedTable], analysis: &Analysis) -> Outcome {
-    run(site, Command::Accuracy, tables, analysis, &analysis.default_values()).await
+pub(super) async fn accuracy(
+    site: &Site,
+    tables: &[DescribedTable],
+    analysis: &Analysis,
+    parameters: &Map<String, Value>,
+) -> Outcome {
+    run(site, Command::Accuracy, tables, analysis, parameters).await
 }
 
 async fn run(
@@ -118,7 +130,11 @@ async fn run(
     let described = tables.iter().map(|table| (table.name.clone(), json!(table.table)));
     let request = json!(Request {
         tables: described.collect(),
-        analysis,
+        // The title does not affect the outcome, so leave it out of the cache key.
+        analysis: Analysis {
+            title: None,
+            ..analysis.clone()
+        },
         parameters,
     });
     let digest = hex::encode(crypto::sha256(format!("{command:?} {request}").as_bytes()));

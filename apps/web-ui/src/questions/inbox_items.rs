@@ -1,16 +1,17 @@
-//! Describes the analyses and answers in a user's inbox with readable sentences instead of their IDs.
+//! Describes the analyses and answers in a user's inbox by their titles instead of their IDs.
 
 use std::collections::BTreeMap;
 
+use agent::Agent;
 use client::{InboxItem, InboxKind, Question, Service};
 use futures_util::future::join_all;
-use serde_json::Map;
 
 use super::{
     analysis::Analysis,
+    ask_url,
     catalog::{self, ApprovedAnalysis},
 };
-use crate::rich_text::RichText;
+use crate::{read_marks::shown, rich_text::RichText};
 
 /// Maximum number of documents fetched concurrently. Other members control how many documents are pending and how large
 /// they are.
@@ -19,7 +20,7 @@ const MAX_CONCURRENT_DOCUMENTS: usize = 8;
 /// The questions that a contract's inbox items answer, and the contract's approved analyses.
 type ContractQuestions = (Vec<Question>, Vec<ApprovedAnalysis>);
 
-/// Returns an HTML sentence for each inbox item about an analysis or answer. Other items, and items that fail to load,
+/// Returns a heading for each inbox item about an analysis or answer. Other items, and items that fail to load,
 /// get `None` so that the inbox still renders.
 pub(crate) async fn sentences(service: &Service, items: &[&InboxItem]) -> Vec<Option<RichText>> {
     let mut results: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -43,13 +44,15 @@ pub(crate) async fn sentences(service: &Service, items: &[&InboxItem]) -> Vec<Op
 async fn summary(service: &Service, item: &InboxItem, asked: &BTreeMap<&str, ContractQuestions>) -> Option<RichText> {
     if item.kind == InboxKind::UserDocument {
         let document = service.user_document(&item.id).await.ok()?;
-        return Some(Analysis::from_document(&document.data)?.rich_summary(&Map::new()));
+        return Some(RichText::from_name(
+            Analysis::from_document(&document.data)?.title_or(&item.id),
+        ));
     }
     let contract = item.contract.as_deref().filter(|_| is_result(item))?;
     let (questions, approved) = asked.get(contract)?;
     let question = questions.iter().find(|question| question.id == item.id)?;
     let approved = approved.iter().find(|entry| entry.document == question.analysis)?;
-    Some(approved.analysis.rich_summary(&question.parameters))
+    Some(approved.analysis.heading(&approved.document, &question.parameters))
 }
 
 fn is_result(item: &InboxItem) -> bool {
@@ -62,4 +65,41 @@ async fn read(service: &Service, contract: &str, ids: &[&str]) -> client::Result
         return Ok(ContractQuestions::default());
     }
     Ok((questions, catalog::analyses(service, contract).await?))
+}
+
+/// One of the viewer's analyses that the other approvers have accepted.
+pub(crate) struct ApprovalNews {
+    pub(crate) title: RichText,
+    /// URL of the page for asking a question.
+    pub(crate) address: String,
+    pub(crate) time: Option<i64>,
+}
+
+/// Returns the analyses that the member `me` proposed, that were approved after the Unix time `since`, and whose
+/// question page the viewer has not opened yet. The result is empty if a request fails, so that the inbox still renders.
+pub(crate) async fn approval_news(agent: &Agent, service: &Service, me: &str, since: i64) -> Vec<ApprovalNews> {
+    let accepted = catalog::accepted_since(service, since).await.unwrap_or_default();
+    let news = accepted.into_iter().filter_map(|(document, time)| {
+        let approvers = document.approvers.as_deref().unwrap_or_default();
+        if document.proposer_id != me || approvers.iter().all(|approver| approver.id == me) {
+            return None;
+        }
+        let analysis = Analysis::from_document(&document.data)?;
+        let is_seen = shown::previous_state(agent, service, &read_mark(&document.id), &false).is_some();
+        (!is_seen).then(|| ApprovalNews {
+            title: RichText::from_name(analysis.title_or(&document.id)),
+            address: ask_url(&document.contract_id, &document.id),
+            time,
+        })
+    });
+    news.collect()
+}
+
+/// Records that the viewer knows that an analysis has been approved.
+pub(super) fn mark_approval_seen(agent: &Agent, service: &Service, document: &str) {
+    shown::mark_shown(agent, service, &read_mark(document), true);
+}
+
+fn read_mark(document: &str) -> String {
+    format!("approved-analysis/{document}")
 }

@@ -1,22 +1,37 @@
-//! The fields of the sentence builder with which parties draft an analysis: their current values and available options.
+//! The inputs of the analysis builder: the values of its form, and the tables and columns to which they refer.
 //!
 //! The choices are held in the query string, so the page can be reloaded and works without JavaScript.
 
+use std::collections::BTreeSet;
+
 use askama::filters::Safe;
 use tabular::{Column, Rows};
-use workflows::answers::RowLimits;
+use workflows::answers::{Language, RowLimits};
 
 use super::{analysis::ValueRange, catalog::DescribedTable};
 use crate::text::{escape, value};
 
-/// Maximum number of conditions in the sentence builder, which also limits groupings and steps. Hand-written analyses
-/// can have more.
+/// Maximum number of conditions in the form, which also limits groupings and steps. Hand-written analyses can have
+/// more.
 pub(super) const MAX_CONDITIONS: usize = 4;
-pub(super) const MAX_GROUPINGS: usize = 2;
 pub(super) const MAX_STEPS: usize = 4;
 
 /// The option value that leaves a choice to the asker.
 pub(super) const ASKER_CHOICE: &str = "?";
+
+/// The keyword with which a person counts in a group for each of the person's values.
+pub(super) const EACH: &str = "each";
+
+/// Each drop-down list, with the fields whose values are meaningful only for its current selection.
+const DEPENDENT_FIELDS: [(&str, &[&str]); 4] = [
+    ("sum", &["sum_from", "sum_to"]),
+    ("where", &["from", "to", "value", "open"]),
+    ("then", &["least"]),
+    ("by", &["pick", "each", "top", "period", "powers"]),
+];
+
+/// Dates that span more years than this are grouped by year by default.
+const MAX_YEARS_BY_MONTH: i32 = 5;
 
 /// The field values from a query string or form.
 #[derive(Debug, Clone, Default)]
@@ -24,13 +39,26 @@ pub(super) struct Choices(pub(super) Vec<(String, String)>);
 
 impl Choices {
     /// Reads the choices from a query string, normalising the CRLF line breaks that browsers send.
+    ///
+    /// After the author selects a different column, the form still submits the values that were entered for the
+    /// previous column. The hidden field `NAME_of` holds the previous selection, so that those values can be dropped.
     pub(super) fn from_query(query: Vec<(String, String)>) -> Self {
-        let choices = query.into_iter();
-        Self(
-            choices
-                .map(|(name, value)| (name, value.replace("\r\n", "\n")))
-                .collect(),
-        )
+        let fields = query
+            .into_iter()
+            .map(|(name, value)| (name, value.replace("\r\n", "\n")));
+        let mut choices = Self(fields.collect());
+        let numbers = (1..=MAX_CONDITIONS).map(|number| number.to_string());
+        for number in numbers.chain([String::new()]) {
+            for (list, dependent) in DEPENDENT_FIELDS {
+                let previous = choices.value(&format!("{list}{number}_of"));
+                if !previous.is_empty() && previous != choices.value(&format!("{list}{number}")) {
+                    let is_stale =
+                        |name: &str| name.strip_suffix(&number).is_some_and(|name| dependent.contains(&name));
+                    choices.0.retain(|(name, _)| !is_stale(name));
+                }
+            }
+        }
+        choices
     }
 
     /// Returns a field's trimmed value, or an empty string if it is missing.
@@ -56,6 +84,74 @@ impl Choices {
             chosen => chosen.to_owned(),
         }
     }
+
+    /// Returns a field's value if it is among the `options`, and otherwise the first option.
+    pub(super) fn one_of(&self, name: &str, options: &[SelectOption]) -> String {
+        let chosen = options.iter().find(|option| option.value == self.value(name));
+        chosen
+            .or(options.first())
+            .map(|option| option.value.clone())
+            .unwrap_or_default()
+    }
+
+    pub(super) fn to_query(&self) -> String {
+        serde_urlencoded::to_string(&self.0).unwrap_or_default()
+    }
+}
+
+/// The tables that a new analysis can use.
+#[derive(Debug, Clone)]
+pub(super) struct AvailableTables {
+    pub(super) all: Vec<DescribedTable>,
+    /// Names of the contract's budgets that are measured in rho.
+    pub(super) rho_budgets: BTreeSet<String>,
+}
+
+impl AvailableTables {
+    pub(super) fn find(&self, name: &str) -> Option<&DescribedTable> {
+        self.all.iter().find(|table| table.name == name)
+    }
+
+    /// Returns the query language that a table's privacy budget requires.
+    pub(super) fn language(&self, table: &DescribedTable) -> Language {
+        if self.rho_budgets.contains(&table.table.budget) {
+            Language::People2
+        } else {
+            Language::People1
+        }
+    }
+
+    /// Returns the language of an analysis whose first table is the first of `used`.
+    pub(super) fn language_for(&self, used: &[&DescribedTable]) -> Language {
+        let first = used.first().copied().or(self.all.first());
+        first.map_or(Language::People1, |table| self.language(table))
+    }
+
+    /// Returns whether one analysis can read both tables.
+    pub(super) fn can_join(&self, first: &DescribedTable, other: &DescribedTable) -> bool {
+        self.language(first) == self.language(other) && first.table.person.key().joins(&other.table.person.key())
+    }
+
+    /// Returns the tables whose people are counted.
+    pub(super) fn chosen(&self, choices: &Choices) -> Vec<&DescribedTable> {
+        let is_chosen = |table: &&DescribedTable| choices.has("table", &table.name);
+        self.all.iter().filter(is_chosen).collect()
+    }
+}
+
+/// Returns the date column that says when a row of the table happened, which a funnel step needs.
+pub(super) fn row_date(table: &DescribedTable) -> Option<&str> {
+    match (&table.table.rows, date_columns(table).as_slice()) {
+        (Rows::Several(order), _) => order.as_deref(),
+        (Rows::One, [only]) => Some(only),
+        (Rows::One, _) => None,
+    }
+}
+
+pub(super) fn date_columns(table: &DescribedTable) -> Vec<&str> {
+    let columns = table.table.columns.iter();
+    let dates = columns.filter(|(_, column)| matches!(column, Column::Date { .. }));
+    dates.map(|(name, _)| name.as_str()).collect()
 }
 
 /// A table column that an analysis line can refer to.
@@ -74,6 +170,10 @@ impl<'a> ColumnRef<'a> {
             columns.map(move |(name, column)| Self { table, name, column })
         });
         columns.collect()
+    }
+
+    pub(super) fn find(columns: &[Self], full_name: &str) -> Option<Self> {
+        columns.iter().copied().find(|column| column.full_name() == full_name)
     }
 
     /// Returns the column's qualified name, `table.column`.
@@ -98,46 +198,69 @@ impl<'a> ColumnRef<'a> {
         }
     }
 
-    /// Returns the qualified name, prefixed with the aggregate that selects one value per person (`total`, `first` or
-    /// `least`).
-    fn per_person_name(self) -> String {
-        let word = match (&self.table.table.rows, self.column) {
-            (Rows::One, _) => "",
-            (_, Column::Integer { .. }) => "total ",
-            (Rows::Several(Some(_)), _) => "first ",
-            (Rows::Several(None), _) => "least ",
-        };
-        format!("{word}{}", self.full_name())
+    pub(super) fn is_number(self) -> bool {
+        matches!(self.column, Column::Integer { .. })
     }
 
-    /// Returns the text that follows `by` when grouping by this column. Numbers are grouped into bands, about ten by
-    /// default.
-    pub(super) fn grouping(self, width: Option<i64>) -> String {
-        let name = self.per_person_name();
-        let Column::Integer { least, most, .. } = self.column else {
-            return name;
-        };
-        let width = width.unwrap_or_else(|| round_width(*least, *most));
-        match self.table.table.rows {
-            Rows::One => format!("{name} each {width}"),
-            // With several rows per person, a person's total can exceed the column's maximum, so the line states
-            // explicitly where the bands end.
-            Rows::Several(_) => format!("{name} each {width} to {most}"),
-        }
+    pub(super) fn has_decimals(self) -> bool {
+        matches!(self.column, Column::Integer { decimals: 1.., .. })
     }
 
-    /// Returns the `sum` line for this column, or `None` if the column is not numeric.
-    pub(super) fn sum(self, bounds: (&str, &str)) -> Option<String> {
-        let (from, to) = bounds;
-        matches!(self.column, Column::Integer { .. }).then(|| format!("sum {} {from} to {to}", self.per_person_name()))
-    }
-
-    /// Returns whether a person's value is the total of several rows.
+    /// Returns whether a person's value in a sum is the total of several rows.
     pub(super) fn is_total(self) -> bool {
-        matches!(
-            (self.column, &self.table.table.rows),
-            (Column::Integer { .. }, Rows::Several(_))
-        )
+        self.is_number() && self.table.table.rows != Rows::One
+    }
+
+    /// Returns the ways to assign a person with several rows to groups, starting with the default. The result is empty
+    /// if the table has one row per person.
+    pub(super) fn picks(self, language: Language) -> Vec<SelectOption> {
+        let Rows::Several(order) = &self.table.table.rows else {
+            return Vec::new();
+        };
+        let picks = [
+            ("total", "the total of the person's rows", self.is_number()),
+            (EACH, "every value that the person has", language == Language::People2),
+            ("first", "the person's earliest row", order.is_some()),
+            ("last", "the person's latest row", order.is_some()),
+            ("least", "the person's lowest value", true),
+            ("most", "the person's highest value", true),
+        ];
+        let possible = picks.into_iter().filter(|(.., is_possible)| *is_possible);
+        possible
+            .map(|(word, words, _)| SelectOption::new(word, words))
+            .collect()
+    }
+
+    /// Returns the calendar periods by which the column can be grouped, starting with the default. The result is empty
+    /// if there is no choice.
+    pub(super) fn periods(self, language: Language) -> Vec<SelectOption> {
+        let (Column::Date { least, most, .. }, Language::People2) = (self.column, language) else {
+            return Vec::new();
+        };
+        let year = |day: &str| day.parse::<jiff::civil::Date>().map_or(0, |day| i32::from(day.year()));
+        let periods = if year(most) - year(least) > MAX_YEARS_BY_MONTH {
+            ["year", "quarter", "month", "week", "day"]
+        } else {
+            ["month", "year", "quarter", "week", "day"]
+        };
+        periods.map(|period| SelectOption::new(period, period)).into()
+    }
+
+    /// Returns a round band width that divides the column's range into at most about ten bands.
+    pub(super) fn usual_width(self) -> String {
+        let Column::Integer { least, most, .. } = *self.column else {
+            return String::new();
+        };
+        // A person without rows has a total of 0.
+        let range = most.saturating_sub(if self.is_total() { least.min(0) } else { least });
+        if self.has_decimals() && range < 5 {
+            return if range > 1 { "0.5" } else { "0.1" }.to_owned();
+        }
+        let mut width = 1_i64;
+        while range / width >= 10 {
+            width = width.saturating_mul(10);
+        }
+        width.to_string()
     }
 
     /// Returns the per-row limits that can bias a sum of this column.
@@ -152,39 +275,13 @@ impl<'a> ColumnRef<'a> {
     /// that clamp no one. A bound is empty if there is no such default, because a column's description does not limit a
     /// person's total over several rows.
     pub(super) fn sum_bounds(self, choices: &Choices) -> (String, String) {
-        let (least, most) = match self.bounds() {
-            Some((least, most)) if !self.is_total() => (least.to_string(), most.to_string()),
-            Some((0, _)) => ("0".to_owned(), String::new()),
+        let (least, most) = match *self.column {
+            Column::Integer { least, most, .. } if !self.is_total() => (least.to_string(), most.to_string()),
+            Column::Integer { least: 0.., .. } => ("0".to_owned(), String::new()),
             _ => (String::new(), String::new()),
         };
-        // Ignore bounds that were entered for another column. After the author selects a different column to sum, the
-        // form still submits the previous column's bounds.
-        let entered_for = choices.value("sum_of");
-        if !entered_for.is_empty() && entered_for != self.full_name() {
-            return (least, most);
-        }
         (choices.value_or("sum_from", least), choices.value_or("sum_to", most))
     }
-
-    /// Returns the column's minimum and maximum, or `None` if it is not numeric.
-    pub(super) fn bounds(self) -> Option<(i64, i64)> {
-        match (self.column, &self.table.table.rows) {
-            (Column::Integer { least, most, .. }, Rows::One) => Some((*least, *most)),
-            // Extend the range down to 0, which is the total of a person who has no rows.
-            (Column::Integer { least, most, .. }, Rows::Several(_)) => Some(((*least).min(0), *most)),
-            _ => None,
-        }
-    }
-}
-
-/// Returns a round band width that divides the range into about ten bands.
-pub(super) fn round_width(least: i64, most: i64) -> i64 {
-    let range = most.saturating_sub(least);
-    let mut width = 1_i64;
-    while range / width >= 10 {
-        width = width.saturating_mul(10);
-    }
-    width
 }
 
 #[derive(Debug, Clone)]
@@ -219,11 +316,70 @@ pub(super) fn select(name: &str, label: &str, choices: &[SelectOption], chosen: 
     ))
 }
 
-/// Renders an input for a number, date or word.
+/// Renders a drop-down list on which other fields depend. See [`Choices::from_query`].
+pub(super) fn leading_select(name: &str, label: &str, choices: &[SelectOption], chosen: &str) -> Safe<String> {
+    let list = select(name, label, choices, chosen).0;
+    let chosen = value(chosen).0;
+    Safe(format!(
+        r#"{list}<input type="hidden" name="{name}_of" value="{chosen}">"#
+    ))
+}
+
+/// Renders an input for a number or date.
 pub(super) fn input(name: &str, label: &str, kind: &str, typed: &str) -> Safe<String> {
     let label = escape(label);
     let typed = value(typed).0;
+    // Without this attribute, browsers reject numbers with decimals.
+    let step = if kind == "number" { r#" step="any""# } else { "" };
     Safe(format!(
-        r#"<input class="gap" id="{name}" name="{name}" type="{kind}" value="{typed}" aria-label="{label}">"#
+        r#"<input class="gap" id="{name}" name="{name}" type="{kind}"{step} value="{typed}" aria-label="{label}">"#
     ))
+}
+
+/// Returns tables for tests, with all of them on a budget in rho or all on a budget in epsilon.
+#[cfg(test)]
+pub(super) fn sample_tables(language: Language, names: &[&str]) -> AvailableTables {
+    use serde_json::json;
+
+    let day = json!({"type": "date", "least": "2025-01-01", "most": "2025-12-31"});
+    let described = |name: &&str| {
+        let (rows, columns) = match *name {
+            "patients" => (
+                json!("one"),
+                json!({"ward": {"type": "text", "choices": ["heart", "lungs or heart", "not known"]},
+                       "age": {"type": "integer", "least": 0, "most": 99},
+                       "hba1c": {"type": "integer", "least": 0, "most": 20, "decimals": 1}}),
+            ),
+            "claims" => (
+                json!({"several": "day"}),
+                json!({"day": day, "amount": {"type": "integer", "least": 0, "most": 5000},
+                       "kind": {"type": "text", "choices": ["drug", "device"]}}),
+            ),
+            _ => (
+                json!({"several": "admitted"}),
+                json!({"admitted": day, "discharged": day}),
+            ),
+        };
+        let kind = if *name == "calls" { "phone" } else { "email" };
+        let table = json!({
+            "data": format!("ada/{name}"), "budget": "privacy", "person": {"column": "person", "kind": kind},
+            "rows": rows, "columns": columns,
+        });
+        DescribedTable {
+            name: (*name).into(),
+            document: format!("trial.{name}"),
+            owner: "m".into(),
+            time: None,
+            is_allowed: true,
+            table: serde_json::from_value(table).unwrap(),
+            versions: Vec::new(),
+        }
+    };
+    AvailableTables {
+        all: names.iter().map(described).collect(),
+        rho_budgets: (language == Language::People2)
+            .then(|| "privacy".to_owned())
+            .into_iter()
+            .collect(),
+    }
 }

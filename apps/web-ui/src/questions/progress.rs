@@ -11,9 +11,11 @@ use workflows::{TextKind, answers::explain_start_failure};
 
 use super::{
     analysis::{Analysis, plain},
+    analysis_view::terms,
     ask_url,
     catalog::ApprovedAnalysis,
     question_url,
+    stages::Stage,
 };
 use crate::{
     context::{ContractContext, PageContext, PartContext},
@@ -28,14 +30,22 @@ use crate::{
 /// Seconds within which a running clean room normally picks up a question.
 const EXPECTED_PICKUP_SECONDS: i64 = 60;
 
-/// A question as shown in a list, with its sentence and status.
+/// A question as shown in a list, with its heading and status.
 pub(super) struct QuestionRow {
-    pub(super) sentence: Safe<String>,
+    pub(super) heading: Safe<String>,
     /// URL of the question's page, or of its answer if it has one.
     pub(super) address: String,
     /// The question's status, as HTML.
     pub(super) state: Safe<String>,
     pub(super) time: Option<i64>,
+}
+
+/// Returns the analysis's title, followed by the question's parameter values.
+fn heading(question: &Question, analysis: Option<&Analysis>) -> RichText {
+    match analysis {
+        Some(analysis) => analysis.heading(&question.analysis, &question.parameters),
+        None => RichText::from_name(&analysis_with_values(question)),
+    }
 }
 
 /// Renders the analysis as a sentence with the question's parameter values filled in.
@@ -63,12 +73,15 @@ impl QuestionRow {
         approved: &[ApprovedAnalysis],
         results: &[CleanRoomResult],
         terms: &ResultTerms,
+        is_replaced: bool,
     ) -> Self {
         let analysis = approved.iter().find(|entry| entry.document == question.analysis);
         let result = results.iter().find(|result| result.id == question.id);
         let state = match (question.state, result) {
+            (QuestionState::Answered, _) if is_replaced => "Deleted with the contract".into(),
             (QuestionState::Answered, Some(result)) => review_status(view, result, terms),
             (QuestionState::Answered, None) => "Answered".into(),
+            (QuestionState::Asked | QuestionState::Begun, _) if is_replaced => "Ended with the contract".into(),
             (QuestionState::Asked, _) if is_late(question) => "<b>Waiting for a clean room</b>".into(),
             (QuestionState::Asked, _) => "Submitted".into(),
             (QuestionState::Begun, _) => "In progress".into(),
@@ -76,10 +89,7 @@ impl QuestionRow {
             _ => r#"<b class="no">Timed out</b>"#.into(),
         };
         Self {
-            sentence: analysis.map_or_else(
-                || sentence(question, None).html(),
-                |entry| entry.analysis.summary(&question.parameters),
-            ),
+            heading: heading(question, analysis.map(|entry| &entry.analysis)).html(),
             address: question_url(view.contract, &question.id),
             state: Safe(state),
             time: parse(&question.time),
@@ -112,7 +122,7 @@ struct QuestionPage<'a> {
     contract: &'a str,
     /// URL of the contract page.
     back: String,
-    title: String,
+    heading: RichText,
     sentence: Safe<String>,
     asker: &'a str,
     time: Option<i64>,
@@ -127,6 +137,8 @@ struct QuestionProgress {
     is_late: bool,
     /// Whether withdrawn consent prevents the clean room from answering.
     is_blocked: bool,
+    /// Whether the contract was replaced while the question was open, so that it will not be answered.
+    has_ended: bool,
     begun: Option<i64>,
     failure: Option<String>,
     again: String,
@@ -135,8 +147,11 @@ struct QuestionProgress {
 impl QuestionProgress {
     async fn read(context: &PartContext, contract: &str, question: &Question) -> Result<Self> {
         let is_begun = question.state == QuestionState::Begun;
+        let is_open = is_begun || question.state == QuestionState::Asked;
+        let terms = terms(context.service(), contract).await?;
         Ok(Self {
             state: question.state,
+            has_ended: is_open && terms.is_some_and(|terms| terms.replaced_by.is_some()),
             is_late: is_late(question),
             is_blocked: is_begun && is_consent_withdrawn(context.service(), contract, question).await?,
             begun: question.begun.as_deref().and_then(parse),
@@ -185,13 +200,13 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
     }
     let approved = super::catalog::analyses(visit.service(), &contract).await?;
     let analysis = approved.iter().find(|entry| entry.document == question.analysis);
-    let words = analysis.map(|entry| entry.analysis.plain_sentence(&question.parameters));
+    let analysis = analysis.map(|entry| &entry.analysis);
     Ok(page(&QuestionPage {
         frame: visit.frame(Section::Contracts),
         contract: &contract,
         back: TextKind::Contract.address(&contract),
-        title: words.unwrap_or_else(|| question.analysis.clone()),
-        sentence: sentence(&question, analysis.map(|approved| &approved.analysis)).html(),
+        heading: heading(&question, analysis),
+        sentence: sentence(&question, analysis).html(),
         asker: visit.names.of(&question.by),
         time: parse(&question.time),
         progress: polling::part(
@@ -241,8 +256,10 @@ async fn find(context: &PartContext, contract: &str, id: &str) -> Result<Questio
 pub(crate) struct AnsweredQuestion {
     /// The analysis sentence with the question's parameter values filled in.
     pub(crate) sentence: RichText,
-    /// The sentence as plain text.
+    /// The analysis's title, or its ID if it has none.
     pub(crate) title: String,
+    /// The title, followed by the question's parameter values.
+    pub(crate) headline: RichText,
     /// The analysis ID with the parameter values.
     pub(crate) asked: String,
     pub(crate) asker: String,
@@ -269,10 +286,14 @@ pub(crate) async fn question_for_result(
     };
     let approved = approved?;
     let analysis = approved.iter().find(|entry| entry.document == question.analysis);
-    let words = analysis.map(|entry| entry.analysis.plain_sentence(&question.parameters));
+    let analysis = analysis.map(|entry| &entry.analysis);
+    let title = analysis.map_or(question.analysis.as_str(), |analysis| {
+        analysis.title_or(&question.analysis)
+    });
     Ok(Some(AnsweredQuestion {
-        sentence: sentence(&question, analysis.map(|entry| &entry.analysis)),
-        title: words.unwrap_or_else(|| question.analysis.clone()),
+        sentence: sentence(&question, analysis),
+        title: title.to_owned(),
+        headline: heading(&question, analysis),
         asked: analysis_with_values(&question),
         asker: context.names.of(&question.by).to_owned(),
         time: parse(&question.time),
@@ -287,20 +308,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocked_question_is_not_shown_as_running() {
-        for is_blocked in [true, false] {
+    fn blocked_or_ended_question_is_not_shown_as_running() {
+        for (is_blocked, has_ended) in [(true, false), (false, false), (false, true)] {
             let progress = QuestionProgress {
                 state: QuestionState::Begun,
                 is_late: false,
                 is_blocked,
+                has_ended,
                 begun: None,
                 failure: None,
                 again: String::new(),
             };
             let html = progress.render().unwrap();
             assert_eq!(
-                (html.contains("is blocked"), html.contains("is calculating")),
-                (is_blocked, !is_blocked)
+                ["is blocked", "ended with the contract", "is calculating"].map(|words| html.contains(words)),
+                [is_blocked, has_ended, !is_blocked && !has_ended]
             );
         }
     }

@@ -1,14 +1,15 @@
-//! Inspects the source of a `people_1` analysis without fully parsing it, in order to inform its approvers.
+//! Inspects the source of an analysis without fully parsing it, in order to inform its approvers.
 //!
 //! Only the clean room parses the language. The results here cover every parameter value that an asker could choose, so
 //! they may include more than a particular question uses, but never less.
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tabular::Table;
 
-use super::RowLimits;
+use super::{notes::RowLimits, people_1::FUNNEL_NOTE};
 
 /// Maximum size of an analysis text, in bytes. The clean room applies the same limit (`language.py`).
 pub const MAX_TEXT_BYTES: usize = 256 << 10;
@@ -22,30 +23,49 @@ const LINE_ENDS: [char; 10] = [
     '\n', '\r', '\u{b}', '\u{c}', '\u{1c}', '\u{1d}', '\u{1e}', '\u{85}', '\u{2028}', '\u{2029}',
 ];
 
-/// The source text of a `people_1` analysis, with its parameter definitions.
+/// A language of the query engine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Language {
+    /// The language for privacy budgets in epsilon.
+    #[serde(rename = "people_1")]
+    People1,
+    /// The language for privacy budgets in rho.
+    #[serde(rename = "people_2")]
+    People2,
+}
+
+/// The source text of an analysis for the query engine, with its parameter definitions.
 #[derive(Debug, Clone, Copy)]
 pub struct AnalysisText<'a> {
+    language: Language,
     text: &'a str,
     parameters: Option<&'a Map<String, Value>>,
 }
 
 impl<'a> AnalysisText<'a> {
-    /// Wraps the `text` and `parameters` fields of an analysis.
+    /// Wraps the `language`, `text` and `parameters` fields of an analysis.
     #[must_use]
-    pub fn new(text: &'a str, parameters: &'a Map<String, Value>) -> Self {
+    pub fn new(language: Language, text: &'a str, parameters: &'a Map<String, Value>) -> Self {
         Self {
+            language,
             text,
             parameters: Some(parameters),
         }
     }
 
-    /// Extracts the analysis from a document's data. Returns `None` unless it is a `people_1` analysis.
+    /// Extracts the analysis from a document's data. Returns `None` unless it is in a [`Language`] of the query
+    /// engine.
     #[must_use]
     pub fn from_document(data: &'a Value) -> Option<Self> {
         let analysis = data.get("analysis")?;
         let text = analysis.get("text")?.as_str()?;
         let parameters = analysis.get("parameters").and_then(Value::as_object);
-        (analysis.get("language")? == "people_1").then_some(Self { text, parameters })
+        let language = Language::deserialize(analysis.get("language")?).ok()?;
+        Some(Self {
+            language,
+            text,
+            parameters,
+        })
     }
 
     /// Checks the size of the analysis text and the number of parameter references in it.
@@ -84,7 +104,27 @@ impl<'a> AnalysisText<'a> {
     /// Returns whether the analysis computes a sum for any choice of parameter values.
     #[must_use]
     pub fn has_sum(self) -> bool {
-        self.lines_starting_with("sum").next().is_some()
+        self.sum_lines().next().is_some()
+    }
+
+    /// Says what a funnel counts, if the analysis can be a funnel and its language leaves that unsaid.
+    #[must_use]
+    pub fn funnel_note(self) -> Option<&'static str> {
+        let is_funnel = self.lines_starting_with("then").next().is_some();
+        (is_funnel && self.language == Language::People1).then_some(FUNNEL_NOTE)
+    }
+
+    /// Splits the text into the part before a line, that line, and the part after it. Lines are numbered from 1, as in
+    /// the clean room's refusals.
+    #[must_use]
+    pub fn around_line(self, number: usize) -> [&'a str; 3] {
+        let mut rest = self.text;
+        for _ in 1..number.min(self.text.len() + 1) {
+            rest = split_first_line(rest).1;
+        }
+        let before = self.text.strip_suffix(rest).unwrap_or_default();
+        let (line, after) = split_first_line(rest);
+        [before.trim_end_matches(LINE_ENDS), line, after]
     }
 
     /// Returns every word that could be a table name, for any choice of parameter values.
@@ -104,12 +144,40 @@ impl<'a> AnalysisText<'a> {
 
     /// Returns the row limits that can bias an answer. `table` looks up a table description by name.
     pub fn row_cuts<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowLimits {
+        match self.language {
+            Language::People1 => self.row_cuts_of_people_1(table),
+            Language::People2 => self.row_cuts_of_people_2(table),
+        }
+    }
+
+    /// A subset can stand for any of the tables, so in a text with subsets a column counts for every table that has
+    /// a column of that name.
+    fn row_cuts_of_people_2<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowLimits {
+        let mut cuts = RowLimits::default();
+        let words = self.possible_words(self.sum_lines().chain(self.lines_starting_with("by")));
+        let columns: Vec<(&str, &str)> = words.iter().filter_map(|word| word.split_once('.')).collect();
+        let has_subsets = self.possible_words(self.lines()).contains("is");
+        for name in self.possible_tables() {
+            let Some(described) = table(name) else {
+                continue;
+            };
+            cuts.add_limit(name, described);
+            for (_, column_name) in columns.iter().filter(|(source, _)| has_subsets || *source == name) {
+                if let Some(column) = described.columns.get(*column_name) {
+                    cuts.add_bounds(&format!("{name}.{column_name}"), column);
+                }
+            }
+        }
+        cuts
+    }
+
+    fn row_cuts_of_people_1<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowLimits {
         let mut cuts = RowLimits::default();
         let column = |word: &str| {
             let (name, column) = word.split_once('.')?;
             table(name)?.columns.get(column)
         };
-        let value_lines = self.lines_starting_with("sum").chain(self.lines_starting_with("by"));
+        let value_lines = self.sum_lines().chain(self.lines_starting_with("by"));
         for word in self.possible_words(value_lines) {
             if let Some(column) = column(word) {
                 cuts.add_bounds(word, column);
@@ -129,6 +197,10 @@ impl<'a> AnalysisText<'a> {
             }
         }
         cuts
+    }
+
+    fn sum_lines(self) -> impl Iterator<Item = &'a str> {
+        self.lines_starting_with("sum").chain(self.lines_starting_with("mean"))
     }
 
     /// Returns the lines that start with `keyword` for at least one choice of parameter values.
@@ -174,8 +246,23 @@ impl<'a> AnalysisText<'a> {
     }
 }
 
+/// Returns the first line and the text after its line break.
+fn split_first_line(text: &str) -> (&str, &str) {
+    let (line, rest) = text.split_once(LINE_ENDS).unwrap_or((text, ""));
+    let is_crlf = text.get(line.len()..).is_some_and(|end| end.starts_with("\r\n"));
+    (
+        line,
+        if is_crlf {
+            rest.strip_prefix('\n').unwrap_or(rest)
+        } else {
+            rest
+        },
+    )
+}
+
+/// Splits a line into words. `people_2` allows a comma after a word, as in `count claims, up to 5`.
 fn words(line: &str) -> impl Iterator<Item = &str> {
-    line.split(is_space).filter(|word| !word.is_empty())
+    line.split(|c| is_space(c) || c == ',').filter(|word| !word.is_empty())
 }
 
 /// Returns whether the clean room treats `c` as a word separator, matching Python's `str.split`.
@@ -200,7 +287,11 @@ mod tests {
             "maybe": choices(&["with", " "]),
             "word": choices(&["summer", "a sum"]),
         });
-        read(AnalysisText::new(text, parameters.as_object().unwrap()))
+        read(AnalysisText::new(
+            Language::People1,
+            text,
+            parameters.as_object().unwrap(),
+        ))
     }
 
     #[test]
@@ -249,10 +340,51 @@ mod tests {
     }
 
     #[test]
+    fn people_2_limits_cover_subsets_and_words_before_commas() {
+        let claims = json!({
+            "data": "birch/claims", "budget": "privacy", "person": {"column": "email", "kind": "email"},
+            "rows": "several", "mostRows": 30,
+            "columns": {"amount": {"type": "integer", "least": 0, "most": 1000, "clamp": true}},
+        });
+        let claims: Table = serde_json::from_value(claims).unwrap();
+        let limit = json!({"rowLimits": {"claims": 30}});
+        let both = json!({"rowBounds": {"claims.amount": {"least": 0, "most": 1000}}, "rowLimits": {"claims": 30}});
+        for (text, expected) in [
+            ("people in a\ncount claims, up to 5", &limit),
+            ("people in a and claims\nsum a.amount 0 to 5", &limit),
+            (
+                "all is claims\npeople in all\nmean each all.amount 0 to 9, up to 2",
+                &both,
+            ),
+        ] {
+            let data = json!({"analysis": {"language": "people_2", "text": text}});
+            let source = AnalysisText::from_document(&data).unwrap();
+            assert_eq!(
+                json!(source.row_cuts(|name| (name == "claims").then_some(&claims))),
+                *expected,
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn lines_are_numbered_as_in_the_clean_room() {
+        let around = |number| with_text("a\r\n\nb\u{2028}c\rd", |text| text.around_line(number).join("|"));
+        assert_eq!(around(1), "|a|\nb\u{2028}c\rd");
+        assert_eq!(around(3), "a|b|c\rd");
+        assert_eq!(around(5), "a\r\n\nb\u{2028}c|d|");
+        assert_eq!(around(usize::MAX), "a\r\n\nb\u{2028}c\rd||");
+    }
+
+    #[test]
     fn question_tables_depend_only_on_chosen_values() {
         let values = json!({"line": "by first sales.day"});
         let parameters = json!({"line": {"type": "text", "choices": ["by claims", "by first sales.day"]}});
-        let text = AnalysisText::new("people in patients\n$line", parameters.as_object().unwrap());
+        let text = AnalysisText::new(
+            Language::People1,
+            "people in patients\n$line",
+            parameters.as_object().unwrap(),
+        );
         let names = text.tables_of_question(values.as_object().unwrap());
         assert_eq!(
             ["patients", "sales", "claims"].map(|name| names.contains(name)),

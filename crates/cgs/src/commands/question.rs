@@ -85,6 +85,8 @@ async fn list(contract: &str, limit: Option<u16>, session: &Session, context: &C
     };
     questions.sort_by(|question, other| other.time.cmp(&question.time));
     let people = MemberDirectory::new(session.members().await?);
+    let analyses = questions.iter().map(|question| question.analysis.as_str());
+    let titles = user_document::titles(analyses, session, context).await;
     context.show(&questions, || {
         let rows = questions.iter().map(|question| {
             [
@@ -93,11 +95,12 @@ async fn list(contract: &str, limit: Option<u16>, session: &Session, context: &C
                 workflows::format_moment(&question.time),
                 people.name(&question.by).to_owned(),
                 format_question(question),
+                titles.get(&question.analysis).cloned().unwrap_or_default(),
             ]
         });
         let none = format!("no questions have been asked yet. To ask one, run: cgs ask {contract} ANALYSIS NAME=VALUE");
         Table::list(
-            ["QUESTION", "STATE", "ASKED", "BY", "ANALYSIS"],
+            ["QUESTION", "STATE", "ASKED", "BY", "ANALYSIS", "TITLE"],
             rows,
             &context.complete(&none),
         )
@@ -119,6 +122,13 @@ pub(crate) fn format_question(question: &Question) -> String {
         other => format!(" {name}={other}"),
     });
     one_line(&(question.analysis.clone() + &values.collect::<String>())).into_owned()
+}
+
+/// Returns an analysis's title for appending to its ID, or an empty string if it has none.
+fn quoted_title(analysis: &UserDocument) -> String {
+    workflows::title(&analysis.data)
+        .map(|title| format!(" ({title:?})"))
+        .unwrap_or_default()
 }
 
 pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
@@ -145,7 +155,7 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
             };
             let charge = budget_charges(contract, &document, session).await?;
             if args.wait {
-                context.remark(&format_submission(&question, is_new, &charge));
+                context.remark(&format_submission(&question, &document, is_new, &charge));
                 return wait(contract, question, session, context).await;
             }
             let mut value = json!(question);
@@ -153,7 +163,7 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
                 members.insert("charges".into(), json!(charge));
             }
             context.show(&value, || {
-                let said = format_submission(&question, is_new, &charge);
+                let said = format_submission(&question, &document, is_new, &charge);
                 context.complete(&format!("{said}\nnext: {}", follow_up(contract, &question)))
             })
         })
@@ -170,6 +180,11 @@ async fn fetch_analysis(contract: &str, named: &str, session: &Session) -> Resul
             // typed.
             found.map_err(|other| if is_unknown(&other) { why } else { other })
         }
+        // An analysis that was carried over from a previous version of the contract has this contract's prefix.
+        Ok(other) if other.contract_id != contract => Ok(session
+            .user_document(&format!("{contract}.{named}"))
+            .await
+            .unwrap_or(other)),
         found => found,
     };
     let found = match found {
@@ -205,7 +220,8 @@ async fn approved_analyses(contract: &str, session: &Session) -> String {
     let analyses = documents
         .iter()
         .filter(|document| document.data.get("analysis").is_some());
-    let ids: Vec<_> = analyses.map(|document| one_line(&document.id)).collect();
+    let describe = |document: &UserDocument| format!("{}{}", one_line(&document.id), quoted_title(document));
+    let ids: Vec<_> = analyses.map(describe).collect();
     if ids.is_empty() {
         return format!(
             ". Only approved analyses can be run, and {contract} has none yet. See \"Run private queries\" in the \
@@ -331,15 +347,15 @@ async fn budget_charges(contract: &str, document: &UserDocument, session: &Sessi
 }
 
 /// Formats the confirmation for a submitted or previously asked question, including its cost.
-fn format_submission(question: &Question, is_new: bool, charge: &[Value]) -> String {
+fn format_submission(question: &Question, analysis: &UserDocument, is_new: bool, charge: &[Value]) -> String {
     let Question { id, state, .. } = question;
+    let asked = format_question(question) + &quoted_title(analysis);
     let mut text = if is_new {
-        format!("submitted question {id}: {}", format_question(question))
+        format!("submitted question {id}: {asked}")
     } else {
         format!(
-            "question {id} was already asked (state: {state:?}): {}\nNothing was charged. Use --again to request a \
-             new answer",
-            format_question(question)
+            "question {id} was already asked (state: {state:?}): {asked}\nNothing was charged. Use --again to request \
+             a new answer"
         )
     };
     for charge in charge.iter().filter(|_| is_new) {

@@ -1,8 +1,12 @@
 //! `cgs user-document`: documents with their own approvers.
 
-use std::{collections::BTreeMap, num::NonZeroUsize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroUsize,
+};
 
 use client::{Approver, ApproverKind, ChangeKind, ClientError, ContractState, UserBallot, UserDocument, UserProposal};
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use workflows::{
     CurrentText, DraftDetails, TextKind,
@@ -23,10 +27,16 @@ use crate::{
     },
 };
 
+/// Maximum number of documents that a list fetches for their titles, and how many it fetches at the same time.
+const MAX_TITLES: usize = 200;
+const MAX_CONCURRENT_TITLES: usize = 8;
+
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum UserDocumentCommand {
     /// List user documents, most recently changed first
+    ///
+    /// Titles are shown for the first 200 documents.
     ///
     ///   cgs user-document list
     ///   cgs user-document list --label type:dataset --label owner:ada
@@ -269,6 +279,28 @@ pub(crate) async fn accepted(contract: &str, session: &Session) -> Result<Vec<Us
     Ok(accepted)
 }
 
+/// Fetches the titles of the first user documents in `ids`, by ID. A document that has no title or cannot be read is
+/// left out. JSON output does not include titles, so none are fetched for it.
+pub(crate) async fn titles<'a>(
+    ids: impl Iterator<Item = &'a str>,
+    session: &Session,
+    context: &Context,
+) -> BTreeMap<String, String> {
+    let mut titles = BTreeMap::new();
+    if context.output.is_json() {
+        return titles;
+    }
+    let mut seen = BTreeSet::new();
+    let ids: Vec<&str> = ids.filter(|id| seen.insert(*id)).take(MAX_TITLES).collect();
+    for some in ids.chunks(MAX_CONCURRENT_TITLES) {
+        let documents = join_all(some.iter().map(|id| session.user_document(id))).await;
+        for document in documents.into_iter().flatten() {
+            titles.extend(workflows::title(&document.data).map(|title| (document.id.clone(), title.to_owned())));
+        }
+    }
+    titles
+}
+
 /// Parses approvers, each given as a member's name or ID, or as `user:ID`.
 async fn approvers(named: &[String], session: &Session) -> Result<Vec<Approver>> {
     let people = MemberDirectory::new(session.members().await?);
@@ -318,7 +350,8 @@ async fn show_signed(now: &CurrentText, session: &Session, context: &Context) ->
     if !context.output.is_json() {
         let CurrentText { id, contract, data, .. } = now;
         let contract = contract.as_deref().unwrap_or_default();
-        let mut text = format!("you are voting on {id}, which belongs to {contract}");
+        let title = now.title().map(|title| format!(" ({title:?})")).unwrap_or_default();
+        let mut text = format!("you are voting on {id}{title}, which belongs to {contract}");
         if context.verbose {
             text += &indent_continuation_lines(&format!(":\n{}", files::display_or_location(None, data)), 2);
         }
@@ -366,6 +399,7 @@ async fn list(labels: &[String], limit: Option<NonZeroUsize>, session: &Session,
     found.truncate(limit.map_or(usize::MAX, NonZeroUsize::get));
     let with_change = |(id, labels): &(String, _)| dates.with_change(&json!({ "id": id, "labels": labels }), id);
     let value: Vec<Value> = found.iter().map(with_change).collect();
+    let titles = titles(found.iter().map(|(id, _)| id.as_str()), session, context).await;
     context.show(&value, || {
         if found.is_empty() {
             return context.complete(
@@ -373,7 +407,7 @@ async fn list(labels: &[String], limit: Option<NonZeroUsize>, session: &Session,
                  FILE",
             );
         }
-        let mut table = Table::new(["DOCUMENT", "CHANGED", "LABELS"]);
+        let mut table = Table::new(["DOCUMENT", "CHANGED", "LABELS", "TITLE"]);
         for (id, labels) in &found {
             let text = |(name, value): (&String, &Value)| {
                 format!(
@@ -385,6 +419,7 @@ async fn list(labels: &[String], limit: Option<NonZeroUsize>, session: &Session,
                 id.clone(),
                 dates.format_time(id),
                 labels.iter().map(text).collect::<Vec<_>>().join(" "),
+                titles.get(id).cloned().unwrap_or_default(),
             ]);
         }
         table.to_string()
@@ -403,6 +438,9 @@ fn describe(
     let Some(document) = &now.user_document else {
         return String::new();
     };
+    if let Some(title) = now.title() {
+        table.pair("title", title);
+    }
     for (name, value) in document.labels.iter().flatten() {
         table.pair(&format!("label {name}"), value);
     }

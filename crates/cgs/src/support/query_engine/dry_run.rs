@@ -11,7 +11,7 @@ use std::{
 use serde_json::Value;
 use web_ui::{AnalysisDryRun, AnalysisDryRunError};
 
-use super::{KillOnDrop, POLL_INTERVAL, QueryEngine, VERSIONS_SCRIPT};
+use super::{KillOnDrop, LIBRARIES, POLL_INTERVAL, QueryEngine, VERSIONS_SCRIPT, pinned_versions};
 
 /// Timeout for a test run, which processes only a few synthetic rows.
 const TEST_RUN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -90,9 +90,19 @@ fn with_any_python() -> Result<QueryEngine, String> {
 /// Sets up the engine, provided that its libraries are installed on this machine.
 fn find_installed() -> Result<QueryEngine, String> {
     let found = QueryEngine::find().map_err(|why| why.to_string())?;
-    let missing =
-        "The libraries needed to test an analysis are not installed. Run `cgs dev --answers` once to install them.";
-    found.ok_or_else(|| missing.to_owned())
+    found.ok_or_else(installation_advice)
+}
+
+/// Says how to install the engine's libraries, at the versions that [`QueryEngine::find`] accepts.
+fn installation_advice() -> String {
+    let pins = LIBRARIES.iter().zip(pinned_versions());
+    let pins: Vec<String> = pins.map(|(library, version)| format!("{library}=={version}")).collect();
+    format!(
+        "The preview needs two Python packages on the machine that runs this web UI. Run `python3 -m pip install {}` \
+         there and reload this page. If pip refuses to change the system's Python, install them in a virtual \
+         environment, activate it, and restart the web UI.",
+        pins.join(" ")
+    )
 }
 
 fn run(answers: &QueryEngine, command: &str, request: &Value, timeout: Duration) -> Result<Value, AnalysisDryRunError> {
@@ -151,4 +161,22 @@ fn read(stream: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
         let _ = stream.take(MAX_OUTPUT_BYTES).read_to_end(&mut text);
         text
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::REQUIREMENTS, *};
+
+    #[test]
+    fn advice_installs_the_pinned_versions() {
+        let advice = installation_advice();
+        let command = advice.split('`').nth(1).unwrap();
+        let pins: Vec<&str> = command
+            .strip_prefix("python3 -m pip install ")
+            .unwrap()
+            .split(' ')
+            .collect();
+        let is_pinned = |pin: &&str| REQUIREMENTS.split_whitespace().any(|word| word == *pin);
+        assert!(pins.len() == 2 && pins.iter().all(is_pinned), "{advice}");
+    }
 }
