@@ -105,9 +105,12 @@ def audit(trial: tools.Trial, directory: Path) -> None:
     tools.run([tools.CGS, "member", "rehearse"], directory, trial.settings)
     node = Path(trial.about["profiles"]).parent / "node"
     certificate = node / "service_cert.pem"
-    tools.run(["node", tools.REPOSITORY / "tools/audit/recompute.mjs", node / "ledger"], directory)
+    recomputed = tools.run(["node", tools.REPOSITORY / "tools/audit/recompute.mjs", node / "ledger"], directory)
+    assert "ballots on user documents: 1 signed, 0 unsigned" in recomputed
     report: list[str | Path] = [tools.CGS, "audit", "report", node / "ledger", "--service-cert", certificate]
-    tools.run([*report, "--output", "json"], directory)
+    audited = tools.run([*report, "--output", "json"], directory)
+    assert "approved document “people” with a signed ballot" in audited
+    assert '"unit": "rho"' in audited
 
 
 def test_a_question_counts_once_although_answers_and_a_program_are_lost(

@@ -4,6 +4,7 @@ import { Charges } from "./charges.mjs";
 import { isDecidedAgain } from "./repeated-decisions.mjs";
 import { checkConsent } from "./consent.mjs";
 import { recompute } from "./decisions.mjs";
+import { checkDocumentBallots } from "./document-ballots.mjs";
 import { flagEarlierRules } from "./earlier-rules.mjs";
 import { checkKeyChange, isKeyChange } from "./key-changes.mjs";
 import { readLedger } from "./ledger.mjs";
@@ -73,12 +74,13 @@ export class Audit {
         this.#checkUndecided(entry);
       }
     }
+    // This applies to every kind of transaction, so that a forged approval cannot hide in another step.
+    this.#runCheck(checkDocumentBallots, entry);
     this.#last = { seqno: entry.seqno, id: idOf(entry) };
     this.#state.apply(entry.seqno, entry.tables);
     this.#tree?.append(entry.leaf());
   }
 
-  // A record that no service writes can stop a check: the transaction is reported, and the next ones are checked.
   #checkUndecided(entry) {
     const outside = (...given) => this.#outside.check(...given);
     const charges = (...given) => this.#charges.check(...given);
@@ -87,11 +89,16 @@ export class Audit {
     const earlierRules = (...given) => flagEarlierRules(...given, this.#evidence);
     const ofContracts = [charges, checkConsent, checkResults, checkQuestions, checkRemovals, checkSoftware, checkStatements];
     for (const check of [outside, ...ofContracts, checkOwnerAccess, evidence, trustedHosts, earlierRules]) {
-      try {
-        check(entry, this.#state, this.#report);
-      } catch (error) {
-        this.#report.difference(entry, undefined, "records of the transaction", "such as the service writes", error.message);
-      }
+      this.#runCheck(check, entry);
+    }
+  }
+
+  // A record that no service writes can stop a check: the transaction is reported, and the next ones are checked.
+  #runCheck(check, entry) {
+    try {
+      check(entry, this.#state, this.#report);
+    } catch (error) {
+      this.#report.difference(entry, undefined, "records of the transaction", "such as the service writes", error.message);
     }
   }
 

@@ -9,8 +9,8 @@ import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
 import { decides } from "./resumes.mjs";
-import { ACCEPTED_USER_DOCUMENTS, BUDGETS, CHARGES, CONTRACT_TERMS, MEMBERS_INFO, NEXT_POLICIES } from "./tables.mjs";
-import { binaryOf, jsonOf, textOf } from "./state.mjs";
+import { ACCEPTED_USER_DOCUMENTS, BUDGETS, CHARGES, CONTRACT_TERMS, FORMAT, MEMBERS_INFO, NEXT_POLICIES } from "./tables.mjs";
+import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
 
 // Followed by the id of the contract.
 export const POLICIES = "public:ccf.gov.policies.cleanroom-";
@@ -64,6 +64,9 @@ export class Charges {
       if (budget.onlyApproved && record.analysis === undefined) {
         return `budget ${name} was charged without an approved analysis`;
       }
+      if (hasChangedUnit(contract, budget, state)) {
+        return `budget ${name} has another unit than in a contract that ${contract} replaced`;
+      }
       const key = sumKey(contract, name);
       const sum = this.#sumBefore(contract, name, state) + exact;
       this.#sums.set(key, sum);
@@ -89,7 +92,8 @@ export class Charges {
         const spent = this.#sumBefore(contract, budget.name, state);
         const left = spent > agreed ? 0n : agreed - spent;
         const charges = this.#counts.get(sumKey(contract, budget.name)) ?? 0;
-        return { contract, name: budget.name, agreed: shown(agreed), spent: shown(spent), left: shown(left), charges };
+        const amounts = { agreed: shown(agreed), spent: shown(spent), left: shown(left) };
+        return { contract, name: budget.name, unit: budget.unit ?? undefined, ...amounts, charges };
       });
     });
   }
@@ -128,6 +132,21 @@ export function lineageOf(contract, state) {
     id = jsonOf(state.get(CONTRACT_TERMS, binaryOf(id)))?.terms?.replaces ?? undefined;
   }
   return ids;
+}
+
+// Spending carries over by name, so a budget must have the same unit in every version of its contract.
+function hasChangedUnit(contract, { name, unit }, state) {
+  const budgetsOf = (id) => jsonOf(state.get(CONTRACT_TERMS, binaryOf(id)))?.terms?.budgets ?? [];
+  const versions = lineageOf(contract, state).flatMap(budgetsOf);
+  return versions.some((other) => other.name === name && (other.unit ?? null) !== (unit ?? null));
+}
+
+// people_1 charges epsilon, and people_2 charges rho. Before format level 2, the service had no rule for people_2.
+function suitsUnit(language, { unit }, state) {
+  if (language === "people_2") {
+    return unit === "rho" || (jsonOf(state.get(FORMAT, ONLY)) ?? 1) < 2;
+  }
+  return language !== "people_1" || (unit ?? null) === null;
 }
 
 // A policy can limit the age of evidence, for each kind of evidence by another claim. A record has the date, and not the kind,
@@ -181,6 +200,10 @@ function faultOfRun(contract, record, { terms, formerParties }, state) {
   const now = (id) => formerParties?.[id] ?? id;
   const accepted = membersWhoAccepted(document).map(now);
   const budgets = terms?.budgets?.filter(({ name }) => name in record.amounts) ?? [];
+  const unsuitable = budgets.find((budget) => !suitsUnit(analysis.language, budget, state));
+  if (unsuitable !== undefined) {
+    return `an analysis in ${analysis.language} cannot charge the unit of budget ${unsuitable.name}`;
+  }
   const everybody = terms?.parties ?? membersWhoDecide(state);
   // The rules of earlier releases know no owners, and leave them as they were when a party goes on under a new id.
   const asked = (budgets.length > 0 ? budgets : [{}]).flatMap(({ owners }) => owners?.map(now) ?? everybody);

@@ -7,12 +7,9 @@ import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
 import { faultOfValues, membersWhoDecide } from "./charges.mjs";
-import { isSignedBy, parseRequest } from "./cose.mjs";
-import { memberNamed } from "./requests.mjs";
+import { isSignedPayload } from "./signed-payloads.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
-import {
-  ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, MEMBERS_CERTS, MEMBERS_INFO, QUESTIONS, RESULTS,
-} from "./tables.mjs";
+import { ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, MEMBERS_INFO, QUESTIONS, RESULTS } from "./tables.mjs";
 
 // What the program names as the cause of a question that was not begun, and so not charged.
 const CAUSES = [
@@ -94,19 +91,8 @@ function faultOfAsking({ contract, id }, question, state) {
     return `member ${by} may not ask`;
   }
   const asked = { contractId: contract, questionId: id, analysis, digest, parameters };
-  return isSigned(request, by, asked, state) ? undefined : `it is not signed by member ${by}`;
-}
-
-function isSigned(base64, member, asked, state) {
-  const certificate = state.get(MEMBERS_CERTS, binaryOf(member));
-  try {
-    const request = parseRequest(Buffer.from(base64, "base64"));
-    const isQuestion = memberNamed(state, request.memberId) === member && request.type === "result_question";
-    const isSame = isDeepStrictEqual(JSON.parse(request.payload), asked);
-    return isQuestion && isSame && isSignedBy(request, textOf(certificate));
-  } catch {
-    return false;
-  }
+  const isSigned = isSignedPayload(request, { member: by, type: "result_question", payload: asked }, state);
+  return isSigned ? undefined : `it is not signed by member ${by}`;
 }
 
 function faultOfCharge(charge, question) {

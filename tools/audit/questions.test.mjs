@@ -6,8 +6,8 @@ import { test } from "node:test";
 
 import { Charges } from "./charges.mjs";
 import { checkQuestions } from "./questions.mjs";
-import { State, binaryOf } from "./state.mjs";
-import { ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, QUESTIONS, RESULTS } from "./tables.mjs";
+import { ONLY, State, binaryOf } from "./state.mjs";
+import { ACCEPTED_USER_DOCUMENTS, BUDGETS, CHARGES, CONTRACT_TERMS, FORMAT, QUESTIONS, RESULTS } from "./tables.mjs";
 
 const ASKED = { state: "Asked", by: "birch", analysis: "stays", digest: "00", parameters: { youngest: 60 }, request: "", time: "2027-01-01T00:00:00Z" };
 const BEGUN = { ...ASKED, state: "Begun", begun: "2027-01-01T00:00:02Z" };
@@ -87,4 +87,30 @@ test("an analysis that names its askers runs for a question only, and until its 
   assert.equal(faultOf(run), "");
   assert.match(faultOf({ ...run, question: undefined }), /without a question/);
   assert.match(faultOf({ ...run, time: "2027-06-30T00:00:00Z" }), /had ended/);
+});
+
+test("each language charges its own unit, and a budget keeps its unit", () => {
+  const faultOf = (language, unit, previousUnit) => {
+    const data = { analysis: { language, text: "people", amounts: { privacy: 500 } } };
+    const votes = { approvers: [{ approverId: "birch", approverIdType: "member" }], finalVotes: [{ approverId: "birch", ballot: "accepted" }] };
+    const termsOf = (unit) => ({ parties: ["birch"], budgets: [{ name: "privacy", most: 500, unit }] });
+    const state = new State();
+    state.apply(1, tablesOf([
+      [FORMAT, ONLY, 2],
+      [CONTRACT_TERMS, "first", { terms: termsOf(previousUnit) }],
+      [CONTRACT_TERMS, "second", { terms: { replaces: "first" } }],
+      [CONTRACT_TERMS, "trial", { terms: { ...termsOf(unit), replaces: "second" } }],
+      [ACCEPTED_USER_DOCUMENTS, "stays", { contractId: "trial", data, ...votes }],
+    ]));
+    const digest = createHash("sha256").update(JSON.stringify(data)).digest("hex");
+    const run = charge({ ...CHARGE, digest, parameters: {}, left: { privacy: 0 } });
+    const total = [BUDGETS, '\0\0\0\x05trial["budget","privacy"]', { spent: 500 }];
+    const faults = [];
+    new Charges().check({ tables: tablesOf([run, total]) }, state, { difference: (...difference) => faults.push(difference.at(-1)) });
+    return faults.join();
+  };
+  assert.equal(faultOf("people_2", "rho", "rho") + faultOf("people_1") + faultOf("sql", "rho", "rho"), "");
+  assert.match(faultOf("people_1", "rho", "rho"), /people_1 cannot charge the unit/);
+  assert.match(faultOf("people_2"), /people_2 cannot charge the unit/);
+  assert.match(faultOf("people_2", "rho"), /has another unit/);
 });

@@ -12,6 +12,8 @@ export class Report {
   // The last transaction that a member has signed by acknowledging a Merkle root.
   signedByMembers = 0;
   budgets = [];
+  // The number of ballots on user documents, with and without a signature.
+  documentBallots = { signed: 0, unsigned: 0 };
   trustedHosts = [];
   // What the files of `--evidence` have proven, if that was asked for.
   evidence;
@@ -90,6 +92,7 @@ export class Report {
       takenFromTheLedger: this.taken,
       signedByMembers: this.signedByMembers,
       budgets: this.budgets,
+      documentBallots: this.documentBallots,
       ownerAccess: this.ownerAccess(),
       trustedHosts: this.trustedHosts,
       evidence: this.evidence,
@@ -116,6 +119,7 @@ export class Report {
       `members have signed transactions 1 to ${this.signedByMembers}; only the service vouches for the rest`,
       ...describeProtection(this.protection, this.caveats),
       ...this.trustedHosts.map(describeTrustedHost),
+      ...describeDocumentBallots(this.documentBallots),
       ...this.budgets.map(describeBudget),
       ...this.ownerAccess().map(describeAccess),
       ...(this.evidence === undefined ? [] : describeEvidence(this.evidence)),
@@ -150,8 +154,18 @@ function quoted(text) {
   return JSON.stringify(text).replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (hidden) => `\\u{${hidden.codePointAt(0).toString(16)}}`);
 }
 
-function describeBudget({ contract, name, agreed, spent, left, charges }) {
-  return `  budget ${name} of ${contract}: ${spent} of ${agreed} spent, ${left} left, by ${charges} charges`;
+function describeDocumentBallots({ signed, unsigned }) {
+  return signed + unsigned === 0 ? [] : [`  ballots on user documents: ${signed} signed, ${unsigned} unsigned`];
+}
+
+function describeBudget({ contract, name, unit, agreed, spent, left, charges }) {
+  const total = unit === undefined ? readable(agreed) : `${unit} ${readable(agreed)}`;
+  return `  budget ${name} of ${contract}: ${readable(spent)} of ${total} spent, ${readable(left)} left, by ${charges} charges`;
+}
+
+// Many countries write eight thousand as 8.000, so an amount of at least 1 never has exactly three decimal places.
+function readable(amount) {
+  return amount.replace(/\.?0+$/, "").replace(/^[1-9]\d*\.\d{3}$/, "$&0");
 }
 
 /** @param {{ contract: string, grant: string, access: string, count: number, first: string, last: string }} summary */

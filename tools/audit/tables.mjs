@@ -38,6 +38,11 @@ export const EXECUTION_STATUS = "public:contracts_execution_status";
 export const DELETED_SECRETS = "public:cgs.deleted_secrets";
 export const DOCUMENTS = "public:documents";
 export const USER_DOCUMENTS = "public:user_documents";
+export const USER_PROPOSALS = "public:user_proposals";
+export const USER_PROPOSALS_INFO = "public:user_proposals_info";
+
+// Written by the primary node.
+export const FORMAT = "public:cgs.format";
 
 // Written by the first transaction only.
 export const APPLICATION = "public:cgs.application";

@@ -13,7 +13,7 @@ use application::{CHARGES, QUESTIONS, RELEASES, RESULT_STEPS};
 use governance::proposals::{ProposalInfo, ProposalState};
 use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::{entry::Entry, tables};
-use protocol::tables::EXECUTION_CONSENT;
+use protocol::{JsonFields as _, tables::EXECUTION_CONSENT};
 use serde_json::Value;
 
 use crate::{
@@ -110,8 +110,8 @@ impl<'a> FactCollector<'a> {
         self.people.record_transaction(base, entry, scope, members);
         let at = entry.tx_id;
         for (document, record) in table_writes(entry, ANALYSES) {
-            if record.as_ref().is_some_and(|record| scope.has(&contract_of(record))) {
-                self.record_accepted_document(at, &utf8(document));
+            if let Some(record) = record.as_ref().filter(|record| scope.has(&contract_of(record))) {
+                self.record_accepted_document(at, &utf8(document), &json(record), members);
             }
         }
         for (contract, record) in table_writes(entry, CHARGES) {
@@ -198,18 +198,22 @@ impl<'a> FactCollector<'a> {
         self.people.record_signed_request(member, at, members);
     }
 
-    fn record_accepted_document(&mut self, at: TxId, document: &str) {
-        let text = format!(
-            "the approvals of user document {} were authenticated by TLS and are not signatures, so only the service \
-             vouches for them",
-            quoted(document)
-        );
-        self.decided.add(TableFinding::new(
-            ChecklistAnswer::NotShown,
-            text,
-            USER_DOCUMENTS_TABLE_ARG,
-            at,
-        ));
+    fn record_accepted_document(&mut self, at: TxId, document: &str, record: &Value, members: &Members) {
+        let signers = record.list("signedBy").iter().filter_map(Value::as_str);
+        let signers: Vec<String> = signers.map(|member| members.display_name(member)).collect();
+        let document = quoted(document);
+        let (answer, text) = if !signers.is_empty() && signers.len() == record.list("finalVotes").len() {
+            let text = format!(
+                "the approval of user document {document} was signed by {}",
+                signers.join(", ")
+            );
+            (ChecklistAnswer::Shown, text)
+        } else {
+            let text = format!("user document {document} has unsigned approvals, for which only the service vouches");
+            (ChecklistAnswer::NotShown, text)
+        };
+        self.decided
+            .add(TableFinding::new(answer, text, USER_DOCUMENTS_TABLE_ARG, at));
     }
 
     fn record_charge(&mut self, at: TxId, record: &Value) {
@@ -394,8 +398,7 @@ fn question_findings(answered: TransactionTally, uncharged: TransactionTally) ->
         };
         let text = format!(
             "{} answered. Each was signed by the member that asked it, and used an analysis that the service had \
-             recorded as approved.{budgets} Approvals of analyses are authenticated by TLS and are not signatures, and \
-             the ledger does not show when the workload read the data",
+             recorded as approved.{budgets} The ledger does not show when the workload read the data",
             pluralise(answered.count, "question was", "questions were")
         );
         findings.add(TableFinding::for_tally(

@@ -123,7 +123,7 @@ mod tests {
             "End: The last day is 30 June 2027; the contract expires at midnight UTC, after which clean rooms no \
              longer receive keys.",
             "Release limits: 2 releases of secret “vitals” of “Ada Hospital (aaaaaaaaaaaa)”.",
-            "Budgets: “privacy”: 8.000; protects “Birch (bbbbbbbbbbbb)”; only approved analyses.",
+            "Budgets: “privacy”: 8; protects “Birch (bbbbbbbbbbbb)”; only approved analyses.",
             "moon: {\"full\":true}",
         ];
         assert_eq!(said, expected);

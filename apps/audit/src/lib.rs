@@ -28,6 +28,7 @@ mod checklist;
 mod checklist_answers;
 mod compare;
 mod decision;
+mod document_ballots;
 mod earlier_rules;
 mod entries;
 mod evidence;

@@ -82,6 +82,7 @@ impl TimelineEntry {
             Kind::Vote => "Vote",
             Kind::Withdrawal => "Withdrawal",
             Kind::Draft => "Draft",
+            Kind::DocumentVote => "Document vote",
             Kind::Consent => "Consent",
             Kind::Release => "Key release",
             Kind::Charge => "Charge",
@@ -326,6 +327,7 @@ mod tests {
             budgets: vec![Budget {
                 contract: "trial".into(),
                 name: "privacy".into(),
+                unit: None,
                 agreed: "9.000".into(),
                 spent: "3.345".into(),
                 left: "5.655".into(),

@@ -4,6 +4,7 @@
 use application::{
     software::CURRENT,
     terms::{BUDGETS, CONFIRMATIONS, RECOVERIES, SIGNED_TIME},
+    user_proposals,
 };
 use bytes::Bytes;
 use governance::{
@@ -38,8 +39,14 @@ pub(crate) struct AuditScope<'a>(pub(crate) Option<&'a str>);
 /// replace it.
 const LINEAGE_TABLES: [&str; 2] = [EXECUTION, CURRENT];
 
-/// Tables needed to check key releases against a contract's terms.
-const TERMS_TABLES: [&str; 4] = [BUDGETS, SIGNED_TIME, RECOVERIES, CONFIRMATIONS];
+/// Tables needed to check key releases and charges against a contract's terms.
+const TERMS_TABLES: [&str; 5] = [
+    BUDGETS,
+    SIGNED_TIME,
+    RECOVERIES,
+    CONFIRMATIONS,
+    protocol::tables::FORMAT,
+];
 
 /// Tables needed to check restarts and their confirmations.
 const RESTART_TABLES: [&str; 3] = [RESUME_MODE, RESUMES, RESUME_WITNESSES];
@@ -86,6 +93,7 @@ impl AuditScope<'_> {
                 &MEMBER_KEY_TABLES,
                 &LINEAGE_TABLES,
                 &DECISION_INPUT_TABLES,
+                &[user_proposals::audit::PROPOSALS_INFO],
             ]
             .iter()
             .any(|tables| tables.contains(&table));
@@ -94,13 +102,22 @@ impl AuditScope<'_> {
             for (key, value) in entries {
                 let belongs = (by_key && self.has(&String::from_utf8_lossy(key)))
                     || (by_value && value.as_ref().is_none_or(|value| self.has(&contract_of(value))));
-                if is_governance || of_contract || of_results || belongs || of_service {
+                let is_proposal = table == user_proposals::audit::PROPOSALS
+                    && value.as_ref().is_none_or(|value| self.has(&proposed_contract(value)));
+                if is_governance || of_contract || of_results || belongs || is_proposal || of_service {
                     kept.set(table, key.clone(), value.clone());
                 }
             }
         }
         kept
     }
+}
+
+/// Returns the contract of the document in a user document proposal.
+pub(crate) fn proposed_contract(proposal: &[u8]) -> String {
+    let proposal = json(proposal);
+    let contract = proposal.pointer("/actions/0/args/document/contractId");
+    contract.and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
 pub(crate) fn is_member_key_table(table: &str) -> bool {

@@ -165,6 +165,9 @@ pub struct Budget {
     /// ID of the contract that defines the budget.
     pub contract: String,
     pub name: String,
+    /// The unit of the amounts, such as `rho`, if the budget has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
     /// The total agreed amount, such as `9.000`.
     pub agreed: String,
     pub spent: String,
@@ -176,6 +179,16 @@ pub struct Budget {
     pub before: Option<String>,
     /// Spending under this contract, broken down by analysis or workload.
     pub by: Vec<Spender>,
+}
+
+impl Budget {
+    /// Describes one of this budget's amounts for people.
+    #[must_use]
+    pub fn describe(&self, amount: &str) -> workflows::privacy::AmountDescription {
+        let amount = strict_input::amount::Amount::parse(amount).unwrap_or_default();
+        let unit = self.unit.as_deref().map(protocol::terms::BudgetUnit::from_name);
+        workflows::privacy::describe(amount, unit.as_ref())
+    }
 }
 
 /// The total that one analysis or workload has charged to a budget.
@@ -286,6 +299,8 @@ pub enum Kind {
     Withdrawal,
     /// A draft of a contract or document was changed.
     Draft,
+    /// An approver voted on a user document.
+    DocumentVote,
     /// A party gave or withdrew consent.
     Consent,
     /// A key release to a clean room.

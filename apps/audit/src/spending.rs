@@ -85,6 +85,7 @@ fn budget(
     Budget {
         contract: contract.to_owned(),
         name: status.name.clone(),
+        unit: status.unit.clone(),
         agreed: status.agreed().to_string(),
         spent: spent.to_string(),
         left: status.rest().to_string(),

@@ -260,6 +260,7 @@ impl OmittedEntries {
             Kind::Delegation => ("delegations", " --table delegates"),
             Kind::Statement => ("signed statements", " --table cgs.statements"),
             Kind::Draft => ("drafts", ""),
+            Kind::DocumentVote => ("votes on user documents", " --table user_proposals_info"),
             Kind::Consent => ("consent changes", ""),
             Kind::Proposal => ("proposals", " --table proposals"),
             Kind::Vote => ("votes", " --table proposals"),

@@ -23,6 +23,7 @@ use crate::{
     application_writes,
     compare::Difference,
     decision::{Decision, DecisionTrigger, ReplayBase},
+    document_ballots,
     earlier_rules::LegacyRuleRemarks,
     entries::TimelineExport,
     evidence::EvidenceChecker,
@@ -259,9 +260,11 @@ impl<'a> AuditState<'a> {
                 .contradict(entry.tx_id, ungoverned_writes::check(base, entry));
             Ok(application_writes::describe(base, entry, self.scope, &self.members))
         };
+        // These checks apply to every kind of transaction, so that a forged approval cannot hide in another step.
+        let ballots = document_ballots::describe(base, entry, self.scope, &self.members);
         match descriptions {
             Ok(descriptions) => {
-                for mut description in descriptions {
+                for mut description in descriptions.into_iter().chain(ballots) {
                     description.facts.extend(self.facts.people().fact(entry.tx_id));
                     self.report.add(entry.tx_id, description);
                 }

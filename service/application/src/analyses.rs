@@ -227,11 +227,10 @@ impl Analysis {
     /// # Errors
     /// 403 `BudgetUnitMismatch`
     pub(crate) fn check_units(&self, tx: &mut Tx, terms: &Terms) -> Result {
-        // Older nodes do not apply this rule, and audits replay the charges that they recorded.
-        if !has_level_2(tx) {
-            return Ok(());
-        }
-        let mut budgets = self.amounts.keys().filter_map(|name| terms.budget(name));
+        // Older nodes let any language charge a budget without a unit, and audits replay the charges that they recorded.
+        let is_enforced = has_level_2(tx);
+        let budgets = self.amounts.keys().filter_map(|name| terms.budget(name));
+        let mut budgets = budgets.filter(|budget| is_enforced || budget.unit.is_some());
         budgets.try_for_each(|budget| languages::check_unit(&self.language, budget))
     }
 }

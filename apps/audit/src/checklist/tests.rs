@@ -168,7 +168,7 @@ fn unsigned_tail_marks_every_row_not_shown() {
 }
 
 #[test]
-fn accepted_user_document_is_not_a_signed_decision() {
+fn unsigned_approval_is_not_a_signed_decision() {
     let mut world = world_with_accepted_proposal();
     let mut accepted = WriteSet::default();
     accepted.put(ACCEPTED_USER_DOCUMENTS, "wards", r#"{"contractId":"c"}"#);

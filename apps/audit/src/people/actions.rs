@@ -7,7 +7,9 @@
 use std::collections::BTreeMap;
 
 use application::{
-    CHARGES, DELETED_SECRETS, QUESTIONS, RELEASES, RESULT_STEPS, USER_IDENTITIES, statements::STATEMENTS,
+    CHARGES, DELETED_SECRETS, QUESTIONS, RELEASES, RESULT_STEPS, USER_IDENTITIES,
+    statements::STATEMENTS,
+    user_proposals::audit::{PROPOSALS as USER_PROPOSALS, PROPOSALS_INFO as USER_PROPOSALS_INFO},
 };
 use bytes::Bytes;
 use governance::{
@@ -23,12 +25,10 @@ use crate::{
     decision::ReplayBase,
     records::{
         ANALYSES, AUTHORS, AuditScope, DELEGATES, DOCUMENT_CONSENT, DOCUMENTS, EVENTS, EXECUTION, contract_of, json,
-        text, utf8,
+        proposed_contract, text, utf8,
     },
 };
 
-const USER_PROPOSALS: &str = "public:user_proposals";
-const USER_PROPOSALS_INFO: &str = "public:user_proposals_info";
 const INVITATION_ACCEPTANCES: &str = "public:user_invitations_info";
 
 /// Tables of signed requests that are keyed by the ID of the member that signed.
@@ -45,6 +45,7 @@ pub(super) enum ActionKind {
     Governance,
     DocumentProposal,
     DocumentBallot,
+    SignedDocumentBallot,
     Consent,
     DocumentConsent,
     Question,
@@ -70,7 +71,7 @@ impl ActionKind {
         let (description, table) = match self {
             Self::Governance => ("a proposal, vote or withdrawal", "cose_history"),
             Self::DocumentProposal => ("proposing or withdrawing a user document", "user_proposals_info"),
-            Self::DocumentBallot => (
+            Self::DocumentBallot | Self::SignedDocumentBallot => (
                 "a ballot on an analysis, table or other user document",
                 "user_proposals_info",
             ),
@@ -99,6 +100,7 @@ impl ActionKind {
         matches!(
             self,
             Self::Governance
+                | Self::SignedDocumentBallot
                 | Self::Question
                 | Self::Review
                 | Self::KeyChange
@@ -192,14 +194,21 @@ impl ActionReader {
             let ballots = ballots.map_or(&[][..], Vec::as_slice);
             let before = self.proposals.remove(id);
             let is_in_scope = before.as_ref().map_or_else(
-                || scope.has(&proposed_contract(writes, id)),
+                || {
+                    let proposal = writes.get(USER_PROPOSALS, id).flatten();
+                    scope.has(&proposal.map(|proposal| proposed_contract(proposal)).unwrap_or_default())
+                },
                 |before| before.is_in_scope,
             );
             let proposer = text(&info, "proposerId");
             // Without a new ballot or a withdrawal, the service itself closed the proposal after a removal.
             let is_withdrawn = text(&info, "state") == "Withdrawn" && is_registered(base, proposer);
             if let Some(ballot) = before.as_ref().and_then(|before| ballots.get(before.ballots)) {
-                cause = Cause::new(is_in_scope, ActionKind::DocumentBallot, text(ballot, "approverId"));
+                let kind = match ballot.get("request") {
+                    Some(_) => ActionKind::SignedDocumentBallot,
+                    None => ActionKind::DocumentBallot,
+                };
+                cause = Cause::new(is_in_scope, kind, text(ballot, "approverId"));
             } else if before.is_none() || is_withdrawn {
                 cause = Cause::new(is_in_scope, ActionKind::DocumentProposal, proposer);
             }
@@ -210,13 +219,6 @@ impl ActionReader {
         }
         Some(cause)
     }
-}
-
-fn proposed_contract(writes: &WriteSet, proposal: &[u8]) -> String {
-    let record = writes.get(USER_PROPOSALS, proposal).flatten();
-    let record = record.map(|record| json(record)).unwrap_or_default();
-    let contract = record.pointer("/actions/0/args/document/contractId");
-    contract.and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
 fn is_registered(base: ReplayBase<'_>, id: &str) -> bool {

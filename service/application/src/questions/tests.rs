@@ -4,6 +4,7 @@
 mod consent;
 mod endings;
 mod growth;
+mod units;
 
 use std::collections::BTreeSet;
 

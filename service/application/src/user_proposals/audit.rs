@@ -14,6 +14,12 @@ use super::{
 };
 use crate::records::JsonFields;
 
+/// The table of proposals, which these checks read.
+pub const PROPOSALS: &str = super::PROPOSALS;
+
+/// The table of status records, which these checks read.
+pub const PROPOSALS_INFO: &str = super::PROPOSALS_INFO;
+
 /// Checks a new status record of the proposal `id`: previous ballots must be unchanged, and each new signed ballot must
 /// carry its member's signature over the proposed document and the recorded choice.
 ///

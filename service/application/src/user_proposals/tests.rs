@@ -1,3 +1,5 @@
+mod signatures;
+
 use serde_json::Value;
 
 use super::*;

@@ -241,6 +241,61 @@ pub(crate) fn accepted_terms_are_in_force() {
         refused.message.contains("contract 'ours' was replaced by 'two'"),
         "{refused}"
     );
+    check_budgets_keep_their_units(&mut service, &ours["terms"]["parties"]);
     let signed = service.json("public:cgs.signed_time", &kv::UNIT_KEY);
     assert!(signed["createdAt"].as_i64().unwrap() > 1_760_000_000, "{signed}");
+}
+
+/// The contract `two` has no budgets, and replaces a contract whose budget `privacy` has no unit.
+fn check_budgets_keep_their_units(service: &mut Service, parties: &Value) {
+    let renewal = |id: &str, replaces: &str, budget: Value| {
+        let terms = json!({ "parties": parties, "replaces": replaces, "budgets": [budget] });
+        json!([{ "name": "set_contract", "args": { "contractId": id, "contract": { "data": 3, "terms": terms } } }])
+    };
+    let extension = |contract: &str, budget: Value| json!([{ "name": "extend_contract", "args": { "contractId": contract, "budgets": [budget] } }]);
+    let budget = |name: &str, most: u64, unit: Option<&str>| json!({ "name": name, "most": most, "unit": unit });
+    let assert_refused = |service: &mut Service, actions: Value, says: &str| {
+        let refused = service.propose("alice", &actions).unwrap_err();
+        assert!(refused.message.contains(says), "{refused}");
+    };
+    let rho = Some("rho");
+    assert_refused(
+        service,
+        renewal("three", "two", budget("privacy", 1, rho)),
+        "has no unit (epsilon)",
+    );
+    assert_refused(
+        service,
+        renewal("three", "two", budget("gauss", 1, Some("mu"))),
+        "budgets[0].unit",
+    );
+    accept(
+        service,
+        &renewal("three", "two", budget("gauss", 1000, rho)),
+        &["alice", "bob"],
+    );
+    for (most, unit) in [(2000, None), (3000, rho)] {
+        accept(
+            service,
+            &extension("three", budget("gauss", most, unit)),
+            &["alice", "bob"],
+        );
+        let in_force = service.json(TERMS_TABLE, b"three");
+        assert_eq!(in_force["terms"]["budgets"], json!([budget("gauss", most, rho)]));
+    }
+    assert_refused(
+        service,
+        renewal("four", "three", budget("gauss", 1, None)),
+        "has the unit rho",
+    );
+    accept(
+        service,
+        &renewal("four", "three", budget("privacy", 1, None)),
+        &["alice", "bob"],
+    );
+    assert_refused(
+        service,
+        extension("four", budget("privacy", 2, rho)),
+        "has no unit (epsilon)",
+    );
 }

@@ -2,9 +2,10 @@
 
 use std::{path::Path, process::Command};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use suites::forge::Tables;
-use suites::{Api, Node, ProgramOutput, Result, action, audit_report, cgs_binary, recompute, run};
+use suites::{Api, Member, Node, ProgramOutput, Result, action, audit_report, cgs_binary, recompute, run};
 
 use crate::audit::forger::{LedgerSigningKeys, rewrite};
 use crate::releases::{
@@ -17,8 +18,8 @@ const BUDGET: &str = "privacy of vitals-2025";
 const CHARGES: &str = "public:cgs.charges";
 const SUMS: &str = "public:cgs.budgets";
 
-/// Drafts and proposes an analysis, and has its approvers accept it.
-async fn approve(apis: &[(Api, &str)], id: &str) -> Result<()> {
+/// Drafts and proposes an analysis, and has its approvers accept it. Only `signer` signs its ballot.
+async fn approve(apis: &[(Api, &str)], signer: &Member, id: &str) -> Result<()> {
     let parameters = json!({"since": {"type": "date", "least": "2025-01-01", "most": "2025-12-31"}});
     let analysis = json!({
         "language": "sql", "text": "select count(*) from vitals", "parameters": parameters, "smallestGroup": 10,
@@ -35,10 +36,18 @@ async fn approve(apis: &[(Api, &str)], id: &str) -> Result<()> {
     let proposal = json!({"name": "set_user_document", "approvers": approvers, "args": arguments});
     let path = format!("/app/users/proposals/{id}");
     first.put(&path, &proposal).await?.expect_status(200)?;
-    for (api, _) in apis {
-        api.post_json(&format!("{path}/ballots/submit"), &json!({"ballot": "accepted"}))
-            .await?
-            .expect_status(200)?;
+    let digest = hex::encode(crypto::sha256(draft["data"].to_string().as_bytes()));
+    let vote =
+        json!({"contractId": "ours", "documentId": id, "proposalId": id, "digest": digest, "ballot": "accepted"});
+    let signed = STANDARD.encode(signer.sign("document_ballot", None, vote.to_string().as_bytes())?);
+    for (api, member) in apis {
+        let request = (*member == signer.id).then_some(&signed);
+        api.post_json(
+            &format!("{path}/ballots/submit"),
+            &json!({"ballot": "accepted", "request": request}),
+        )
+        .await?
+        .expect_status(200)?;
     }
     Ok(())
 }
@@ -72,6 +81,7 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
     let [ada, birch, _] = &stage.consortium.members[..] else {
         return Err("there are three members".into());
     };
+    let birch_id = birch.id.clone();
     let delta = json!({"name": "delta", "most": 1, "exactMost": "0.000010"});
     let budgets = json!([{"name": BUDGET, "most": 2000, "warnAt": 50}, delta]);
     agree(
@@ -84,7 +94,7 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
         (stage.node.api(Some(ada))?, &*ada.id),
         (stage.node.api(Some(birch))?, &*birch.id),
     ];
-    approve(&parties, "monthly").await?;
+    approve(&parties, ada, "monthly").await?;
 
     let sidecar = Sidecar::start(&stage.node, "budgets", &["--contract", "ours"])?;
     let post = |path: &str, body: &Value| sidecar.send("POST", path, body);
@@ -144,7 +154,9 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
     stage.node.stop().await?;
 
     let ledger = stage.node.ledger();
-    recompute(&ledger, &[])?.expect_success("recompute.mjs")?;
+    let recomputed = recompute(&ledger, &[])?.expect_success("recompute.mjs")?;
+    assert!(recomputed.contains("1 signed, 1 unsigned"), "{recomputed}");
+    assert_forged_approvals_are_detected(&stage.node, &birch_id)?;
     for contract in ["ours", "ours-2"] {
         report(&stage.node, &ledger, contract)?.expect_success("cgs audit report")?;
     }
@@ -166,6 +178,39 @@ async fn both_audits_detect_forged_budget_total() -> Result<()> {
     assert_older_copy_exposes_forgery(&stage.node, &ledger, &copy)?;
     let found = report(&stage.node, &copy, "ours")?;
     assert!(found.code == 15 && found.stdout.contains("budget totals"), "{found:?}");
+    Ok(())
+}
+
+/// Forges approvals as an attacker with the service's keys would. `unsigned` is the member that did not sign.
+fn assert_forged_approvals_are_detected(node: &Node, unsigned: &str) -> Result<()> {
+    let added_signer = format!(r#""signedBy":["{unsigned}","#);
+    let forgeries = [
+        ("public:user_proposals", "count(*)", "*", "ballot on"),
+        (
+            "public:accepted_user_documents",
+            r#""signedBy":["#,
+            &added_signer,
+            "accepted user document",
+        ),
+    ];
+    for (at, (table, genuine, forged, subject)) in forgeries.into_iter().enumerate() {
+        let forge = |tables: &mut Tables, _: &mut Option<[u8; 32]>| {
+            let record = tables.get_mut(table)?.values_mut().next()?;
+            *record = Some(
+                String::from_utf8(record.clone()?)
+                    .ok()?
+                    .replace(genuine, forged)
+                    .into_bytes(),
+            );
+            Some(())
+        };
+        let copy = node.directory().join(format!("approval-{at}"));
+        rewrite(&node.ledger(), &copy, Some(&LedgerSigningKeys::steal(node)?), &forge)?;
+        let found = recompute(&copy, &[])?;
+        assert!(found.code == 1 && found.stdout.contains(subject), "{found:?}");
+        let found = report(node, &copy, "ours")?;
+        assert!(found.code == 15 && found.stdout.contains(subject), "{found:?}");
+    }
     Ok(())
 }
 

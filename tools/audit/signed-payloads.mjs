@@ -1,0 +1,20 @@
+// Messages that members sign for the application, such as questions and ballots on user documents.
+
+import { isDeepStrictEqual } from "node:util";
+
+import { isSignedBy, parseRequest } from "./cose.mjs";
+import { memberNamed } from "./requests.mjs";
+import { binaryOf, textOf } from "./state.mjs";
+import { MEMBERS_CERTS } from "./tables.mjs";
+
+// Whether a message, in base64, has this type and exactly this JSON payload, and is signed with the member's current key.
+export function isSignedPayload(base64, { member, type, payload }, state) {
+  try {
+    const request = parseRequest(Buffer.from(base64, "base64"));
+    const isOfMember = memberNamed(state, request.memberId) === member && request.type === type;
+    const isSame = isDeepStrictEqual(JSON.parse(request.payload), payload);
+    return isOfMember && isSame && isSignedBy(request, textOf(state.get(MEMBERS_CERTS, binaryOf(member))));
+  } catch {
+    return false;
+  }
+}
