@@ -123,15 +123,17 @@ impl TermFields {
 
     /// Fills the form fields from a draft's terms.
     pub(super) fn from_terms(version: &str, terms: Option<&Value>) -> Self {
+        let terms = terms.map(Terms::from_json_lossy).unwrap_or_default();
+        let budget = BudgetFields::from_terms(&terms);
         let Terms {
             parties,
             sealed,
             valid_until,
             limits,
-            budgets,
+            budgets: _,
             results,
             replaces,
-        } = terms.map(Terms::from_json_lossy).unwrap_or_default();
+        } = terms;
         let ResultTerms {
             reviewers,
             needs,
@@ -162,7 +164,7 @@ impl TermFields {
             limits,
             replaces: replaces.unwrap_or_default(),
             sealed,
-            budget: BudgetFields::from_budgets(&budgets),
+            budget,
         }
     }
 
@@ -199,8 +201,8 @@ impl TermFields {
         if self.parties.is_empty() && self.sealed {
             return Err("Select the parties. Only the parties and their clean rooms can read a sealed text.".into());
         }
-        let adds_budget = self.budget.adds_to(terms);
-        if self.parties.is_empty() && adds_budget {
+        let adds_questions = self.budget.is_new_for(terms);
+        if self.parties.is_empty() && adds_questions {
             return Err("Select the parties. Only parties can publish tables and ask questions.".into());
         }
         if self.parties.is_empty() && !self.reviewers.is_empty() {
@@ -235,7 +237,7 @@ impl TermFields {
         set(key::REPLACES, (!self.replaces.is_empty()).then(|| json!(self.replaces)));
         set(key::SEALED, self.sealed.then_some(Value::Bool(true)));
         set(key::BUDGETS, self.budget.apply(&old)?);
-        let with_roles = adds_budget.then(|| self.with_default_roles());
+        let with_roles = adds_questions.then(|| self.with_default_roles());
         set(key::RESULTS, with_roles.as_ref().unwrap_or(self).results(&old)?);
         Ok(new.into())
     }
@@ -463,6 +465,12 @@ mod tests {
             TermFields::from_terms("2.1", Some(&terms)).apply(Some(&terms)).unwrap(),
             terms
         );
+
+        // A budget without reviewers stays as it is until the choice is made.
+        let incomplete = json!({"parties": ["ada", "birch"], "budgets": terms["budgets"]});
+        let unchanged = TermFields::from_terms("2.1", Some(&incomplete));
+        assert_eq!(unchanged.apply(Some(&incomplete)).unwrap(), incomplete);
+        assert_eq!(fields(&form).apply(Some(&incomplete)).unwrap(), terms);
 
         let chosen = fields(&[&form[..], &[("reviewer", "ada"), ("recipient", "birch")]].concat());
         assert_eq!(

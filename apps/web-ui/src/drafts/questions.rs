@@ -56,12 +56,12 @@ impl BudgetFields {
         }
     }
 
-    pub(super) fn from_budgets(budgets: &[Budget]) -> Self {
-        let (own, others): (Vec<_>, Vec<_>) = budgets.iter().partition(|budget| budget.name == DEFAULT_BUDGET);
+    pub(super) fn from_terms(terms: &Terms) -> Self {
+        let (own, others): (Vec<_>, Vec<_>) = terms.budgets.iter().partition(|budget| budget.name == DEFAULT_BUDGET);
         let own = own.first();
         Self {
             is_shown: true,
-            is_chosen: own.is_some(),
+            is_chosen: is_for_questions(terms),
             total: own.map(|budget| format_amount(budget.total())).unwrap_or_default(),
             is_epsilon: own.is_some_and(|budget| budget.unit.is_none()),
             others: others.iter().map(|budget| budget.name.clone()).collect(),
@@ -91,10 +91,9 @@ impl BudgetFields {
         Ok(())
     }
 
-    /// Returns whether these fields add the budget to `terms`.
-    pub(super) fn adds_to(&self, terms: Option<&Value>) -> bool {
-        let terms = terms.map(Terms::from_json_lossy).unwrap_or_default();
-        self.is_chosen && terms.budget(DEFAULT_BUDGET).is_none()
+    /// Returns whether the user has just made the choice, for terms that were not for questions before.
+    pub(super) fn is_new_for(&self, terms: Option<&Value>) -> bool {
+        self.is_chosen && !is_for_questions(&terms.map(Terms::from_json_lossy).unwrap_or_default())
     }
 
     pub(super) fn total(&self) -> &str {
@@ -142,7 +141,8 @@ impl BudgetFields {
         let position = budgets
             .iter()
             .position(|budget| budget.text("name") == Some(DEFAULT_BUDGET));
-        if !self.is_shown || (!self.is_chosen && position.is_none()) {
+        let known = Terms::from_json_lossy(&old.clone().into());
+        if !self.is_shown || !(self.is_chosen || is_for_questions(&known)) {
             return Ok(old.get(key::BUDGETS).cloned());
         }
         if !self.is_chosen {
@@ -153,7 +153,6 @@ impl BudgetFields {
             unit: self.unit(),
             ..Budget::new(DEFAULT_BUDGET, self.amount()?)
         };
-        let known = Terms::from_json_lossy(&old.clone().into());
         match position.and_then(|position| budgets.get_mut(position)?.as_object_mut()) {
             None => budgets.push(new.to_json()),
             Some(_) if known.budget(DEFAULT_BUDGET).map(Budget::total) == Some(new.total()) => {}
@@ -169,6 +168,10 @@ impl BudgetFields {
         }
         Ok(Some(budgets.into()))
     }
+}
+
+fn is_for_questions(terms: &Terms) -> bool {
+    terms.budget(DEFAULT_BUDGET).is_some() && terms.results.is_some()
 }
 
 /// Serves the explanation of the total that the user is typing.
@@ -188,7 +191,7 @@ mod tests {
             .iter()
             .map(|(name, value)| (name.to_string(), value.to_string()))
             .collect();
-        let old = json!({ "budgets": budgets });
+        let old = json!({ "budgets": budgets, "results": {"reviewers": ["ada"], "needs": 1, "recipients": []} });
         let new = BudgetFields::from_form(&form).apply(old.as_object().unwrap());
         new.map(Option::unwrap_or_default)
     }

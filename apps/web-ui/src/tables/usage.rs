@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use client::{Events, Range, Service};
 use protocol::JsonFields as _;
+use workflows::tables::read_terms;
 
 use crate::questions::catalog;
 
@@ -15,43 +16,78 @@ const MAX_EVENT_PAGES: usize = 20;
 
 /// The ID of the file that a clean room opened last, by table name.
 #[derive(Debug, Default)]
-pub(super) struct OpenedFiles(BTreeMap<String, String>);
+pub(super) struct OpenedFiles {
+    own: BTreeMap<String, String>,
+    /// The reports under the contract that this contract replaced, whose files a table keeps when it is carried over.
+    inherited: BTreeMap<String, String>,
+}
 
 impl OpenedFiles {
     /// Reads the clean rooms' reports. None are returned while the service is indexing its ledger.
     pub(super) async fn read(service: &Service, contract: &str) -> Self {
-        let which = Events {
-            id: Some(OPENED_EVENT),
-            scope: None,
+        let (own, terms) = tokio::join!(read_reports(service, contract), read_terms(service, contract));
+        let inherited = match terms.ok().and_then(|terms| terms.replaces) {
+            Some(replaced) => read_reports(service, &replaced).await,
+            None => BTreeMap::new(),
         };
-        let mut files = BTreeMap::new();
-        let Ok(mut pages) = service.events(contract, which, Range::default()) else {
-            return Self(files);
-        };
-        for _ in 0..MAX_EVENT_PAGES {
-            let Ok(Some(events)) = pages.next().await else {
-                break;
-            };
-            for event in events {
-                if let Some((table, file)) = event.data.text("table").zip(event.data.text("file")) {
-                    files.insert(table.to_owned(), file.to_owned());
-                }
-            }
-        }
-        Self(files)
+        Self { own, inherited }
     }
 
     /// Returns whether the last file that a clean room opened for `table` has the ID `file`, or `None` if no clean room
     /// has reported one. Older versions of the query engine send no reports.
     pub(super) fn is_last(&self, table: &str, file: &str) -> Option<bool> {
-        self.0.get(table).map(|last| last == file)
+        match self.own.get(table) {
+            Some(last) => Some(last == file),
+            None => self.inherited.get(table).filter(|last| *last == file).map(|_| true),
+        }
     }
 
-    /// Returns whether a clean room has read any file of `table`.
+    /// Returns whether one of the contract's own clean rooms has read any file of `table`.
     ///
     /// # Errors
     /// Fails if a request to the service fails.
     pub(super) async fn has_any(&self, service: &Service, contract: &str, table: &str) -> client::Result<bool> {
-        Ok(self.0.contains_key(table) || catalog::was_read_since(service, contract, table, 0).await?)
+        Ok(self.own.contains_key(table) || catalog::was_read_since(service, contract, table, 0).await?)
+    }
+}
+
+async fn read_reports(service: &Service, contract: &str) -> BTreeMap<String, String> {
+    let which = Events {
+        id: Some(OPENED_EVENT),
+        scope: None,
+    };
+    let mut files = BTreeMap::new();
+    let Ok(mut pages) = service.events(contract, which, Range::default()) else {
+        return files;
+    };
+    for _ in 0..MAX_EVENT_PAGES {
+        let Ok(Some(events)) = pages.next().await else {
+            break;
+        };
+        for event in events {
+            if let Some((table, file)) = event.data.text("table").zip(event.data.text("file")) {
+                files.insert(table.to_owned(), file.to_owned());
+            }
+        }
+    }
+    files
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_report_takes_precedence_over_an_inherited_one() {
+        let reports =
+            |tables: &[&str], file: &str| tables.iter().map(|table| (table.to_string(), file.into())).collect();
+        let opened = OpenedFiles {
+            own: reports(&["claims"], "new"),
+            inherited: reports(&["claims", "patients"], "old"),
+        };
+        assert_eq!(opened.is_last("claims", "new"), Some(true));
+        assert_eq!(opened.is_last("claims", "old"), Some(false));
+        assert_eq!(opened.is_last("patients", "old"), Some(true));
+        assert_eq!(opened.is_last("patients", "new"), None);
     }
 }

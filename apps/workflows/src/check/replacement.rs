@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{Action, QuestionState, ResultState, Service};
+use client::{Action, CleanRoomResult, Question, QuestionState, ResultState, Service};
 use serde_json::Value;
 
 use super::{ProposalFinding, arguments_of, unless_refused};
@@ -36,12 +36,16 @@ pub async fn check_replacement(contract: &str, service: &Service) -> client::Res
     }
     let questions = unless_refused(service.questions(contract).await)?.unwrap_or_default();
     let results = unless_refused(service.results(contract).await)?.unwrap_or_default();
+    Ok(warnings(contract, &questions, &results))
+}
+
+fn warnings(contract: &str, questions: &[Question], results: &[CleanRoomResult]) -> Vec<ProposalFinding> {
     let reviews: BTreeMap<&str, ResultState> = results
         .iter()
         .map(|result| (result.id.as_str(), result.state))
         .collect();
     let mut lost = Vec::new();
-    for question in &questions {
+    for question in questions {
         let (urgency, advice) = match (question.state, reviews.get(question.id.as_str())) {
             (QuestionState::Begun, _) => (0, "It is still being computed. Wait for it, then review and save it"),
             (QuestionState::Answered, Some(ResultState::Pending)) => (1, "Review and save it"),
@@ -68,5 +72,39 @@ pub async fn check_replacement(contract: &str, service: &Service) -> client::Res
             lost.len()
         )));
     }
-    Ok(findings)
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn question(id: &str, state: &str) -> Question {
+        let question = json!({
+            "id": id, "state": state, "by": "ada", "analysis": "wards", "digest": "", "parameters": {}, "time": "",
+        });
+        serde_json::from_value(question).unwrap()
+    }
+
+    #[test]
+    fn each_paid_answer_that_can_still_be_read_gets_a_warning() {
+        let reviewed = ["Approved", "Pending", "Rejected"];
+        let results: [CleanRoomResult; 3] = reviewed.map(|state| {
+            serde_json::from_value(json!({"id": state, "state": state, "commitment": "", "needs": 1, "approvals": []}))
+                .unwrap()
+        });
+        let mut questions = reviewed.map(|id| question(id, "Answered")).to_vec();
+        questions.extend(["Asked", "Begun", "Failed"].map(|state| question(state, state)));
+        let found = warnings("study", &questions, &results);
+        assert_eq!(found.len(), 3);
+        for (finding, id) in found.iter().zip(["Begun", "Pending", "Approved"]) {
+            assert!(finding.text.contains(&format!("question {id} ")), "{finding}");
+        }
+
+        let many = warnings("study", &vec![question("q", "Begun"); 25], &[]);
+        assert_eq!(many.len(), MAX_LISTED + 1);
+        assert!(many[MAX_LISTED].text.starts_with("25 paid answers"));
+    }
 }
