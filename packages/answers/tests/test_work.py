@@ -14,7 +14,7 @@ from answers.database import Database
 from answers.language import parse
 from answers.people_2 import language as language_2
 from answers.people_2 import statement as statement_2
-from answers.statement import statement
+from answers.statement import is_among, statement
 from answers.tables import Table, TableRefusedError
 
 if TYPE_CHECKING:
@@ -127,3 +127,25 @@ def test_people_2_work_does_not_depend_on_a_person_with_many_rows(database: Data
         assert max(absent) in range(3000 + 1000, 20_000), f"the claims beyond the cap are not read: {text}"
         # The person's row as a patient passes through each operator at most once for each kept group.
         assert abs(sum(present) - sum(absent)) <= 3 * len(present), text
+
+
+def test_the_query_plan_does_not_depend_on_the_largest_value(database: Database) -> None:
+    table = described("claims")
+    plan = language_2.parse("people in claims\nwith claims.amount 90 to 99", {}, {"claims": table})
+    found = []
+    for amount in (1, 99):
+        load(database, table, ["y\t1\t2025-01-01", f"x\t{amount}\t2025-01-01"])
+        written = statement_2.statement(plan, {"claims": database.stored(table)}, b"key")
+        [(_, operators)] = database.select(f"EXPLAIN (FORMAT JSON) {written}", 5)
+        found.append(operators.replace(database.stored(table).name, "claims"))
+    assert found[0] == found[1]
+
+
+@pytest.mark.parametrize("count", [4, 5, 8, 2000])
+def test_a_long_list_of_ranges_is_searched_exactly(count: int, database: Database) -> None:
+    ranges = [(5 * number - 10, 5 * number - 10 + number % 3) for number in reversed(range(count))]
+    condition = is_among("nullif(number, 0)", [*ranges, ranges[0]])
+    found = dict(database.select(f"SELECT number, {condition} FROM range(-12, {5 * count}) AS numbers(number)", 60))
+    listed = {number for least, most in ranges for number in range(least, most + 1)}
+    assert found == {number: number in listed if number else None for number in range(-12, 5 * count)}
+    assert condition.count("number") <= 4

@@ -54,8 +54,9 @@ class Database:
             "autoload_known_extensions": False,
             "allow_community_extensions": False,
             "preserve_insertion_order": False,
-            # It skips the rows of people who are missing from another table, which the CPU time would reveal.
-            "disabled_optimizers": "join_filter_pushdown",
+            # Both would let the CPU time reveal one person. The first skips the rows of people who are missing from
+            # another table. The second simplifies a statement using each column's smallest and largest value.
+            "disabled_optimizers": "join_filter_pushdown,statistics_propagation",
         }
         self._start()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 from .tables import MOST_INTEGER, Dates, Integers, day_of
 from .words import Line, shown
@@ -69,3 +70,14 @@ def distance(line: Line, text: str, column: Dates | Integers) -> int:
     if day is None:
         raise line.refused(f"{shown(text)} is not a valid date.", "Use the format 2025-01-31.")
     return (day - column.least).days
+
+
+def merged(ranges: Iterable[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
+    """Sorts ranges, and merges those that touch."""
+    result: list[tuple[int, int]] = []
+    for least, most in sorted(ranges):
+        if result and least <= result[-1][1] + 1:
+            result[-1] = result[-1][0], max(result[-1][1], most)
+        else:
+            result.append((least, most))
+    return tuple(result)

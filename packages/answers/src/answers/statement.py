@@ -14,14 +14,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from .plan import Choices, Grouping, Layout, Months, Plan, Presence, Value
+from .ranges import merged
 from .tables import Dates, Integers
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from .database import Stored
 
 LARGEST = (1 << 63) - 1
+MOST_COMPARED_RANGES = 4
+"""A condition with more ranges uses a binary search."""
 STEPS = "steps"
 """Has a row for each step and person, whose `step` is NULL if the person did not reach it."""
 
@@ -101,9 +104,7 @@ class People:
         conditions = []
         for filter in self._query.filters:
             if filter.table == table:
-                column = stored.column(filter.column)
-                ranges = [f"{column} BETWEEN {least} AND {most}" for least, most in filter.ranges]
-                conditions.append(f"({' OR '.join(ranges)})")
+                conditions.append(is_among(stored.column(filter.column), filter.ranges))
         marked = f"(SELECT *, {' AND '.join(conditions) or 'TRUE'} AS passes FROM {stored.name})"
         if not conditions:
             return marked
@@ -183,6 +184,22 @@ def band_number(bands: Layout, value: str) -> str:
     if bands.top is None:
         return number
     return f"(CASE WHEN {value} >= {bands.top} THEN {last} ELSE {number} END)"
+
+
+def is_among(value: str, ranges: Sequence[tuple[int, int]]) -> str:
+    """Returns whether a number is in one of some ranges, or NULL if the number is NULL.
+
+    A long chain of comparisons takes DuckDB quadratic time to plan, and would multiply the work for one person.
+    """
+    ranges = merged(ranges)
+    if len(ranges) <= MOST_COMPARED_RANGES:
+        return f"({' OR '.join(f'{value} BETWEEN {least} AND {most}' for least, most in ranges)})"
+    edges = [edge for least, most in ranges for edge in (least, most + 1)]
+    strides = [1 << power for power in reversed(range(len(edges).bit_length()))]
+    # An index beyond the list gives NULL. A number is inside a range if it has passed an odd number of edges.
+    is_passed = f"('{edges}'::HUGEINT[])[passed + stride] <= {value}"
+    search = f"lambda passed, stride: CASE WHEN {is_passed} THEN passed + stride ELSE passed END"
+    return f"(CASE WHEN {value} IS NOT NULL THEN list_reduce({strides}, {search}, 0) % 2 = 1 END)"
 
 
 def between(value: str, least: int, most: int) -> str:

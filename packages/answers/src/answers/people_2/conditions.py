@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ..language import choice_of
-from ..ranges import range_of
+from ..ranges import merged, range_of
 from ..tables import LARGEST_MOST_ROWS, Dates, Texts
 from ..words import shown
 from .query import Condition, Days, Nearby, Overlap, Picked
@@ -96,14 +96,3 @@ def read_period(line: Line, scope: Scope) -> tuple[Field, Field]:
     if end.source != start.source:
         raise line.refused(f"The period starts in {start.source} but ends in {end.source}.", OVERLAP)
     return start, end
-
-
-def merged(ranges: list[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
-    """Sorts ranges, and merges those that touch."""
-    result: list[tuple[int, int]] = []
-    for least, most in sorted(ranges):
-        if result and least <= result[-1][1] + 1:
-            result[-1] = result[-1][0], max(result[-1][1], most)
-        else:
-            result.append((least, most))
-    return tuple(result)

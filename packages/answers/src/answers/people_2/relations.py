@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING
 
-from ..statement import LARGEST, band_number
+from ..statement import LARGEST, band_number, is_among
 from .query import DAYS_IN, MONTHS_IN, Age, Days, Edges, Field, Nearby, Overlap, Periods, Picked, Presence
 from .values import lowest
 
@@ -169,8 +169,8 @@ def offset(days: int) -> str:
 
 def test(condition: Condition, value: str) -> str:
     """Returns whether a value meets a condition, or NULL if the value is missing."""
-    ranges = " OR ".join(f"{value} BETWEEN {least} AND {most}" for least, most in condition.ranges)
-    return f"(NOT ({ranges}))" if condition.is_negated else f"({ranges})"
+    is_listed = is_among(value, condition.ranges)
+    return f"(NOT {is_listed})" if condition.is_negated else is_listed
 
 
 def calculation(value: Value, evaluate: Callable[[Value], str]) -> str:
