@@ -84,6 +84,8 @@ TABLES = {
                 "Groups the people by whether they are in stays.",
                 "Groups the people by claims.day in the person's earliest row, with a group for each year.",
                 "A person counts in at most 2 groups.",
+                "In each group, conditions on people and all other values of a person use only the rows of claims "
+                "that belong to that group.",
                 "Counts the rows of claims, at most 20 per person and group.",
                 "Adds up the person's total of claims.amount, counting each person as 0.00 to 900.50.",
             ],

@@ -177,3 +177,15 @@ def test_numbers_that_pass_the_threshold_by_luck_are_marked() -> None:
     wrong = [value for value in shown if value - 24 > 14]
     assert len(wrong) > 0.05 * len(shown)
     assert sum(value >= answer["probablyTooHighBelow"] for value in wrong) < 0.05 * len(shown)
+
+
+def test_totals_cover_groups_that_pass_the_threshold_by_luck() -> None:
+    """Each of 1,000 groups has 33 people with a total of 100, and the threshold is 43."""
+    text = "people in claims\nsum total claims.amount 0 to 1000"
+    answer = repeated(text, "0.02", 1000, (33,), (33 * (100 - 500),))
+    shown = sum(value is not None for value in measure(answer, "people")["values"])
+    for kind, truth in (("people", 33 * shown), ("sum", 3300 * shown)):
+        total = measure(answer, kind)["total"]
+        assert 0 < total["value"] - truth < total["within"], kind
+    mean = measure(answer, "mean")["total"]
+    assert mean["low"] < 100 < mean["value"]

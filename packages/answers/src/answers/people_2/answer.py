@@ -95,7 +95,7 @@ class GaussianMechanism:
             "quantiles": quantiles,
             "cuts": cuts,
             "smallestShown": measures.smallest_shown(),
-            "probablyTooHighBelow": measures.smallest_shown() + measures.within(),
+            "probablyTooHighBelow": measures.probably_too_high_below(),
             **{name: limit for name, limit in limits.items() if limit},
         }
 

@@ -79,10 +79,15 @@ class Measures:
         self._variances = [intervals.variance_of(release.scale) for release in noise.measures]
         self._has_people = self._is_large(0)
         self._columns = [self._column(index) for index in range(len(plan.measures))]
+        self._is_marginal = [self._marginal_groups(index) for index in range(len(plan.measures))]
 
     def smallest_shown(self, index: int = 0) -> int:
         """Returns the threshold that a count smaller than the agreed minimum passes at most once in 1,000."""
         return self._smallest_group + intervals.rarely_exceeded(self._variances[index] * self._steps)
+
+    def probably_too_high_below(self, index: int = 0) -> int:
+        """Returns the count from which a group would almost certainly have been shown without its noise."""
+        return self.smallest_shown(index) + self.within(index)
 
     def within(self, index: int = 0) -> int:
         """Returns the scaled margin of a measure. In a funnel, it is the first step's, which is the largest."""
@@ -102,9 +107,9 @@ class Measures:
         entry["values"] = [self._writer.figure(value if is_shown else None, column.form) for value, is_shown in pairs]
         entry["within"] = in_unit(self.within(index), decimals)
         if self._has_total(index):
-            entry["total"] = self._total(column)
+            entry["total"] = self._total(index)
         if kind != "withValue" and self._has_shares(index):
-            entry["shares"] = self._shares(column)
+            entry["shares"] = self._shares(index)
         return entry
 
     def bounds(self, index: int) -> dict[str, int | float]:
@@ -126,7 +131,9 @@ class Measures:
                 return None
             centred, count = (sum(self._released[one][group] for group in groups) for one in (mean.sum, measure.count))
             draws = sum(map(self._draws, groups))
-            variances = (self._variances[mean.sum] * draws, self._variances[measure.count] * draws)
+            bias = self._selection_bias(measure.count, self._marginal_among(measure.count, groups))
+            of_count = intervals.with_bias(self._variances[measure.count] * draws, bias)
+            variances = (self._variances[mean.sum] * draws, of_count)
             return intervals.ratio(centred, count, variances, bounds).shifted(measure.middle)
 
         is_shown = self._columns[mean.sum].is_shown
@@ -206,6 +213,33 @@ class Measures:
         """Returns the groups in which both the people and another count pass their thresholds."""
         return [one and other for one, other in zip(self._has_people, self._is_large(count), strict=True)]
 
+    def _marginal_groups(self, index: int) -> list[bool]:
+        """Returns the groups in which a measure's count is so small that its noise decides whether it is shown."""
+        measure = self._plan.measures[index]
+        count = measure.count if isinstance(measure, Sum) else index
+        limit = self.probably_too_high_below(count)
+        return [value < limit for value in self._released[count]]
+
+    def _marginal_among(self, index: int, groups: Iterable[int]) -> int:
+        return sum(self._is_marginal[index][group] for group in groups)
+
+    def _selection_bias(self, count: int, marginal: int) -> int:
+        """Returns how much the noise may have raised a count in some marginal groups that are shown.
+
+        Such groups are shown because their noise is positive, so their errors add up instead of cancelling out.
+        """
+        return marginal * (self.smallest_shown(count) - self._smallest_group)
+
+    def _sum_variance(self, index: int, draws: int, marginal: int) -> float:
+        """Returns the variance of a measure's sum over shown groups, widened for those that are marginal."""
+        measure = self._plan.measures[index]
+        if isinstance(measure, Sum):
+            bias = abs(measure.middle) * self._selection_bias(measure.count, marginal)
+        else:
+            # Whether a count of rows is shown does not depend on its own noise.
+            bias = self._selection_bias(index, marginal) if measure.kind == "people" else 0
+        return intervals.with_bias(self._columns[index].variance * draws, bias)
+
     def _has_enough_people(self, groups: range) -> bool:
         """Returns whether some groups together clearly have the agreed minimum of different people."""
         if shown_among(groups, self._has_people):
@@ -234,27 +268,32 @@ class Measures:
         last = plan.groupings[-1]
         return last.kind != "steps" and (not last.several or plan.most_groups == 1 or plan.measures[index].is_split)
 
-    def _total(self, column: Column) -> dict[str, Any]:
+    def _total(self, index: int) -> dict[str, Any]:
         """Adds up the shown groups only, so that subtracting them from the total does not give a hidden group."""
-        groups = shown_among(range(self._plan.size), column.is_shown)
-        widest = NumberFormat(0, intervals.margin(column.variance * self._plan.size), column.form.decimals)
+        column = self._columns[index]
+        size = self._plan.size
+        groups = shown_among(range(size), column.is_shown)
+        widest = NumberFormat(0, intervals.margin(self._sum_variance(index, size, size)), column.form.decimals)
         value = sum(column.values[group] for group in groups) if groups else None
-        within = intervals.margin(column.variance * len(groups))
+        within = intervals.margin(self._sum_variance(index, len(groups), self._marginal_among(index, groups)))
         return {
             "value": self._writer.figure(value, column.form),
             "within": self._writer.figure(within, widest),
         }
 
-    def _shares(self, column: Column) -> dict[str, Any]:
+    def _shares(self, index: int) -> dict[str, Any]:
         """Returns each shown group's share of the shown groups that differ from it only in the last grouping."""
+        column = self._columns[index]
         found: list[Interval | None] = [None] * self._plan.size
         for line in self._lines():
             groups = shown_among(line, column.is_shown)
             whole = sum(column.values[group] for group in groups)
-            variance = column.variance * self._draws(line[0])
+            draws = self._draws(line[0])
+            of_whole = self._sum_variance(index, draws * len(groups), self._marginal_among(index, groups))
             # A single group would have a share of exactly 100%, however many people are hidden.
             for group in groups if len(groups) > 1 else ():
-                found[group] = intervals.share(column.values[group], whole, variance, variance * len(groups))
+                of_part = self._sum_variance(index, draws, self._marginal_among(index, [group]))
+                found[group] = intervals.share(column.values[group], whole, of_part, of_whole)
         others = " and ".join("each step" if one.kind == "steps" else one.heading for one in self._plan.groupings[:-1])
         heading = f"Share within {others}" if others else "Share"
         return {"heading": heading, **self._writer.estimates(found, SHARE, SHARE.most)}

@@ -64,6 +64,10 @@ class Explainer:
             yield self._grouping(axis, grouping)
         if query.divided:
             yield f"A person counts in at most {counted(self.plan.most_groups, 'group')}."
+            yield (
+                "In each group, conditions on people and all other values of a person use only the rows of "
+                f"{joined(query.divided, 'and')} that belong to that group."
+            )
         for term, measure in list(zip(query.measures, self.plan.measures, strict=True))[1:]:
             yield self._measure(term, measure)
         if quantiles := self.plan.quantiles:

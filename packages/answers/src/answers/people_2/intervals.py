@@ -48,6 +48,11 @@ def margin(variance: float) -> int:
     return rounded_up(math.floor(Z_95 * math.sqrt(variance)))
 
 
+def with_bias(variance: float, bias: int) -> float:
+    """Returns a variance whose margin is wider by `bias`."""
+    return (math.sqrt(variance) + bias / Z_95) ** 2 if bias else variance
+
+
 def rarely_exceeded(variance: float) -> int:
     """Returns a number that integer noise exceeds with a probability of at most 0.1%."""
     return rounded_up(math.floor(Z_RARE * math.sqrt(variance)))
