@@ -182,8 +182,7 @@ struct TablePage<'a> {
     /// Description of how the table identifies people and how many rows each has.
     people: String,
     /// Each column's name and a description of its allowed values.
-    columns: Vec<(String, Safe<String>)>,
-    made_up: Vec<Vec<String>>,
+    columns: Vec<summary::ColumnPreview>,
     /// URL of the signed table description.
     document: String,
     /// URLs of the earlier, narrower descriptions.
@@ -312,7 +311,6 @@ impl LoadedTable {
                 row,
                 people: summary::people(&self.0.table),
                 columns: summary::columns(&self.0.table),
-                made_up: summary::synthetic_rows(&self.0.table),
                 document: workflows::TextKind::UserDocument.address(&self.0.document),
                 earlier: earlier
                     .map(|version| workflows::TextKind::UserDocument.address(&version.document))

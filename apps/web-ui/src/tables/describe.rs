@@ -3,7 +3,7 @@
 
 use std::{io, sync::Arc};
 
-use askama::{Template, filters::Safe};
+use askama::Template;
 use axum::{
     Extension,
     extract::{Multipart, Path, State},
@@ -95,9 +95,7 @@ impl ApprovalPage for DescribePage<'_> {
 
 pub(super) struct DescriptionPreview {
     pub(super) people: String,
-    /// Each column's name and a description of its allowed values.
-    pub(super) columns: Vec<(String, Safe<String>)>,
-    pub(super) made_up: Vec<Vec<String>>,
+    pub(super) columns: Vec<summary::ColumnPreview>,
     /// The document as it will be signed.
     pub(super) document: String,
     pub(super) seen: String,
@@ -112,7 +110,6 @@ impl DescriptionPreview {
         Self {
             people: summary::people(table),
             columns: summary::columns(table),
-            made_up: summary::synthetic_rows(table),
             seen,
             doubts,
             report,

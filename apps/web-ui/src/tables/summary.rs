@@ -1,4 +1,4 @@
-//! Presents a table description as other parties see it: as readable text, with synthetic example rows.
+//! Presents a table description as other parties see it: as readable text, with a synthetic example of each column.
 
 use askama::filters::Safe;
 use jiff::{ToSpan as _, civil::Date};
@@ -9,10 +9,17 @@ use crate::text::{count, escape, list};
 /// Maximum number of allowed values listed for a column. The signed description contains all of them.
 const MAX_LISTED_CHOICES: usize = 6;
 
-const EXAMPLE_ROWS: usize = 5;
+/// Position of a synthetic example within its column's range, in percent.
+const EXAMPLE_PLACE: usize = 37;
 
-/// Positions of the synthetic values within their column's range, in percent.
-const RANGE_PERCENTAGES: [usize; EXAMPLE_ROWS] = [37, 81, 12, 64, 50];
+/// A column as the other parties see it.
+pub(super) struct ColumnPreview {
+    pub(super) name: String,
+    /// A description of the allowed values.
+    pub(super) values: Safe<String>,
+    /// A value that is derived from the description alone, and so contains no real data.
+    pub(super) example: String,
+}
 
 /// Summarises a table as HTML, for example `people identified by email address; ward: heart or lungs; age: 0 to 110`.
 pub(super) fn describe_table(table: &Table) -> Safe<String> {
@@ -96,52 +103,29 @@ fn values(column: &Column) -> String {
     }
 }
 
-/// Returns each column's name and a description of its allowed values.
-pub(super) fn columns(table: &Table) -> Vec<(String, Safe<String>)> {
-    let person = (table.person.column.clone(), Safe("identifies the person".to_owned()));
-    let others = table
-        .columns
-        .iter()
-        .map(|(name, column)| (name.clone(), Safe(values(column))));
+/// Returns a preview of each column, starting with the person column.
+pub(super) fn columns(table: &Table) -> Vec<ColumnPreview> {
+    let person = ColumnPreview {
+        name: table.person.column.clone(),
+        values: Safe("identifies the person".to_owned()),
+        example: synthetic_person(table.person.kind),
+    };
+    let others = table.columns.iter().map(|(name, column)| ColumnPreview {
+        name: name.clone(),
+        values: Safe(values(column)),
+        example: value(column, EXAMPLE_PLACE),
+    });
     std::iter::once(person).chain(others).collect()
 }
 
-/// Generates synthetic rows that match the description. The rows are the same for every user and contain no real data.
-pub(super) fn synthetic_rows(table: &Table) -> Vec<Vec<String>> {
-    let row = |number: usize| {
-        // If a person can have several rows, the first two rows belong to the same person.
-        let person = match table.rows {
-            Rows::One => number,
-            Rows::Several(_) => number.saturating_sub(1),
-        };
-        let columns = table.columns.values().enumerate();
-        let values = columns.map(|(column, values)| value(values, place(number + column)));
-        std::iter::once(synthetic_person(table.person.kind, person))
-            .chain(values)
-            .collect()
-    };
-    (0..EXAMPLE_ROWS).map(row).collect()
-}
-
-fn place(number: usize) -> usize {
-    RANGE_PERCENTAGES
-        .get(number % EXAMPLE_ROWS)
-        .copied()
-        .unwrap_or_default()
-}
-
-fn synthetic_person(kind: PersonKind, number: usize) -> String {
-    let name = ["ann", "ben", "cleo", "dan", "eve"]
-        .get(number)
-        .copied()
-        .unwrap_or("ann");
+fn synthetic_person(kind: PersonKind) -> String {
     let address = match kind.family() {
-        PersonKind::Phone => format!("+1202555010{number}"),
-        _ => format!("{name}@mail.example"),
+        PersonKind::Phone => "+12025550100",
+        _ => "ann@mail.example",
     };
     match kind {
-        PersonKind::Id => format!("{}", 1001 + number),
-        PersonKind::Email | PersonKind::Phone => address,
+        PersonKind::Id => "1001".to_owned(),
+        PersonKind::Email | PersonKind::Phone => address.to_owned(),
         PersonKind::EmailSha256 | PersonKind::PhoneSha256 => {
             let digest = hex::encode(crypto::sha256(address.as_bytes()));
             format!("{}…", digest.get(..8).unwrap_or_default())
@@ -218,14 +202,14 @@ mod tests {
     }
 
     #[test]
-    fn synthetic_rows_match_description() {
-        let rows = synthetic_rows(&table());
-        assert_eq!(rows.len(), 5);
-        assert_eq!(rows[0], ["ann@mail.example", "<b>heart</b>", "w7", "8.8", "2025-08-21"]);
-        assert_eq!(rows[0][0], rows[1][0]);
-        let text: String = rows.iter().map(|row| row.join("\t") + "\n").collect();
-        let text = format!("email\tward\troom\tage\tday\n{text}");
+    fn synthetic_examples_match_description() {
+        let examples: Vec<String> = columns(&table()).into_iter().map(|column| column.example).collect();
+        assert_eq!(
+            examples,
+            ["ann@mail.example", "<b>heart</b>", "w3", "37.5", "2025-05-15"]
+        );
+        let text = format!("email\tward\troom\tage\tday\n{}\n", examples.join("\t"));
         let converted = tabular::convert(&table(), text.as_bytes(), Vec::new()).unwrap();
-        assert_eq!(converted.rows, 5);
+        assert_eq!(converted.rows, 1);
     }
 }
