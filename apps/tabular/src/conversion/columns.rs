@@ -185,12 +185,10 @@ impl DateConverter {
 
 impl NumberConverter {
     fn write(&self, text: &str, line: &mut Vec<u8>) -> Result<ConvertedValue, Reason> {
-        let without_form = WrittenNumber::read(text, None);
-        let number = match self.written {
-            None => without_form.clone()?,
-            form => WrittenNumber::read(text, form)
-                .map_err(|why| if without_form.is_ok() { Reason::OtherForm } else { why })?,
-        };
+        let number = WrittenNumber::read(text, self.written).map_err(|why| {
+            let is_other = self.written.is_some() && WrittenNumber::read(text, None).is_ok();
+            if is_other { Reason::OtherForm } else { why }
+        })?;
         let is_code = |code: &Option<WrittenNumber>| code.is_some_and(|code| code.has_same_value(number));
         if let Some(index) = self.missing_numbers.iter().position(is_code) {
             return Ok(ConvertedValue::missing(Some(Assumption::MissingCode { index })));
@@ -208,7 +206,7 @@ impl NumberConverter {
             decimals: self.decimals,
         };
         write!(line, "{clamped}").map_err(|_| Reason::NoNumber)?;
-        let form = self.written.filter(|_| without_form.is_err());
+        let form = self.written.filter(|_| number.is_ambiguous);
         Ok(ConvertedValue {
             adjustment: is_outside.then(|| Adjustment::out_of_range(scaled < self.least)),
             is_rounded: !number.is_exact_with(self.decimals),

@@ -51,7 +51,11 @@ impl NumberStatistics {
             reading.values.add(self.filled, person.filter(|_| code.is_none()), || {
                 let number = read_number(text, form)?;
                 let whole = number.outer_whole();
-                reading.places = reading.places.max(number.places());
+                let places = match number.places() {
+                    1 if number.has_cents => 2,
+                    places => places,
+                };
+                reading.places = reading.places.max(places);
                 if code.is_none() {
                     let (least, most) = reading.extremes.unwrap_or((whole, whole));
                     reading.extremes = Some((least.min(whole), most.max(whole)));

@@ -1,4 +1,5 @@
-//! Parses numbers in the formats that people and spreadsheets use. All arithmetic is on integers, so decimals are exact.
+//! Parses numbers in the formats that people and spreadsheets use. All arithmetic is on integers, so decimals are
+//! exact.
 
 use std::fmt;
 
@@ -22,6 +23,10 @@ pub(crate) struct WrittenNumber {
     is_truncated: bool,
     /// The number's format, if it has a fractional part.
     pub(crate) decimals: Option<NumberForm>,
+    /// Whether the number is written with two decimal places, as amounts of money are even if the last digit is zero.
+    pub(crate) has_cents: bool,
+    /// Whether only the column's format determines the value, as for `1.234`.
+    pub(crate) is_ambiguous: bool,
     pub(crate) currency: Option<char>,
     pub(crate) is_percentage: bool,
     /// Whether the number is negative because it is in parentheses, as in accounting.
@@ -93,7 +98,7 @@ impl WrittenNumber {
     }
 
     /// Parses a number without a sign.
-    fn with_magnitude(self, text: &str, form: Option<NumberForm>) -> Result<Self, Reason> {
+    fn with_magnitude(mut self, text: &str, form: Option<NumberForm>) -> Result<Self, Reason> {
         let (digits, exponent) = split_exponent(text)?;
         let mark = match exponent {
             // Scientific notation has no thousands separators.
@@ -105,6 +110,8 @@ impl WrittenNumber {
         if (whole.is_empty() && fraction.is_empty()) || !is_digits(&whole) || !is_digits(fraction) {
             return Err(Reason::NoNumber);
         }
+        self.has_cents = exponent.is_none() && fraction.len() == 2;
+        self.is_ambiguous = exponent.is_none() && decimal_mark(digits, None).is_err();
         let exponent = exponent.unwrap_or(0);
         let lacks_digits = usize::try_from(exponent).is_ok_and(|exponent| fraction.len() < exponent);
         if text.contains('E') && exponent >= MIN_SHORTENED_EXPONENT && lacks_digits {
