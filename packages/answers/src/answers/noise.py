@@ -146,18 +146,22 @@ def scale(change: int, epsilon: Fraction) -> float:
 
 def load_opendp() -> Any:
     """Imports OpenDP, which only the room needs, and which takes at least half a second."""
-    import opendp.prelude as dp  # noqa: PLC0415
+    # `opendp.prelude` would also import scikit-learn wherever that is installed, which takes several seconds.
+    import opendp.domains  # noqa: PLC0415
+    import opendp.measurements  # noqa: PLC0415
+    import opendp.metrics  # noqa: PLC0415
+    import opendp.mod  # noqa: PLC0415
 
-    dp.enable_features("contrib")
-    return dp
+    opendp.mod.enable_features("contrib")
+    return opendp
 
 
 def with_noise(numbers: Sequence[int], scale: float) -> list[int]:
     """Adds discrete Laplace noise to each number. OpenDP draws it exactly, from the random numbers of the system."""
     dp = load_opendp()
-    space = dp.vector_domain(dp.atom_domain(T="i64")), dp.l1_distance(T="i64")
+    space = dp.domains.vector_domain(dp.domains.atom_domain(T="i64")), dp.metrics.l1_distance(T="i64")
     # Python adds the numbers, which can be larger than those of OpenDP.
-    noise = dp.m.make_laplace(*space, scale=scale)([0] * len(numbers))
+    noise = dp.measurements.make_laplace(*space, scale=scale)([0] * len(numbers))
     return [number + drawn for number, drawn in zip(numbers, noise, strict=True)]
 
 

@@ -80,7 +80,7 @@ def squared_sensitivity(measure: Measure, most_groups: int) -> int:
 def with_noise(numbers: Sequence[int], scale: float) -> list[int]:
     """Adds discrete Gaussian noise to each number. OpenDP samples it exactly, from a cryptographic generator."""
     dp = load_opendp()
-    space = dp.vector_domain(dp.atom_domain(T="i64")), dp.l2_distance(T="f64")
+    space = dp.domains.vector_domain(dp.domains.atom_domain(T="i64")), dp.metrics.l2_distance(T="f64")
     # Python adds the noise, so that a large sum can neither overflow nor change the time that OpenDP takes.
-    noise = dp.m.make_gaussian(*space, scale=scale)([0] * len(numbers))
+    noise = dp.measurements.make_gaussian(*space, scale=scale)([0] * len(numbers))
     return [number + drawn for number, drawn in zip(numbers, noise, strict=True)]
