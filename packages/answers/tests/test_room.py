@@ -361,6 +361,7 @@ def test_the_release_time_follows_from_the_sizes_of_the_files(monkeypatch: pytes
     assert release_time([], []) == 5
     assert release_time([33 << 20, 100 << 20], []) == release_time([63 << 20, 65 << 20], []) == 5 + 1 + 2
     assert release_time([33 << 20, 100 << 20], [33 << 20]) == 5 + 1 + 2 + 8
+    assert release_time([33 << 20, 100 << 20], [33 << 20], work=3) == 5 + 3 * (1 + 2) + 8
     assert [passed + until_moment(passed, 8) for passed in (0.2, 7.9, 8.1, 17, 33)] == [8, 8, 16, 32, 64]
 
 

@@ -100,3 +100,20 @@ def test_withdrawing_the_table_stops_its_wider_version(tmp_path: Path, monkeypat
         monkeypatch.setattr(CleanRoom, "consent", consent)
         run(tmp_path)
         assert fake.failures == {id: "ConsentMissing"}
+
+
+def test_numbers_beyond_the_pinned_range_are_clamped_and_reported(tmp_path: Path) -> None:
+    narrow = {**WIDER, "columns": {"age": {"type": "integer", "least": 0, "most": 40}}}
+    analysis = {
+        "language": "people_1",
+        "text": "people in patients\nsum patients.age 0 to 40",
+        "amounts": {"privacy": "40"},
+    }
+    tables = {"patients": narrow, "patients.v2": WIDER}
+    with FakeCleanRoom(
+        data={"ada/patients": ROWS}, budgets={"privacy": "40"}, tables=tables, analyses={"old": analysis}
+    ) as fake:
+        id = fake.ask("old")
+        run(tmp_path)
+        assert round(fake.answers[id]["groups"][0]["sum"], -3) == 900 * 40
+        assert fake.answers[id]["rowBounds"] == {"patients.age": {"least": 0, "most": 40}}

@@ -6,14 +6,15 @@ import hashlib
 import json
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from cgs import CleanRoom, Consent, NotFound, Refused
 
 from .approved import Approved, BudgetError
 from .language import RefusedError
-from .tables import Table, TableRefusedError
+from .tables import Integers, Table, TableRefusedError
 
 if TYPE_CHECKING:
     from cgs import Question
@@ -86,14 +87,23 @@ class AcceptedTables(Mapping[str, Table]):
         # Owners withdraw a table by withdrawing consent to its first description, so every version requires that one.
         document = accepted(self._room, id, "TableNotAccepted")
         first = self._checked(name, id, document)
+        # Anyone can store a copy of a description, but only the owner's signature makes it a version of the table.
+        owner = first.data.partition("_")[0]
+        later = {later_id: one for later_id, one in self._later_versions(id) if owner in members_who_accepted(one)}
         pin = self._pins.get(name)
-        if pin is None or pin == digest(description_in(document)):
-            return first
-        for wider_id, wider_document in self._later_versions(id):
-            if digest(description_in(wider_document)) != pin:
-                continue
-            # Anyone can store a copy of a description, but only the owner's signature makes it a version of the table.
-            if first.data.partition("_")[0] not in members_who_accepted(wider_document):
+        is_first = pin is None or pin == digest(description_in(document))
+        pinned = first if is_first else self._pinned(first, id, later)
+        table = pinned.table
+        for one in later.values():
+            with suppress(TableRefusedError):
+                table = clamped_within(table, Table.of(name, description_in(one)))
+        return replace(pinned, table=table)
+
+    def _pinned(self, first: Described, id: str, later: Mapping[str, dict[str, Any]]) -> Described:
+        """Returns the later version of a table that the analysis pins."""
+        name = first.table.name
+        for wider_id, wider_document in later.items():
+            if digest(description_in(wider_document)) != self._pins[name]:
                 continue
             require_consent(self._room, wider_id)
             wider = self._checked(name, wider_id, wider_document)
@@ -136,6 +146,22 @@ class AcceptedTables(Mapping[str, Table]):
         if len(found) != 1:
             raise RefusalError("TableNotAccepted", f"expected one member named {party}, but found {len(found)}")
         return found[0]
+
+
+def clamped_within(table: Table, version: Table) -> Table:
+    """Returns `table` with `clamp` on each numeric column for which another version allows a wider range.
+
+    The file can then contain larger numbers. As missing values they would vanish from a total without a trace, whereas
+    every answer lists the bounds of its clamped columns.
+    """
+    columns = dict(table.columns)
+    for name, column in table.columns.items():
+        other = version.columns.get(name)
+        if not isinstance(column, Integers) or not isinstance(other, Integers):
+            continue
+        if other.least < column.least or other.most > column.most:
+            columns[name] = replace(column, is_clamped=True)
+    return replace(table, columns=columns)
 
 
 def agreed(room: CleanRoom, question: Question, tables: AcceptedTables) -> Approved:

@@ -12,6 +12,7 @@ from .noise import TooWideError
 from .people_2 import language as language_2
 from .people_2 import plan as plan_2
 from .people_2.answer import GaussianMechanism
+from .people_2.work import work_factor
 from .words import RefusedError
 
 if TYPE_CHECKING:
@@ -93,6 +94,11 @@ class Approved:
     def length(self) -> int:
         """The length of every answer in bytes."""
         return max(self.mechanism.longest + answer.PADDING_BYTES, LEAST_BYTES)
+
+    @property
+    def work(self) -> int:
+        """How many times longer than a simple count the analysis can take."""
+        return work_factor(self.plan) if isinstance(self.plan, plan_2.Plan) else 1
 
     def check_units(self, units: Mapping[str, str | None]) -> None:
         """Raises `BudgetError` unless the tables' budgets are in the language's unit. A missing unit is epsilon.

@@ -142,7 +142,7 @@ class Room:
             opened = [files.enter_context(self._open(one)) for one in described]
             pairs = zip(tables, opened, strict=True)
             new = [data for table, data in pairs if not self._is_loaded(table, data, needs_sha256(tables))]
-            planned = release_time([data.size or 0 for data in opened], [data.size or 0 for data in new])
+            planned = release_time([data.size or 0 for data in opened], [data.size or 0 for data in new], approved.work)
             # This charges the budgets. No row was read before.
             question.begin()
             # The host can delay the requests up to here, and must not move the release time by that.
@@ -264,14 +264,14 @@ def fault(why: Exception) -> str:
     return f"Internal error in the query engine: {type(why).__name__} in {place.name}, line {place.lineno}."
 
 
-def release_time(sizes: list[int], sizes_to_load: list[int]) -> float:
+def release_time(sizes: list[int], sizes_to_load: list[int], work: int = 1) -> float:
     """Returns the seconds from the charge to the release of an answer, for files with these sizes in bytes.
 
     Each size is rounded up to a power of two by itself. If the total were rounded, a party could find the exact size of
-    another party's file by changing its own.
+    another party's file by changing its own. `work` is `Approved.work`.
     """
     counted, loaded = (sum(1 << size.bit_length() for size in some) for some in (sizes, sizes_to_load))
-    return FIRST_MOMENT + loaded / LOADED_PER_SECOND + min(counted / COUNTED_PER_SECOND, MOST_SECONDS)
+    return FIRST_MOMENT + loaded / LOADED_PER_SECOND + min(work * counted / COUNTED_PER_SECOND, MOST_SECONDS)
 
 
 def until_moment(passed: float, planned: float) -> float:
