@@ -1,12 +1,26 @@
 #!/bin/bash
 # Runs inside `cgs dev --answers`: first the commands of the tutorial on private queries, from the file that is the only
-# argument, and then further checks of tables and questions, which reuse the tutorial's table `claims`.
+# argument, and then checks of tables and `people_1` questions under the empty contract `trial`.
 set -eu
 ada() { cgs --profile ada "$@"; }
 birch() { cgs --profile birch "$@"; }
 
 bash -eu -o pipefail "$1"
 echo 'END OF TUTORIAL'
+
+# The sample has a table with the same name, in the same folder.
+{
+    echo 'email,day,amount'
+    for number in $(seq 0 1199); do
+        printf 'p%d@people.example,2025-%02d-11,%d\n' $((number % 600 + 1)) $((number % 12 + 1)) $((number % 400))
+    done
+} >claims.csv
+for party in ada birch; do
+    cgs data keygen $party.key
+done
+birch table describe claims.csv >claims.json
+cgs data encrypt claims.csv --table claims.json --key birch.key --to "$CGS_DATA_DIR/claims.age"
+birch table publish trial claims.json --key birch.key
 
 # A table as a German spreadsheet saves it. Each of its people has two claims, under the same address in lower case.
 {
@@ -19,6 +33,15 @@ echo 'END OF TUTORIAL'
 ada table describe sheet.csv --data ada/stays >stays.json
 ada data encrypt sheet.csv --table stays.json --key ada.key --to "$CGS_DATA_DIR/stays.age"
 ada table publish trial stays.json --key ada.key
+
+# The contract's first table decides between two person columns. The other column can be published, with a warning.
+{
+    echo 'patient_id,email'
+    for number in $(seq 1 30); do echo "$number,p$number@people.example"; done
+} | gzip >both.csv.gz
+ada table describe both.csv.gz --contract trial | grep '"kind": "email"'
+ada table describe both.csv.gz --person patient_id >both.json
+ada table publish trial both.json --key ada.key 2>&1 | grep "cannot be joined with .* the contract's first table"
 
 cat >cost.json <<'JSON'
 {"analysis": {

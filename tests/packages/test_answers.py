@@ -116,12 +116,16 @@ def test_a_faulty_room_charges_once_and_answers_once(installed: tools.Installed,
 
 def check_tutorial(output: str) -> None:
     """Compares the output of the tutorial with the figures that its text promises."""
-    for ward, people in (("heart", 240), ("lungs", 120)):
-        reviewed, opened = re.findall(rf"^{ward} +(\d+)$", output, re.MULTILINE)
+    for ward, people in (("heart", 722), ("lungs", 500)):
+        reviewed, opened = re.findall(rf"^{ward} +(\d+) ± (\d+) ", output, re.MULTILINE)
         assert reviewed == opened
-        assert abs(int(opened) - people) < 5 * 12, output
-    assert "Margin of error: ±12 people" in output
-    assert "privacy of people: 8.000, 7.500 left" in output
+        # Gaussian noise exceeds three times its margin in fewer than one of 10^8 answers.
+        assert abs(int(opened[0]) - people) < 3 * int(opened[1]), output
+    assert "Insurance claims by ward\n\nQuestion: sample.spending youngest=40" in output
+    for channel, people in (("letter", 303), ("app", 506)):
+        [(count, margin)] = re.findall(rf"^checkups .* {channel} +(\d+) ± (\d+) ", output, re.MULTILINE)
+        assert abs(int(count) - people) < 3 * int(margin), output
+    assert "privacy of people: rho 1 (epsilon 7.8 at delta 10⁻⁶), 0.96 left" in output
 
 
 @pytest.mark.usefixtures("installed")

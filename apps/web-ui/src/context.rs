@@ -11,6 +11,7 @@ use crate::{
     error_page::{Refusal, Result},
     page::{PageFooter, PageLayout, Section},
     proposals::Electorate,
+    simulation::Guidance,
     state::Site,
     text::segment,
 };
@@ -83,6 +84,7 @@ pub(crate) struct PageContext {
     context: PartContext,
     pub(crate) inbox: Inbox,
     pub(crate) has_shipped_rules: bool,
+    guidance: Option<Guidance>,
 }
 
 impl Deref for PageContext {
@@ -105,6 +107,7 @@ impl PageContext {
                 has_shipped_rules: self.has_shipped_rules,
                 member: self.session.member_id().map(str::to_owned),
             }),
+            guidance: self.guidance.clone(),
             form_token: self.site.form_token().to_owned(),
         }
     }
@@ -113,7 +116,7 @@ impl PageContext {
 impl FromRequestParts<Site> for PageContext {
     type Rejection = Refusal;
 
-    async fn from_request_parts(_: &mut Parts, site: &Site) -> Result<Self> {
+    async fn from_request_parts(parts: &mut Parts, site: &Site) -> Result<Self> {
         let session = site.session().await?;
         let service = session.service();
         let (members, inbox, rules) = tokio::join!(
@@ -122,7 +125,8 @@ impl FromRequestParts<Site> for PageContext {
             site.has_default_constitution(service)
         );
         let members = members?;
-        let visit = Self {
+        let mut visit = Self {
+            guidance: None,
             inbox: inbox?,
             has_shipped_rules: rules?,
             context: PartContext {
@@ -133,6 +137,9 @@ impl FromRequestParts<Site> for PageContext {
             },
         };
         site.set_member_name(visit.me());
+        if let Some(simulation) = site.simulation() {
+            visit.guidance = simulation.guidance(visit.me(), parts.uri.path(), visit.service()).await;
+        }
         Ok(visit)
     }
 }

@@ -53,6 +53,7 @@ mod saved_input;
 mod search;
 mod service;
 mod signatures;
+mod simulation;
 mod start;
 mod state;
 mod tables;
@@ -73,6 +74,7 @@ pub use crate::page::render_in_layout;
 pub use crate::polling::stop_polling;
 pub use crate::questions::prefilled_question_url;
 pub use crate::saved_input::{is_long_text, long_texts, long_texts_of, text_fields};
+pub use crate::simulation::{SampleAnalysis, SimulatedParty, Simulation};
 pub use crate::text::{Html, csv_field, exact, moment};
 pub use crate::user::{
     ApprovalStage, ApprovalView, FormAction, FormPermission, FormRegistry, PendingApproval, PortalUser, SigningIntent,
@@ -100,6 +102,8 @@ pub struct Tools {
     pub founder: Option<Arc<dyn Founder>>,
     /// Runs analyses on synthetic data.
     pub trial: Option<Arc<dyn AnalysisDryRun>>,
+    /// The local simulation that the web UI is part of.
+    pub simulation: Option<Arc<Simulation>>,
 }
 
 /// Returns the web UI's router with the given tools.

@@ -8,7 +8,10 @@ use askama::{Template, filters::Safe};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use http::{HeaderValue, StatusCode, header};
 
-use crate::user::{PortalUser, with_current_user, with_permission_notes};
+use crate::{
+    simulation::Guidance,
+    user::{PortalUser, with_current_user, with_permission_notes},
+};
 pub(crate) use assets::{DROP_SCRIPT, ICON, SCRIPT, STYLE, routes};
 
 /// The Content Security Policy. It blocks external resources, inline scripts and styles, and framing by other sites.
@@ -90,6 +93,8 @@ pub(crate) struct PageLayout {
     /// Number of inbox items, or `None` if there is no service.
     pub(crate) inbox: Option<usize>,
     pub(crate) foot: Option<PageFooter>,
+    /// Who acts next, in a local simulation.
+    pub(crate) guidance: Option<Guidance>,
     /// The CSRF token included in every form.
     pub(crate) form_token: String,
 }
@@ -112,6 +117,7 @@ impl PageLayout {
             section: None,
             inbox: None,
             foot: None,
+            guidance: None,
             form_token: form_token.to_owned(),
         }
     }

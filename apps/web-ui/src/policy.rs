@@ -47,6 +47,18 @@ pub(crate) fn html(policy: &Map<String, Value>) -> askama::Result<Safe<String>> 
     PolicyView { alternatives }.render().map(Safe)
 }
 
+#[derive(Template)]
+#[template(path = "contracts/policy.html")]
+struct PolicySummary {
+    alternatives: Vec<EvidenceRequirements>,
+}
+
+/// Like [`html`], but with the claims folded away behind their sentences. It is for a policy that is already agreed.
+pub(crate) fn summary_html(policy: &Map<String, Value>) -> askama::Result<Safe<String>> {
+    let alternatives = alternatives(policy);
+    PolicySummary { alternatives }.render().map(Safe)
+}
+
 /// Groups a policy's requirements by kind of evidence. Claims that no kind of evidence can satisfy are listed last, so
 /// that nothing is hidden.
 pub(crate) fn alternatives(policy: &Map<String, Value>) -> Vec<EvidenceRequirements> {

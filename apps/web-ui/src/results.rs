@@ -8,7 +8,7 @@ use std::{borrow::Borrow, cmp::Reverse, collections::BTreeMap};
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
-use client::{Change, ChangeKind, CleanRoomResult, ClientError, ResultState, ResultTerms, TxId};
+use client::{Change, ChangeKind, CleanRoomResult, ClientError, ResultState, ResultTerms, TermsStatus, TxId};
 use protocol::{
     Principal, PrincipalKind,
     terms::{TermsDocument, key},
@@ -94,8 +94,8 @@ pub(crate) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
         return Ok(Safe(String::new()));
     };
     let files = RecentFiles::load(view, &terms).await?;
-    if files.total == 0 && has_tables(view.service(), view.contract).await? {
-        // A contract with tables shows its answers in the questions section instead.
+    if files.total == 0 && expects_answers(view).await? {
+        // A contract for questions shows its answers in the questions section instead.
         return Ok(Safe(String::new()));
     }
     let first = first_awaiting_review(view, &terms).await?;
@@ -110,6 +110,17 @@ pub(crate) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     let files = files.without(first.as_deref());
     let rows = polling::part(&poll_url(view, first.as_deref()), &files.rows(view))?;
     Ok(Safe(render(&ResultsSection { awaiting, rows })?))
+}
+
+/// Returns whether a contract reserves a budget for approved analyses, so that its clean room is the query engine.
+pub(crate) fn is_for_questions(status: &TermsStatus) -> bool {
+    let budgets = workflows::terms::in_force(status).budgets;
+    budgets.iter().any(|budget| budget.only_approved)
+}
+
+async fn expects_answers(view: ContractContext<'_>) -> client::Result<bool> {
+    let service = view.service();
+    Ok(is_for_questions(&service.contract_terms(view.contract).await?) || has_tables(service, view.contract).await?)
 }
 
 /// Returns the ID of the most recently changed file that awaits the member's review. Answers are listed with their

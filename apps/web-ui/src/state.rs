@@ -13,7 +13,7 @@ use crypto::{Zeroizing, random_bytes};
 use supervisor::Mutex;
 
 use crate::{
-    AnalysisDryRun, Auditor, AuthorLookup, Founder, Tools,
+    AnalysisDryRun, Auditor, AuthorLookup, Founder, Simulation, Tools,
     opened_answers::OpenedAnswers,
     read_marks::ReadTracker,
     user::{self, DenyAllGuard},
@@ -56,6 +56,7 @@ struct SiteState {
     auditor: Option<Arc<dyn Auditor>>,
     founder: Option<Arc<dyn Founder>>,
     trial: Option<Arc<dyn AnalysisDryRun>>,
+    simulation: Option<Arc<Simulation>>,
     readings: ReadTracker,
     /// Tracks which of the organisation's users wrote what. Unset in single-user mode.
     colleagues: OnceLock<Arc<dyn AuthorLookup>>,
@@ -102,6 +103,7 @@ impl Site {
             auditor: tools.auditor,
             founder: tools.founder,
             trial: tools.trial,
+            simulation: tools.simulation,
             actions: Mutex::default(),
             sent: Mutex::default(),
             answers: OpenedAnswers::default(),
@@ -146,6 +148,11 @@ impl Site {
     /// Returns the tool that test-runs analyses on synthetic rows, or `None` if this program has none.
     pub(crate) fn trial(&self) -> Option<Arc<dyn AnalysisDryRun>> {
         self.0.trial.clone()
+    }
+
+    /// Returns the local simulation that this web UI is part of, if any.
+    pub(crate) fn simulation(&self) -> Option<&Simulation> {
+        self.0.simulation.as_deref()
     }
 
     /// Sets the lookup that tells which of the organisation's users made a transaction. Only the first call has an

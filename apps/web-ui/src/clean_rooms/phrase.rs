@@ -115,6 +115,9 @@ fn event(data: &Value) -> LogPhrase {
     let text = match (data, data.get("message")) {
         (Value::String(text), _) | (_, Some(Value::String(text))) => text.clone(),
         (Value::Null, _) => return LogPhrase::Fact("recorded an event that only the parties can read".into()),
+        (ready, _) if ready.get("ready").is_some_and(|ready| ready == "answers") => {
+            return LogPhrase::Fact("reported that it is ready for questions".into());
+        }
         (other, _) => other.to_string(),
     };
     LogPhrase::Quoted(shortened(&text))

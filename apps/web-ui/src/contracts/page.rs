@@ -113,6 +113,10 @@ struct ContractPage<'a> {
     next: FormSection,
     /// Why the draft cannot be proposed in its current form.
     obstacle: Option<&'a str>,
+    /// Whether `cgs dev` serves this page.
+    is_simulation: bool,
+    /// Whether a budget is reserved for approved analyses, so that the contract's clean room is the query engine.
+    is_for_questions: bool,
 }
 
 /// The attestation policy for the contract's clean rooms.
@@ -247,6 +251,8 @@ pub(super) async fn show(
         discussions,
         next: next_steps,
         obstacle: obstacle.as_ref().map(|obstacle| obstacle.why.as_str()),
+        is_simulation: visit.site.simulation().is_some(),
+        is_for_questions: status.as_ref().is_some_and(crate::results::is_for_questions),
         draft: draft.as_ref(),
         now: &now,
         over: status.as_ref().and_then(|status| status.reason.as_ref()),
@@ -274,6 +280,12 @@ impl ContractPage<'_> {
     fn may_be_simulation(&self) -> bool {
         self.policy.as_ref().is_some_and(|policy| policy.is_for_simulation)
     }
+
+    /// Returns whether the page belongs to `cgs dev` and has its policy. Only then is the policy folded away, since
+    /// the same policy on any other service is a real danger.
+    fn has_simulated_room(&self) -> bool {
+        self.is_simulation && self.may_be_simulation()
+    }
 }
 
 /// Renders the contract's terms. Budgets that protect a table are shown as privacy budgets.
@@ -295,7 +307,7 @@ async fn terms_html(now: &CurrentText, status: Option<&TermsStatus>, visit: &Pag
 impl AgreedPolicy {
     /// Renders an attestation policy. Returns `None` for a draft that has no policy.
     fn from_status(policy: PolicyStatus, is_agreed: bool, is_virtual: bool) -> askama::Result<Option<Self>> {
-        let html = policy::html(&policy.present.claims)?;
+        let html = policy::summary_html(&policy.present.claims)?;
         let next = match &policy.next {
             Some(next) => Some((crate::text::parse(&next.from), policy::html(&next.claims)?)),
             None => None,

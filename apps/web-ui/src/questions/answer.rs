@@ -22,6 +22,9 @@ pub(crate) use spreadsheet::csv;
 /// Number of groups on each page of the table.
 const ROWS_PER_PAGE: usize = 200;
 
+/// Longest label that stays on one line. A date such as `2025-01` would otherwise wrap at its hyphen.
+const MAX_UNWRAPPED_BYTES: usize = 20;
+
 /// The reader's choices for displaying an answer, from the query string. Values that do not exist are ignored.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct AnswerOptions {

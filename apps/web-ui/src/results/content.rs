@@ -54,7 +54,10 @@ pub(super) async fn csv(context: PartContext, Path((contract, id)): Path<(String
         Some((answer, question)) => Ok(download(
             "text/csv; charset=utf-8",
             attachment(&format!("{id}.csv")),
-            questions::csv(&answer, &format!("{}. {}", question.title, question.asked)),
+            questions::csv(
+                &answer,
+                &format!("{}. {}. {}", question.title, question.sentence.plain(), question.asked),
+            ),
         )),
         None => Ok(redirect_to(&result_url(&contract, &id))),
     }

@@ -13,11 +13,15 @@ use workflows::results::ResultVerdict;
 use super::{ResultView, open::MAX_FILE_BYTES};
 use crate::{
     context::{ContractContext, PageContext, PartContext},
-    error_page::Result,
+    error_page::{Refusal, Result},
     form::Form,
     page::{PageLayout, Section, page_with, redirect_to, render},
     polling::{self, PollQuery},
-    questions::{self, AnsweredQuestion, question_for_result},
+    questions::{
+        AnsweredQuestion,
+        answer::{AnswerOptions, interactive_html},
+        question_for_result,
+    },
     rich_text::RichText,
     text::segment,
     user::{ApprovalPage, FormAction, FormSection, approval_page},
@@ -72,6 +76,10 @@ struct OneResultPage<'a> {
 
 impl<'a> ReviewPanel<'a> {
     pub(super) fn new(view: ContractContext<'a>, shown: &'a ResultView) -> Result<Self> {
+        Self::with_options(view, shown, AnswerOptions::default())
+    }
+
+    fn with_options(view: ContractContext<'a>, shown: &'a ResultView, options: AnswerOptions) -> Result<Self> {
         let address = result_url(view.contract, &shown.result.id);
         let decided = polling::part(
             &poll_url(&address, &shown.choices()),
@@ -79,7 +87,9 @@ impl<'a> ReviewPanel<'a> {
         )?;
         let answer = view.context.site.opened_answers().get(&shown.result);
         Ok(Self {
-            answer: answer.map(|answer| questions::html(&answer)).transpose()?,
+            answer: answer
+                .map(|answer| interactive_html(&answer, &address, options))
+                .transpose()?,
             shown,
             address,
             form_token: view.context.site.form_token(),
@@ -187,10 +197,24 @@ pub(super) async fn load_result(view: ContractContext<'_>, id: &str) -> Result<R
     })
 }
 
-pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String, String)>) -> Result {
+pub(super) async fn show(
+    visit: PageContext,
+    Path((contract, id)): Path<(String, String)>,
+    Query(options): Query<AnswerOptions>,
+) -> Result {
     let view = ContractContext::new(&visit, &contract);
     let shown = load_result(view, &id).await?;
-    let answers = ReviewPanel::new(view, &shown)?;
+    if shown.result.has_content
+        && let Some(next) = visit.service().contract_terms(&contract).await?.replaced_by
+    {
+        let why = format!("It was deleted when {next} replaced the contract. Ask the question again there.");
+        return Err(Refusal::new(
+            StatusCode::GONE,
+            "This answer is no longer available.",
+            why,
+        ));
+    }
+    let answers = ReviewPanel::with_options(view, &shown, options)?;
     let page = OneResultPage::new(&visit, view, &shown, answers).await?;
     Ok(approval_page(StatusCode::OK, &page))
 }
@@ -221,7 +245,7 @@ impl<'a> OneResultPage<'a> {
 
     fn headline(&self) -> RichText {
         if let Some(question) = &self.question {
-            return question.sentence.clone().add_text(".");
+            return question.headline.clone();
         }
         RichText::from_name(&self.shown.name).add_text(match self.shown.result.state {
             _ if self.shown.awaits_me => " is waiting for your review.",

@@ -225,12 +225,31 @@ impl Measure {
         [&self.series].into_iter().chain(&self.shares)
     }
 
+    /// Returns the number of decimal places that gives the smallest uncertainty three significant digits. Further places
+    /// would show only noise.
+    fn meaningful_decimals(&self) -> u8 {
+        let estimates = (0..self.series.values.len()).filter_map(|group| self.series.estimate(group));
+        let ranges = estimates
+            .chain(self.total.and_then(Total::estimate))
+            .map(Estimate::range);
+        let smallest = ranges
+            .map(|(low, high)| (high - low) / 2.0)
+            .fold(f64::INFINITY, f64::min);
+        let is_enough = |decimals: &u8| smallest * 10_f64.powi((*decimals).into()) >= 100.0;
+        (0..self.decimals).find(is_enough).unwrap_or(self.decimals)
+    }
+
     fn columns(&self) -> impl Iterator<Item = Column> {
+        let is_share = self.kind == "conversion";
         let own = Column {
             heading: self.series.heading.clone(),
             name: self.series.heading.clone(),
-            decimals: self.decimals,
-            is_share: self.kind == "conversion",
+            decimals: if is_share {
+                self.decimals
+            } else {
+                self.meaningful_decimals()
+            },
+            is_share,
             margin: self.series.within,
             is_at_least: self.is_at_least,
         };

@@ -84,6 +84,20 @@ fn people_2_report_has_the_engines_figures_in_row_major_order() {
 }
 
 #[test]
+fn decimals_that_show_only_noise_are_dropped() {
+    for (within, expected) in [
+        (91_000.0, "900 ± 91000"),
+        (12.0, "900.3 ± 12.0"),
+        (0.01, "900.31 ± 0.01"),
+    ] {
+        let mut answer = people_2();
+        answer["measures"][1]["values"][0] = json!(900.31);
+        answer["measures"][1]["within"] = json!(within);
+        assert_eq!(text(&report(&answer), 0, 2), expected);
+    }
+}
+
+#[test]
 fn only_a_clear_cut_is_a_warning() {
     let report = report(&people_2());
     assert_eq!(

@@ -140,20 +140,23 @@ async fn serve(args: &AgentArgs, context: &Context) -> Result {
 
 /// Serves until a signal arrives, then drains in-flight requests unless a second signal arrives.
 pub(crate) async fn until_stopped(listener: TcpListener, agent: Agent, docker: Option<DockerApi>) -> Result {
-    serve_with_test_runs(listener, agent, docker, AnalysisTestRunner::default()).await
+    serve_with_test_runs(listener, agent, docker, AnalysisTestRunner::default(), None).await
 }
 
-/// Like [`until_stopped`], but with the given program for test-running analyses.
+/// Like [`until_stopped`], but with the given program for test-running analyses, and optionally as part of a local
+/// simulation.
 pub(crate) async fn serve_with_test_runs(
     listener: TcpListener,
     agent: Agent,
     docker: Option<DockerApi>,
     trials: AnalysisTestRunner,
+    simulation: Option<std::sync::Arc<web_ui::Simulation>>,
 ) -> Result {
     let tools = web_ui::Tools {
         auditor: Some(std::sync::Arc::new(crate::commands::audit::web::WebUiAuditor)),
         founder: Some(std::sync::Arc::new(crate::commands::ui::SubprocessFounder)),
         trial: Some(std::sync::Arc::new(trials)),
+        simulation,
     };
     let pages = web_ui::pages_with(agent.clone(), tools)?;
     serve_until_stopped(|stop| async move {

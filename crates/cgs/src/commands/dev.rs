@@ -1,42 +1,46 @@
 //! `cgs dev`: runs everything that a clean room workload needs on a single machine.
 
+mod consortium;
 mod options;
 mod room;
+mod sample;
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
 use ::agent::{Agent, Settings};
-use client::{Action, Profiles, Service};
+use client::Profiles;
 use crypto::{age::Identity, shell_path};
-use futures_util::future::select_all;
+use futures_util::future::{join_all, select_all};
 use serde_json::{Value, json};
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
 };
+use web_ui::{SampleAnalysis, SimulatedParty, Simulation};
 
+use consortium::{DevConsortium, DevContract, Party};
 use options::OwnedArgument;
+use sample::{EncryptedTable, SampleParty};
 
 use crate::{
     commands::{
         agent::{agent_directory, agent_error, serve_with_test_runs},
-        member::{MemberFiles, generate_files},
+        member::generate_files,
     },
     context::Context,
     error::{CliError, Result, usage},
     signals::stop_requested,
     support::{
-        local_api,
-        local_service::{self, Founder, ISSUER, LocalNode, Process, Sidecar, SidecarSetup, WorkingDirectory},
-        members::MemberDirectory,
+        files, local_api,
+        local_service::{self, Founder, LocalNode, Process, Sidecar, SidecarSetup, WorkingDirectory},
         new_file::make_directory,
         program::Program,
         query_engine::{AnalysisTestRunner, QueryEngine},
-        terms,
     },
 };
 
@@ -69,8 +73,9 @@ const WARNING: &str =
 ///
 ///   cgs dev --data ada/patients=patients.csv -- python3 train.py
 ///
-/// To try private queries without writing a workload, use --answers. The parties then describe tables,
-/// approve an analysis and ask questions in the web UI. This requires Python 3.10 or later. DuckDB and
+/// To try private queries without writing a workload, use --answers. It adds the contract `sample`,
+/// which has synthetic tables and an approved analysis, and prints a link to the first question. The
+/// contract `trial` starts empty, for your own tables. This requires Python 3.10 or later. DuckDB and
 /// OpenDP are installed automatically if they are missing.
 ///
 ///   cgs dev --answers
@@ -108,8 +113,8 @@ pub(crate) async fn run(args: &DevArgs, context: &Context) -> Result {
     let mut machine = DevEnvironment {
         place: WorkingDirectory::new(args.dir.as_deref(), "cgs-dev-")?,
         node: None,
-        sidecar: None,
-        answers: None,
+        sidecars: Vec::new(),
+        engines: Vec::new(),
         program: None,
     };
     // SIGHUP arrives when the terminal is closed.
@@ -127,15 +132,19 @@ pub(crate) async fn run(args: &DevArgs, context: &Context) -> Result {
 struct DevEnvironment {
     place: WorkingDirectory,
     node: Option<LocalNode>,
-    sidecar: Option<Sidecar>,
-    /// The query engine's process.
-    answers: Option<Process>,
+    sidecars: Vec<Sidecar>,
+    /// The query engine of each contract, with its working directory.
+    engines: Vec<(Process, PathBuf)>,
     program: Option<Program>,
 }
 
-struct Party {
-    name: String,
-    service: Service,
+/// A contract's simulated clean room.
+struct RoomSetup {
+    contract: &'static str,
+    /// The directory that contains the working directories of the sidecar and the query engine.
+    directory: PathBuf,
+    /// The port of the sidecar API.
+    port: u16,
 }
 
 struct BoundAgent {
@@ -165,21 +174,24 @@ impl DevEnvironment {
             true => Some(QueryEngine::install(&self.place.path.join("python"), context).await?),
             false => None,
         };
-        let service = self.start_service(parties, args).await?;
-        let data = self.provision_data(args, &service).await?;
-        if let Some(node) = &self.node {
-            let room = SidecarSetup {
-                directory: &self.place.path.join("clean-room"),
-                node,
-                contract: CONTRACT,
-                port,
-                evidence: local_service::EVIDENCE,
-            };
-            self.sidecar = Some(Sidecar::start(room, &["--data-dir", local_service::utf8(&data)?]).await?);
-        }
-        if let Some(answers) = &answers {
-            self.answers = Some(room::start(answers, &self.room_directory(), port)?);
-        }
+        let data = self.data_directory();
+        make_directory(&data)?;
+        let (tables, service) = tokio::join!(
+            encrypt_sample(args.answers.then_some(parties), &data),
+            self.start_service(parties, args)
+        );
+        let service = service?;
+        self.provision_data(args, &service).await?;
+        let trial = RoomSetup {
+            contract: CONTRACT,
+            directory: self.place.path.clone(),
+            port,
+        };
+        self.start_room(&trial, &data, answers.as_ref()).await?;
+        let sample = match &answers {
+            Some(engine) => self.start_sample(&service, &tables?, engine).await?,
+            None => None,
+        };
         let agents = self.open_agents(&service, is_for_program).await?;
         if is_for_program {
             context.note(WARNING);
@@ -188,13 +200,29 @@ impl DevEnvironment {
                 &self.environment_variables(port, &agents),
             )?);
         } else {
-            self.print_instructions(port, &agents, context)?;
+            self.print_instructions(port, &agents, sample.as_ref(), context)?;
         }
+        let parties = agents.iter().map(|bound| SimulatedParty {
+            name: bound.party.clone(),
+            origin: format!("http://{}", bound.address),
+            agent: bound.agent.clone(),
+        });
+        let simulation = Arc::new(Simulation {
+            parties: parties.collect(),
+            sample,
+        });
         let serving = agents.into_iter().map(|listening| {
             let trials = answers
                 .clone()
                 .map_or_else(AnalysisTestRunner::default, AnalysisTestRunner::from_engine);
-            Box::pin(serve_with_test_runs(listening.listener, listening.agent, None, trials))
+            let simulation = Some(Arc::clone(&simulation));
+            Box::pin(serve_with_test_runs(
+                listening.listener,
+                listening.agent,
+                None,
+                trials,
+                simulation,
+            ))
         });
         tokio::select! {
             (served, ..) = select_all(serving) => served,
@@ -202,7 +230,56 @@ impl DevEnvironment {
         }
     }
 
-    /// Starts a node with the parties as founding members, and has them accept the contract.
+    /// Starts a sidecar that reads encrypted files from `data`, and the query engine if there is one.
+    async fn start_room(&mut self, room: &RoomSetup, data: &Path, engine: Option<&QueryEngine>) -> Result {
+        if let Some(node) = &self.node {
+            let setup = SidecarSetup {
+                directory: &room.directory.join("clean-room"),
+                node,
+                contract: room.contract,
+                port: room.port,
+                evidence: local_service::EVIDENCE,
+            };
+            let sidecar = Sidecar::start(setup, &["--data-dir", local_service::utf8(data)?]).await?;
+            self.sidecars.push(sidecar);
+        }
+        if let Some(engine) = engine {
+            let directory = room.directory.join("answers");
+            self.engines
+                .push((room::start(engine, &directory, room.port)?, directory));
+        }
+        Ok(())
+    }
+
+    /// Starts the clean room of the contract `sample`, while the first two parties publish its tables.
+    async fn start_sample(
+        &mut self,
+        agreed: &DevConsortium,
+        tables: &[EncryptedTable],
+        engine: &QueryEngine,
+    ) -> Result<Option<SampleAnalysis>> {
+        let [first, second, ..] = agreed.parties.as_slice() else {
+            return Ok(None);
+        };
+        let [hospital, insurer] = [first, second].map(|party| SampleParty {
+            name: &party.name,
+            id: &party.id,
+            service: &party.service,
+        });
+        let room = RoomSetup {
+            contract: sample::CONTRACT,
+            directory: self.place.path.join(sample::CONTRACT),
+            port: local_service::free_port()?,
+        };
+        let data = self.data_directory();
+        let ((), analysis) = tokio::try_join!(
+            self.start_room(&room, &data, Some(engine)),
+            sample::agree(hospital, insurer, tables)
+        )?;
+        Ok(Some(analysis))
+    }
+
+    /// Starts a node with the parties as founding members, and has them accept the contracts.
     async fn start_service(&mut self, parties: &[String], args: &DevArgs) -> Result<DevConsortium> {
         let keys = self.place.path.join("keys");
         let mut files = Vec::new();
@@ -235,6 +312,7 @@ impl DevEnvironment {
             service.acknowledge(&service.update_state_digest().await?).await?;
             joined.push(Party {
                 name: name.to_owned(),
+                id: files.id.clone(),
                 service,
             });
         }
@@ -243,15 +321,28 @@ impl DevEnvironment {
             profiles,
         };
         agreed.open(&certificate).await?;
-        agreed.agree(&files, args).await?;
+        let budgets = match args.answers {
+            true => room::with_default_budget(&args.budget),
+            false => args.budget.clone(),
+        };
+        let sample_budgets = [sample::BUDGET.to_owned()];
+        let contract = |id, budgets| DevContract {
+            id,
+            budgets,
+            is_for_questions: args.answers,
+        };
+        let mut contracts = vec![contract(CONTRACT, budgets.as_slice())];
+        contracts.extend(
+            args.answers
+                .then(|| contract(sample::CONTRACT, sample_budgets.as_slice())),
+        );
+        agreed.agree(&contracts, CONTRACT).await?;
         Ok(agreed)
     }
 
-    /// Encrypts the data, and stores the data keys and secrets in the service. Returns the directory containing the
-    /// encrypted files.
-    async fn provision_data(&self, args: &DevArgs, agreed: &DevConsortium) -> Result<PathBuf> {
+    /// Encrypts the data, and stores the data keys and secrets in the service.
+    async fn provision_data(&self, args: &DevArgs, agreed: &DevConsortium) -> Result {
         let folder = self.data_directory();
-        make_directory(&folder)?;
         for data in &args.data {
             let key = Identity::generate()?;
             let end = if data.value.is_dir() { "tar.age" } else { "age" };
@@ -274,7 +365,7 @@ impl DevEnvironment {
             let service = agreed.service_for(&secret.owner)?;
             service.put_secret(CONTRACT, &secret.name, &secret.value.0).await?;
         }
-        Ok(folder)
+        Ok(())
     }
 
     /// Opens a member agent for each party, on consecutive ports from the default port if they are free.
@@ -306,11 +397,6 @@ impl DevEnvironment {
         self.place.path.join("data")
     }
 
-    /// Returns the query engine's working directory.
-    fn room_directory(&self) -> PathBuf {
-        self.place.path.join("answers")
-    }
-
     /// Returns the environment variables that a workload uses to find the sidecar, profiles, data and member agent.
     fn environment_variables(&self, port: u16, agents: &[BoundAgent]) -> Vec<(&'static str, String)> {
         let profiles = self.place.path.join("profiles").display().to_string();
@@ -328,17 +414,31 @@ impl DevEnvironment {
     }
 
     /// Prints code snippets to paste and where to find further details.
-    fn print_instructions(&self, port: u16, agents: &[BoundAgent], context: &Context) -> Result {
+    fn print_instructions(
+        &self,
+        port: u16,
+        agents: &[BoundAgent],
+        sample: Option<&SampleAnalysis>,
+        context: &Context,
+    ) -> Result {
         let profiles = self.place.path.join("profiles");
         let sidecar = format!("http://127.0.0.1:{port}");
         let members: Vec<Value> = agents
             .iter()
             .map(|agent| json!({ "name": agent.party, "agent": format!("http://{}", agent.address) }))
             .collect();
-        let value = json!({
+        let start = sample.and_then(|sample| {
+            let asker = agents.iter().find(|agent| agent.party == sample.asker)?;
+            Some((sample, format!("http://{}{}", asker.address, sample.path())))
+        });
+        let mut value = json!({
             "sidecar": sidecar, "contract": CONTRACT, "members": members, "profiles": profiles, "data": self.data_directory(),
             "warning": WARNING,
         });
+        if let Some((sample, url)) = &start {
+            let about = json!({ "contract": sample.contract, "analysis": sample.document, "url": url });
+            files::extend(&mut value, "", json!({ "sample": about }));
+        }
         if context.output.is_json() {
             // Print the JSON on a single line, because other programs read it while this process keeps running.
             return Ok(context.output.line(value)?);
@@ -349,8 +449,22 @@ impl DevEnvironment {
             format!("CleanRoom(\"{sidecar}\")")
         };
         let mut text = format!("{WARNING}\n\n");
-        if self.answers.is_some() {
-            text += "Open each party's web UI to describe tables, approve an analysis and ask questions:\n\n";
+        if let Some((
+            SampleAnalysis {
+                contract,
+                asker,
+                reviewer,
+                ..
+            },
+            url,
+        )) = &start
+        {
+            text += &format!(
+                "The contract {contract} has synthetic tables and the approved analysis \"{}\".\n\
+                 Next: {asker} asks the first question, and then {reviewer} reviews the answer. Start here:\n\n    \
+                 {url}\n\nThe contract {CONTRACT} is empty, for your own test tables. Each party has its own web UI:\n\n",
+                sample::TITLE
+            );
             for BoundAgent { party, address, .. } in agents {
                 text += &format!("    {party}: http://{address}/ui/contracts/{CONTRACT}\n");
             }
@@ -382,17 +496,17 @@ impl DevEnvironment {
             {
                 return program.outcome(status);
             }
-            if let Some(answers) = &mut self.answers
-                && let Some(status) = answers.exit_status()?
-            {
-                return Err(room::exit_error(&self.room_directory(), status));
+            for (engine, directory) in &mut self.engines {
+                if let Some(status) = engine.exit_status()? {
+                    return Err(room::exit_error(directory, status));
+                }
             }
             let node = self.node.as_mut().map(|node| ("the node", &mut node.process));
-            let sidecar = self
-                .sidecar
-                .as_mut()
+            let sidecars = self
+                .sidecars
+                .iter_mut()
                 .map(|sidecar| ("the sidecar", &mut sidecar.process));
-            for (what, process) in node.into_iter().chain(sidecar) {
+            for (what, process) in node.into_iter().chain(sidecars) {
                 if let Some(status) = process.exit_status()? {
                     return Err(self.with_node_log(&CliError::Node(format!("{what} exited unexpectedly ({status})"))));
                 }
@@ -411,105 +525,26 @@ impl DevEnvironment {
         if let Some(program) = self.program.take() {
             program.stop().await;
         }
-        if let Some(answers) = &mut self.answers {
-            answers.stop().await;
-        }
-        if let Some(sidecar) = &mut self.sidecar {
-            sidecar.process.stop().await;
-        }
+        join_all(self.engines.iter_mut().map(|(engine, _)| engine.stop())).await;
+        join_all(self.sidecars.iter_mut().map(|sidecar| sidecar.process.stop())).await;
         if let Some(node) = &mut self.node {
             node.process.stop().await;
         }
     }
 }
 
+/// Encrypts the sample tables of the first two parties on another thread, so that the service can start meanwhile.
+async fn encrypt_sample(parties: Option<&[String]>, data: &Path) -> Result<Vec<EncryptedTable>> {
+    let Some([hospital, insurer, ..]) = parties else {
+        return Ok(Vec::new());
+    };
+    let hospital = hospital.clone();
+    let insurer = insurer.clone();
+    let data = data.to_owned();
+    let encrypting = tokio::task::spawn_blocking(move || sample::encrypt_tables(&hospital, &insurer, &data));
+    encrypting.await.map_err(std::io::Error::other)?
+}
+
 async fn listen(port: u16) -> std::io::Result<TcpListener> {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await
-}
-
-// Setting up the parties' contract.
-
-/// The parties of the local service, with their connections and profiles.
-struct DevConsortium {
-    parties: Vec<Party>,
-    profiles: Profiles,
-}
-
-impl DevConsortium {
-    fn service_for(&self, owner: &str) -> Result<&Service> {
-        let party = self.parties.iter().find(|party| party.name == owner);
-        let missing = || usage!("unknown party {owner:?}");
-        Ok(&party.ok_or_else(missing)?.service)
-    }
-
-    fn first(&self) -> Result<&Service> {
-        let party = self
-            .parties
-            .first()
-            .ok_or_else(|| CliError::usage("the contract has no parties"))?;
-        Ok(&party.service)
-    }
-
-    /// Proposes `actions` and casts every party's vote for them. Fails unless the proposal is accepted.
-    async fn pass(&self, actions: &[Action]) -> Result {
-        let proposal = self.first()?.propose(actions).await?;
-        let parties: Vec<&Service> = self.parties.iter().map(|party| &party.service).collect();
-        let state = local_service::vote_for(proposal, &parties).await?;
-        if state == "Accepted" {
-            return Ok(());
-        }
-        Err(CliError::Node(format!("the test contract was not accepted: {state}")))
-    }
-
-    async fn open(&self, certificate: &str) -> Result {
-        let identity = json!({ "next_service_identity": certificate });
-        self.pass(&[Action::new("transition_service_to_open", identity)])
-            .await?;
-        local_service::wait_until_open(self.first()?, CliError::Node).await
-    }
-
-    /// Accepts the contract and enables everything that a clean room can request. Results need one party's approval and
-    /// go to all parties.
-    async fn agree(&self, files: &[MemberFiles], args: &DevArgs) -> Result {
-        let first = self.first()?;
-        let people = MemberDirectory::new(first.members().await?);
-        let budgets = match args.answers {
-            true => room::with_default_budget(&args.budget),
-            false => args.budget.clone(),
-        };
-        let budgets = budgets
-            .iter()
-            .map(|budget| terms::parse_budget(budget, &people).map(|budget| budget.to_json()));
-        let budgets = budgets.collect::<Result<Vec<_>, _>>()?;
-        let ids: Vec<&str> = files.iter().map(|files| files.id.as_str()).collect();
-        let recipients: Vec<Value> = ids.iter().map(|id| json!({ "id": id, "idType": "member" })).collect();
-        let (text, results) = if args.answers {
-            room::contract(&recipients, ids.first())
-        } else {
-            let results = json!({ "reviewers": ids, "needs": 1, "recipients": recipients });
-            (json!({ "purpose": "local testing" }), results)
-        };
-        let terms = json!({ "parties": ids, "budgets": budgets, "results": results });
-        first
-            .put_contract_with_terms(CONTRACT, &text, Some(&terms), None)
-            .await?;
-        let contract = first.contract_json(CONTRACT).await?;
-        let policy = json!({ "contractId": CONTRACT, "type": "add", "claims": local_service::policy() });
-        let contract = Action::new("set_contract", json!({ "contractId": CONTRACT, "contract": contract }));
-        self.pass(&[contract, Action::new("set_clean_room_policy", policy)])
-            .await?;
-        self.pass(&[
-            Action::new("enable_ca", json!({ "contractId": CONTRACT })),
-            Action::new("enable_signing", json!({ "kid": "signing" })),
-            Action::new("enable_oidc_issuer", json!({ "kid": "tokens" })),
-            Action::new("set_oidc_issuer_url", json!({ "issuer_url": ISSUER })),
-        ])
-        .await?;
-        tokio::try_join!(
-            async { first.generate_issuer_key().await.map(drop) },
-            async { first.generate_signing_key().await.map(drop) },
-            async { first.generate_authority_key(CONTRACT).await.map(drop) },
-        )?;
-        Ok(())
-    }
 }

@@ -163,6 +163,7 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
         auditor: Some(Arc::new(crate::commands::audit::web::WebUiAuditor)),
         founder: None,
         trial: Some(Arc::new(crate::support::query_engine::AnalysisTestRunner::default())),
+        simulation: None,
     };
     let address = config.public_url.clone();
     let listener = web_desk::listen(&config).await;

@@ -1,0 +1,116 @@
+//! Opens the local service of `cgs dev`, and has its parties accept their contracts.
+
+use client::{Action, Profiles, Service};
+use serde_json::{Value, json};
+
+use super::room;
+use crate::{
+    error::{CliError, Result, usage},
+    support::{
+        local_service::{self, ISSUER},
+        members::MemberDirectory,
+        terms,
+    },
+};
+
+/// A contract that all parties accept at startup.
+pub(super) struct DevContract<'a> {
+    pub(super) id: &'a str,
+    /// The budgets, in the format of `cgs contract create --budget`.
+    pub(super) budgets: &'a [String],
+    /// Whether the contract's clean room is the query engine.
+    pub(super) is_for_questions: bool,
+}
+
+pub(super) struct Party {
+    pub(super) name: String,
+    /// The party's member ID.
+    pub(super) id: String,
+    pub(super) service: Service,
+}
+
+/// The parties of the local service, with their connections and profiles.
+pub(super) struct DevConsortium {
+    pub(super) parties: Vec<Party>,
+    pub(super) profiles: Profiles,
+}
+
+impl DevConsortium {
+    pub(super) fn service_for(&self, owner: &str) -> Result<&Service> {
+        let party = self.parties.iter().find(|party| party.name == owner);
+        let missing = || usage!("unknown party {owner:?}");
+        Ok(&party.ok_or_else(missing)?.service)
+    }
+
+    fn first(&self) -> Result<&Service> {
+        let party = self
+            .parties
+            .first()
+            .ok_or_else(|| CliError::usage("the contract has no parties"))?;
+        Ok(&party.service)
+    }
+
+    /// Proposes `actions` and casts every party's vote for them. Fails unless the proposal is accepted.
+    async fn pass(&self, actions: &[Action]) -> Result {
+        let proposal = self.first()?.propose(actions).await?;
+        let parties: Vec<&Service> = self.parties.iter().map(|party| &party.service).collect();
+        let state = local_service::vote_for(proposal, &parties).await?;
+        if state == "Accepted" {
+            return Ok(());
+        }
+        Err(CliError::Node(format!("the test contract was not accepted: {state}")))
+    }
+
+    pub(super) async fn open(&self, certificate: &str) -> Result {
+        let identity = json!({ "next_service_identity": certificate });
+        self.pass(&[Action::new("transition_service_to_open", identity)])
+            .await?;
+        local_service::wait_until_open(self.first()?, CliError::Node).await
+    }
+
+    /// Accepts the contracts, each with a policy for the simulated evidence, and enables everything that the clean room
+    /// of the contract `workload` can request.
+    pub(super) async fn agree(&self, contracts: &[DevContract<'_>], workload: &str) -> Result {
+        let first = self.first()?;
+        let people = MemberDirectory::new(first.members().await?);
+        for contract in contracts {
+            let id = contract.id;
+            let (text, terms) = self.draft(contract, &people)?;
+            first.put_contract_with_terms(id, &text, Some(&terms), None).await?;
+            let draft = first.contract_json(id).await?;
+            let policy = json!({ "contractId": id, "type": "add", "claims": local_service::policy() });
+            let accept = Action::new("set_contract", json!({ "contractId": id, "contract": draft }));
+            self.pass(&[accept, Action::new("set_clean_room_policy", policy)])
+                .await?;
+        }
+        self.pass(&[
+            Action::new("enable_ca", json!({ "contractId": workload })),
+            Action::new("enable_signing", json!({ "kid": "signing" })),
+            Action::new("enable_oidc_issuer", json!({ "kid": "tokens" })),
+            Action::new("set_oidc_issuer_url", json!({ "issuer_url": ISSUER })),
+        ])
+        .await?;
+        tokio::try_join!(
+            async { first.generate_issuer_key().await.map(drop) },
+            async { first.generate_signing_key().await.map(drop) },
+            async { first.generate_authority_key(workload).await.map(drop) },
+        )?;
+        Ok(())
+    }
+
+    /// Returns a contract's text and terms. Results need one party's approval and go to all parties.
+    fn draft(&self, contract: &DevContract<'_>, people: &MemberDirectory) -> Result<(Value, Value)> {
+        let budgets = contract.budgets.iter();
+        let budgets = budgets.map(|budget| terms::parse_budget(budget, people).map(|budget| budget.to_json()));
+        let budgets = budgets.collect::<Result<Vec<_>, _>>()?;
+        let ids: Vec<&str> = self.parties.iter().map(|party| party.id.as_str()).collect();
+        let recipients: Vec<Value> = ids.iter().map(|id| json!({ "id": id, "idType": "member" })).collect();
+        let (text, results) = if contract.is_for_questions {
+            room::contract(&recipients, ids.first())
+        } else {
+            let results = json!({ "reviewers": ids, "needs": 1, "recipients": recipients });
+            (json!({ "purpose": "local testing" }), results)
+        };
+        Ok((text, json!({ "parties": ids, "budgets": budgets, "results": results })))
+    }
+}
