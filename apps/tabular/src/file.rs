@@ -123,8 +123,8 @@ impl<'a> TableFile<'a> {
         Ok(file)
     }
 
-    /// Writes the typed numbers of column `at` with a decimal comma, so that a description that was made for a text file
-    /// reads them correctly.
+    /// Writes the typed numbers of column `at` with a decimal comma, so that a description that was made for a text
+    /// file reads them correctly.
     pub(crate) fn use_decimal_comma(&mut self, at: usize) {
         self.comma_columns.insert(at);
     }

@@ -226,6 +226,12 @@ def test_case_sensitive_ids_stay_apart(
     assert answer(database, "people in leads", table) == [(people,)]
 
 
+def test_sheet_and_encoding_of_source_files_are_ignored() -> None:
+    description = {"data": "a/b", "budget": "p", "person": {"column": "who", "kind": "id"}, "rows": "one"}
+    source = {"sheet": "Orders", "encoding": "windows-1250"}
+    assert Table.of("leads", {**description, **source, "columns": {}}) == table_of("leads", {"kind": "id"})
+
+
 def test_phone_numbers_join_their_hashes(database: Database) -> None:
     phones = table_of("phones", {"kind": "phone", "matching": {"region": "DE"}})
     hashes = table_of("hashes", {"kind": "phone-sha256"})

@@ -114,9 +114,9 @@ impl fmt::Display for KeyNote {
             ),
             Self::GmailDots { rows } => write!(
                 f,
-                "{} a Gmail address with dots or a +suffix, which Google removes before hashing. To match hashes that \
-                 were made in that way, both tables must use the Gmail rule (\"matching\": {{\"gmail\": true}} under \
-                 \"person\").",
+                "{} a Gmail address with dots or a +suffix. Some systems, such as Google Ads, remove the dots before \
+                 hashing. To match their hashes, both tables must use the Gmail rule (\"matching\": {{\"gmail\": \
+                 true}} under \"person\").",
                 pluralise(*rows, "row has", "rows have")
             ),
             Self::AssumedHash { key } => write_hash_assumption(f, key),

@@ -1,7 +1,7 @@
 //! Converts phone numbers to their E.164 form.
 //!
-//! Only the numbering plans come from the `phonenumber` crate. Its parser removes the default region's trunk prefix from
-//! foreign numbers too, so it reads `+49 151…` as `+49 51…` in the United States.
+//! Only the numbering plans come from the `phonenumber` crate. Its parser removes the default region's trunk prefix
+//! from foreign numbers too, so it reads `+49 151…` as `+49 51…` in the United States.
 
 use std::{collections::HashMap, sync::LazyLock};
 
@@ -12,7 +12,8 @@ use phonenumber::{
 
 use crate::Reason;
 
-/// The range of digits in a value that can be a phone number. E.164 allows 15, to which an international prefix can add.
+/// The range of digits in a value that can be a phone number. E.164 allows 15, to which an international prefix can
+/// add.
 const DIGITS: std::ops::RangeInclusive<usize> = 6..=19;
 
 /// The numbering plan of each calling code.

@@ -190,8 +190,8 @@ pub(crate) fn is_email(text: &str) -> bool {
     })
 }
 
-/// Removes the dots and any `+suffix` from the local part of a Gmail address, as Google's advertising products require
-/// before hashing. Returns `None` if the rule does not change the address.
+/// Removes the dots and any `+suffix` from the local part of a Gmail address, which Gmail ignores when it delivers
+/// mail. Returns `None` if the rule does not change the address.
 pub(crate) fn apply_gmail_rule(address: &str) -> Option<String> {
     let (local, host) = address.split_once('@')?;
     let is_gmail = ["gmail.com", "googlemail.com"]

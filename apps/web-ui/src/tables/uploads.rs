@@ -64,6 +64,8 @@ pub(super) struct PendingUploads {
 /// Cache key for the import report from a dry-run conversion of an upload: the table description's file schema and its
 /// row limit, which together determine the report.
 type DryRunKey = (String, u32);
+/// The inferred structure of a file, and the key of the contract's first table that it follows.
+type InferredStructure = (Arc<Guess>, Option<ContractKey>);
 
 /// An uploaded file that is waiting to be signed, encrypted on disk.
 pub(super) struct PendingUpload {
@@ -87,9 +89,8 @@ pub(super) struct PendingUpload {
     /// Whether the owner accepts that the service will hold a key that the owner's key service has held so far.
     pub(super) moves_key: bool,
     attempt: Mutex<Attempt>,
-    /// The file's inferred structure, computed with the most recently selected person column, and the contract's
-    /// key that it follows.
-    pub(super) guess: Mutex<Option<(Arc<Guess>, Option<ContractKey>)>>,
+    /// The file's inferred structure, computed with the most recently selected person column.
+    pub(super) guess: Mutex<Option<InferredStructure>>,
     /// The import report from the last dry-run conversion.
     pub(super) report: Mutex<Option<(DryRunKey, ConversionSummary)>>,
     used: Mutex<Instant>,

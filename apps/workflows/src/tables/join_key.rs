@@ -5,7 +5,8 @@ use tabular::{ContractKey, is_name};
 
 use super::published::{PublishedTable, find_document, read_terms};
 
-/// Returns the key of the first table that a party has published and not withdrawn, or `None` if there is no such table.
+/// Returns the key of the first table that a party has published and not withdrawn, or `None` if there is no such
+/// table.
 ///
 /// # Errors
 /// Fails if a request to the service fails.
