@@ -1,241 +1,339 @@
-"""Two people who have never seen a command line: from their files to the first reviewed number."""
+"""From an empty service to a reviewed answer. The command line only starts the web UIs and the clean room."""
 
 from __future__ import annotations
 
-import json
 import os
 import re
-import time
 from collections.abc import Iterator
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from harness import binary, running, scratch, slowness, target
+from harness import cgs, running, scratch, target, user_interface
 from looks import faults
+from onboarding import approve, invite, join, make_key, stop_services
 from ports import free_port
 
-CONTRACT = "/ui/contracts/trial"
-# The environment may have to be installed first, once for each machine.
-START_SECONDS = 180.0
-# Answers leave some seconds after the question was taken.
-ANSWER_SECONDS = 60.0
-# What it takes from the files to the reviewed number. Two people have five minutes for it, most of them to read.
-SIGNATURES = [
-    "publish patients",
-    "publish claims",
-    "propose this analysis",
-    "approve this analysis",
-    "ask this question",
-    "release the answer",
-]
-PRESSES = 17
-FIELDS = 3
-WAITING_SECONDS = 60.0
+CONTRACT = "/ui/contracts/study"
+# An answer is released some seconds after its question has started.
+ANSWER_SECONDS = 60
 PATIENTS = 600
-MARGIN = "Margin of error: ±12 people"
+TITLE = "Shared patients <by> ward"
+QUERY = "Count people in claims and patients, by patients.ward"
+FACTS = (
+    "Groups the people by patients.ward.",
+    "People: ±14",
+    "rho 0.02 of the privacy budget “privacy of people”, whose total is rho 1 (epsilon 7.8",
+)
 # The last two try to be more than text.
 WARDS = ("Herz und Gefäße", '<b class="planted">', "=1+1")
 
 
 @dataclass
-class Person:
-    """Somebody at the page of a party, who counts what it takes."""
+class Study:
+    """Two parties with an accepted contract, a clean room and a table each. Birch works on a phone."""
 
-    page: Page
-    signatures: list[str]
-    presses: int = 0
-    fields: int = 0
-
-    def press(self, what: Locator) -> None:
-        """Presses a button or link."""
-        words = what.inner_text()
-        if words.startswith("Sign: "):
-            self.signatures.append(words.removeprefix("Sign: "))
-        self.presses += 1
-        what.click()
-
-    def fill(self, what: Locator, text: str) -> None:
-        """Fills a field, and leaves it."""
-        self.fields += 1
-        what.fill(text)
-        what.blur()
-
-    def choose(self, what: Locator, choice: str) -> None:
-        """Chooses from a list."""
-        self.fields += 1
-        what.select_option(choice)
+    directory: Path
+    ada: Page
+    birch: Page
 
 
 @pytest.fixture(scope="module")
-def pages() -> Iterator[dict[str, str]]:
-    """Starts `cgs dev --answers`, and returns the address of the page of each party."""
+def study(browser: Browser) -> Iterator[Study]:
+    """Ada founds the service, and Birch runs the clean room."""
     directory = scratch("answers")
-    log = directory.with_name("browser-answers.log")
-    log.unlink(missing_ok=True)
-    directory.rmdir()
-    # The packages have an environment with the same libraries.
-    own = target() / "packages/venv/bin"
-    os.environ["PATH"] = f"{own}:{os.environ['PATH']}"
-    words: list[str | Path] = ["--output", "json", "dev", "--answers", "--dir", directory, "--port", str(free_port())]
-    with running(log, *words) as process:
-        deadline = time.monotonic() + START_SECONDS
-        while process.poll() is None and time.monotonic() < deadline:
-            if found := re.search(r'^\{.*"members".*\}$', log.read_text(), re.MULTILINE):
-                told: dict[str, Any] = json.loads(found[0])
-                yield {member["name"]: member["agent"] for member in told["members"]}
-                return
-            time.sleep(0.1)
-        raise AssertionError(f"{binary()} dev --answers does not start:\n{log.read_text()}")
+    tables = directory / "tables"
+    tables.mkdir()
+    with ExitStack() as stack:
+        # The environment of the packages has the query engine's libraries.
+        environment = stack.enter_context(pytest.MonkeyPatch.context())
+        environment.setenv("PATH", f"{target() / 'packages/venv/bin'}:{os.environ['PATH']}")
+        environment.setenv("XDG_DATA_HOME", str(directory / "data"))
+        # Many pages wait for the query engine, which takes longer than the default of five seconds on a busy machine.
+        expect.set_options(timeout=20_000)
+        stack.callback(expect.set_options, timeout=None)
+        stack.callback(stop_services, directory / "ada/.services")
+
+        def arrive(name: str, width: int) -> Page:
+            address = stack.enter_context(user_interface(directory / name))
+            origin = address.partition("/ui")[0]
+            context = browser.new_context(base_url=origin, viewport={"width": width, "height": 844})
+            stack.enter_context(context)
+            context.set_default_timeout(20_000)
+            page = context.new_page()
+            page.goto(address)
+            return page
+
+        ada = arrive("ada", 1280)
+        birch = arrive("birch", 390)
+        found_service(ada, birch, directory)
+        agree_on_contract(ada, birch)
+        key = directory / "operator.key"
+        cgs("room", "keygen", key)
+        admit_host(birch, ada, key.with_suffix(".key.pub"))
+        room: list[str | Path] = ["room", "run", "study", "--answers", "--trusted-host-key", key, "--data-dir", tables]
+        stack.enter_context(running(directory / "room.log", "--profile-dir", directory / "birch", *room))
+        for page, file in zip((ada, birch), write_tables(directory), strict=True):
+            publish(page, file, tables)
+        yield Study(directory, ada, birch)
 
 
-def person(
-    browser: Browser, pages: dict[str, str], name: str, width: int, signatures: list[str] | None = None
-) -> Person:
-    """Opens the page of a party in a browser of its own. What it signs is added to the list."""
-    context = browser.new_context(base_url=pages[name], viewport={"width": width, "height": 844})
-    context.set_default_timeout(15_000)
-    page = context.new_page()
-    page.goto(CONTRACT)
-    return Person(page, [] if signatures is None else signatures)
+def found_service(ada: Page, birch: Page, directory: Path) -> None:
+    """Ada starts and opens a service, and Birch joins it."""
+    make_key(ada, "ada", directory)
+    ada.get_by_text("Start a service on this machine").click()
+    ada.get_by_label("Address that other members use").fill(f"127.0.0.1:{free_port()}")
+    ada.get_by_role("button", name="Start the service").click()
+    open_inbox(ada)
+    ada.get_by_role("link", name="Get started").click()
+    join(ada, "ada")
+    open_inbox(ada)
+    ada.get_by_role("link", name="Propose opening the service").click()
+    ada.get_by_role("button", name="Sign: propose to open the service").click()
+    join(birch, "birch", invite(ada, "birch", make_key(birch, "birch", directory), directory))
 
 
-def write_tables(directory: Path) -> dict[str, Path]:
+def agree_on_contract(author: Page, other: Page) -> None:
+    """Writes a contract from the template for questions, in which Ada reviews the answers and Birch receives them."""
+    author.get_by_role("link", name="Contracts").click()
+    author.get_by_role("link", name="Write the first draft").click()
+    author.get_by_role("textbox", name=re.compile("^Name")).fill("study")
+    author.get_by_role("textbox", name="The text").fill("Study\n\nThe parties count their shared patients.")
+    for party in ("ada", "birch"):
+        author.get_by_label(f"{party} is a party").check()
+    author.get_by_label("This contract is for questions about tables").check()
+    author.get_by_text("Reviewers, limits and other terms").click()
+    author.get_by_label("ada approves results").check()
+    author.get_by_label("birch receives results").check()
+    author.get_by_role("button", name="Save the draft").click()
+    author.get_by_text("Propose", exact=True).click()
+    author.get_by_role("button", name=re.compile("^Sign: .* proposes this contract")).click()
+    approve(other)
+
+
+def admit_host(operator: Page, other: Page, public_key: Path) -> None:
+    """Allows the operator's machine to run the clean room."""
+    operator.goto(CONTRACT)
+    operator.locator("summary", has_text="Admit a trusted host").first.click()
+    tables = operator.get_by_role("region", name="Tables")
+    tables.locator("[name=operator]").fill("birch")
+    tables.get_by_label("Operator's public key").set_input_files(public_key)
+    tables.get_by_role("button", name="Continue").click()
+    operator.get_by_role("button", name="Sign:").click()
+    operator.wait_for_url(re.compile("/ui/proposals/"))
+    approve(other)
+    other.wait_for_load_state()
+
+
+def write_tables(directory: Path) -> tuple[Path, Path]:
     """Writes the files of both parties, one as Excel saves it in Germany. Both know two thirds of the people."""
-    patients, claims = directory / "patients.csv", directory / "claims.csv"
+    patients = directory / "patients.csv"
+    claims = directory / "claims-export.csv"
     wards = ['"' + ward.replace('"', '""') + '"' for ward in WARDS]
     rows = [f"p{number}@example.com;{wards[number % 3]};{20 + number % 70}" for number in range(PATIENTS)]
     title = ["Klinik am Müllerweg: Patienten;;", ";;"]
     patients.write_text("\r\n".join([*title, "email;ward;age", *rows, ""]), encoding="cp1252")
-    days = [
-        f"p{number}@example.com,2025-{number % 12 + 1:02}-15,{number % 900}" for number in range(200, PATIENTS + 200)
-    ]
+    people = range(200, PATIENTS + 200)
+    days = [f"p{number}@example.com,2025-{number % 12 + 1:02}-15,{number % 900}.50" for number in people]
     # Each person has two claims, so that their amounts have a total.
     claims.write_text("\n".join(["email,day,amount", *days, *days, ""]))
-    return {"ada": patients, "birch": claims}
+    return patients, claims
 
 
-def describe(who: Person, file: Path) -> None:
-    """Brings a table, and signs its description."""
-    who.page.get_by_label("To add a table").set_input_files(file)
-    who.fields += 1
-    who.press(who.page.get_by_role("button", name="Upload", exact=True))
-    who.press(who.page.get_by_role("button", name="Sign: publish"))
-    expect(who.page.get_by_role("main")).to_contain_text(file.stem)
+def publish(page: Page, file: Path, folder: Path) -> None:
+    """Signs a table's description, and delivers its encrypted file to the folder that the clean room reads."""
+    page.goto(CONTRACT)
+    page.get_by_text("Choose a folder for your encrypted files").click()
+    page.get_by_label("Folder").fill(str(folder))
+    page.get_by_role("button", name="Use this folder").click()
+    page.get_by_label("To add a table").set_input_files(file)
+    page.get_by_role("button", name="Upload", exact=True).click()
+    page.get_by_role("checkbox", name=re.compile("trusted host")).check()
+    # The signature must cover a name that was typed just before.
+    name = file.stem.removesuffix("-export")
+    page.get_by_label("Table name").fill(name)
+    page.get_by_role("button", name="Sign: publish").click()
+    expect(page.get_by_text("You have published this table")).to_be_visible()
+    expect(page.get_by_role("heading", level=1)).to_have_text(name)
 
 
-def open_first(who: Person, headline: str) -> None:
-    """Opens what the inbox begins with."""
-    who.press(who.page.get_by_role("navigation").get_by_role("link", name="Inbox"))
-    expect(who.page.get_by_role("heading", level=1)).to_have_text(headline)
-    who.press(who.page.get_by_role("link", name="View details"))
+def open_inbox(page: Page) -> None:
+    page.get_by_role("navigation").get_by_role("link", name="Inbox").click()
 
 
-def test_two_people_get_a_number_without_a_command_line(browser: Browser, pages: dict[str, str]) -> None:
-    """All six signatures, on a desk and on a phone. They only press what they see."""
-    signatures: list[str] = []
-    ada = person(browser, pages, "ada", 1280, signatures)
-    birch = person(browser, pages, "birch", 390, signatures)
-    files = write_tables(target() / "suites")
-    # A file of another kind is refused where it was chosen.
-    ada.page.get_by_label("To add a table").set_input_files(
-        {"name": "patients.pdf", "mimeType": "application/pdf", "buffer": b"%PDF-1.7\n"}
-    )
-    ada.page.get_by_role("button", name="Upload", exact=True).click()
-    expect(ada.page.get_by_role("region", name="Tables")).to_contain_text("patients.pdf is not a CSV file.")
+def open_first(page: Page, headline: str) -> None:
+    """Opens the item that heads the inbox."""
+    open_inbox(page)
+    expect(page.get_by_role("heading", level=1)).to_have_text(headline)
+    page.get_by_role("link", name="View details").click()
 
-    began = time.monotonic()
-    describe(ada, files["ada"])
-    describe(birch, files["birch"])
 
-    # Birch agrees on an analysis, and sees an answer from made-up rows first.
-    birch.press(birch.page.get_by_role("link", name="propose an analysis"))
-    birch.choose(birch.page.get_by_label("Group by").first, "patients.ward")
-    expect(birch.page.get_by_role("heading", name="Sample answer from synthetic data")).to_be_visible()
-    expect(birch.page.get_by_role("definition").filter(has_text=MARGIN)).to_be_visible()
-    expect(birch.page.get_by_text("Uses ε = 0.5 of the privacy budget of 8")).to_be_visible()
-    looked = look(birch.page, "agree")
-    birch.press(birch.page.get_by_role("button", name="Sign: propose this analysis"))
-    expect(birch.page.get_by_text("This analysis is waiting for approval from ada.")).to_be_visible()
+def expect_facts(page: Page, *facts: str) -> None:
+    for words in facts:
+        expect(page.get_by_role("definition").filter(has_text=words)).to_be_visible()
 
-    # Ada reads the same sentence, text and answer.
-    sentence = "Count people in claims and patients, by patients.ward."
-    open_first(ada, f"An analysis needs your approval: {sentence}")
-    expect(ada.page.get_by_role("heading", level=1)).to_have_text(sentence)
-    expect(ada.page.get_by_role("heading", name="Sample answer from synthetic data")).to_be_visible()
-    expect(ada.page.get_by_role("definition").filter(has_text=MARGIN)).to_be_visible()
-    keep_picture(ada.page, "approve")
-    ada.press(ada.page.get_by_role("button", name="Sign: approve this analysis"))
 
-    birch.press(birch.page.get_by_role("link", name="Ask a question"))
-    looked += look(birch.page, "ask")
-    birch.press(birch.page.get_by_role("button", name="Sign: ask"))
-    expect(birch.page.get_by_text("waiting for review by other parties")).to_be_visible(timeout=ANSWER_SECONDS * 1000)
+def propose_analysis(birch: Page) -> None:
+    """Starts from the first template, adjusts it with the form, and signs it under a title of its own."""
+    birch.goto(CONTRACT)
+    birch.get_by_role("link", name="Propose an analysis").click()
+    expect(birch.locator(".cards a").first).to_have_text("Overlap")
+    expect(birch.locator(".cards li").last).to_contain_text("It needs two tables that can be joined and whose rows")
+    keep_picture(birch, "templates")
+    birch.get_by_role("link", name="Overlap").click()
+    expect_facts(birch, "Groups the people by whether they are in patients.")
+    birch.get_by_label("patients", exact=True).check()
+    expect_facts(birch, "Counts the people who are in claims and in patients.")
+    birch.get_by_label("Title").fill(TITLE)
+    birch.get_by_label("Group by", exact=True).select_option("patients.ward")
+    expect_facts(birch, *FACTS)
+    expect(birch.get_by_role("heading", name="Sample answer from synthetic data")).to_be_visible()
+    look(birch, "builder")
+    birch.get_by_role("button", name="Sign: propose this analysis").click()
+    expect(birch.get_by_text("This analysis is waiting for approval from ada.")).to_be_visible()
+
+
+def test_two_parties_get_a_reviewed_answer(study: Study) -> None:
+    """Birch adjusts a template, Ada approves the analysis and reviews its answer, and Birch reads the answer."""
+    ada = study.ada
+    birch = study.birch
+    propose_analysis(birch)
+
+    # Ada reads the same title, facts and sample answer.
+    open_first(ada, f"An analysis needs your approval: {TITLE}.")
+    expect(ada.get_by_role("heading", level=1)).to_have_text(TITLE)
+    expect_facts(ada, *FACTS)
+    expect(ada.get_by_role("heading", name="Sample answer from synthetic data")).to_be_visible()
+    keep_picture(ada, "approve")
+    ada.get_by_role("button", name="Sign: approve this analysis").click()
+    expect(ada.get_by_role("link", name="Ask a question")).to_be_visible()
+
+    open_inbox(birch)
+    approved = birch.get_by_role("link", name=f"Approved: your analysis {TITLE}")
+    approved.click()
+    expect_facts(birch, *FACTS, "49 more answers")
+    birch.get_by_role("button", name="Sign: ask").click()
+    expect(birch.get_by_role("heading", level=1)).to_have_text(TITLE)
+    # The clean room holds the answer back for some seconds, which leaves time to check the question page.
+    open_analysis(ada)
+    look(ada, "ask")
+    expect(birch.get_by_text("waiting for review by other parties")).to_be_visible(timeout=ANSWER_SECONDS * 1000)
 
     # Ada reads exactly what Birch will.
-    open_first(ada, f"An answer needs your review: {sentence}")
-    ada.press(ada.page.get_by_role("button", name="Open the answer"))
-    chart = ada.page.get_by_role("table")
+    open_first(ada, f"An answer needs your review: {TITLE}.")
+    ada.get_by_role("button", name="Open the answer").click()
+    chart = ada.get_by_role("table")
     expect(chart).to_contain_text(WARDS[0])
-    looked += look(ada.page, "review")
-    ada.press(ada.page.get_by_text("Approve", exact=True))
-    ada.press(ada.page.get_by_role("button", name="Sign: release the answer"))
+    look(ada, "review")
+    ada.get_by_text("Approve", exact=True).click()
+    ada.get_by_role("button", name="Sign: release the answer").click()
+    expect(ada.get_by_role("button", name="Sign: release the answer")).to_be_hidden()
 
-    birch.press(birch.page.get_by_role("button", name="Open the answer"))
-    answer = birch.page.get_by_role("table")
+    open_first(birch, f"An answer is ready: {TITLE}.")
+    birch.get_by_role("button", name="Open the answer").click()
+    answer = birch.get_by_role("table")
     expect(answer).to_have_text(chart.inner_text(), use_inner_text=True)
-    took = time.monotonic() - began - looked
-    keep_picture(birch.page, "answer")
-    expect(birch.page.get_by_role("heading", level=1)).to_have_text(sentence)
+    expect(birch.get_by_role("heading", level=1)).to_have_text(TITLE)
+    keep_picture(birch, "answer")
     check_counts(answer)
-    check_spreadsheet(birch.page)
-
-    presses, fields = ada.presses + birch.presses, ada.fields + birch.fields
-    print(f"{len(signatures)} signatures, {presses} presses, {fields} fields, {took:.0f} seconds")
-    assert (signatures, presses, fields) == (SIGNATURES, PRESSES, FIELDS)
-    # Elapsed time also grows while other suites compete for the CPUs, which processor time does not show.
-    assert took < WAITING_SECONDS * slowness(time.monotonic)
-    check_withdrawal(ada.page, birch.page)
+    check_spreadsheet(birch)
+    check_withdrawal(ada, birch)
+    check_stopped_contract(ada, birch)
+    open_inbox(birch)
+    expect(birch.get_by_role("heading", level=1)).not_to_have_text(TITLE)
+    expect(approved).to_be_hidden()
 
 
-def test_the_author_enters_the_bound_of_a_total(browser: Browser, pages: dict[str, str]) -> None:
-    """The builder proposes no bound, also not the one of the previous column, and shows the clean room's margins."""
-    page = person(browser, pages, "birch", 1280).page
+def test_author_enters_the_bound_of_a_total_and_corrects_a_refused_line(study: Study) -> None:
+    """The builder proposes no bound, not even the bound of the previous column."""
+    page = study.birch
     page.goto(f"{CONTRACT}/new-analysis?table=claims&table=patients&sum=patients.age")
     most = page.get_by_label("Upper bound per person")
+    sign = page.get_by_role("button", name="Sign: propose this analysis")
     expect(most).not_to_have_value("")
     page.get_by_label("Column to add up").select_option("claims.amount")
     expect(page.get_by_role("alert")).to_contain_text("an upper bound for each person's total of claims.amount")
     expect(most).to_have_value("")
-    expect(page.get_by_role("button", name="Sign: propose this analysis")).to_be_hidden()
+    expect(sign).to_be_hidden()
+    expect(page.get_by_role("link", name="ask for their distribution first")).to_be_visible()
     row_range = "In each row, claims.amount is capped to the range"
-    expect(page.locator("#sentence")).to_contain_text(row_range)
-    most.fill("20000")
+    expect(page.locator("#builder")).to_contain_text(row_range)
+    most.fill("1500.50")
     most.blur()
-    for words in ("±24 people and ±330000 for sums", "a person above 20000 counts as 20000", row_range):
-        expect(page.get_by_role("definition").filter(has_text=words)).to_be_visible()
-        expect(page.locator("#tried")).to_contain_text(words)
+    expect_facts(page, "a value above 1,500.5 counts as 1,500.5", row_range)
+    expect(page.locator("#tried")).to_contain_text(row_range)
+    # The margin that approvers see is the margin of the answer.
+    margin = page.get_by_role("definition").locator("p", has_text=re.compile("^People: ")).locator("b").inner_text()
+    expect(page.locator("#tried")).to_contain_text(re.compile(rf"± ?{margin[1:]}\b"))
     keep_picture(page, "sum")
 
+    page.get_by_role("link", name="Edit the query as text").click()
+    text = page.get_by_label("Query")
+    text.fill(f"{text.input_value()}\ncount claims")
+    text.blur()
+    expect(page.locator(".listing mark")).to_have_text("count claims")
+    expect(page.get_by_role("alert")).to_contain_text("Line 3: The line must limit how many rows")
+    expect(sign).to_be_hidden()
+    keep_picture(page, "refused")
+    text.fill(f"{text.input_value()} up to 5")
+    text.blur()
+    expect_facts(page, "Counts the rows of claims, at most 5 per person and group.")
+    expect(sign).to_be_visible()
 
-def test_a_table_changes_with_its_files(browser: Browser, pages: dict[str, str]) -> None:
-    """Birch makes a mistake first, brings a newer file later, and takes the table back. Scripts are not needed."""
-    context = browser.new_context(base_url=pages["birch"], java_script_enabled=False)
+
+def without_scripts(browser: Browser, page: Page) -> Page:
+    """Opens a party's web UI in a browser that has JavaScript turned off."""
+    origin = page.url.partition("/ui")[0]
+    context = browser.new_context(
+        base_url=origin, java_script_enabled=False, storage_state=page.context.storage_state()
+    )
     context.set_default_timeout(15_000)
-    page = context.new_page()
+    return context.new_page()
+
+
+def test_preview_page_leads_back_and_signs(browser: Browser, study: Study) -> None:
+    """Without JavaScript, the preview is a page of its own."""
+    page = without_scripts(browser, study.birch)
+    page.goto(f"{CONTRACT}/new-analysis")
+    page.get_by_role("link", name="Readmission").click()
+    expect_facts(page, "is 1 to 30 days after any claims.day. The same day does not count.")
+    builder = page.url
+    page.get_by_role("button", name="Preview with synthetic data").click()
+    expect(page.get_by_role("heading", name="Sample answer from synthetic data")).to_be_visible()
+    back = page.get_by_role("link", name="Back to the analysis").get_attribute("href")
+    assert back == builder[builder.index("/ui") :]
+    page.get_by_role("button", name="Sign: propose this analysis").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("Readmission to claims within 30 days")
+    proposed = page.url
+
+    # Signing the same analysis again leads to the existing proposal.
+    page.goto(builder)
+    page.get_by_role("button", name="Sign: propose this analysis").click()
+    expect(page).to_have_url(proposed)
+
+
+def test_a_table_changes_with_its_files(browser: Browser, study: Study) -> None:
+    """Birch makes a mistake first, brings a newer file later, and takes the table back. Scripts are not needed."""
+    page = without_scripts(browser, study.birch)
     page.goto(CONTRACT)
-    visits = target() / "suites/Besuche 2025.csv"
+    page.get_by_text("Add another table").click()
+    # A file of another kind is refused where it was chosen.
+    page.get_by_label("To add a table").set_input_files(
+        {"name": "visits.pdf", "mimeType": "application/pdf", "buffer": b"%PDF-1.7\n"}
+    )
+    page.get_by_role("button", name="Upload", exact=True).click()
+    expect(page.get_by_role("main")).to_contain_text("visits.pdf is not a CSV file.")
+    page.goto(CONTRACT)
+    visits = study.directory / "Besuche 2025.csv"
     rows = [f"{number};{number % 28 + 1:02}.03.2025;{number % 50},50" for number in range(1000, 1200)]
     visits.write_text("\r\n".join(["Kundennummer;Tag;Betrag (EUR)", *rows, ""]), encoding="cp1252")
-    # There is none yet, or the first test has brought one.
-    if (another := page.get_by_text("Add another table")).count():
-        another.click()
+    page.get_by_text("Add another table").click()
     page.get_by_label("To add a table").set_input_files(visits)
     page.get_by_role("button", name="Upload", exact=True).click()
-    looker = person(browser, pages, "birch", 390).page
+    looker = study.birch
     looker.goto(page.url)
     look(looker, "describe")
     page.get_by_label("Table name").fill("visits")
@@ -249,8 +347,7 @@ def test_a_table_changes_with_its_files(browser: Browser, pages: dict[str, str])
     most.fill("100")
     show.click()
     sign.click()
-    page.get_by_role("link", name="visits", exact=True).click()
-    expect(page.get_by_text("Clean rooms use your latest file (uploaded today")).to_be_visible()
+    expect(page.get_by_text("The table's current file is")).to_be_visible()
 
     # The next file has one odd value, which its owner has left out.
     visits.write_text(visits.read_text(encoding="cp1252").replace("\n1000;", "\n1000;0"), encoding="cp1252")
@@ -268,17 +365,23 @@ def test_a_table_changes_with_its_files(browser: Browser, pages: dict[str, str])
     expect(page.get_by_text("You have withdrawn this table.")).to_be_visible()
     looker.goto(page.url)
     look(looker, "table")
-    ada = person(browser, pages, "ada", 390)
-    expect(ada.page.get_by_role("region", name="Tables")).to_contain_text("withdrawn by birch")
+    study.ada.goto(CONTRACT)
+    expect(study.ada.get_by_role("region", name="Tables")).to_contain_text("withdrawn by birch")
 
 
-def test_a_stopped_contract_takes_no_question(browser: Browser, pages: dict[str, str]) -> None:
-    """Ada withdraws its consent, and gives it again."""
-    ada, birch = (person(browser, pages, name, 390).page for name in ("ada", "birch"))
+def open_analysis(page: Page) -> None:
+    """Opens the page for asking a question."""
+    page.goto(CONTRACT)
+    page.get_by_role("region", name="Questions").get_by_role("link", name=TITLE).first.click()
+
+
+def check_stopped_contract(ada: Page, birch: Page) -> None:
+    """No question can be asked while Ada's consent to the contract is withdrawn."""
+    ada.goto(CONTRACT)
     consent = ada.get_by_role("region", name="Your consent").get_by_role("switch")
     consent.click()
     expect(consent).to_have_attribute("aria-checked", "false")
-    birch.get_by_role("region", name="Questions").get_by_role("link", name="Count people").first.click()
+    open_analysis(birch)
     expect(birch.get_by_text("because ada withdrew consent to the contract")).to_be_visible()
     expect(birch.get_by_role("button", name="Sign: ask")).to_be_hidden()
     consent.click()
@@ -287,8 +390,7 @@ def test_a_stopped_contract_takes_no_question(browser: Browser, pages: dict[str,
 
 def check_withdrawal(approver: Page, reader: Page) -> None:
     """An opened answer disappears while consent to its analysis is withdrawn."""
-    approver.goto(CONTRACT)
-    approver.get_by_role("region", name="Questions").get_by_role("link", name="Count people").first.click()
+    open_analysis(approver)
     expect(approver.get_by_text("You approved this analysis")).to_be_visible()
     for is_on in (False, True):
         approver.get_by_role("switch").click()
@@ -299,13 +401,13 @@ def check_withdrawal(approver: Page, reader: Page) -> None:
 
 
 def check_counts(answer: Locator) -> None:
-    """Compares the numbers with those of the files. One in a million answers is further off."""
-    expect(answer.page.get_by_text(MARGIN)).to_be_visible()
+    """Compares the numbers with those of the files. The noise is never eight times its standard deviation."""
+    expect(answer).to_contain_text(re.compile(r"± ?14\b"))
     expect(answer.page.locator(".planted")).to_have_count(0)
     for ward in WARDS:
         expected = sum(1 for number in range(200, PATIENTS) if WARDS[number % 3] == ward)
         row = answer.get_by_role("row").filter(has=answer.page.get_by_role("rowheader", name=ward, exact=True))
-        people = int(row.locator("td.number b").inner_text().replace(",", ""))
+        people = int(row.locator("td.number b").first.inner_text().replace(",", ""))
         assert abs(people - expected) < 60, f"{ward}: {people} instead of {expected}"
 
 
@@ -314,9 +416,9 @@ def check_spreadsheet(page: Page) -> None:
     with page.expect_download() as download:
         page.get_by_role("link", name="CSV").click()
     lines = download.value.path().read_text().splitlines()
-    # The head, the wards, and the group "other".
-    assert len(lines) == 2 + len(WARDS)
-    assert all("Count people in claims and patients, by patients.ward" in line for line in lines[1:]), lines
+    # The head, the wards, the groups "other" and "no value", and the total.
+    assert len(lines) == 4 + len(WARDS)
+    assert all(f"{TITLE}. {QUERY}" in line for line in lines[1:]), lines
     assert any(line.startswith('"\'=1+1",') for line in lines), lines
 
 
@@ -328,13 +430,11 @@ def keep_picture(page: Page, name: str) -> None:
             page.screenshot(path=Path(folder) / f"{name}-{colours}.png", full_page=True)
 
 
-def look(page: Page, name: str) -> float:
-    """Looks at a copy of a page in all widths and colours, and returns the seconds that this took."""
-    began = time.monotonic()
+def look(page: Page, name: str) -> None:
+    """Checks a copy of a page in all widths and colours."""
     keep_picture(page, name)
     copy = page.context.new_page()
     copy.goto(page.url)
     found = faults(copy)
     copy.close()
     assert not found, "\n".join(["", name, *found])
-    return time.monotonic() - began

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import re
-import signal
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,6 +13,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from harness import cgs, node, scratch, user_interface
 from looks import faults
+from onboarding import approve, invite, join, make_key, stop_services
 from ports import free_port
 
 TEXT = "Purpose. Falls are counted by district.\n\nData. Both parties bring 2025.\n\nDeletion. After 30 days."
@@ -65,62 +64,6 @@ def check(page: Page) -> None:
     found = faults(page)
     assert not found, "\n".join(found)
     page.reload()
-
-
-def make_key(page: Page, name: str, directory: Path) -> Path:
-    """Makes the key of a party, and returns the certificate for the founder."""
-    expect(page.get_by_role("heading", level=1)).to_have_text("Create your signing key.")
-    page.get_by_label("Name of your organisation").fill(name)
-    page.get_by_role("button", name="Create the key").click()
-    with page.expect_download() as download:
-        page.get_by_role("link", name=".pem").click()
-    file = directory / download.value.suggested_filename
-    download.value.save_as(file)
-    assert "PRIVATE" not in file.read_text()
-    return file
-
-
-def invite(founder: Page, name: str, certificate: Path, directory: Path) -> Path:
-    """Proposes a member, and returns its invitation. The founder still decides alone."""
-    founder.get_by_role("link", name="Members").click()
-    founder.get_by_text("An organisation that votes on proposals").click()
-    founder.get_by_role("textbox", name="Name").fill(name)
-    founder.get_by_label("Member certificate").set_input_files(certificate)
-    founder.get_by_role("button", name="Continue").click()
-    founder.get_by_role("button", name="Sign: propose to").click()
-    founder.get_by_role("link", name="Members").click()
-    founder.get_by_role("link", name=name).click()
-    with founder.expect_download() as download:
-        founder.get_by_role("button", name="Download").click()
-    file = directory / download.value.suggested_filename
-    download.value.save_as(file)
-    return file
-
-
-def join(page: Page, name: str, invitation: Path | None = None) -> None:
-    """Has the page judge the service, and joins. The founder has no invitation."""
-    if invitation:
-        page.get_by_label("Drop your invitation file here").set_input_files(invitation)
-        # With scripts, the choice of a file is enough.
-        if page.evaluate("typeof htmx") == "undefined":
-            page.get_by_role("button", name="Check", exact=True).click()
-    else:
-        page.get_by_role("button", name="Check the service").click()
-    expect(page.get_by_role("heading", level=1)).to_contain_text("its software cannot be verified")
-    page.get_by_role("checkbox").check()
-    page.get_by_role("button", name=f"Sign: join this service as {name}").click()
-    expect(page.get_by_role("link", name="Contracts")).to_be_visible()
-
-
-def approve(page: Page) -> None:
-    """Approves the first request of the inbox."""
-    page.get_by_role("navigation").get_by_role("link", name="Inbox").click()
-    page.wait_for_load_state("domcontentloaded")
-    if (whole := page.get_by_role("link", name="Read", exact=True)).is_visible():
-        whole.click()
-    else:
-        page.get_by_text("Approve", exact=True).click()
-    page.get_by_role("button", name=re.compile("^Sign: .*approve")).click()
 
 
 def write(page: Page, before: str, after: str) -> None:
@@ -256,12 +199,3 @@ def test_a_founder_needs_only_the_page(browser: Browser) -> None:
         with page.expect_download() as download:
             page.get_by_role("button", name="Download").click()
         assert "service_certificate" in download.value.path().read_text()
-
-
-def stop_services(directory: Path) -> None:
-    """Ends the nodes that a page has started, which outlive it."""
-    for process in Path("/proc").iterdir():
-        with suppress(OSError):
-            place = (process / "cwd").readlink()
-            if directory.resolve() in place.parents:
-                os.kill(int(process.name), signal.SIGTERM)
