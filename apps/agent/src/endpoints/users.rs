@@ -8,7 +8,7 @@ use protocol::JsonFields as _;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
-use super::relay::{get, id, parse, pass, post, require_object, segment};
+use super::relay::{fill, get, id, parse, pass, post, reply, require_object, segment};
 use crate::{
     call::Call,
     reply::{EndpointResult, Failure, Reply},
@@ -27,8 +27,8 @@ pub(crate) static ROUTES: &[Route] = routes! {
     POST "/users/invitations/propose" => propose_invitation;
     POST "/users/proposals/create" => create_proposal;
     GET "/users/proposals/{id}" => post("users/proposals/{id}");
-    GET "/users/proposals/{id}/status" => post("users/proposals/{id}/status");
-    POST "/users/proposals/{id}/withdraw" => post("users/proposals/{id}/withdraw");
+    GET "/users/proposals/{id}/status" => proposal_status("users/proposals/{id}/status");
+    POST "/users/proposals/{id}/withdraw" => proposal_status("users/proposals/{id}/withdraw");
     POST "/users/proposals/{id}/ballots/vote_accept" => vote("accepted");
     POST "/users/proposals/{id}/ballots/vote_reject" => vote("rejected");
 };
@@ -92,14 +92,30 @@ pub(super) async fn submit_ballot(call: &Call, proposal: &str, ballot: &Value) -
         .get("ballot")
         .and_then(|choice| UserBallot::deserialize(choice).ok());
     let Some(choice) = choice.filter(|_| call.upstream.member_id().is_some()) else {
-        return pass(call, Method::POST, &path, Body::Json(ballot.clone())).await;
+        return relay_status(call, &path, Body::Json(ballot.clone())).await;
     };
     let submit = |service: Arc<Service>| async move {
         let request = service.sign_user_ballot(proposal, choice).await?;
         let body = json!({ "ballot": choice, "request": request });
-        pass(call, Method::POST, &path, Body::Json(body)).await
+        relay_status(call, &path, Body::Json(body)).await
     };
     call.upstream.signed(submit).await
+}
+
+async fn proposal_status(call: Call, template: &str) -> EndpointResult {
+    relay_status(&call, &fill(&call, template)?, Body::Empty).await
+}
+
+/// Forwards a request whose response is a user proposal's status. cgs-client's status has no `signedBy`, so the agent
+/// omits that field.
+async fn relay_status(call: &Call, path: &str, body: Body) -> EndpointResult {
+    let mut answer = call.upstream.app(Method::POST, path, body).await?;
+    if let Ok(mut status) = serde_json::from_slice::<Map<String, Value>>(&answer.body)
+        && status.shift_remove("signedBy").is_some()
+    {
+        answer.body = Value::Object(status).to_string().into();
+    }
+    Ok(reply(&answer))
 }
 
 async fn usual_approvers(call: &Call, proposal: &Value) -> Result<Value, Failure> {
