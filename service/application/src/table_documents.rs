@@ -89,7 +89,8 @@ mod tests {
         tx.put(ACCEPTED_CONTRACTS, "azure", "{}");
         let table = json!({"table": {}});
         let text = json!("text");
-        let [ada, cedar] = [member("ada"), member("cedar")];
+        let ada = member("ada");
+        let cedar = member("cedar");
         let namesake = user("ada");
         for (caller, id, contract, data, approver, refusal) in [
             (&ada, "study.claims", "study", &table, Some(&ada), None),

@@ -201,8 +201,7 @@ impl TermFields {
         if self.parties.is_empty() && self.sealed {
             return Err("Select the parties. Only the parties and their clean rooms can read a sealed text.".into());
         }
-        let adds_questions = self.budget.is_new_for(terms);
-        if self.parties.is_empty() && adds_questions {
+        if self.parties.is_empty() && self.budget.is_chosen {
             return Err("Select the parties. Only parties can publish tables and ask questions.".into());
         }
         if self.parties.is_empty() && !self.reviewers.is_empty() {
@@ -237,7 +236,9 @@ impl TermFields {
         set(key::REPLACES, (!self.replaces.is_empty()).then(|| json!(self.replaces)));
         set(key::SEALED, self.sealed.then_some(Value::Bool(true)));
         set(key::BUDGETS, self.budget.apply(&old)?);
-        let with_roles = adds_questions.then(|| self.with_default_roles());
+        let has_no_roles = self.reviewers.is_empty() && self.recipients.is_empty();
+        let needs_roles = self.budget.is_chosen && (has_no_roles || !old.contains_key(key::RESULTS));
+        let with_roles = needs_roles.then(|| self.with_default_roles());
         set(key::RESULTS, with_roles.as_ref().unwrap_or(self).results(&old)?);
         Ok(new.into())
     }
@@ -465,6 +466,8 @@ mod tests {
             TermFields::from_terms("2.1", Some(&terms)).apply(Some(&terms)).unwrap(),
             terms
         );
+
+        assert_eq!(fields(&form).apply(Some(&terms)).unwrap(), terms);
 
         // A budget without reviewers stays as it is until the choice is made.
         let incomplete = json!({"parties": ["ada", "birch"], "budgets": terms["budgets"]});

@@ -91,11 +91,6 @@ impl BudgetFields {
         Ok(())
     }
 
-    /// Returns whether the user has just made the choice, for terms that were not for questions before.
-    pub(super) fn is_new_for(&self, terms: Option<&Value>) -> bool {
-        self.is_chosen && !is_for_questions(&terms.map(Terms::from_json_lossy).unwrap_or_default())
-    }
-
     pub(super) fn total(&self) -> &str {
         if self.total.is_empty() {
             DEFAULT_TOTAL

@@ -215,7 +215,7 @@ impl Delivery {
         self.update(|history| history.key = transaction.map(|transaction| StoredKey { public, transaction }));
     }
 
-    /// Returns the public key for which a file must be encrypted so that it takes over as soon as the owner delivers it.
+    /// Returns the public key for which a file must be encrypted so that it takes over when the owner delivers it.
     /// Returns `None` if the web UI delivers the file, or does not know the key that clean rooms receive.
     ///
     /// # Errors

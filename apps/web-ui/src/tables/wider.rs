@@ -76,8 +76,8 @@ impl ApprovalPage for WiderPage<'_> {
     }
 }
 
-/// Returns the label of the uploads for widening a table. It is no table's name, so such an upload is never offered as a
-/// plain replacement.
+/// Returns the label of the uploads for widening a table. It is no table's name, so such an upload is never offered as
+/// a plain replacement.
 fn upload_label(name: &str) -> String {
     format!("{name}/wider")
 }

@@ -105,8 +105,8 @@ impl WiderFields {
         let checked = table.check_wider_than(&self.current);
         checked.map_err(|why| format!("{} {}.", in_form(&why.field), why.why))?;
         if table == self.current {
-            let why = "The description has not changed. Add a value, extend a range or select a new column. To keep the \
-                 description, replace the file on the table's page instead.";
+            let why = "The description has not changed. Add a value, extend a range or select a new column. To keep \
+                 the description, replace the file on the table's page instead.";
             return Err(why.into());
         }
         Ok(table)

@@ -33,6 +33,7 @@ mod service;
 mod sign_in;
 mod start;
 mod support;
+mod tables;
 mod terms;
 mod texts;
 mod trusted_host;

@@ -13,6 +13,8 @@ use serde_json::json;
 
 use crate::support::{TestUser, open_service};
 
+const URL_ENCODED: &str = "application/x-www-form-urlencoded";
+
 /// A minimal HTTP client that acts as a browser without scripts and stores one cookie.
 pub(crate) struct Browser {
     host: String,
@@ -35,27 +37,33 @@ impl Browser {
 
     /// Sends a GET request, and returns the raw response including its headers.
     pub(crate) fn get(&self, path: &str) -> String {
-        self.send("GET", path, "")
+        self.send("GET", path, URL_ENCODED, "")
     }
 
     /// Submits a form to `path`, using the form token found in the HTML `page`.
     pub(crate) fn post(&self, page: &str, path: &str, fields: &str) -> String {
-        let token = page.split("name=\"form_token\" value=\"").nth(1).unwrap_or_default();
-        self.send(
-            "POST",
-            path,
-            &format!("form_token={}&{fields}", token.split('"').next().unwrap()),
-        )
+        let body = format!("form_token={}&{fields}", form_token(page));
+        self.send("POST", path, URL_ENCODED, &body)
     }
 
-    fn send(&self, method: &str, path: &str, body: &str) -> String {
+    /// Like [`Self::post`], for a form that contains only a file.
+    pub(crate) fn upload(&self, page: &str, path: &str, name: &str, content: &str) -> String {
+        let part = "--part\r\ncontent-disposition: form-data; name=";
+        let body = format!(
+            "{part}\"form_token\"\r\n\r\n{}\r\n{part}\"file\"; filename=\"{name}\"\r\n\r\n{content}\r\n--part--\r\n",
+            form_token(page)
+        );
+        self.send("POST", path, "multipart/form-data; boundary=part", &body)
+    }
+
+    fn send(&self, method: &str, path: &str, content_type: &str, body: &str) -> String {
         let Self { host, cookie } = self;
         let mut stream = TcpStream::connect(host).unwrap();
         let length = body.len();
         write!(
             stream,
             "{method} {path} HTTP/1.1\r\nhost: {host}\r\ncookie: {cookie}\r\nconnection: close\r\n\
-             content-type: application/x-www-form-urlencoded\r\ncontent-length: {length}\r\n\r\n{body}"
+             content-type: {content_type}\r\ncontent-length: {length}\r\n\r\n{body}"
         )
         .unwrap();
         let mut response = String::new();
@@ -64,8 +72,13 @@ impl Browser {
     }
 }
 
+fn form_token(page: &str) -> &str {
+    let rest = page.split("name=\"form_token\" value=\"").nth(1).unwrap_or_default();
+    rest.split('"').next().unwrap()
+}
+
 /// Runs `cgs ui` for the duration of `work`, which receives the single-use login link.
-fn with_web_ui<T>(person: &TestUser, arguments: &[&str], work: impl FnOnce(&str) -> T) -> T {
+pub(crate) fn with_web_ui<T>(person: &TestUser, arguments: &[&str], work: impl FnOnce(&str) -> T) -> T {
     let mut serving = person
         .command(&[&["ui", "--no-browser"], arguments].concat())
         .stdout(Stdio::piped())

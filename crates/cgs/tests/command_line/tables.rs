@@ -1,0 +1,185 @@
+//! Tests the life of a table on the command line and in the web UI: refreshing, widening and carrying it over.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    reason = "a panic is the failure report of a test"
+)]
+
+use std::fs;
+
+use client::ChangeKind;
+use serde_json::{Value, json};
+
+use crate::{
+    support::{TestUser, open_service},
+    ui::{Browser, with_web_ui},
+};
+
+fn rows(wards: &[&str]) -> String {
+    let rows = (0..180).map(|number| format!("p{number}@mail.example,{}\n", wards[number % wards.len()]));
+    format!("email,ward\n{}", rows.collect::<String>())
+}
+
+/// Returns the value of the first form field called `name`.
+fn field<'a>(page: &'a str, name: &str) -> &'a str {
+    let rest = page.split_once(&format!("name=\"{name}\" value=\"")).expect(page).1;
+    rest.split('"').next().unwrap()
+}
+
+fn location(response: &str) -> &str {
+    let location = response.lines().find_map(|line| line.strip_prefix("location: "));
+    location.expect(response)
+}
+
+/// Returns the transaction that last stored a key under `contract`, if any.
+fn key_transaction(me: &TestUser, contract: &str) -> Option<String> {
+    let kind = ChangeKind::Secrets(contract.into());
+    let changes = me.online("me", async |service| service.changes(kind).await);
+    changes.first().map(|change| change.transaction_id.clone())
+}
+
+fn digests(me: &TestUser, contract: &str) -> Vec<Value> {
+    let tables = me.run_json(&format!("table list {contract}"));
+    let versions = tables[0]["versions"].as_array().unwrap();
+    versions.iter().map(|version| version["digest"].clone()).collect()
+}
+
+#[test]
+fn table_is_widened_and_carried_over_with_its_analysis() {
+    let (_scratch, _node, me) = open_service();
+    let id = me.online("me", async |service| service.members().await)[0].id.clone();
+    me.write("text.json", &json!("Counts of people."));
+    let create = |contract: &str, more: &str| {
+        let terms = format!("--party {id} --reviewer {id} --recipient {id} --budget privacy:8 {more}");
+        me.run_line(&format!("contract create {contract} --file text.json {terms}"))
+            .expect_exit(0);
+        me.decide(&format!("contract propose {contract}"));
+    };
+    let describe = |wards: &[&str]| {
+        let table = json!({
+            "data": format!("{id}/patients"), "budget": "privacy", "person": {"column": "email", "kind": "email"},
+            "rows": "one", "columns": {"ward": {"type": "text", "choices": wards}},
+        });
+        me.write("patients.json", &json!({ "table": table }));
+        fs::write(me.directory.join("patients.csv"), rows(wards)).unwrap();
+    };
+    let encrypt = |to: &str| {
+        let line = format!("data encrypt patients.csv --table patients.json --contract study --to {to}");
+        me.run_line(&line).expect_exit(0);
+    };
+    let publish = "table publish study patients.json";
+    create("study", "");
+    me.run_line("data keygen").expect_exit(0);
+    describe(&["heart"]);
+    encrypt("first.age");
+    assert_eq!(me.run_json(publish)["document"], "study.patients");
+
+    describe(&["lungs"]);
+    assert!(
+        me.run_line(publish)
+            .expect_exit(1)
+            .contains("must still list \"heart\"")
+    );
+    describe(&["heart", "lungs"]);
+    assert!(me.run_line(publish).expect_exit(1).contains("First encrypt a file"));
+    encrypt("wider.age");
+    let wider = me.run_json(publish);
+    assert_eq!(wider["document"], "study.patients.v2");
+    let versions = digests(&me, "study");
+    assert_eq!(versions[1], wider["digest"]);
+
+    let analysis = json!({"language": "people_1", "text": "people in patients", "amounts": {"privacy": 500}});
+    me.write("wards.json", &json!({ "analysis": analysis }));
+    for line in [
+        "create wards --contract study --file wards.json",
+        "propose wards",
+        "vote wards --accept --unread",
+    ] {
+        me.run_line(&format!("user-document {line}")).expect_exit(0);
+    }
+    create("study-2", "--replaces study");
+    let planned = me.run_json("table carry-over study-2 --dry-run");
+    assert_eq!(planned["tables"], json!(["patients"]));
+    assert_eq!(me.run_json("table list study-2"), json!([]));
+    assert_eq!(
+        me.run_json("table carry-over study-2")["analyses"],
+        json!(["study-2.wards"])
+    );
+    assert_eq!(digests(&me, "study-2"), versions);
+    let copy = me.online("me", async |service| service.user_document("study-2.wards").await);
+    assert_eq!(copy.data["analysis"]["tables"], json!({"patients": versions[0]}));
+    assert_eq!(me.run_json("ask study-2 wards")["analysis"], "study-2.wards");
+
+    // The file was encrypted for the replaced contract, so only the inherited grant covers it.
+    me.run_line("table publish study-2 patients.json").expect_exit(0);
+    assert_eq!(key_transaction(&me, "study-2"), None);
+}
+
+#[test]
+fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
+    let (_scratch, _node, me) = open_service();
+    let id = me.online("me", async |service| service.members().await)[0].id.clone();
+    with_web_ui(&me, &[], |address| {
+        let browser = Browser::open(address);
+        let form = browser.get("/ui/drafts/new");
+        let draft = |fields: &str| {
+            let fields = format!("text=Counts&party={id}&questions=yes&{fields}");
+            let saved = browser.post(&form, "/ui/drafts/new", &fields);
+            let contract = location(&saved).rsplit('/').next().unwrap();
+            me.run_line(&format!("contract show {contract}")).expect_exit(0);
+            me.decide(&format!("contract propose {contract}"));
+        };
+        // Uploads a file, and signs the description that the web UI suggests for it.
+        let publish = |to: &str, step: &str, wards: &[&str]| {
+            let uploaded = browser.upload(&form, to, "patients.csv", &rows(wards));
+            let here = location(&uploaded);
+            let seen = format!("seen={}", field(&browser.get(here), "seen"));
+            let preview = browser.post(&form, &format!("{here}/look"), &seen);
+            let signed = browser.post(
+                &form,
+                &format!("{here}/{step}"),
+                &format!("seen={}", field(&preview, "seen")),
+            );
+            assert_eq!(location(&signed), "/ui/contracts/study/tables/patients");
+        };
+        let refresh = |contract: &str| {
+            let to = format!("/ui/contracts/{contract}/tables/patients/newer");
+            browser.upload(&form, &to, "patients.csv", &rows(&["heart", "lungs"]))
+        };
+        draft("id=study&budget=1");
+        publish("/ui/contracts/study/tables", "describe", &["heart", "lungs"]);
+        let first_key = key_transaction(&me, "study");
+        assert!(refresh("study").contains("which questions use until then"));
+        assert_eq!(key_transaction(&me, "study"), first_key);
+
+        publish(
+            "/ui/contracts/study/tables/patients/wider",
+            "sign",
+            &["heart", "lungs", "brain"],
+        );
+        assert_ne!(key_transaction(&me, "study"), first_key);
+
+        draft("id=study-2&budget=2&budget-unit=epsilon&after=study&replaces=study");
+        let budgets = me.online("me", async |service| service.budgets("study-2").await);
+        assert_eq!(budgets[0].unit.as_deref(), Some("rho"));
+        assert!(
+            browser
+                .get("/ui/contracts/study")
+                .contains("have ended and their answers are no longer available")
+        );
+        let page = browser.get("/ui/contracts/study-2");
+        let carry_over = page.split_once("/carry-over").unwrap().1;
+        let fields = format!("name=patients&seen={}", field(carry_over, "seen"));
+        location(&browser.post(&form, "/ui/contracts/study-2/carry-over", &fields));
+        assert_eq!(digests(&me, "study-2").len(), 2);
+        assert!(refresh("study-2").contains("which questions use until then"));
+        assert_eq!(key_transaction(&me, "study-2"), None);
+
+        // The web UI notices that the key was replaced elsewhere, and then stores a new key.
+        me.run_line("secret put study-2 patients --value other --replace")
+            .expect_exit(0);
+        assert!(refresh("study-2").contains("Questions about the table fail until the file is there"));
+    });
+}
