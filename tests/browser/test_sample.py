@@ -74,5 +74,7 @@ def test_the_sample_is_answered_and_reviewed_in_six_actions(browser: Browser, fi
     # The policy of a simulation is one remark, without an alarm or claims to decipher.
     page.get_by_role("link", name="sample", exact=True).click()
     expect(page.get_by_text("This clean room is simulated")).to_be_visible()
+    page.get_by_text("Data keys, clean room activity and proof").click()
+    expect(page.get_by_role("region", name="Clean room activity")).to_contain_text("it is ready for questions")
     for text in ("did:x509", "Any program can run", '"ready"', "no keys released", "cgs deployment generate"):
         assert text not in page.get_by_role("main").inner_text()

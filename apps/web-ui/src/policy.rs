@@ -410,6 +410,16 @@ mod tests {
     }
 
     #[test]
+    fn summary_folds_claims_but_not_warnings() {
+        let open = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
+        let policy = json!({"x-ms-sevsnpvm-hostdata": [open], "uvm_endorsements-did": [AZURE_ISSUER]});
+        let html = summary_html(policy.as_object().unwrap()).unwrap().0;
+        let (visible, folded) = html.split_once("<details").unwrap();
+        assert!(visible.contains(r#"<li class="no">Any program can run"#), "{visible}");
+        assert!(!visible.contains("did:x509") && folded.contains("did:x509"), "{html}");
+    }
+
+    #[test]
     fn every_policy_claim_is_shown() {
         let policy = json!({"container-software-feed": ["trainer"], "uvm_endorsements-svn": [], "no-such-claim": [1]});
         let html = html(policy.as_object().unwrap()).unwrap().0;

@@ -92,6 +92,7 @@ impl Simulation {
     /// Finds the most urgent item in any party's inbox, within `contract` if the page is about one. Among equals,
     /// it prefers the items of `me`, and then the item at `path`.
     async fn pending_step(&self, me: &str, path: &str, contract: Option<&str>) -> Option<Step<'_>> {
+        let reviewer = self.sample.as_ref().map(|sample| &sample.reviewer);
         let inboxes = join_all(self.parties.iter().map(inbox)).await;
         let items = self.parties.iter().zip(&inboxes);
         let items = items.flat_map(|(party, items)| items.iter().map(move |item| (party, item)));
@@ -104,7 +105,8 @@ impl Simulation {
                 InboxKind::Review => (0, "reviews an answer"),
                 InboxKind::UserDocument => (1, "decides on an analysis or document"),
                 InboxKind::Proposal => (2, "votes on a proposal"),
-                InboxKind::Result => (3, "reads a released answer"),
+                // The reviewer has already read the answer before releasing it.
+                InboxKind::Result if Some(&party.name) != reviewer => (3, "reads a released answer"),
                 _ => return None,
             };
             let step = Step {

@@ -243,15 +243,14 @@ fn kind_of(heading: &str, labels: &[String]) -> GroupingKind {
         let digits = |part: &str, length| part.len() == length && part.bytes().all(|digit| digit.is_ascii_digit());
         parts.is_some_and(|(year, month)| digits(year, 4) && digits(month, 2))
     };
-    let is_band = |label: &String| {
-        let numbers = label.trim_start_matches("below ").trim_end_matches(" or more");
-        numbers.split(" to ").all(|number| number.parse::<f64>().is_ok())
-    };
+    // Every band starts with its lowest value, except the first, which can be open below.
+    let start = |label: &String| label.split(' ').next()?.parse::<f64>().ok();
+    let starts: Option<Vec<f64>> = labels.iter().skip(1).map(start).collect();
     if heading == STEPS_HEADING {
         GroupingKind::Steps
     } else if labels.iter().all(is_month) {
         GroupingKind::Dates
-    } else if labels.iter().all(is_band) {
+    } else if starts.is_some_and(|starts| starts.is_sorted()) {
         GroupingKind::Bands
     } else {
         GroupingKind::Categories
