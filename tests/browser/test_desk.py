@@ -197,6 +197,34 @@ def test_a_table_is_signed_by_two_people_and_restored_by_consent(people: People)
     log = (store.parent / "desk/desk/record.jsonl").read_text()
     assert f"replace the file of the table patients in wards, upload it to {store}" in log
     people.consortium.cgs(me, "data", "store", "--remove")
+    check_analysis_needs_two_people(people)
+
+
+def check_analysis_needs_two_people(people: People) -> None:
+    """Eve can only draft an analysis of the table. The second lawyer reads its title and what it counts."""
+    eve = people.eve
+    eve.goto("/ui/contracts/wards/new-analysis?table=patients&by1=patients.ward")
+    expect(eve.get_by_role("button", name="Sign:")).to_be_hidden()
+    eve.get_by_role("button", name="Save as a draft").click(timeout=30_000)
+    eve.wait_for_url(re.compile("/ui/user-documents/"), timeout=30_000)
+    people.lea.goto(eve.url)
+    people.lea.get_by_text("Propose", exact=True).click()
+    people.lea.get_by_role("button", name=re.compile("^Sign: .*propose")).click()
+    expect(people.lea.get_by_text("once a second person has reviewed")).to_be_visible()
+    people.lou.goto(people.lea.url)
+    for words in ("People in patients by ward", "Count people in patients, by patients.ward.", "uses epsilon 0.5 of"):
+        expect(people.lou.get_by_role("main")).to_contain_text(words)
+    people.lou.get_by_text("Confirm", exact=True).click()
+    people.lou.get_by_role("button", name=re.compile("^Sign: ")).click()
+    people.lou.get_by_role("button", name="Sign: approve this analysis").click()
+    people.lea.goto(people.lou.url)
+    people.lea.get_by_text("Confirm", exact=True).click()
+    people.lea.get_by_role("button", name=re.compile("^Sign: ")).click()
+    people.lea.get_by_role("link", name="Ask a question").click()
+    expect(people.lea.get_by_role("button", name="Sign: ask")).to_be_visible()
+    eve.goto(people.lea.url)
+    expect(eve.get_by_role("heading", level=1)).to_have_text("People in patients by ward")
+    expect(eve.get_by_role("button", name="Sign: ask")).to_be_hidden()
 
 
 def test_what_waits_for_a_new_sign_in_is_kept(people: People, browser: Browser) -> None:

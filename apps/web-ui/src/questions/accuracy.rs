@@ -185,10 +185,14 @@ fn describe_cuts(cuts: &[Cut]) -> Vec<String> {
     sentences
 }
 
+/// Formats a figure with thousands separators, and without trailing zeros.
 fn figure(figure: Figure) -> String {
-    match figure {
-        Figure::Whole(whole) => number(whole),
-        Figure::Fraction(_) => figure.to_string(),
+    let text = figure.to_string();
+    let (whole, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
+    match whole.parse::<i64>() {
+        // The sign of a number between −1 and 0 would be lost.
+        Ok(whole) if whole != 0 => number(whole) + fraction,
+        _ => text.replace('-', "−"),
     }
 }
 
@@ -227,9 +231,9 @@ mod tests {
         let figures = json!({
             "peopleWithin": 21, "smallestShown": 44, "explanation": ["Counts <them>."], "rowLimits": {"a": 30},
             "measures": [{"kind": "people", "heading": "People", "within": 21},
-                         {"kind": "sum", "heading": "Sum of a.b", "within": 120_000},
+                         {"kind": "sum", "heading": "Sum of a.b", "within": 120_000.0},
                          {"kind": "rows", "heading": null, "within": null}, {"kind": "mean", "heading": "Mean"}],
-            "cuts": [{"kind": "sum", "of": "total a.b", "bounds": {"least": 0, "most": 6.5}},
+            "cuts": [{"kind": "sum", "of": "total a.b", "bounds": {"least": -0.5, "most": 6500.5}},
                      {"kind": "groups", "of": "", "bounds": {"least": 0, "most": 3}}],
         });
         let html = rendered("people_2", "people in a", Ok(&figures));
@@ -239,7 +243,7 @@ mod tests {
             "Sum of a.b</bdi>: <b>±120,000</b>",
             "asker chooses</bdi>: depends on the parameter values",
             "Mean</bdi>: an interval",
-            "For total a.b, a value above 6.5 counts as 6.5",
+            "For total a.b, a value above 6,500.5 counts as 6,500.5 and a value below −0.5 counts",
             "more groups than 3",
             "at most 30 rows per person in a",
             "is at least 44",

@@ -50,7 +50,8 @@ struct BudgetBar {
     is_privacy: bool,
     /// The total with its unit.
     most: String,
-    left: Amount,
+    /// The amount that is neither spent nor reserved, with its unit.
+    left: String,
     /// What the total permits an attacker to learn.
     risk: Option<String>,
     cuts: Vec<BarSegment>,
@@ -231,7 +232,7 @@ impl Budget {
             is_privacy: self.is_privacy,
             most: self.describe(self.most),
             risk: privacy::describe(self.most, self.unit.as_ref()).risk,
-            left: self.left.minus(self.reserved),
+            left: self.with_unit(self.left.minus(self.reserved)),
             cuts,
         }
     }
@@ -282,12 +283,13 @@ mod tests {
                 "pending questions 0.500 187+63"
             ]
         );
-        assert_eq!(ruler.left.to_string(), "6.000");
+        assert_eq!(ruler.left, "epsilon 6");
     }
 
     #[test]
     fn charge_description_includes_unit_and_total() {
-        let status = json!([{"name": "people", "most": 8000, "left": 10}, {"name": "euros", "most": 100_000, "left": 10},
+        let status = json!([{"name": "people", "most": 8000, "left": 10},
+                   {"name": "euros", "most": 100_000, "left": 10},
                    {"name": "visits", "most": 1000, "left": 980, "unit": "rho"}]);
         let names = crate::names::display_names(&[]);
         let budgets = Budgets::new(
@@ -313,7 +315,7 @@ mod tests {
         assert_eq!(Vec::from_iter(budgets.in_rho()), ["visits"]);
         let html = budgets.html().unwrap().0;
         assert!(
-            html.contains("<b>0.98 left</b> of rho 1") && html.contains("right 76%"),
+            html.contains("<b>rho 0.98 left</b> of rho 1") && html.contains("right 76%"),
             "{html}"
         );
     }

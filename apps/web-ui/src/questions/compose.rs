@@ -388,8 +388,9 @@ mod tests {
 
     #[test]
     fn budget_unit_decides_language_and_default_charge() {
-        let query = "table=patients&table=claims&where1=patients.age&from1=60&where2=patients.ward&value2=lungs+or+heart\
-                     &value2=not+known&by1=patients.ward&by2=claims.day&sum=claims.amount&sum_to=20000";
+        let query = "table=patients&table=claims&where1=patients.age&from1=60&where2=patients.ward\
+                     &value2=lungs+or+heart&value2=not+known&by1=patients.ward&by2=claims.day\
+                     &sum=claims.amount&sum_to=20000";
         for (language, by_day, amount) in [
             (Language::People1, "first claims.day", 500),
             (Language::People2, "each claims.day each month, up to 3", 20),

@@ -76,7 +76,8 @@ pub(crate) struct ApprovalNews {
 }
 
 /// Returns the analyses that the member `me` proposed, that were approved after the Unix time `since`, and whose
-/// question page the viewer has not opened yet. The result is empty if a request fails, so that the inbox still renders.
+/// question page the viewer has not opened yet. The result is empty if a request fails, so that the inbox still
+/// renders.
 pub(crate) async fn approval_news(agent: &Agent, service: &Service, me: &str, since: i64) -> Vec<ApprovalNews> {
     let accepted = catalog::accepted_since(service, since).await.unwrap_or_default();
     let news = accepted.into_iter().filter_map(|(document, time)| {

@@ -138,7 +138,7 @@ impl CheckedAnalysis {
         let typed = Some(new.title.as_str()).filter(|title| !title.trim().is_empty());
         let words = typed.or(shown.title.as_deref()).unwrap_or_default().split_whitespace();
         let title = words.collect::<Vec<_>>().join(" ");
-        if title.is_empty() || title.chars().count() > MAX_TITLE_CHARS || title.contains(char::is_control) {
+        if title.is_empty() || title.chars().count() > MAX_TITLE_CHARS || title.chars().any(char::is_control) {
             let why = format!("Go back and enter a title of 1 to {MAX_TITLE_CHARS} characters.");
             return Err(Refusal::invalid("Nothing was signed.", why));
         }
@@ -187,10 +187,11 @@ impl CheckedAnalysis {
             return Ok(Some((same.document, state)));
         }
         let mut approved = catalog::analyses(service, contract).await?.into_iter();
-        let same = approved.find(|approved| approved.analysis == self.analysis);
+        let same = approved.find(|approved| self.is_stored_as(&approved.analysis));
         Ok(same.map(|same| (same.document, ContractState::Accepted)))
     }
 
+    /// Returns whether `stored` is this analysis. An older service stores it without its title.
     fn is_stored_as(&self, stored: &Analysis) -> bool {
         *stored == self.analysis || *stored == self.untitled()
     }

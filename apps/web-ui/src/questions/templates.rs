@@ -93,7 +93,10 @@ fn overlap(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Choic
     }
     let why = "No two tables can be joined. They must identify people in the same way, and their privacy budgets must \
                have the same unit.";
-    let (first, other) = pair(tables, usable).ok_or(why)?;
+    // A table with one row per person is likely to list all of its owner's people.
+    let mut lists = usable.to_vec();
+    lists.sort_by_key(|table| table.table.rows != Rows::One);
+    let (first, other) = pair(tables, &lists).ok_or(why)?;
     Ok(choices(&[("table", &first.name), ("by1", &other.name)]))
 }
 
@@ -197,8 +200,9 @@ mod tests {
                 &["calls", "claims", "patients", "stays"]
             )),
             [
-                "Overlap: Overlap of claims with patients\npeople in claims\nby patients",
-                "Conversion: Conversion from stays to claims\npeople in stays\nthen claims 0 to 30 days after any stays",
+                "Overlap: Overlap of patients with claims\npeople in patients\nby claims",
+                "Conversion: Conversion from stays to claims\npeople in stays\n\
+                 then claims 0 to 30 days after any stays",
                 "Spend by segment: Enter a lower and an upper bound for each person's total of claims.amount across \
                  all their rows.",
                 "Readmission: Readmission to calls within 30 days\npeople in calls\n\

@@ -343,22 +343,30 @@ fn consent_show_lists_withdrawn_tables_and_analyses() {
 }
 
 #[test]
-fn ask_with_query_text_lists_the_approved_analyses() {
-    let (_scratch, _node, person) = with_contract();
+fn analyses_are_listed_with_their_titles() {
+    let (_scratch, _node, person) = open_service();
+    person.write("trial.json", &json!({"purpose": "trial"}));
+    person.run_json("contract create trial --file trial.json --party member0 --reviewer member0 --recipient member0");
+    person.decide("contract propose trial");
     let ask = || person.cgs(&["ask", "trial", "count people by ward"]).expect_exit(2);
     assert!(ask().contains("trial has none yet"));
     accept_document(&person, "trial.claims", &json!({"table": {}}));
     accept_document(
         &person,
         "trial.wards",
-        &json!({"analysis": {"language": "sql", "text": "select 1"}}),
+        &json!({"analysis": {"title": "Patients by ward", "language": "sql", "text": "select 1"}}),
     );
     person.run_json("user-document create trial.draft --contract trial --file document.json");
     let said = ask();
     assert!(
-        said.trim_end().ends_with("approved analyses in trial are: trial.wards"),
+        said.trim_end()
+            .ends_with(r#"approved analyses in trial are: trial.wards ("Patients by ward")"#),
         "{said}"
     );
+    for command in ["user-document list", "ask trial wards", "question list trial"] {
+        let said = person.run_line(command).expect_exit(0);
+        assert!(said.contains("Patients by ward"), "{command}: {said}");
+    }
 }
 
 #[test]
