@@ -107,6 +107,7 @@ fn write_table(
         }
         if !has_person {
             converted.without_person += 1;
+            report.add_dropped(&outcomes);
             continue;
         }
         let written = person_of(&line);
@@ -152,6 +153,10 @@ fn write_row(
         let last = fields.iter().max_by_key(|(at, _)| *at);
         let header = last.map(|(_, field)| field.header).unwrap_or_default();
         misfits.add(row.line(), header, Reason::LongRow);
+        outcomes.push(Outcome::Invalid {
+            line: row.line(),
+            reason: Reason::LongRow,
+        });
         return false;
     }
     let mut has_person = true;

@@ -52,6 +52,12 @@ pub(crate) struct TableFile<'a> {
     /// The number of changed cells, by column index.
     changes: BTreeMap<(usize, CellChange), u64>,
     repeated_headers: u64,
+    /// Whether any row of a text file has no more fields than the header row.
+    has_regular_rows: bool,
+    /// The number of rows with empty fields beyond the header row, and the line of the first.
+    padded_rows: Option<(u64, u64)>,
+    /// The number of apparent rows within quoted values, and the line of the first row with such a value.
+    quoted_rows: Option<(u64, u64)>,
 }
 
 enum RowSource<'a> {
@@ -115,9 +121,17 @@ impl<'a> TableFile<'a> {
             notes,
             changes: BTreeMap::new(),
             repeated_headers: 0,
+            has_regular_rows: false,
+            padded_rows: None,
+            quoted_rows: None,
         };
         for _ in 0..=layout.at {
             file.read_record()?;
+        }
+        if layout.at > 0 {
+            let rows = layout.at as u64;
+            let line = file.record.line;
+            file.notes.push(FileNote::AboveHeader { rows, line });
         }
         file.count_encoding_problems();
         Ok(file)
@@ -146,6 +160,9 @@ impl<'a> TableFile<'a> {
             self.repeated_headers += 1;
         }
         self.count_encoding_problems();
+        if matches!(self.rows, RowSource::Text(_)) {
+            self.count_doubtful_rows();
+        }
         self.rewrite_cells();
         Ok(Some(Row {
             record: &self.record,
@@ -161,6 +178,10 @@ impl<'a> TableFile<'a> {
             let rows = self.repeated_headers;
             notes.push(FileNote::RepeatedHeaders { rows });
         }
+        // Some programs end every row with a separator, which is harmless.
+        let padded = self.padded_rows.filter(|_| self.has_regular_rows);
+        notes.extend(padded.map(|(rows, line)| FileNote::ExtraSeparators { rows, line }));
+        notes.extend(self.quoted_rows.map(|(rows, line)| FileNote::QuotedRows { rows, line }));
         let changes = self.changes.iter().filter(|((at, _), _)| is_used(*at));
         notes.extend(changes.filter_map(|(&(at, change), &cells)| {
             let column = self.headers.get(at)?.clone();
@@ -204,6 +225,32 @@ impl<'a> TableFile<'a> {
             }
         };
         fields.len() == self.headers.len() && fields.iter().zip(&self.headers).all(is_same)
+    }
+
+    /// Counts the signs that a separator or quotation mark in a text file was meant as part of a value.
+    fn count_doubtful_rows(&mut self) {
+        let record = &self.record;
+        let columns = self.headers.len();
+        let row = Row {
+            record,
+            is_typed: false,
+        };
+        if record.fields.len() <= columns {
+            self.has_regular_rows = true;
+        } else if !row.has_extra_fields(columns) {
+            self.padded_rows.get_or_insert((0, record.line)).0 += 1;
+        }
+        if columns < 2 || !record.fields.as_slice().contains(&b'\n') {
+            return;
+        }
+        // Two stray quotation marks in one column enclose a whole row's separators for each line break.
+        for field in &record.fields {
+            let count = |wanted: u8| field.split(|byte| *byte == wanted).count() - 1;
+            let lines = count(b'\n');
+            if lines > 0 && count(self.separator) == lines * (columns - 1) {
+                self.quoted_rows.get_or_insert((0, record.line)).0 += lines as u64;
+            }
+        }
     }
 
     fn count_encoding_problems(&mut self) {

@@ -149,7 +149,7 @@ impl Guess {
         for column in self.others() {
             match &column.values {
                 Ok(_) => warnings.extend(column.doubts.iter().cloned()),
-                Err(LeftOut::Empty) => {}
+                Err(LeftOut::Empty) if column.header.is_empty() => {}
                 Err(why) => omissions.push(TableWarning::LeftOut {
                     column: column.header.clone(),
                     why: *why,
@@ -301,7 +301,9 @@ fn complete(found: &mut Guess, key: Option<(usize, KeyProposal)>, file: &TableFi
     for (_, column) in described.skip(MAX_COLUMNS) {
         column.values = Err(LeftOut::TooManyColumns);
     }
-    let is_used = |at| Some(at) == person || found.columns.get(at).is_some_and(|column| column.values.is_ok());
+    // A note, such as that formulas have no results, can explain why a column is empty.
+    let is_relevant = |column: &InferredColumn| matches!(column.values, Ok(_) | Err(LeftOut::Empty));
+    let is_used = |at| Some(at) == person || found.columns.get(at).is_some_and(is_relevant);
     found.notes = file.notes(is_used).into_iter().map(TableWarning::File).collect();
     if let Some((at, key)) = key
         && let Some(column) = found.columns.get_mut(at)
@@ -322,7 +324,9 @@ fn identifying_content(name: &str, values: &ColumnStatistics) -> Option<LeftOut>
     if names_people || names_ids || !matches!(values.shapes.kind(name, None), PersonKind::Id | PersonKind::Phone) {
         return Some(LeftOut::Ids);
     }
-    vocabulary::suggests_personal_details(name).then_some(LeftOut::PersonalDetails)
+    // Many people share a doctor or an account manager, who is an individual all the same.
+    let names_staff = vocabulary::suggests_staff_names(name) && !values.is_flag();
+    (names_staff || vocabulary::suggests_personal_details(name)).then_some(LeftOut::PersonalDetails)
 }
 
 /// Statistics for all columns of a file, with people counted by the person column.

@@ -79,6 +79,8 @@ pub enum TableWarning {
     RareChoices { column: String, choices: Vec<String> },
     /// Some people have more than `most` rows. For a very large file, `people` is only a lower bound.
     TooManyRows { people: u64, most: u32, is_exact: bool },
+    /// Some rows have an invalid person identifier or too many fields. `line` and `reason` refer to the first of them.
+    InvalidRows { rows: u64, line: u64, reason: Reason },
     /// Some rows have no value in the person column.
     WithoutPerson { rows: u64 },
     /// The proposed description omits more columns than can be listed.
@@ -162,6 +164,12 @@ impl fmt::Display for TableWarning {
                 "{} omitted. A description can have at most {MAX_COLUMNS} columns.",
                 pluralise(*columns, "more column is", "more columns are")
             ),
+            Self::InvalidRows { rows, line, reason } => write!(
+                f,
+                "{} an invalid value in the person column or the wrong number of fields, and cannot be imported. The \
+                 first is on line {line}: {reason}.",
+                pluralise(*rows, "row has", "rows have")
+            ),
             Self::WithoutPerson { rows } => {
                 let rows = pluralise(*rows, "row has", "rows have");
                 write!(f, "{rows} no value in the person column and will be omitted.")
@@ -173,7 +181,7 @@ impl fmt::Display for TableWarning {
 impl fmt::Display for LeftOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Empty => f.write_str("It is empty."),
+            Self::Empty => f.write_str("It is empty, or contains only words for missing values."),
             Self::NoName => f.write_str("Its name in the header row is missing or is also used by another column."),
             Self::TooManyTexts => f.write_str("It has too many distinct values, as is typical of names or free text."),
             Self::Ids => f.write_str("It contains IDs, and the description is public."),

@@ -31,6 +31,8 @@ pub(super) struct ConversionReport<'a> {
     rows: RowCounts,
     people: Repeats,
     hasher: RandomState,
+    /// The number of rows that are dropped as invalid, and the line and reason of the first.
+    invalid_rows: Option<(u64, u64, Reason)>,
 }
 
 impl<'a> ConversionReport<'a> {
@@ -44,6 +46,14 @@ impl<'a> ConversionReport<'a> {
             rows: RowCounts::new(MAX_TRACKED_PEOPLE),
             people: Repeats::new(PEOPLE_SAMPLE),
             hasher: RandomState::new(),
+            invalid_rows: None,
+        }
+    }
+
+    /// Records a row that identifies no person. The first outcome says why.
+    pub(super) fn add_dropped(&mut self, outcomes: &[Outcome]) {
+        if let Some(Outcome::Invalid { line, reason }) = outcomes.first() {
+            self.invalid_rows.get_or_insert_with(|| (0, *line, reason.clone())).0 += 1;
         }
     }
 
@@ -88,9 +98,13 @@ impl<'a> ConversionReport<'a> {
         if people > 0 {
             warnings.push(TableWarning::TooManyRows { people, most, is_exact });
         }
-        if summary.without_person > 0 {
-            let rows = summary.without_person;
-            warnings.push(TableWarning::WithoutPerson { rows });
+        let mut unidentified = summary.without_person;
+        if let Some((rows, line, reason)) = self.invalid_rows.clone() {
+            unidentified -= rows;
+            warnings.push(TableWarning::InvalidRows { rows, line, reason });
+        }
+        if unidentified > 0 {
+            warnings.push(TableWarning::WithoutPerson { rows: unidentified });
         }
         if summary.repeated > 0 {
             warnings.push(TableWarning::RepeatedPeople { rows: summary.repeated });

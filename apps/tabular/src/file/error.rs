@@ -77,14 +77,14 @@ pub enum FileError {
     NoHeader,
     /// The file lacks a column that the description lists.
     #[error(
-        "the file has no column {missing:?}. Its columns are {}. Set \"from\" in the table description to the column \
-         name used in the file",
-        format_names(.found)
+        "the file has no column {missing:?}. {}. If the column has another name in the file, set \"from\" in the table \
+         description to that name",
+        describe_header(.found)
     )]
     MissingColumn {
         /// The first missing column.
         missing: String,
-        /// The columns that the file contains.
+        /// The columns that the file contains. Empty if no row is clearly the header row.
         found: Vec<String>,
     },
     /// The file lacks the column that the data owner chose as the person column.
@@ -126,4 +126,11 @@ impl FileError {
     pub(super) fn from_read(why: io::Error) -> Self {
         why.downcast().unwrap_or_else(Self::Read)
     }
+}
+
+fn describe_header(found: &[String]) -> String {
+    if found.is_empty() {
+        return "Check that it is the right file, and that it starts with a header row".into();
+    }
+    format!("Its columns are {}", format_names(found))
 }

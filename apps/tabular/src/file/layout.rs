@@ -58,15 +58,12 @@ pub(crate) fn find_header(readings: &[Reading], described: &[&str]) -> Result<La
             }
         }
     }
-    let Some((_, layout)) = best else {
-        let widest = readings
-            .iter()
-            .filter_map(|(_, rows)| rows.first())
-            .max_by_key(|row| row.len());
-        return Err(match (described.first(), widest) {
-            (Some(missing), Some(row)) => FileError::MissingColumn {
+    let Some((matched, layout)) = best else {
+        let has_rows = readings.iter().any(|(_, rows)| !rows.is_empty());
+        return Err(match described.first() {
+            Some(missing) if has_rows => FileError::MissingColumn {
                 missing: (*missing).to_owned(),
-                found: row.clone(),
+                found: Vec::new(),
             },
             _ => FileError::NoHeader,
         });
@@ -76,9 +73,11 @@ pub(crate) fn find_header(readings: &[Reading], described: &[&str]) -> Result<La
             return Err(FileError::RepeatedColumn((*header).to_owned()));
         }
         if position.is_none() {
+            // A row with few of the described names can be a person's record, which messages must not quote.
+            let is_header = matched * 2 > described.len();
             return Err(FileError::MissingColumn {
                 missing: (*header).to_owned(),
-                found: layout.headers,
+                found: if is_header { layout.headers } else { Vec::new() },
             });
         }
     }

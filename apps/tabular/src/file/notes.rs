@@ -21,6 +21,12 @@ pub enum FileNote {
     ProbablyUtf8 { encoding: &'static str },
     /// Some `rows` repeat the header row, and are skipped.
     RepeatedHeaders { rows: u64 },
+    /// Some `rows` above the header row, which is on `line`, are skipped.
+    AboveHeader { rows: u64, line: u64 },
+    /// Some `rows`, but not all, end in empty fields beyond the header row. The first is on `line`.
+    ExtraSeparators { rows: u64, line: u64 },
+    /// Quoted values contain lines that look like `rows` of the table. The first such value is in the row on `line`.
+    QuotedRows { rows: u64, line: u64 },
     /// Some `cells` under the header `column` were subject to a `change`.
     Cells {
         column: String,
@@ -86,6 +92,24 @@ impl fmt::Display for FileNote {
                 let rows = pluralise(*rows, "row repeats", "rows repeat");
                 write!(f, "{rows} the header row and will be omitted.")
             }
+            Self::AboveHeader { rows, line } => write!(
+                f,
+                "The header row is on line {line}, so {} above it will be omitted. If there is data above the header \
+                 row, move the header row to the top.",
+                pluralise(*rows, "row", "rows")
+            ),
+            Self::ExtraSeparators { rows, line } => write!(
+                f,
+                "{} more separators than the header row, first on line {line}. If a value contains the separator, \
+                 enclose it in quotation marks. Otherwise the values after it are read into the wrong columns.",
+                pluralise(*rows, "row has", "rows have")
+            ),
+            Self::QuotedRows { rows, line } => write!(
+                f,
+                "{} between quotation marks and will be read as part of a value, starting in the row on line {line}. \
+                 To import such rows, remove the quotation marks.",
+                pluralise(*rows, "line looks like a row, but is", "lines look like rows, but are")
+            ),
             Self::Cells { column, change, cells } => {
                 let cells = pluralise(*cells, "cell contains", "cells contain");
                 write!(f, "Column {column:?}: {cells} {}", change.explanation())

@@ -8,6 +8,7 @@ use std::{
 use crate::{
     MIN_PEOPLE,
     description::{MAX_CHOICES, with_other_choice},
+    key::is_email,
     tally::Tally,
 };
 
@@ -43,11 +44,11 @@ impl ChoiceProposal {
             let usual = group.first().filter(|(_, tally)| is_common(tally));
             groups.push((usual.map_or(lower, |(word, _)| (*word).clone()), merged));
         }
-        groups.sort_by_key(|(_, tally)| (!is_common(tally), Reverse(tally.values)));
+        // An email address identifies its holder, however many people's rows contain it.
+        let is_listable = |(word, tally): &(String, Tally)| is_common(tally) && !is_email(word);
+        groups.sort_by_key(|group| (!is_listable(group), Reverse(group.1.values)));
         // Leave room for the `other` choice.
-        let listed = groups
-            .partition_point(|(_, tally)| is_common(tally))
-            .min(MAX_CHOICES - 1);
+        let listed = groups.partition_point(is_listable).min(MAX_CHOICES - 1);
         let rare = groups.split_off(listed).into_iter().map(|(_, tally)| tally).collect();
         groups.sort_unstable_by(|(word, _), (other, _)| word.cmp(other));
         Self { common: groups, rare }

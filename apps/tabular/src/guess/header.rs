@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::vocabulary::{suggests_ids, suggests_phone};
+use super::vocabulary::{suggests_ids, suggests_person_id, suggests_personal_names, suggests_phone};
 use crate::{
     FileError, NumberForm,
     file::Layout,
@@ -13,6 +13,8 @@ use crate::{
 /// Minimum length at which a field in the first row is treated as a hash or random ID rather than a column name,
 /// provided that the values below it have the same length.
 const TOKEN_LENGTH: usize = 20;
+/// Number of rows below a possible title that are searched for the header row.
+const MAX_TITLE_ROWS: usize = 5;
 /// Maximum number of cells with which the header row is compared.
 const MAX_COMPARED_CELLS: usize = 2 << 20;
 
@@ -26,15 +28,20 @@ pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
         }
         let usual = lengths.into_iter().max_by_key(|(length, count)| (*count, *length));
         let Some((columns, same)) = usual else { continue };
-        let filled = |row: &Vec<String>| row.iter().filter(|field| !field.is_empty()).count();
         // A table in a sheet need not start in the first column.
         let is_unused = |at: &usize| rows.iter().all(|row| row.get(*at).is_none_or(String::is_empty));
         let used = columns - (0..columns).take_while(is_unused).count();
+        // A separator at the end of each data row, or a note beside the table, adds columns that have no name.
+        let regular: Vec<usize> = (0..columns)
+            .filter(|at| rows.iter().filter(|row| has_value(row, *at)).count() > 1)
+            .collect();
+        let names_all = |row: &[String]| regular.len() > 1 && regular.iter().all(|at| has_value(row, *at));
         // Skip title lines, which have fewer fields than the header row.
-        let header = rows
-            .iter()
-            .enumerate()
-            .position(|(at, row)| row.len() >= columns && filled(row) * 2 >= used && !is_title(row, rows.get(at + 1)));
+        let header = rows.iter().enumerate().position(|(at, row)| {
+            let is_wide = (row.len() >= columns && filled(row) * 2 >= used) || names_all(row);
+            let below = rows.get(at + 1..).unwrap_or_default();
+            is_wide && !is_title(row, below.first()) && !precedes_header(row, below)
+        });
         let Some((at, row)) = header.and_then(|at| Some((at, rows.get(at)?))) else {
             continue;
         };
@@ -51,6 +58,33 @@ pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
         }
     }
     best.map(|(_, layout)| layout).ok_or(FileError::NoHeader)
+}
+
+fn filled(row: &[String]) -> usize {
+    row.iter().filter(|field| !field.is_empty()).count()
+}
+
+fn has_value(row: &[String], at: usize) -> bool {
+    row.get(at).is_some_and(|field| !field.is_empty())
+}
+
+/// Returns whether a row is a title with several cells: it names no person column, but a fuller row below it does.
+fn precedes_header(row: &[String], below: &[Vec<String>]) -> bool {
+    let names_people = |field: &String| {
+        let name = field.replace([' ', '-'], "_");
+        suggests_person_id(&name) || suggests_personal_names(&name)
+    };
+    let is_value = |field: &String| field.starts_with(|c: char| c.is_ascii_digit()) || field.contains('@');
+    // A word such as `email` or `member` can also be a category, but then it recurs in its column.
+    let is_unique = |at: usize, field: &String| below.iter().filter(|row| row.get(at) == Some(field)).count() == 1;
+    let is_header = |other: &Vec<String>| {
+        let mut fields = other.iter().enumerate();
+        filled(other) > filled(row)
+            && !other.iter().any(is_value)
+            && fields.any(|(at, field)| names_people(field) && is_unique(at, field))
+    };
+    !row.iter().any(|field| names_people(field) || suggests_ids(field))
+        && below.iter().take(MAX_TITLE_ROWS).any(is_header)
 }
 
 /// Returns whether a row is the title of a table with two columns: one value above a full row of names.

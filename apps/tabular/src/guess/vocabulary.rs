@@ -67,7 +67,29 @@ const EVENTS: [&str; 22] = [
 ];
 
 /// Prefixes of words for staff, who are not the people that a table is about.
-const STAFF: [&str; 7] = ["doctor", "physician", "nurse", "provider", "arzt", "agent", "rep"];
+const STAFF: [&str; 8] = [
+    "doctor",
+    "physician",
+    "nurse",
+    "provider",
+    "arzt",
+    "agent",
+    "rep",
+    "manager",
+];
+
+/// Words for roles that only a person can have, unlike `provider` and `agent`.
+const ROLES: [&str; 9] = [
+    "doctor",
+    "physician",
+    "surgeon",
+    "nurse",
+    "arzt",
+    "rep",
+    "salesperson",
+    "manager",
+    "employee",
+];
 
 /// Qualifiers that turn `name` into a personal name, as in `surname` and `name_first`.
 const NAME_PARTS: [&str; 15] = [
@@ -154,6 +176,12 @@ pub(super) fn suggests_personal_details(name: &str) -> bool {
     let stem = stem(name);
     let stem = stem.trim_end_matches("line").trim_end_matches("name");
     suggests_personal_names(name) || CONTACT_DETAILS.iter().any(|detail| stem.ends_with(detail))
+}
+
+/// Returns whether a column name indicates the names of staff, as `sales_rep` and `employee_name` do.
+pub(super) fn suggests_staff_names(name: &str) -> bool {
+    let role = words(name).into_iter().rfind(|word| word != "name");
+    role.is_some_and(|role| ROLES.contains(&role.as_str()))
 }
 
 /// Returns whether a column name indicates email addresses.

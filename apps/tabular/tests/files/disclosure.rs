@@ -61,6 +61,31 @@ fn choice_is_proposed_only_if_twenty_people_share_it() {
 }
 
 #[test]
+fn email_address_is_never_proposed_as_choice() {
+    let file = file("patient_id,contact", 90, |row| {
+        format!("{row},{}", ["ann@ada.example", "desk", "nobody"][row % 3])
+    });
+    assert_eq!(
+        column(&proposed(&file), "contact")["choices"],
+        json!(["desk", "nobody", "other"])
+    );
+}
+
+#[test]
+fn error_for_file_without_header_quotes_no_record() {
+    for file in [
+        "ann@ada.example;31.01.2025;Bonn;1\n",
+        "ann@ada.example;31.01.2025;email;1\n",
+    ] {
+        let error = converted(&super::payments(), file.as_bytes()).unwrap_err().to_string();
+        assert!(
+            error.contains("starts with a header row") && !error.contains("ann@"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
 fn rows_without_person_do_not_make_value_common() {
     let file = file("patient_id,ward", 100, |row| match row {
         0..40 => ",isolation".into(),
@@ -152,6 +177,7 @@ fn person_column_is_proposed_only_if_obvious() {
         ("Fallnr,Versichertennr", "up", None),
         ("patient_id,doctor_email", "ps", None),
         ("rep_email,customer_email", "se", None),
+        ("ticket,manager_email", "us", None),
         ("id,full_name", "un", None),
         ("visit_id,age", "ua", None),
         ("patient_episode_id,name", "un", None),
@@ -214,6 +240,9 @@ fn personal_details_are_omitted_even_with_wrong_person_column() {
         "LAST",
         "Nachname",
         "doctor_name",
+        "doctor",
+        "Sales Rep",
+        "employee_name",
         "Address Line 1",
         "street_name",
         "Straße",

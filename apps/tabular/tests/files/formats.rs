@@ -139,6 +139,65 @@ fn header_rows_of_concatenated_files_are_not_people() {
 }
 
 #[test]
+fn rows_that_are_lost_or_shifted_are_reported() {
+    let table = described(
+        "id",
+        "id",
+        &json!({ "n": { "type": "integer", "least": 0, "most": 9 } }),
+    );
+    for (file, rows, note) in [
+        (
+            "A,1\nB,2\n\nid,n\nx,3\n",
+            "x\t3\n",
+            Some(FileNote::AboveHeader { rows: 2, line: 4 }),
+        ),
+        (
+            "id,n,note\nA,1,\"\nB,2,\nC,3,\"\n",
+            "A\t1\n",
+            Some(FileNote::QuotedRows { rows: 2, line: 2 }),
+        ),
+        (
+            "id,n,note\nA,1,\nB,2,500,\n",
+            "A\t1\nB\t2\n",
+            Some(FileNote::ExtraSeparators { rows: 1, line: 3 }),
+        ),
+        ("id,n\nA,1,\nB,2,\n", "A\t1\nB\t2\n", None),
+        ("id,n,note\nA,1,\"a, b\nc\"\n", "A\t1\n", None),
+    ] {
+        assert_eq!(read(&table, file.as_bytes()), (rows.to_owned(), Vec::from_iter(note)));
+    }
+}
+
+#[test]
+fn header_row_is_found_below_titles_and_beside_notes() {
+    let beside: &[&[&str]] = &[
+        &["email", "n"],
+        &["a@ada.example", "1", ">", ">", "check"],
+        &["b@ada.example", "2"],
+    ];
+    for file in [
+        b"Exported by,Ann Birch,\nemail,n,ward\na@ada.example,1,heart\nb@ada.example,2,heart\n".to_vec(),
+        b"email,n\na@ada.example,1,\nb@ada.example,2,\n".to_vec(),
+        workbook(&[("Data", "visible", beside)]),
+    ] {
+        let found = guess(file.as_slice(), u64::MAX, None).unwrap();
+        assert_eq!((found.columns[1].header.as_str(), found.rows), ("n", 2));
+    }
+}
+
+#[test]
+fn column_without_values_is_reported_with_its_cause() {
+    let rows: &[&[&str]] = &[&["email", "total"], &["ann@ada.example", "><f>1+1</f>"]];
+    let found = guess(workbook(&[("Data", "visible", rows)]).as_slice(), u64::MAX, None).unwrap();
+    let omitted = TableWarning::LeftOut {
+        column: "total".into(),
+        why: LeftOut::Empty,
+    };
+    let cause = TableWarning::File(cells("total", CellChange::NoFormulaResult, 1));
+    assert_eq!(found.warnings(), [cause, omitted]);
+}
+
+#[test]
 fn workbook_cells_keep_their_meaning_or_are_reported() {
     let rows: &[&[&str]] = &[
         &["id", "amount", "day", "paid"],
@@ -211,7 +270,7 @@ fn choice_of_sheet_is_reported_and_recorded() {
     };
     assert_eq!(
         read(&table, workbook(&[("May", "visible", PAYMENTS)]).as_slice()).1,
-        [renamed]
+        [renamed, FileNote::AboveHeader { rows: 1, line: 2 }]
     );
     table.sheet = Some("June".into());
     assert!(matches!(converted(&table, &file), Err(FileError::UnknownSheet { .. })));

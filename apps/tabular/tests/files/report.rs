@@ -1,7 +1,7 @@
 //! Tests that the import report accounts for every row and value.
 
 use serde_json::json;
-use tabular::convert_leaving_out;
+use tabular::{Reason, TableWarning, convert_leaving_out};
 
 use super::table_from_json;
 
@@ -31,4 +31,16 @@ fn report_counts_rows_people_and_changed_values() {
     assert!(stated[2].starts_with("Column \"ward\": 1 value written as NA and treated as missing."));
     assert_eq!(json!(report.columns[1])["assumptions"][0]["code"], "letterCase");
     assert!(report.warnings[0].to_string().contains("The first is on line 5"));
+}
+
+#[test]
+fn invalid_rows_are_distinguished_from_rows_without_a_person() {
+    let file = "email;day;Ort;Betrag (EUR)\nann@ada.example;;;1\n;;;2\nbob;;;3\ncem@ada.example;;;4;5\n";
+    let report = convert_leaving_out(&super::payments(), file.as_bytes(), Vec::new()).unwrap();
+    let invalid = TableWarning::InvalidRows {
+        rows: 2,
+        line: 4,
+        reason: Reason::NoEmail,
+    };
+    assert_eq!(report.warnings, [invalid, TableWarning::WithoutPerson { rows: 1 }]);
 }
