@@ -31,11 +31,16 @@ pub(crate) struct NewDocument<'a> {
 /// # Errors
 /// 403 `NotParty` or `DocumentIdReserved`.
 pub(crate) fn check(tx: &mut Tx, caller: &Caller, document: &NewDocument<'_>) -> Result {
+    // `a.b.v2` is a version of a table in `a` before it is a table in `a.b`. Any member could otherwise stop a table
+    // from being widened, by drafting a contract with the table's ID.
+    let mut reserving = None;
     for contract in contracts_of(document.id) {
         let terms = current_terms(tx, contract)?;
-        if terms.budgets.is_empty() {
-            continue;
+        if !terms.budgets.is_empty() {
+            reserving = Some((contract, terms));
         }
+    }
+    if let Some((contract, terms)) = reserving {
         let parties = terms::effective_parties(tx, &terms)?;
         let is_party = |someone: &Principal| someone.kind == PrincipalKind::Member && parties.contains(&someone.id);
         let reserved = |why: &str| {
