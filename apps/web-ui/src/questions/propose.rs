@@ -92,8 +92,9 @@ pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Fo
     let signing = visit.session.signed(|service| async move {
         checked.write(&service, &contract).await?;
         let document = service.user_document(&checked.id).await?;
-        // Other members can edit a draft, so check that it is still the analysis that the page showed.
-        if !Analysis::from_document(&document.data).is_some_and(|stored| checked.is_stored_as(&stored)) {
+        // Other members can edit a draft, so check that it is still the analysis and contract that the page showed.
+        let is_shown = Analysis::from_document(&document.data).is_some_and(|stored| checked.is_stored_as(&stored));
+        if !is_shown || document.contract_id != contract {
             return Ok(false);
         }
         let approvers = service.usual_approvers(&contract, &document.data).await?;
