@@ -14,6 +14,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tabular::Table;
 
+use crate::tables::PublishedTable;
 pub use figure::Figure;
 pub use notes::{NOISE_NOTE, RowLimits, SumBounds, clamping_warning, describe_margins};
 pub use people_1::{Counts, FUNNEL_NOTE, Group};
@@ -65,8 +66,8 @@ impl Answer {
     }
 }
 
-/// Fetches the accepted descriptions of the tables that an analysis can read, keyed by table name. `data` is the
-/// content of the analysis document.
+/// Fetches the accepted descriptions of the tables that an analysis can read, keyed by table name, in the versions
+/// that it pins. `data` is the content of the analysis document.
 ///
 /// # Errors
 /// Fails if a request to the service fails.
@@ -89,6 +90,13 @@ pub async fn tables_of_analysis(
     let listed = service.existing_user_documents(&ids).await.ok();
     for (name, id) in candidates {
         if listed.as_ref().is_some_and(|listed| !listed.contains(&id)) {
+            continue;
+        }
+        if let Some(pin) = data.pointer(&format!("/analysis/tables/{name}")) {
+            let published = PublishedTable::read(service, contract, name).await?;
+            let mut versions = published.iter().flat_map(PublishedTable::versions);
+            let pinned = versions.find(|version| pin.as_str() == Some(version.digest.as_str()));
+            tables.extend(pinned.map(|version| (name.to_owned(), version.table.clone())));
             continue;
         }
         let document = match service.user_document(&id).await {

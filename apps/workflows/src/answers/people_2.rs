@@ -130,10 +130,12 @@ impl Content {
             |quantiles: &Quantiles| [quantiles.values.len(), quantiles.low.len(), quantiles.high.len()] == [lines; 3];
         let lengths = [self.measures.len(), self.quantiles.len(), self.cuts.len()];
         let mut series = self.measures.iter().flat_map(Measure::all_series);
+        let mut totals = self.measures.iter().filter_map(|measure| measure.total);
         self.by.len() <= MAX_GROUPINGS
             && lengths.iter().all(|length| *length <= MAX_LIST_LENGTH)
             && self.measures.first().is_some_and(|first| first.kind == "people")
             && series.all(|series| series.fits(groups))
+            && totals.all(|total| total.value.is_none() || total.estimate().is_some())
             && self.quantiles.iter().all(fits)
     }
 
@@ -273,8 +275,13 @@ impl Measure {
 }
 
 impl Series {
+    /// Returns whether each group has an entry, and each figure has an uncertainty. A figure without one would be
+    /// hidden from reviewers, although recipients can read it.
     fn fits(&self, groups: usize) -> bool {
-        self.values.len() == groups && (self.within.is_some() || [self.low.len(), self.high.len()] == [groups; 2])
+        let mut values = self.values.iter().enumerate();
+        self.values.len() == groups
+            && (self.within.is_some() || [self.low.len(), self.high.len()] == [groups; 2])
+            && values.all(|(group, value)| value.is_none() || self.estimate(group).is_some())
     }
 
     fn estimate(&self, group: usize) -> Option<Estimate> {

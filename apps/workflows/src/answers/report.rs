@@ -194,8 +194,12 @@ impl Report {
             shorten(&mut column.heading);
             shorten(&mut column.name);
         }
-        let bands = self.quantiles.iter_mut().flat_map(|quantile| &mut quantile.values);
-        bands.flatten().for_each(|band| shorten(&mut band.label));
+        for quantile in &mut self.quantiles {
+            shorten(&mut quantile.heading);
+            for band in quantile.values.iter_mut().flatten() {
+                shorten(&mut band.label);
+            }
+        }
     }
 }
 

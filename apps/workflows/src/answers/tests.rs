@@ -130,6 +130,8 @@ fn malformed_answers_are_refused() {
         ("/measures", json!([])),
         ("/measures/0/kind", json!("sum")),
         ("/measures/0/shares/low", json!([])),
+        ("/measures/0/shares/low/0", Value::Null),
+        ("/measures/0/total/within", Value::Null),
         ("/measures/1/within", Value::Null),
         ("/measures/1/values/0", json!("=1+1")),
         ("/quantiles/0/high", json!([1])),
@@ -148,7 +150,10 @@ fn malformed_answers_are_refused() {
 fn overlong_labels_are_shortened() {
     let mut answer = people_2();
     answer["by"][0]["labels"][0] = "é".repeat(100_000).into();
-    assert_eq!(report(&answer).groupings[0].labels[0], "é".repeat(300) + "…");
+    answer["quantiles"][0]["heading"] = "é".repeat(100_000).into();
+    let report = report(&answer);
+    assert_eq!(report.groupings[0].labels[0], "é".repeat(300) + "…");
+    assert_eq!(report.quantiles[0].heading, report.groupings[0].labels[0]);
 }
 
 #[test]
