@@ -44,7 +44,7 @@ pub struct CarriedTable {
 /// An analysis that the member approved under a replaced contract.
 #[derive(Debug, Clone)]
 pub struct CarriedAnalysis {
-    /// The analysis's ID without its contract.
+    /// The copy's ID without its contract. It is never the name of a table.
     pub name: String,
     /// ID of the document that was approved.
     pub from: String,
@@ -101,7 +101,7 @@ impl CarryOver {
         };
         // A name counts only in the most recent contract that has it, where it may have been withdrawn.
         let mut table_names = BTreeSet::new();
-        let mut analysis_names = BTreeSet::new();
+        let mut lineage = Vec::new();
         for replaced in replaced_contracts(service, contract).await? {
             let terms = read_terms(service, &replaced).await?;
             let tables = PublishedTable::all_in(&replaced, &terms, accepted.iter().copied());
@@ -110,19 +110,23 @@ impl CarryOver {
                     plan.add_table(&source, &replaced, table).await?;
                 }
             }
+            lineage.push((replaced, tables));
+        }
+        // If two analyses compete for a name, all approvers must choose the same one.
+        let mut accepted = accepted.to_vec();
+        accepted.sort_by(|first, second| first.id.cmp(&second.id));
+        let mut analysis_names = BTreeSet::new();
+        for (replaced, tables) in lineage {
             for document in accepted.iter().filter(|document| document.contract_id == replaced) {
-                let name = document
-                    .id
-                    .strip_prefix(&format!("{replaced}."))
-                    .unwrap_or(&document.id);
                 let Some(data) = pinned_copy(&document.data, &tables) else {
                     continue;
                 };
+                let name = name_of_copy(&document.id, &replaced, &table_names);
                 let copy = format!("{contract}.{name}");
-                let is_done = accepted.iter().any(|other| other.id == copy);
-                if analysis_names.insert(name) && !is_done && signing_members(document).contains(&member) {
+                let is_done = accepted.iter().any(|other| other.id == copy && other.data == data);
+                if analysis_names.insert(name.clone()) && !is_done && signing_members(document).contains(&member) {
                     let analysis = CarriedAnalysis {
-                        name: name.to_owned(),
+                        name,
                         from: document.id.clone(),
                         document: copy,
                         approvers: approvers_under(&source.terms, document),
@@ -138,14 +142,15 @@ impl CarryOver {
 
     async fn add_table(&mut self, source: &Source<'_>, from: &str, table: &PublishedTable) -> client::Result<()> {
         let present = source.tables.iter().find(|present| present.name == table.name);
+        let is_taken = present.is_some_and(|present| present.owner != self.member);
         let present: Vec<&TableVersion> = present.into_iter().flat_map(PublishedTable::versions).collect();
         let is_copy = table
             .versions()
             .zip(&present)
             .all(|(old, new)| old.digest == new.digest);
         let versions: Vec<TableVersion> = table.versions().skip(present.len()).cloned().collect();
-        // A table that was published anew supersedes the previous one.
-        if !is_copy || versions.is_empty() {
+        // A table that its owner published anew supersedes the previous one.
+        if !is_taken && (!is_copy || versions.is_empty()) {
             return Ok(());
         }
         let has_key = source.secrets.contains(&format!("{}_{}", self.member, table.name));
@@ -153,6 +158,8 @@ impl CarryOver {
             "you have withdrawn it"
         } else if source.terms.budget(&table.first.table.budget).is_none() {
             NO_BUDGET
+        } else if is_taken || self.is_blocked(source.service, &table.name, &versions).await? {
+            NAME_TAKEN
         } else {
             self.tables.push(CarriedTable {
                 name: table.name.clone(),
@@ -164,6 +171,15 @@ impl CarryOver {
         };
         self.left_behind.push((table.first.document.clone(), obstacle));
         Ok(())
+    }
+
+    /// Returns whether another document has the ID that the first of a table's missing versions needs.
+    async fn is_blocked(&self, service: &Service, name: &str, missing: &[TableVersion]) -> client::Result<bool> {
+        let Some(next) = missing.first() else {
+            return Ok(false);
+        };
+        let copy = NewTable::copy_of(&self.contract, name, &self.member, next);
+        Ok(matches!(copy.progress(service).await?, Progress::Taken(_)))
     }
 
     async fn add_analysis(
@@ -291,6 +307,18 @@ impl CarriedAnalysis {
                 .as_ref()
                 .is_some_and(|found| found.state == ContractState::Accepted),
         })
+    }
+}
+
+/// Returns the name under which the analysis `id` of the contract `replaced` is copied. The copy must not take the ID
+/// of one of the `tables`, and selecting it by name must not select that table.
+fn name_of_copy(id: &str, replaced: &str, tables: &BTreeSet<String>) -> String {
+    let name = id.strip_prefix(&format!("{replaced}.")).unwrap_or(id);
+    let stem = name.split_once('.').map_or(name, |(stem, _)| stem);
+    if tables.contains(stem) {
+        format!("{name}-analysis")
+    } else {
+        name.to_owned()
     }
 }
 

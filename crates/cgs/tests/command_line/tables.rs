@@ -85,6 +85,9 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     describe(&["heart", "lungs"]);
     assert!(me.run_line(publish).expect_exit(1).contains("First encrypt a file"));
     encrypt("wider.age");
+    // A contract with the table's ID must not reserve the IDs of the table's versions.
+    let namesake = format!("contract create study.patients --file text.json --party {id} --budget other:1");
+    me.run_line(&namesake).expect_exit(0);
     let wider = me.run_json(publish);
     assert_eq!(wider["document"], "study.patients.v2");
     let versions = digests(&me, "study");
@@ -92,16 +95,30 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
 
     let analysis = json!({"language": "people_1", "text": "people in patients", "amounts": {"privacy": 500}});
     me.write("wards.json", &json!({ "analysis": analysis }));
-    for line in [
-        "create wards --contract study --file wards.json",
-        "propose wards",
-        "vote wards --accept --unread",
-    ] {
-        me.run_line(&format!("user-document {line}")).expect_exit(0);
-    }
+    let approve = |document: &str, contract: &str, file: &str| {
+        for line in [
+            format!("create {document} --contract {contract} --file {file}"),
+            format!("propose {document}"),
+            format!("vote {document} --accept --unread"),
+        ] {
+            me.run_line(&format!("user-document {line}")).expect_exit(0);
+        }
+    };
+    approve("wards", "study", "wards.json");
+    approve("patients", "study", "wards.json");
+    let pinned = json!({"language": "people_1", "text": "people in patients", "tables": {"patients": versions[1]}});
+    let pinned = json!({ "analysis": pinned });
+    let read = me.online("me", async |service| {
+        workflows::answers::tables_of_analysis(service, "study", &pinned).await
+    });
+    assert!(read["patients"].to_document().to_string().contains("lungs"));
+
     create("study-2", "--replaces study");
     let planned = me.run_json("table carry-over study-2 --dry-run");
     assert_eq!(planned["tables"], json!(["patients"]));
+    // An analysis with a table's name neither selects that table nor takes its ID.
+    let carried = me.run_json("table carry-over study-2 patients-analysis");
+    assert_eq!(carried["analyses"], json!(["study-2.patients-analysis"]));
     assert_eq!(me.run_json("table list study-2"), json!([]));
     assert_eq!(
         me.run_json("table carry-over study-2")["analyses"],
@@ -115,6 +132,15 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     // The file was encrypted for the replaced contract, so only the inherited grant covers it.
     me.run_line("table publish study-2 patients.json").expect_exit(0);
     assert_eq!(key_transaction(&me, "study-2"), None);
+
+    create("study-3", "--replaces study-2");
+    approve("study-3.patients", "study-3", "text.json");
+    let planned = me.run_json("table carry-over study-3 --dry-run");
+    assert_eq!(planned["leftBehind"][0]["document"], "study-2.patients");
+    assert_eq!(
+        planned["analyses"],
+        json!(["study-3.patients-analysis", "study-3.wards"])
+    );
 }
 
 #[test]
