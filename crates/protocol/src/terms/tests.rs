@@ -11,6 +11,7 @@ fn complete_terms() -> Value {
         "budgets": [
             {"name": "delta", "most": 1, "exactMost": "0.000010", "warnAt": 80, "owners": ["ada"],
              "onlyApproved": true},
+            {"name": "privacy", "most": 1000, "unit": "rho"},
         ],
         "replaces": "old",
         "sealed": true,
