@@ -186,7 +186,16 @@ impl Content {
     fn warnings(&self) -> Vec<String> {
         let mut warnings: Vec<String> = self.cuts.iter().filter(|cut| cut.is_clear).map(Cut::describe).collect();
         let affected = self.measures.iter().filter(|measure| measure.is_cut);
-        let affected: Vec<&str> = affected.map(|measure| measure.series.heading.as_str()).collect();
+        let affected: Vec<String> = affected
+            .map(|measure| {
+                let shares = if measure.shares.is_some() {
+                    " and its shares"
+                } else {
+                    ""
+                };
+                format!("{}{shares}", measure.series.heading)
+            })
+            .collect();
         if !affected.is_empty() {
             warnings.push(format!(
                 "The margins of error and intervals cover only the noise, so the true figures can lie well outside \

@@ -98,6 +98,13 @@ fn decimals_that_show_only_noise_are_dropped() {
 }
 
 #[test]
+fn cut_warning_covers_the_shares_of_a_cut_measure() {
+    let mut answer = people_2();
+    answer["measures"][1]["shares"] = answer["measures"][0]["shares"].clone();
+    assert!(report(&answer).warnings[1].contains("outside them for: Sum and its shares."));
+}
+
+#[test]
 fn only_a_clear_cut_is_a_warning() {
     let report = report(&people_2());
     assert_eq!(

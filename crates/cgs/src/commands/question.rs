@@ -354,8 +354,8 @@ fn format_submission(question: &Question, analysis: &UserDocument, is_new: bool,
         format!("submitted question {id}: {asked}")
     } else {
         format!(
-            "question {id} was already asked (state: {state:?}): {asked}\nNothing was charged. Use --again to request \
-             a new answer"
+            "question {id} was already asked (state: {state:?}): {asked}\nNothing was charged. The answer does not \
+             reflect later updates to the tables. Use --again to request a new answer"
         )
     };
     for charge in charge.iter().filter(|_| is_new) {
