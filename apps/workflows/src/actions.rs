@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
+use attestation::TrustedOperator;
 use client::{Action, Names};
 use protocol::{
     JsonFields as _, ShippedAction, shipped_action,
@@ -176,6 +177,15 @@ fn describe_budget_increase(action: &Action, contract: &str) -> Option<Phrase> {
     Some(phrase.text(" in the contract ").name(contract))
 }
 
+/// Returns whether a policy change names one trusted host and has no other claims.
+fn names_one_trusted_host(action: &Action) -> bool {
+    let claims = action.args.as_ref().and_then(|args| args.get("claims")?.as_object());
+    let hosts = claims
+        .filter(|claims| claims.len() == 1)
+        .and_then(|claims| claims.get(TrustedOperator::CLAIM));
+    hosts.is_some_and(|hosts| hosts.as_array().is_none_or(|hosts| hosts.len() == 1))
+}
+
 /// Describes the actions whose meaning depends on their argument values.
 fn describe_by_arguments(action: &Action) -> Option<Phrase> {
     let text = |name: &str| argument(action, name);
@@ -199,6 +209,7 @@ fn describe_by_arguments(action: &Action) -> Option<Phrase> {
         }
         "set_clean_room_policy" => {
             let change = match text("type")?.as_str() {
+                "add" if names_one_trusted_host(action) => "admit a trusted host to the contract ",
                 "add" => "add claims to the attestation policy for ",
                 "remove" => "remove claims from the attestation policy for ",
                 "replace" => "replace the attestation policy for ",

@@ -98,6 +98,16 @@ fn request_phrase_includes_action_subject() {
             "replace the attestation policy for b starting on 30 June 2027",
         ),
         (
+            "set_clean_room_policy",
+            json!({"contractId": "b", "type": "add", "claims": {"trusted-host-operator": ["61f7 birch"]}}),
+            "admit a trusted host to the contract b",
+        ),
+        (
+            "set_clean_room_policy",
+            json!({"contractId": "b", "type": "add", "claims": {"trusted-host-operator": "61f7 birch", "other": 1}}),
+            "add claims to the attestation policy for b",
+        ),
+        (
             "set_recovery_threshold",
             json!({"recovery_threshold": 2}),
             "require 2 recovery shares to recover the service",
