@@ -290,7 +290,7 @@ def test_people_1_reads_decimals_in_the_unit_of_the_column(
             "`up to 50`",
         ),
         ("people in stays and not claims; by claims", "Nobody", "Remove this line"),
-        ("people in stays; by stays.kind", "several rows", "`by first stays.kind`"),
+        ("people in stays; by stays.kind", "several rows", "one of first, last, least, most, as in `by first stays."),
         ("people in stays; by first stays.end each decade", "Expected `day`", "`each quarter`"),
         ("people in stays; by count stays each 1", "last band", "`by count stays each 1 to 9`"),
         ("people in stays; by age at first stays.start", "Expected `born`", "born patients.born"),

@@ -108,7 +108,11 @@ def checked_pick(line: Line, start: str, pick: Pick | None, name: str, *, table:
             raise line.refused(text, f"Write `{start} {name}`.")
         return "least"
     usual: Pick = "total" if isinstance(column, Integers) else "first" if table.day else "least"
-    way_out = f"Choose one of {listed(list(PICKS))}, as in `{start} {usual} {name}`."
+    unusable = set() if isinstance(column, Integers) else {"total"}
+    if table.day is None:
+        unusable |= {"first", "last"}
+    usable = listed([one for one in PICKS if one not in unusable])
+    way_out = f"Choose one of {usable}, as in `{start} {usual} {name}`."
     if pick is None:
         raise line.refused(
             f"A person can have several rows in {table.name}, so you must specify which value to use.", way_out
