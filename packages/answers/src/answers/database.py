@@ -15,7 +15,7 @@ import duckdb
 
 from .loading import Stored, creation, excess_rows_deletion, insertion
 from .pipe import feed
-from .rows import Rows, RowsError
+from .rows import CHUNK, Rows, RowsError
 from .tables import Table, Texts
 
 if TYPE_CHECKING:
@@ -23,6 +23,11 @@ if TYPE_CHECKING:
     from types import TracebackType
 
 __all__ = ["Database", "QueryError", "RowsError", "Stored"]
+
+LARGEST_BLOCK = 16 << 20
+"""The most bytes that one statement loads. Large blocks are faster, because each statement has a fixed cost."""
+MEMORY_PER_BLOCK = 32
+"""A thread's share of the memory is at least this many times a block larger than `CHUNK`."""
 
 TOO_LONG = "The query timed out. Query fewer rows, or give the clean room more processors."
 TOO_LITTLE = "The clean room ran out of memory or disk space. Give it more resources."
@@ -46,6 +51,7 @@ class Database:
         self._pipes = [folder.resolve() / f"rows-{number}.pipe" for number in range(threads)]
         self._tables: dict[str, Stored] = {}
         self._count = 0
+        self._block_bytes = max(CHUNK, min(LARGEST_BLOCK, memory // (MEMORY_PER_BLOCK * threads)))
         self._settings: dict[str, str | int | bool | float | list[str]] = {
             "memory_limit": f"{memory >> 10}KiB",
             "threads": threads,
@@ -84,7 +90,7 @@ class Database:
         self.drop(table.name)
         self._count += 1
         stored = Stored(table, f"t{self._count}", uses_sha256)
-        rows = Rows(source)
+        rows = Rows(source, self._block_bytes)
         with self._errors_without_rows():
             try:
                 self._create(stored)
@@ -112,7 +118,7 @@ class Database:
 
     def _fill(self, stored: Stored, rows: Rows) -> None:
         """Passes the rows to DuckDB's CSV reader. It reads a pipe with one thread, so each thread gets a pipe."""
-        statement = insertion(stored, rows)
+        statements = {is_plain: insertion(stored, rows, is_plain) for is_plain in (False, True)}
         # A header line keeps the reader from treating the start of a row as a byte order mark.
         header = b"\t".join([b"name"] * len(rows.names)) + b"\n"
         free: SimpleQueue[tuple[duckdb.DuckDBPyConnection, Path]] = SimpleQueue()
@@ -120,6 +126,7 @@ class Database:
             free.put(pair)
 
         def insert(block: bytes) -> None:
+            statement = statements[block.isascii() and b" " not in block]
             writer, pipe = free.get()
             arguments = {"path": str(pipe), "size": len(header) + len(block) + 1}
             try:

@@ -51,10 +51,13 @@ def creation(stored: Stored) -> str:
     return f"CREATE TABLE {stored.name} ({', '.join(['person UHUGEINT', *columns])})"
 
 
-def insertion(stored: Stored, rows: Rows) -> str:
-    """Returns the statement that reads a header and checked rows from `$path`, in fewer than `$size` bytes."""
+def insertion(stored: Stored, rows: Rows, is_plain: bool) -> str:
+    """Returns the statement that reads a header and checked rows from `$path`, in fewer than `$size` bytes.
+
+    `is_plain` says that the rows are in ASCII and contain no spaces.
+    """
     table = stored.table
-    parsed = [f"{identifier(table, f'f{rows.place(table.person)}')} AS person"]
+    parsed = [f"{identifier(table, f'f{rows.place(table.person)}', is_plain)} AS person"]
     values = [f"CASE WHEN {is_identifier(table)} THEN {person_number(stored)} END"]
     for name, column in table.columns.items():
         field = f"f{rows.place(name)}"
@@ -102,11 +105,11 @@ def text_type(column: Column, choices: str) -> str:
     return "DATE" if isinstance(column, Dates) else choices
 
 
-def identifier(table: Table, field: str) -> str:
+def identifier(table: Table, field: str, is_plain: bool) -> str:
     """Returns a person's normalised identifier. The owner's converter has applied the other matching rules."""
     # `trim` is slow, so identifiers in ASCII without spaces skip it.
-    is_plain = f"strlen({field}) = length({field}) AND NOT contains({field}, ' ')"
-    trimmed = f"CASE WHEN {is_plain} THEN {field} ELSE trim(nfc_normalize({field})) END"
+    is_clean = f"strlen({field}) = length({field}) AND NOT contains({field}, ' ')"
+    trimmed = field if is_plain else f"CASE WHEN {is_clean} THEN {field} ELSE trim(nfc_normalize({field})) END"
     return trimmed if ("case", "keep") in table.matching and not table.is_hashed else f"lower({trimmed})"
 
 

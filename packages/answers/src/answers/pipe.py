@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import fcntl
 import os
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
@@ -12,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from pathlib import Path
 
+PIPE_BYTES = 1 << 20
 POLL_SECONDS = 0.001
 """Pause between checks whether the reader has opened the pipe."""
 
@@ -47,6 +49,9 @@ def write_all(descriptor: int, blocks: Iterable[bytes]) -> None:
     """Writes the blocks and closes the pipe. Stops early if the reader has failed."""
     try:
         os.set_blocking(descriptor, True)
+        # A larger pipe saves switches between the threads. Only Linux has this option, and can refuse the size.
+        with suppress(AttributeError, OSError):
+            fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
         for block in blocks:
             rest = memoryview(block)
             with suppress(BrokenPipeError):

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import BinaryIO
 
 CHUNK = 4 << 20
-"""Bytes that are read at once. No line can be longer."""
+"""Bytes that are read at once by default. A longer line can be refused."""
 MOST_FIELDS = 4096
 """Columns that a file can have, including those that the description does not list."""
 CONTROLS = bytes((*range(32), 127))
@@ -20,9 +20,9 @@ class RowsError(Exception):
 class Rows:
     """Rows as `cgs data encrypt --table` writes them: tabs between fields, and names in the first line."""
 
-    def __init__(self, source: BinaryIO) -> None:
+    def __init__(self, source: BinaryIO, block_bytes: int = CHUNK) -> None:
         """Reads the first line."""
-        self._blocks = whole_lines(source)
+        self._blocks = whole_lines(source, block_bytes)
         first = next(self._blocks, None)
         if first is None:
             raise RowsError("The data is empty. Expected a header line with the column names.")
@@ -65,10 +65,10 @@ class Rows:
             block = following
 
 
-def whole_lines(source: BinaryIO) -> Iterator[bytes]:
+def whole_lines(source: BinaryIO, block_bytes: int) -> Iterator[bytes]:
     """Yields all of a text in blocks that end with a line."""
     rest = b""
-    while block := filled(source):
+    while block := filled(source, block_bytes):
         text = rest + block
         end = text.rfind(b"\n") + 1
         if end:
@@ -80,10 +80,10 @@ def whole_lines(source: BinaryIO) -> Iterator[bytes]:
         raise RowsError("The data ends in the middle of a line. Encrypt the data again.")
 
 
-def filled(source: BinaryIO) -> bytes:
+def filled(source: BinaryIO, block_bytes: int) -> bytes:
     """Reads a whole block, also from a source that gives little at once."""
     found: list[bytes] = []
-    missing = CHUNK
+    missing = block_bytes
     while missing and (piece := source.read(missing)):
         found.append(piece)
         missing -= len(piece)
