@@ -34,7 +34,7 @@ struct BundledLibrarySpec {
     version: &'static [(&'static str, &'static str)],
 }
 
-const BUNDLED_LIBRARIES: [BundledLibrarySpec; 3] = [
+const BUNDLED_LIBRARIES: [BundledLibrarySpec; 4] = [
     BundledLibrarySpec {
         user: "aws-lc-sys",
         name: "aws-lc",
@@ -62,6 +62,17 @@ const BUNDLED_LIBRARIES: [BundledLibrarySpec; 3] = [
         origin: "pkg:github/jemalloc/jemalloc@",
         licence: "BSD-2-Clause",
         version: &[],
+    },
+    BundledLibrarySpec {
+        user: "zstd-sys",
+        name: "zstd",
+        origin: "pkg:github/facebook/zstd@v",
+        licence: "BSD-3-Clause",
+        version: &[
+            ("zstd/lib/zstd.h", "#define ZSTD_VERSION_MAJOR    "),
+            ("zstd/lib/zstd.h", "#define ZSTD_VERSION_MINOR    "),
+            ("zstd/lib/zstd.h", "#define ZSTD_VERSION_RELEASE  "),
+        ],
     },
 ];
 
