@@ -113,6 +113,23 @@ def test_a_cut_that_can_raise_a_sum_does_not_say_at_least() -> None:
 
 
 @pytest.mark.parametrize(
+    ("line", "clear", "expected"),
+    [
+        ("mean total claims.amount 0 to 60", ["sum"], True),
+        ("mean total claims.amount 0 to 60", [], False),
+        ("mean total claims.amount 10 to 60", ["sum"], False),
+        ("mean each claims.amount 0 to 60, up to 2", ["sum"], True),
+        ("mean each claims.amount 0 to 60, up to 2", ["sum", "rows"], False),
+    ],
+)
+def test_a_mean_is_at_least_if_only_its_upper_bound_cuts(line: str, clear: list[str], expected: bool) -> None:
+    plan, mechanism = prepared(f"people in claims\n{line}")
+    cuts = tuple(800 if cut.kind in clear else 0 for cut in plan.cuts)
+    answer = mechanism.answer_from(Exact(((2000,),) * len(plan.measures), cuts, 2000))
+    assert measure(answer, "mean")["isAtLeast"] == expected
+
+
+@pytest.mark.parametrize(
     "text",
     [
         *SAMPLES.values(),

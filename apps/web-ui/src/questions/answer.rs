@@ -22,8 +22,14 @@ pub(crate) use spreadsheet::csv;
 /// Number of groups on each page of the table.
 const ROWS_PER_PAGE: usize = 200;
 
+/// Most cells in the table of quantiles, which is not paged. A clean room chooses both its width and its length.
+const MAX_QUANTILE_CELLS: usize = 2000;
+
 /// Longest label that stays on one line. A date such as `2025-01` would otherwise wrap at its hyphen.
 const MAX_UNWRAPPED_BYTES: usize = 20;
+
+/// Longest word that is never broken in the heading of a column of figures.
+const MAX_UNBROKEN_CHARS: usize = 12;
 
 /// The reader's choices for displaying an answer, from the query string. Values that do not exist are ignored.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
@@ -57,6 +63,8 @@ struct AnswerTable<'a> {
     rows: Vec<TableRow<'a>>,
     totals: Vec<TableCell>,
     quantiles: Vec<Vec<String>>,
+    /// Number of rows that do not fit into the table of quantiles.
+    omitted_quantiles: usize,
     pages: Option<Pages>,
     /// Number of groups that are too small to show, and are left out to keep a long table readable.
     omitted: usize,
@@ -64,6 +72,7 @@ struct AnswerTable<'a> {
 
 struct Heading {
     html: Safe<String>,
+    has_long_word: bool,
     /// The link that sorts by this column.
     link: Option<String>,
     /// The value of `aria-sort`, if the table is sorted by this column.
@@ -141,6 +150,9 @@ impl AnswerOptions {
         Heading {
             // Allow line breaks between the words of a name such as `patients.admitted_on`.
             html: Safe(escape(text).replace('.', ".<wbr>").replace('_', "_<wbr>")),
+            has_long_word: text
+                .split([' ', '.', '_'])
+                .any(|word| word.chars().count() > MAX_UNBROKEN_CHARS),
             link: address.map(|address| options.link(address)),
             sorted,
         }
@@ -211,6 +223,7 @@ impl<'a> AnswerTable<'a> {
         let has_choices = address.is_some() && report.columns.len() > 1;
         let groupings = report.groupings.iter().enumerate();
         let columns = report.columns.iter().zip(report.groupings.len()..);
+        let (quantiles, omitted_quantiles) = first_quantiles(report);
         Self {
             report,
             groupings: groupings
@@ -225,7 +238,8 @@ impl<'a> AnswerTable<'a> {
                 .and(report.columns.get(charted))
                 .map(|column| column.name.as_str()),
             totals: table_cells(report, report.totals.iter().map(|total| (*total).into())),
-            quantiles: report.quantile_table(),
+            quantiles,
+            omitted_quantiles,
             pages: (last_page > 1).then(|| Pages {
                 range: format!(
                     "{} to {} of {}",
@@ -250,6 +264,16 @@ impl<'a> AnswerTable<'a> {
     fn figure_columns(&self) -> usize {
         self.columns.len() + usize::from(self.bars.is_some())
     }
+}
+
+/// Returns the headings and first rows of the table of quantiles, and the number of rows that are left out.
+fn first_quantiles(report: &Report) -> (Vec<Vec<String>>, usize) {
+    let mut table = report.quantile_table();
+    let length = table.len();
+    let width = table.first().map_or(1, |headings| headings.len().max(1));
+    table.truncate(1 + MAX_QUANTILE_CELLS / width);
+    let omitted = length - table.len();
+    (table, omitted)
 }
 
 fn table_cells(report: &Report, cells: impl Iterator<Item = Cell>) -> Vec<TableCell> {

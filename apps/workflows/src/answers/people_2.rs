@@ -240,12 +240,21 @@ impl Measure {
     /// would show only noise.
     fn meaningful_decimals(&self) -> u8 {
         let estimates = (0..self.series.values.len()).filter_map(|group| self.series.estimate(group));
-        let ranges = estimates
+        let (clamped, free): (Vec<Estimate>, Vec<Estimate>) = estimates
             .chain(self.total.and_then(Total::estimate))
-            .map(Estimate::range);
-        let smallest = ranges
-            .map(|(low, high)| (high - low) / 2.0)
-            .fold(f64::INFINITY, f64::min);
+            .partition(is_clamped);
+        // A clamped interval can be far narrower than the noise. If there are no others, show four significant digits.
+        let smallest = if free.is_empty() && !clamped.is_empty() {
+            let ranges = clamped.into_iter().map(Estimate::range);
+            ranges
+                .map(|(low, high)| low.abs().max(high.abs()) / 10.0)
+                .fold(0.0, f64::max)
+        } else {
+            let ranges = free.into_iter().map(Estimate::range);
+            ranges
+                .map(|(low, high)| (high - low) / 2.0)
+                .fold(f64::INFINITY, f64::min)
+        };
         let is_enough = |decimals: &u8| smallest * 10_f64.powi((*decimals).into()) >= 100.0;
         (0..self.decimals).find(is_enough).unwrap_or(self.decimals)
     }
@@ -281,6 +290,13 @@ impl Measure {
             .into_iter()
             .chain(self.shares.as_ref().map(|_| None))
     }
+}
+
+/// Returns whether a figure is at an end of its interval, as a mean is when it reaches a bound of its sum.
+fn is_clamped(estimate: &Estimate) -> bool {
+    let (low, high) = estimate.range();
+    let value = estimate.value.to_f64();
+    matches!(estimate.uncertainty, Uncertainty::Interval(..)) && (value <= low || value >= high)
 }
 
 impl Series {

@@ -98,6 +98,21 @@ fn decimals_that_show_only_noise_are_dropped() {
 }
 
 #[test]
+fn mean_at_its_bound_gains_no_decimals() {
+    for (value, low, high, expected) in [
+        (60.0, 60.0, 60.0, "60.00 (58.76 to 60.00)"),
+        (40.0, 25.0, 55.0, "60.0 (58.8 to 60.0)"),
+    ] {
+        let mut answer = people_2();
+        answer["measures"][1] = json!({
+            "kind": "mean", "heading": "Mean", "decimals": 4, "values": [60, value, null, null],
+            "low": [58.7574, low, null, null], "high": [60, high, null, null],
+        });
+        assert_eq!(text(&report(&answer), 0, 2), expected);
+    }
+}
+
+#[test]
 fn cut_warning_covers_the_shares_of_a_cut_measure() {
     let mut answer = people_2();
     answer["measures"][1]["shares"] = answer["measures"][0]["shares"].clone();

@@ -172,6 +172,37 @@ fn ten_thousand_groups_are_paged_and_charted_in_part() {
 }
 
 #[test]
+fn long_table_of_quantiles_is_shortened_with_a_note() {
+    for (lines, shown) in [(1000, 1000), (1500, 1000)] {
+        let answer = json!({
+            "language": "people_2",
+            "by": [{"heading": "ward", "kind": "choices", "labels": vec!["a"; lines]},
+                   {"heading": "age", "kind": "bands", "labels": ["young"]}],
+            "measures": [{"kind": "people", "heading": "People", "decimals": 0, "values": vec![50; lines],
+                          "within": 9}],
+            "quantiles": [{"heading": "Median", "decimals": 0, "values": vec!["young"; lines],
+                           "low": vec![0; lines], "high": vec![9; lines]}],
+        });
+        let html = html(&parse(&answer.to_string())).unwrap().0;
+        assert_eq!(html.matches("young (0 to 9)").count(), shown);
+        assert_eq!(html.contains("only the first 1,000 of "), shown < lines);
+        assert_eq!(html.contains("of 1,500 rows"), shown < lines);
+    }
+}
+
+#[test]
+fn only_a_long_word_in_a_heading_can_break() {
+    for (heading, expected) in [
+        ("Mean of encounters.total_claim_cost", false),
+        ("Mean of claims.totalclaimcost", true),
+    ] {
+        let people = json!({"kind": "people", "heading": heading, "decimals": 0, "values": [50], "within": 9});
+        let answer = parse(&json!({"language": "people_2", "measures": [people]}).to_string());
+        assert_eq!(html(&answer).unwrap().0.contains(r#"class="number long""#), expected);
+    }
+}
+
+#[test]
 fn extreme_figures_render_without_invalid_coordinates() {
     for kind in ["choices", "dates", "bands", "steps"] {
         for values in [

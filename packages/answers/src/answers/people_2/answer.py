@@ -77,7 +77,10 @@ class GaussianMechanism:
             entries.append(measures.measure(index) | cut_flag(index) | at_least)
             if index == 0 and plan.steps:
                 entries.append(measures.conversion() | cut_flag(index))
-            entries += [measures.mean(mean) | cut_flag(index) for mean in plan.means if mean.sum == index]
+            for mean in plan.means:
+                if mean.sum == index:
+                    at_least = {"isAtLeast": writer.flag(is_mean_at_least(clear, plan, index))}
+                    entries.append(measures.mean(mean) | cut_flag(index) | at_least)
         quantiles = []
         if asked := plan.quantiles:
             quantiles = [measures.quantile(asked, percent) | cut_flag(asked.count) for percent in asked.percents]
@@ -139,3 +142,8 @@ def is_at_least(clear: list[Cut], plan: Plan, index: int) -> bool:
     cuts = [cut for cut in clear if affects(cut, plan, index)]
     # Dropping rows or groups raises a sum if their values are negative.
     return bool(cuts) and not any(cut.can_raise if cut.kind == "sum" else is_signed for cut in cuts)
+
+
+def is_mean_at_least(clear: list[Cut], plan: Plan, index: int) -> bool:
+    """Returns whether the mean of a sum can only have been lowered. Dropping rows or groups can also raise it."""
+    return is_at_least(clear, plan, index) and all(cut.kind == "sum" for cut in clear if affects(cut, plan, index))
