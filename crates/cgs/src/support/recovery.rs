@@ -265,7 +265,8 @@ impl RecoveryState {
 
     /// Whether enough shares have been submitted for the service to complete the recovery automatically.
     pub(crate) fn has_enough_shares(&self) -> bool {
-        self.private.is_some()
+        // The status is read first, so the recovery can have finished by the time that its progress is read.
+        self.private.is_some() || (self.status == "WaitingForRecoveryShares" && self.shares.is_none())
     }
 
     /// Whether the members have voted to open the service and it is accepting recovery shares.

@@ -83,11 +83,12 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
     if gives {
         gives = submit_recovery_share(&recovery, args.encryption_key.as_deref(), context).await?;
         state = recovery.state().await?;
-        if state.has_enough_shares() && !args.no_wait {
-            state = recovery.follow(RecoveryState::is_open).await?;
-        }
     } else if !has_share && state.takes_shares() {
         context.note("you have no recovery share");
+    }
+    // A member whose share was not needed must wait too, because it can acknowledge only an open service.
+    if state.has_enough_shares() && !args.no_wait {
+        state = recovery.follow(RecoveryState::is_open).await?;
     }
     recovery.accept_loss(&state).await?;
     if state.is_open() {
