@@ -144,7 +144,7 @@ pub enum Column {
         most: i64,
         /// Number of decimal places that are kept, from 1 to [`MAX_DECIMALS`]. Zero means whole numbers, and is omitted
         /// in JSON.
-        #[serde(default, skip_serializing_if = "is_zero")]
+        #[serde(default, skip_serializing_if = "is_default")]
         decimals: u8,
         /// Whether an out-of-range value is clamped to the nearest bound instead of being an error.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -386,10 +386,6 @@ pub fn decimal_scale(decimals: u8) -> i64 {
 /// Returns whether clean rooms can store `bound` as a scaled integer with `decimals` decimal places.
 pub(crate) fn fits_decimals(bound: i64, decimals: u8) -> bool {
     bound.saturating_mul(decimal_scale(decimals)).unsigned_abs() <= MAX_INTEGER.unsigned_abs()
-}
-
-fn is_zero(decimals: &u8) -> bool {
-    *decimals == 0
 }
 
 /// Returns the choice that equals `other`, ignoring case. That choice is the natural replacement for unlisted values.

@@ -11,8 +11,7 @@ use std::fmt;
 use crate::NumberForm;
 pub(crate) use dates::WrittenDay;
 pub use numbers::FixedPoint;
-pub(crate) use numbers::WrittenNumber;
-pub(crate) use numbers::without_exponent;
+pub(crate) use numbers::{WrittenNumber, is_digits, without_exponent};
 pub(crate) use times::TimeOfDay;
 
 /// Strings that programs commonly write for a missing value.
@@ -132,7 +131,7 @@ pub(crate) fn is_shortened(text: &str) -> bool {
         let is_number = digits
             .bytes()
             .all(|byte| byte.is_ascii_digit() || b".,".contains(&byte));
-        let has_exponent = !exponent.is_empty() && exponent.bytes().all(|byte| byte.is_ascii_digit());
+        let has_exponent = !exponent.is_empty() && is_digits(exponent);
         is_number && !digits.is_empty() && has_exponent
     })
 }

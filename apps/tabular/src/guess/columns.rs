@@ -11,7 +11,7 @@ use crate::{
     description::{can_be_choice, find_other_choice},
     repeats::Repeats,
     tally::{PersonHash, Tally},
-    values::is_missing,
+    values::{is_digits, is_missing},
     warning::LeftOut,
 };
 
@@ -193,8 +193,7 @@ impl ColumnStatistics {
         let Some(words) = self.words.as_ref().filter(|_| !vocabulary::suggests_quantity(name)) else {
             return false;
         };
-        let is_long =
-            |word: &String| CODE_DIGITS.contains(&word.len()) && word.bytes().all(|byte| byte.is_ascii_digit());
+        let is_long = |word: &String| CODE_DIGITS.contains(&word.len()) && is_digits(word);
         let round = words.keys().filter(|word| word.ends_with('0')).count();
         (words.len() * MIN_PEOPLE) as u64 <= self.filled && words.keys().all(is_long) && round * 2 < words.len()
     }

@@ -7,7 +7,7 @@ use crate::{
     FileError, NumberForm,
     file::Layout,
     key::PhoneShape,
-    values::{WrittenDay, WrittenNumber, is_missing},
+    values::{WrittenDay, WrittenNumber, is_digits, is_missing},
 };
 
 /// Minimum length at which a field in the first row is treated as a hash or random ID rather than a column name,
@@ -189,7 +189,7 @@ impl HeaderFieldKind {
 
 fn is_number(text: &str) -> bool {
     let forms = [NumberForm::DecimalPoint, NumberForm::DecimalComma];
-    text.bytes().all(|byte| byte.is_ascii_digit())
+    is_digits(text)
         || forms
             .into_iter()
             .any(|form| WrittenNumber::read(text, Some(form)).is_ok())

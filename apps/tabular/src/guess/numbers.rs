@@ -9,7 +9,7 @@ use crate::{
     Column, LeftOut, MIN_PEOPLE, NumberForm, Reason, TableWarning,
     description::{MAX_INTEGER, fits_decimals},
     tally::{PersonHash, Tally},
-    values::WrittenNumber,
+    values::{WrittenNumber, is_digits},
 };
 
 /// Numbers that commonly stand for a missing value.
@@ -172,7 +172,7 @@ fn missing_code_index(text: &str) -> Option<usize> {
 /// Returns whether a value is padded with zeros, as the postcode `01067` and the ICD-9 code `008.45` are.
 fn has_leading_zeros(text: &str) -> bool {
     let (whole, shortest) = text.split_once('.').map_or((text, 2), |(whole, _)| (whole, 3));
-    whole.len() >= shortest && whole.starts_with('0') && whole.bytes().all(|byte| byte.is_ascii_digit())
+    whole.len() >= shortest && whole.starts_with('0') && is_digits(whole)
 }
 
 /// Parses a number, and rejects it if a table description could not represent it.

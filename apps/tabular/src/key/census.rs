@@ -11,7 +11,7 @@ use super::{
     notes::KeyNote,
     reader::{Identifier, KeyReader},
 };
-use crate::Reason;
+use crate::{Reason, values::is_digits};
 
 /// Number of distinct keys, from the start of a file, whose rows and spellings are tracked. A very frequent key is
 /// almost certainly among them.
@@ -105,7 +105,7 @@ impl KeyCensus {
                 first_line: line,
             };
             self.keys.insert(hash, tracked);
-            let is_number = kind == PersonKind::Id && key.bytes().all(|byte| byte.is_ascii_digit());
+            let is_number = kind == PersonKind::Id && is_digits(key);
             let excess = key.trim_start_matches('0').get(SPREADSHEET_DIGITS..);
             if let Some(excess) = excess.filter(|excess| is_number && !excess.is_empty()) {
                 self.long_ids += 1;

@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::HashSet, sync::LazyLock};
 use super::{JoinKey, LetterCase, PersonKind, Removal, hash::read_hash, phone::PhoneShape};
 use crate::{
     Reason,
-    values::{is_missing, is_shortened, without_exponent},
+    values::{is_digits, is_missing, is_shortened, without_exponent},
 };
 
 /// Maximum length of a person identifier, in characters.
@@ -164,7 +164,7 @@ fn without_person(text: &str) -> Option<Identifier<'static>> {
 /// Restores a numeric ID to its plain form, so that it matches across tables. Programs that treat IDs as numbers write
 /// `1001.0` if the column has missing values, or use notation such as `1e+05`. Fails if digits have been lost that way.
 fn whole_id(text: &str) -> Result<Cow<'_, str>, Reason> {
-    let is_whole = |digits: &&str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    let is_whole = |digits: &&str| !digits.is_empty() && is_digits(digits);
     if let Some(whole) = text.strip_suffix(".0").filter(is_whole) {
         return if whole.len() > MAX_FLOAT_DIGITS {
             Err(Reason::Shortened)

@@ -167,7 +167,8 @@ fn unit(decimals: u8) -> i128 {
     decimal_scale(PARSED_PLACES.saturating_sub(decimals)).into()
 }
 
-pub(super) fn is_digits(text: &str) -> bool {
+/// Returns whether `text` contains nothing but ASCII digits, which is also true if it is empty.
+pub(crate) fn is_digits(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
@@ -189,8 +190,7 @@ pub(crate) fn without_exponent(text: &str) -> Option<String> {
     let (digits, exponent) = text.split_once("e+")?;
     let exponent: usize = exponent.parse().ok().filter(|exponent| *exponent < MAX_DIGITS)?;
     let (whole, fraction) = digits.split_once(['.', ',']).unwrap_or((digits, ""));
-    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    let is_whole = whole.len() == 1 && is_number(whole) && is_number(fraction) && fraction.len() <= exponent;
+    let is_whole = whole.len() == 1 && is_digits(whole) && is_digits(fraction) && fraction.len() <= exponent;
     is_whole.then(|| format!("{whole}{fraction:0<exponent$}"))
 }
 
