@@ -45,7 +45,7 @@ impl PersonKind {
         }
     }
 
-    fn is_hashed(self) -> bool {
+    pub(crate) fn is_hashed(self) -> bool {
         self != self.family()
     }
 }

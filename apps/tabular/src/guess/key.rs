@@ -1,9 +1,6 @@
 //! Proposes the kind and the matching rules of the person column.
 
-use std::{
-    collections::HashMap,
-    hash::{BuildHasher as _, RandomState},
-};
+use std::{collections::HashMap, hash::RandomState};
 
 use super::vocabulary::{suggests_email, suggests_personal_names, suggests_phone};
 use crate::{
@@ -14,6 +11,7 @@ use crate::{
     },
     repeats::Repeats,
     tally::PersonHash,
+    values::is_digits,
 };
 
 /// The share of a column's values that must be of one kind for the column to have that kind. The other values are then
@@ -114,7 +112,7 @@ pub(super) struct KeyProposal {
     notes: Vec<KeyNote>,
     hasher: RandomState,
     /// For the first identifiers, the hash of their first spelling by the hash of their lower-case form.
-    spellings: HashMap<u64, u64>,
+    spellings: HashMap<PersonHash, PersonHash>,
     has_case_collision: bool,
     exact: RepeatSearch,
     lower_case: RepeatSearch,
@@ -135,7 +133,7 @@ impl RepeatSearch {
         }
     }
 
-    fn add(&mut self, hash: u64) {
+    fn add(&mut self, hash: PersonHash) {
         self.is_found = self.is_found || self.seen.add(hash);
     }
 }
@@ -173,7 +171,7 @@ impl KeyProposal {
             kind,
             matching: matching.restricted_to(kind),
         };
-        if kind != kind.family() {
+        if kind.is_hashed() {
             notes.push(KeyNote::AssumedHash { key: key.clone() });
         }
         let others = [
@@ -208,9 +206,8 @@ impl KeyProposal {
             // The conversion reports the invalid value. Until the file is corrected, it stands for a person.
             Err(_) => text.into(),
         };
-        let lower_case = key.to_lowercase();
-        let exact_hash = self.hasher.hash_one(&*key);
-        let lower_case_hash = self.hasher.hash_one(&lower_case);
+        let exact_hash = PersonHash::new(&self.hasher, &key);
+        let lower_case_hash = PersonHash::new(&self.hasher, &key.to_lowercase());
         self.exact.add(exact_hash);
         self.lower_case.add(lower_case_hash);
         match self.reader.0.kind {
@@ -220,13 +217,13 @@ impl KeyProposal {
                 if first.is_none() && self.spellings.len() < MAX_REMEMBERED_KEYS {
                     self.spellings.insert(lower_case_hash, exact_hash);
                 }
-                let is_padded = key.len() > 1 && key.starts_with('0') && key.bytes().all(|byte| byte.is_ascii_digit());
+                let is_padded = key.len() > 1 && key.starts_with('0') && is_digits(&key);
                 self.leading_zeros += u64::from(is_padded);
             }
             PersonKind::Email => self.gmail_dots += u64::from(apply_gmail_rule(&key).is_some()),
             _ => {}
         }
-        Some(PersonHash::new(&self.hasher, &lower_case))
+        Some(lower_case_hash)
     }
 
     pub(super) fn finish(self) -> ProposedKey {
@@ -255,10 +252,7 @@ impl KeyProposal {
 fn most_common_region(sample: &[&str]) -> Option<&'static str> {
     let mut counts: HashMap<&'static str, u64> = HashMap::new();
     let numbers = sample.iter().filter_map(|text| PhoneShape::read(text));
-    for region in numbers
-        .filter(|number| number.is_international)
-        .filter_map(|number| region_of(&number))
-    {
+    for region in numbers.filter_map(|number| region_of(&number)) {
         *counts.entry(region).or_default() += 1;
     }
     let most = counts.into_iter().max_by_key(|(region, count)| (*count, *region));
