@@ -232,19 +232,19 @@ impl<'a> Field<'a> {
         let decoded = decode(value);
         let text = decoded.trim();
         match &self.values {
-            Values::Column(column) => {
-                return match column.write(text, line) {
-                    Err(Reason::NoChoice) if may_be_misdecoded(value, text) => Err(Reason::Encoding),
-                    converted => converted.map(Outcome::Converted),
-                };
-            }
-            Values::Person if may_be_misdecoded(value, text) => return Err(Reason::Encoding),
-            Values::Person => match keys.read(text, line_number)? {
-                Some(key) => line.extend_from_slice(key.as_bytes()),
-                None => return Ok(Outcome::Missing),
+            Values::Column(column) => match column.write(text, line) {
+                Err(Reason::NoChoice) if may_be_misdecoded(value, text) => Err(Reason::Encoding),
+                converted => converted.map(Outcome::Converted),
             },
+            Values::Person if may_be_misdecoded(value, text) => Err(Reason::Encoding),
+            Values::Person => {
+                let Some(key) = keys.read(text, line_number)? else {
+                    return Ok(Outcome::Missing);
+                };
+                line.extend_from_slice(key.as_bytes());
+                Ok(Outcome::Person)
+            }
         }
-        Ok(Outcome::Unchanged)
     }
 }
 

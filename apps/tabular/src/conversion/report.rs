@@ -17,7 +17,7 @@ pub(super) enum Outcome {
     /// The person identifier is empty, or the row ends before this field.
     Missing,
     /// The value is a person identifier.
-    Unchanged,
+    Person,
     /// The value does not match the description.
     Invalid { line: u64, reason: Reason },
     /// The value belongs to a date, number or text column.
@@ -66,7 +66,7 @@ impl<'a> ConversionReport<'a> {
         }
         for (counts, outcome) in self.columns.iter_mut().zip(outcomes.iter().skip(1)) {
             match outcome {
-                Outcome::Unchanged => {}
+                Outcome::Person => {}
                 Outcome::Missing => counts.add_missing(),
                 Outcome::Invalid { line, reason } => counts.add_invalid(*line, reason),
                 Outcome::Converted(value) => counts.add(value, person),
