@@ -1,7 +1,7 @@
 //! Renders contract terms as readable sentences.
 
 use askama::{Template, filters::Safe};
-use client::{Names, Service, TermsStatus};
+use client::{ClientError, Names, Service, TermsStatus};
 use protocol::terms::{Budget, BudgetUnit, Terms, TermsDocument};
 use serde_json::Value;
 use workflows::{
@@ -16,6 +16,17 @@ use crate::{
 };
 
 const SECONDS_PER_DAY: i64 = 86_400;
+
+/// Returns a contract's terms, or `None` if it has not been accepted or the service is too old to report them.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn status(service: &Service, contract: &str) -> client::Result<Option<TermsStatus>> {
+    match service.contract_terms(contract).await {
+        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
+        status => status.map(Some),
+    }
+}
 
 /// One contract term for display: a label, and a description of what the service enforces.
 pub(crate) struct Fact {

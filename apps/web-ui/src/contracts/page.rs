@@ -7,8 +7,8 @@ use axum::{
     response::{Html, IntoResponse},
 };
 use client::{
-    ClientError, ContractState, Deployment, EarlierDraft, InboxItem, InboxKind, LogEntry, Names, PolicyStatus, Reason,
-    Service, TermsStatus, TxId, Vote,
+    ContractState, Deployment, EarlierDraft, InboxItem, InboxKind, LogEntry, Names, PolicyStatus, Reason, Service,
+    TermsStatus, TxId, Vote,
 };
 use deployment::Plan;
 use http::StatusCode;
@@ -168,7 +168,7 @@ pub(super) async fn show(
     let service = visit.service();
     let (now, status, policy, deployment, secrets, parts) = tokio::join!(
         TextKind::Contract.read(service, &id),
-        terms_status(service, &id),
+        terms::status(service, &id),
         service.policy_status(&id),
         service.deployment_spec(&id),
         service.secrets(&id),
@@ -336,14 +336,6 @@ async fn note_for_pods(visit: &PageContext, contract: &str, stored: Option<&str>
     let owner = visit.session.member_id().unwrap_or_default();
     let id = format!("{owner}_{}", stored?);
     workflows::pods::note_for_pods(visit.service(), contract, &id).await
-}
-
-/// Returns the terms in force, or `None` if the contract is not accepted.
-async fn terms_status(service: &Service, id: &str) -> client::Result<Option<TermsStatus>> {
-    match service.contract_terms(id).await {
-        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
-        status => status.map(Some),
-    }
 }
 
 /// Returns the signatures shown below an accepted contract or document. `signers` lists the parties, or is `None` if

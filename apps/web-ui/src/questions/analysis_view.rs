@@ -3,7 +3,7 @@
 
 use askama::{Template, filters::Safe};
 use axum::extract::Path;
-use client::{ClientError, ContractState, Service, TermsStatus};
+use client::{ContractState, TermsStatus};
 use serde::Deserialize;
 use workflows::{CurrentText, TextKind, answers::AnalysisText};
 
@@ -26,6 +26,7 @@ use crate::{
     form::Form,
     page::{PageLayout, Section, page, render},
     rich_text::RichText,
+    terms,
     text::first_names,
 };
 
@@ -105,20 +106,12 @@ impl<'a> AnalysisView<'a> {
             charge: budgets.describe_charge(analysis),
             answers_left: budgets.answers_left(analysis),
             askers: analysis.askers.as_deref().map(names),
-            reviewers: names(&reviewers(terms(visit.service(), contract).await?.as_ref())),
+            reviewers: names(&reviewers(terms::status(visit.service(), contract).await?.as_ref())),
             trial: dry_run_url(contract),
             back,
             form_token: visit.site.form_token(),
             analysis,
         })
-    }
-}
-
-/// Returns a contract's terms, or `None` if it has not been accepted or the service is too old to report them.
-pub(super) async fn terms(service: &Service, contract: &str) -> client::Result<Option<TermsStatus>> {
-    match service.contract_terms(contract).await {
-        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
-        status => status.map(Some),
     }
 }
 

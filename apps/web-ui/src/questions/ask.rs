@@ -31,6 +31,7 @@ use crate::{
     proposals::member_names,
     rich_text::RichText,
     state::Site,
+    terms,
     text::{escape, first_names, list, name},
     user::{ApprovalPage, FormAction, approval_page},
 };
@@ -162,7 +163,7 @@ impl<'a> AskPage<'a> {
         let me = visit.session.member_id();
         let has_stopped = |id: &str| consent.disabled_by.iter().any(|member| member == id);
         let budgets = Budgets::load(visit, contract).await?;
-        let terms = analysis_view::terms(service, contract).await?;
+        let terms = terms::status(service, contract).await?;
         let reviewers = analysis_view::reviewers(terms.as_ref());
         let reviewers: Vec<String> = reviewers.iter().map(|id| visit.names.of(id).to_owned()).collect();
         let left = budgets.answers_left(analysis);

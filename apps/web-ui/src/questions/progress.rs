@@ -11,7 +11,6 @@ use workflows::{TextKind, answers::explain_start_failure};
 
 use super::{
     analysis::{Analysis, plain},
-    analysis_view::terms,
     ask_url,
     catalog::ApprovedAnalysis,
     question_url,
@@ -24,6 +23,7 @@ use crate::{
     page::{PageLayout, Section, page, redirect_to},
     polling::{self, PollQuery},
     rich_text::RichText,
+    terms,
     text::{list, name, parse, segment},
 };
 
@@ -148,7 +148,7 @@ impl QuestionProgress {
     async fn read(context: &PartContext, contract: &str, question: &Question) -> Result<Self> {
         let is_begun = question.state == QuestionState::Begun;
         let is_open = is_begun || question.state == QuestionState::Asked;
-        let terms = terms(context.service(), contract).await?;
+        let terms = terms::status(context.service(), contract).await?;
         Ok(Self {
             state: question.state,
             has_ended: is_open && terms.is_some_and(|terms| terms.replaced_by.is_some()),
