@@ -166,6 +166,13 @@ impl FromRequest<Site> for MultipartForm {
     }
 }
 
+/// Returns the value of the first field with the given name.
+pub(crate) fn value_of<'a>(form: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    form.iter()
+        .find(|(field, _)| field == name)
+        .map(|(_, value)| value.as_str())
+}
+
 /// Rejects a form unless its CSRF token was issued by this web UI since the member agent last started.
 pub(crate) fn check_token(site: &Site, token: Option<&str>) -> Result<()> {
     if token.is_some_and(|token| crypto::sha256(token.as_bytes()) == crypto::sha256(site.form_token().as_bytes())) {

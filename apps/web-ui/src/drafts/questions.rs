@@ -14,7 +14,7 @@ use workflows::{
     tables::{DEFAULT_BUDGET, read_terms, replaced_contracts},
 };
 
-use crate::{error_page::Result, page::render};
+use crate::{error_page::Result, form::value_of, page::render};
 
 /// The proposed total of a new budget, in rho.
 const DEFAULT_TOTAL: &str = "1";
@@ -41,11 +41,7 @@ struct BudgetMeaning<'a> {
 
 impl BudgetFields {
     pub(super) fn from_form(form: &[(String, String)]) -> Self {
-        let field = |name: &str| {
-            form.iter()
-                .find(|(field, _)| field == name)
-                .map(|(_, value)| value.trim())
-        };
+        let field = |name: &str| value_of(form, name).map(str::trim);
         let others = form.iter().filter(|(field, _)| field == "other-budget");
         Self {
             is_shown: field("budget").or(field("questions")).is_some(),

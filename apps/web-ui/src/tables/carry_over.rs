@@ -11,7 +11,7 @@ use crate::{
     context::PageContext,
     drafts::TextPages as _,
     error_page::{Refusal, Result},
-    form::{Form, check_seen, seen},
+    form::{Form, check_seen, seen, value_of},
     page::{redirect_to, render},
     questions::catalog,
     user::{FormAction, FormSection},
@@ -84,14 +84,10 @@ pub(super) async fn sign(
     if plan.is_empty() {
         return Ok(redirect_to(&back));
     }
-    let values = |name: &'static str| {
-        form.iter()
-            .filter(move |(field, _)| field == name)
-            .map(|(_, value)| value.clone())
-    };
-    let shown = values("seen").next().unwrap_or_default();
-    check_seen("The list of tables and analyses", &shown, &content(&plan))?;
-    plan.keep_only(&values("name").collect::<Vec<_>>());
+    let shown = value_of(&form, "seen").unwrap_or_default();
+    check_seen("The list of tables and analyses", shown, &content(&plan))?;
+    let selected = form.iter().filter(|(field, _)| field == "name");
+    plan.keep_only(&selected.map(|(_, name)| name.clone()).collect::<Vec<_>>());
     if plan.is_empty() {
         let refusal = Refusal::invalid("Nothing was signed.", "Select at least one table or analysis.");
         return Err(refusal.with_next_step(back, "Back to the contract"));

@@ -30,7 +30,7 @@ use crate::{
     context::PageContext,
     drafts::TextPages as _,
     error_page::{Refusal, Result, user_message as words_of},
-    form::{Form, seen},
+    form::{Form, seen, value_of},
     host_permission::{self, HostPermission},
     own_grant::own_grant,
     page::{PageLayout, Section, redirect_to},
@@ -219,8 +219,8 @@ impl<'a> DescriptionDraft<'a> {
         fields.key.declared = declared;
         fields.fill(form);
         let mut host = HostPermission::read(visit.service(), contract).await?;
-        let choice = form.iter().find(|(field, _)| field == host_permission::FIELD);
-        let host_problem = host.choose(choice.map_or("", |(_, value)| value)).err();
+        let choice = value_of(form, host_permission::FIELD);
+        let host_problem = host.choose(choice.unwrap_or_default()).err();
         Ok(Self {
             visit,
             contract,
@@ -351,8 +351,7 @@ pub(super) async fn sign_for(
     if let Some(why) = described.host_problem {
         return again(why.into()).await;
     }
-    let shown = form.iter().find(|(field, _)| field == "seen");
-    if shown.is_none_or(|(_, shown)| *shown != described.digest(&table)) {
+    if value_of(&form, "seen") != Some(&described.digest(&table)) {
         return again(
             "The description has changed since the last preview. Review the updated version below before you sign."
                 .into(),
@@ -376,7 +375,7 @@ pub(super) async fn sign_for(
     let mut delivery = Delivery::new(visit.site.agent(), &contract, owner, &name)?;
     // Upload to the store that the page showed, even if the setting has changed while this request was waiting.
     delivery.destination = described.destination.clone();
-    let leaves_out = form.iter().any(|(field, _)| field == LEAVE_OUT);
+    let leaves_out = value_of(&form, LEAVE_OUT).is_some();
     let version = match encrypt_file(&delivery, table, &described.file, leaves_out).await? {
         Ok(version) => version,
         Err(problem) => return described.page(Some(problem)).await,

@@ -14,7 +14,7 @@ pub(super) use self::{
     column::{ColumnFieldKind, ColumnFields},
     key::{FileFields, KeyFields},
 };
-use crate::text::file_name;
+use crate::{form::value_of, text::file_name};
 
 /// Maximum length of a suggested table name, in characters.
 const MAX_NAME_CHARS: usize = 64;
@@ -74,8 +74,7 @@ impl TableFields {
 
     /// Returns the person column selected in a submitted form. The file's structure must be inferred using that column.
     pub(super) fn chosen_person(form: &[(String, String)]) -> Option<usize> {
-        let (_, number) = form.iter().find(|(field, _)| field == "person")?;
-        number.trim().parse().ok()
+        value_of(form, "person")?.trim().parse().ok()
     }
 
     /// Returns the value of the field `counted-by`, which records the person column with which the form was rendered.
@@ -85,10 +84,7 @@ impl TableFields {
 
     /// Applies the values that the user submitted.
     pub(super) fn fill(&mut self, form: &[(String, String)]) {
-        let text = |name: &str| {
-            let found = form.iter().find(|(field, _)| field == name);
-            found.map(|(_, text)| text.trim().to_owned())
-        };
+        let text = |name: &str| value_of(form, name).map(|text| text.trim().to_owned());
         let take = |target: &mut String, name: &str| {
             if let Some(text) = text(name) {
                 *target = text;

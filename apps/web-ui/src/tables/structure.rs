@@ -9,7 +9,10 @@ use super::{
     fields::{FileFields, TableFields},
     uploads::{PendingUpload, disk_refusal},
 };
-use crate::error_page::{Refusal, Result};
+use crate::{
+    error_page::{Refusal, Result},
+    form::value_of,
+};
 
 const UNREADABLE: &str = "This file cannot be read as a table.";
 
@@ -27,8 +30,8 @@ pub(super) async fn infer_structure(
     if let Some((known, followed)) = cached {
         let shown = FileFields::new(&known);
         let changed = |name: &str, shown: &Option<String>| {
-            let (_, value) = form.iter().find(|(field, _)| field == name)?;
-            Some(Some(value.clone()).filter(|value| !value.is_empty())).filter(|value| value != shown)
+            let value = value_of(form, name)?;
+            Some(Some(value.to_owned()).filter(|value| !value.is_empty())).filter(|value| value != shown)
         };
         let other_sheet = changed("sheet", &shown.sheet);
         let other_encoding = changed("encoding", &shown.encoding);

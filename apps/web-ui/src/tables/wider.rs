@@ -26,7 +26,7 @@ use super::{
 use crate::{
     context::PageContext,
     error_page::{Refusal, Result, user_message},
-    form::{Form, seen},
+    form::{Form, seen, value_of},
     host_permission::{self, HostPermission},
     own_grant::own_grant,
     page::{PageLayout, Section, redirect_to},
@@ -194,12 +194,6 @@ impl<'a> WiderDraft<'a> {
         };
         Ok(approval_page(StatusCode::OK, &page))
     }
-}
-
-fn value_of<'a>(form: &'a [(String, String)], name: &str) -> Option<&'a str> {
-    form.iter()
-        .find(|(field, _)| field == name)
-        .map(|(_, value)| value.as_str())
 }
 
 /// Returns the description that would be proposed for the file as a new table, with the person column of `current`.

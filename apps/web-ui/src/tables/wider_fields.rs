@@ -2,6 +2,8 @@
 
 use tabular::{Column, Table};
 
+use crate::form::value_of;
+
 /// The form's fields, which start from the current description widened to what the new file suggests.
 #[derive(Debug)]
 pub(super) struct WiderFields {
@@ -51,12 +53,7 @@ impl WiderFields {
             }
         }
         let columns = columns.into_iter().map(|(name, column)| {
-            let field = |part: &str| {
-                let wanted = format!("{part}-{name}");
-                form.iter()
-                    .find(|(field, _)| *field == wanted)
-                    .map(|(_, value)| value.trim().to_owned())
-            };
+            let field = |part: &str| value_of(form, &format!("{part}-{name}")).map(|value| value.trim().to_owned());
             let range = |input, least: String, most: String| FieldValues::Range {
                 input,
                 least: field("least").unwrap_or(least),
