@@ -40,6 +40,11 @@ class Described:
     data: str
     """The data as `CleanRoom.open` takes them, by the id of the owner."""
 
+    @property
+    def owner(self) -> str:
+        """The ID of the member that owns the data."""
+        return self.data.partition("_")[0]
+
 
 class AcceptedTables(Mapping[str, Table]):
     """The tables of a contract by their names, each read when it is first asked for.
@@ -80,7 +85,7 @@ class AcceptedTables(Mapping[str, Table]):
 
     def owner(self, name: str) -> str:
         """Returns the id of the member whose data a table has."""
-        return self.described(name).data.partition("_")[0]
+        return self.described(name).owner
 
     def _read(self, name: str) -> Described:
         id = f"{self._contract}.{name}"
@@ -88,7 +93,7 @@ class AcceptedTables(Mapping[str, Table]):
         document = accepted(self._room, id, "TableNotAccepted")
         first = self._checked(name, id, document)
         # Anyone can store a copy of a description, but only the owner's signature makes it a version of the table.
-        owner = first.data.partition("_")[0]
+        owner = first.owner
         later = {later_id: one for later_id, one in self._later_versions(id) if owner in members_who_accepted(one)}
         pin = self._pins.get(name)
         is_first = pin is None or pin == digest(description_in(document))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Any
 
-from .figures import MEAN_DECIMALS, NumberFormat, encoded
+from .figures import MEAN_DECIMALS, encoded, mean_format
 from .noise import Noise
 from .plan import Group
 from .tables import Integers
@@ -38,7 +38,7 @@ class LaplaceMechanism:
         self._widest = self.answer_from([Group(group, 10**12, widest_sum) for group in plan.groups])
         self.longest = len(encoded(self._widest))
         if plan.sum:
-            width = mean_format(plan.sum).width
+            width = mean_format(plan.sum.least, plan.sum.most, plan.sum.decimals).width
             means = len(plan.groups) * sum(len(f',"{name}":') + width for name in MEAN_FIELDS)
             # An analysis that fits only without means must still be answered.
             self._has_means = self.longest + means + PADDING_BYTES <= MOST_BYTES
@@ -89,18 +89,12 @@ class LaplaceMechanism:
 
     def _mean(self, bounds: Sum, centred: int, people: int) -> dict[str, int | float]:
         """Returns the mean of a group with its 95% interval, within the bounds of the sum."""
-        form = mean_format(bounds)
+        form = mean_format(bounds.least, bounds.most, bounds.decimals)
         total = bounds.true_sum(centred, people)
         within = self._deviation_within
         ends = ((total, round), (total - within, math.floor), (total + within, math.ceil))
         figures = [form.figure(end * 10**MEAN_DECIMALS / people, rounding) for end, rounding in ends]
         return dict(zip(MEAN_FIELDS, figures, strict=True))
-
-
-def mean_format(bounds: Sum) -> NumberFormat:
-    """Returns the range and the decimals of a sum's means."""
-    factor = 10**MEAN_DECIMALS
-    return NumberFormat(bounds.least * factor, bounds.most * factor, bounds.decimals + MEAN_DECIMALS)
 
 
 def row_cuts(query: Query) -> dict[str, Any]:

@@ -36,6 +36,12 @@ class NumberFormat:
         return in_unit(min(max(rounding(scaled), self.least), self.most), self.decimals)
 
 
+def mean_format(least: int, most: int, decimals: int) -> NumberFormat:
+    """Returns the range and the decimals of the means of a sum with these scaled bounds."""
+    factor = 10**MEAN_DECIMALS
+    return NumberFormat(least * factor, most * factor, decimals + MEAN_DECIMALS)
+
+
 def in_unit(scaled: int, decimals: int) -> int | float:
     """Converts a scaled integer to the column's unit, so that 652 with two decimals becomes 6.52."""
     scale: int = 10**decimals

@@ -18,7 +18,7 @@ from .groupings import grouping_of, too_many
 from .plan import Filter, Grouping, Plan, Presence, Query, Step, Sum, Value
 from .ranges import range_of, range_text, whole_number
 from .sources import Sources
-from .tables import Integers, Table, Texts
+from .tables import Column, Integers, Table, Texts
 from .words import PLACE, Line, RefusedError, listed, shown
 
 __all__ = ["LANGUAGE", "Plan", "RefusedError", "Sum", "parse"]
@@ -125,15 +125,7 @@ class Reader:
     def _with(self, line: Line) -> None:
         """Reads `with TABLE.COLUMN`, and values or ranges with `or` between them."""
         found = self._sources.column(line, line.expect("a column", "For example, write `with patients.age 60 to 99`."))
-        ranges = []
-        while True:
-            if isinstance(found.column, Texts):
-                ranges.append(choice_of(line, found.name, found.column))
-            else:
-                ranges.append(range_of(line, found.name, found.column))
-            if line.takes("or") is None:
-                break
-        line.end("Separate values with `or`, and use `to` for a range.")
+        ranges = listed_ranges(line, found.name, found.column)
         self._filters.append((line, Filter(found.table.name, found.column_name, tuple(ranges))))
 
     def _then(self, line: Line) -> None:
@@ -254,6 +246,17 @@ def bounds_hint(start: str, column: Integers, *, is_total: bool) -> str:
     if is_total:
         return f"Write `{start} LEAST to MOST`, where the bounds apply to each person's total across all rows. {cut}."
     return f"For example, write `{start} {range_text(column)}`. {cut}."
+
+
+def listed_ranges(line: Line, name: str, column: Column) -> list[tuple[int, int]]:
+    """Reads values or ranges with `or` between them, up to the end of the line. They count from the lowest value."""
+    ranges = []
+    while True:
+        ranges.append(choice_of(line, name, column) if isinstance(column, Texts) else range_of(line, name, column))
+        if line.takes("or") is None:
+            break
+    line.end("Separate values with `or`, and use `to` for a range.")
+    return ranges
 
 
 def choice_of(line: Line, name: str, column: Texts) -> tuple[int, int]:

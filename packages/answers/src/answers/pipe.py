@@ -52,12 +52,10 @@ def write_all(descriptor: int, blocks: Iterable[bytes]) -> None:
         # A larger pipe saves switches between the threads. Only Linux has this option, and can refuse the size.
         with suppress(AttributeError, OSError):
             fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
-        for block in blocks:
-            rest = memoryview(block)
-            with suppress(BrokenPipeError):
+        with suppress(BrokenPipeError):
+            for block in blocks:
+                rest = memoryview(block)
                 while rest:
                     rest = rest[os.write(descriptor, rest) :]
-            if rest:
-                return
     finally:
         os.close(descriptor)

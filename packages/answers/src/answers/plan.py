@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date
 from typing import Literal
@@ -177,16 +177,19 @@ class Plan:
     """The number of steps of a funnel, the first line included; 0 without a line `then …`."""
     query: Query = field(default_factory=Query)
 
-    def at_least(self, values: list[int]) -> list[int]:
-        """Adds up a funnel: from the values of `groups`, which hold who came exactly that far, to at least that far.
+    def at_least(self, values: Sequence[int]) -> list[int]:
+        """Returns `reached_at_least` for this plan's funnel."""
+        return reached_at_least(values, self.steps)
 
-        Meant for values with their noise. The group of the last step then has the noise of one value, and that of the
-        first the noise of as many as there are steps. Without steps, returns the values as they are.
-        """
-        if not self.steps:
-            return values
-        others = len(values) // self.steps
-        reached = list(values)
-        for place in range(len(values) - others - 1, -1, -1):
-            reached[place] += reached[place + others]
-        return reached
+
+def reached_at_least(values: Sequence[int], steps: int) -> list[int]:
+    """Converts a funnel's numbers from the people who stopped at each step to the people who reached it.
+
+    The last step then has the noise of one number, and the first step the noise of as many numbers as there are steps.
+    Without steps, the numbers stay as they are.
+    """
+    reached = list(values)
+    stride = len(values) // max(steps, 1)
+    for place in range(len(values) - stride - 1, -1, -1):
+        reached[place] += reached[place + stride]
+    return reached

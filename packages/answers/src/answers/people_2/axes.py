@@ -65,7 +65,7 @@ def read_by(line: Line, scope: Scope) -> ByLine:
         missing = NO_VALUE
         while missing in grouping.labels:
             missing = f"({missing})"
-        grouping = replace(grouping, labels=(*grouping.labels, missing), has_missing=True)
+        grouping = replace(grouping, labels=(*grouping.labels, missing))
     grouping = replace(grouping, line=line.number, several=each is not None)
     return ByLine(line, grouping, Axis(operand.value, scale, len(grouping.labels), each), most_cells)
 

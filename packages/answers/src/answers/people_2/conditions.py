@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ..language import choice_of
-from ..ranges import merged, range_of
+from ..language import listed_ranges
+from ..ranges import merged
 from ..tables import LARGEST_MOST_ROWS, Dates, Texts
 from ..words import shown
 from .query import Condition, Days, Nearby, Overlap, Picked
@@ -35,16 +35,8 @@ def read_condition(line: Line, scope: Scope) -> tuple[Condition, str | None]:
     operand = read_value(line, scope)
     column = operand.column
     is_negated = read_not(line, column.choices if isinstance(column, Texts) else ())
-    ranges = []
-    while True:
-        if isinstance(column, Texts):
-            least, most = choice_of(line, operand.name, column)
-        else:
-            least, most = range_of(line, operand.name, column)
-        ranges.append((least + lowest(column), most + lowest(column)))
-        if line.takes("or") is None:
-            break
-    line.end("Separate values with `or`, and use `to` for a range.")
+    offset = lowest(column)
+    ranges = [(least + offset, most + offset) for least, most in listed_ranges(line, operand.name, column)]
     return Condition(operand.value, merged(ranges), is_negated), operand.rows
 
 

@@ -6,7 +6,7 @@ import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from ..figures import MEAN_DECIMALS, NumberFormat, bounds_of, encoded, in_unit
+from ..figures import MEAN_DECIMALS, NumberFormat, bounds_of, encoded, in_unit, mean_format
 from . import intervals
 from .intervals import Interval
 from .plan import Count, Sum
@@ -138,7 +138,7 @@ class Measures:
 
         is_shown = self._columns[mean.sum].is_shown
         factor = 10**MEAN_DECIMALS
-        form = NumberFormat(measure.least * factor, measure.most * factor, measure.decimals + MEAN_DECIMALS)
+        form = mean_format(measure.least, measure.most, measure.decimals)
         found = [over([group] if shown else []) for group, shown in enumerate(is_shown)]
         heading = (
             f"Mean of {mean.heading} per {'row' if self._plan.measures[measure.count].kind == 'rows' else 'person'}"

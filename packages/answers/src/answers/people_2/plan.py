@@ -6,6 +6,7 @@ import math
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
+from ..plan import reached_at_least
 from .query import Query
 
 if TYPE_CHECKING:
@@ -26,8 +27,6 @@ class Grouping:
     line: int = 1
     several: bool = False
     """Whether this is a `by each` line, under which a person can have several labels."""
-    has_missing: bool = False
-    """Whether the last label is the group "no value"."""
     bands: tuple[tuple[int | None, int | None], ...] = ()
     """The lowest and highest scaled value of each band, or None at an open end. "no value" has no entry."""
     decimals: int = 0
@@ -116,8 +115,6 @@ class Cut:
     """The heading of the measure, or the headings of the `by each` lines."""
     measure: int | None
     """The index in `Plan.measures`, or None for the bound on groups, which affects all measures."""
-    can_lower: bool = True
-    """Whether the cut can make a result too low."""
     can_raise: bool = False
     """Whether the cut can make a result too high, which happens when a value is below the lower bound of a sum."""
 
@@ -161,12 +158,8 @@ class Plan:
         return sum(len(grouping.labels) for grouping in self.groupings if grouping.kind == "steps")
 
     def at_least(self, values: Sequence[int]) -> list[int]:
-        """Converts a measure from the people who stopped at each funnel step to the people who reached it."""
-        reached = list(values)
-        stride = self.size // max(self.steps, 1)
-        for place in range(self.size - stride - 1, -1, -1):
-            reached[place] += reached[place + stride]
-        return reached
+        """Returns `reached_at_least` for this plan's funnel."""
+        return reached_at_least(values, self.steps)
 
 
 @dataclass(frozen=True)

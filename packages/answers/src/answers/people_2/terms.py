@@ -129,8 +129,8 @@ class Measures:
         column = self._numbers(line, operand)
         least, most = term.bounds
         index = self._add(term, Sum(operand.name, least, most, column.decimals, count, term.most_values, line.number))
-        cut = Cut("sum", operand.name, index, can_lower=most < column.most, can_raise=least > column.least)
-        if cut.can_lower or cut.can_raise:
+        cut = Cut("sum", operand.name, index, can_raise=least > column.least)
+        if cut.can_raise or most < column.most:
             self.cuts[replace(term, kind="outside")] = cut
         return index
 
