@@ -500,18 +500,31 @@ pub(crate) fn amounts_of(tx: &mut Tx, document: &str) -> Result<Amounts> {
     Ok(analysis.map(|analysis| analysis.amounts).unwrap_or_default())
 }
 
-/// Returns the language of an accepted analysis, or an empty string for any other document.
-pub(crate) fn language_of(tx: &mut Tx, document: &str) -> Result<String> {
-    let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
-    let language = accepted.pointer("/data/analysis/language").and_then(Value::as_str);
-    Ok(language.unwrap_or_default().to_owned())
+/// The fields of an accepted analysis that decide whether its questions are offered to a clean room.
+pub(crate) struct AnalysisAvailability {
+    /// Empty if the document is not an analysis.
+    pub(crate) language: String,
+    until: Option<Moment>,
 }
 
-/// Returns whether an accepted analysis has expired at `time`. Returns `false` for any other document.
-pub(crate) fn has_expired(tx: &mut Tx, document: &str, time: Moment) -> Result<bool> {
-    let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
-    let until = accepted.pointer("/data/analysis/until");
-    Ok(until.is_some_and(|until| Moment::deserialize(until).is_ok_and(|end| time >= end)))
+impl AnalysisAvailability {
+    /// Reads the fields without checking consent, so that a paused analysis does not fail a list of questions.
+    ///
+    /// # Errors
+    /// 500 if the record is invalid.
+    pub(crate) fn read(tx: &mut Tx, document: &str) -> Result<Self> {
+        let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
+        let language = accepted.pointer("/data/analysis/language").and_then(Value::as_str);
+        let until = accepted.pointer("/data/analysis/until");
+        Ok(Self {
+            language: language.unwrap_or_default().to_owned(),
+            until: until.and_then(|until| Moment::deserialize(until).ok()),
+        })
+    }
+
+    pub(crate) fn has_expired(&self, time: Moment) -> bool {
+        self.until.is_some_and(|end| time >= end)
+    }
 }
 
 /// Returns the members who voted to accept a document. This may not be every approver, because the decision does not

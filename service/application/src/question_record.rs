@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::{
-    analyses,
+    analyses::AnalysisAvailability,
     charges::QuestionRun,
     records::{self, QUESTIONS},
     signed_question::SignedQuestion,
@@ -158,21 +158,14 @@ impl QuestionRecord {
         }
     }
 
-    /// Returns whether the question can no longer be started, because its analysis has expired since it was asked.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
-    pub(crate) fn has_outlived_analysis(&self, tx: &mut Tx, now: &Instant) -> Result<bool> {
-        Ok(self.state_at(now) == QuestionState::Asked && analyses::has_expired(tx, &self.analysis, now.date)?)
-    }
-
-    /// Returns [`Self::status`], in which a question that has outlived its analysis is also `Expired`.
+    /// Returns [`Self::status`], in which a waiting question whose analysis has expired is also `Expired`.
     ///
     /// # Errors
     /// 500 if a record is invalid.
     pub(crate) fn listed_status(&self, tx: &mut Tx, id: &str, now: &Instant) -> Result<QuestionStatus> {
         let mut status = self.status(id, now);
-        if self.has_outlived_analysis(tx, now)? {
+        let is_waiting = status.state == QuestionState::Asked;
+        if is_waiting && AnalysisAvailability::read(tx, &self.analysis)?.has_expired(now.date) {
             status.state = QuestionState::Expired;
         }
         Ok(status)

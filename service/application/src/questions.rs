@@ -222,8 +222,9 @@ pub fn list_open(
     }
     let mut value = Vec::new();
     for (id, question) in QuestionRecord::open(tx, contract, &now)? {
-        let language = analyses::language_of(tx, &question.analysis)?;
-        let is_offered = languages::is_offered(&language, &understood) && !question.has_outlived_analysis(tx, &now)?;
+        let analysis = analyses::AnalysisAvailability::read(tx, &question.analysis)?;
+        let is_too_late = question.state == QuestionState::Asked && analysis.has_expired(now.date);
+        let is_offered = languages::is_offered(&analysis.language, &understood) && !is_too_late;
         if is_offered && !is_left_to_hardware(tx, &request, &question, context)? {
             value.push(question.status(&id, &now));
         }
