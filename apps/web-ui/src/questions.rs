@@ -162,22 +162,22 @@ struct QuestionRows {
 /// Fails if a request to the service fails.
 pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<String>> {
     let service = visit.service();
-    if !catalog::has_tables(service, contract).await? {
+    let tables = catalog::all_tables(service, contract).await?;
+    if tables.is_empty() {
         return Ok(Safe(String::new()));
     }
     let view = ContractContext::new(visit, contract);
-    let (loaded, unanswered, approved, open, budgets, ready) = tokio::join!(
+    let (loaded, unanswered, open, budgets, ready) = tokio::join!(
         QuestionListData::load(view, MAX_ROWS, None),
         service.open_questions(contract),
-        catalog::analyses(service, contract),
         catalog::open_analyses(service, contract),
-        Budgets::load(visit, contract),
+        Budgets::load(visit, contract, &tables),
         ready_since(service, contract)
     );
     let budgets = budgets?;
     let loaded = loaded?;
     let mut analyses = Vec::new();
-    for some in approved?.chunks(MAX_CONCURRENT_FETCHES) {
+    for some in loaded.approved.chunks(MAX_CONCURRENT_FETCHES) {
         let rows = some
             .iter()
             .map(|analysis| AnalysisRow::new(service, contract, analysis, &budgets));

@@ -13,7 +13,7 @@ use super::{
     analysis::Analysis,
     answer::html as html_of,
     budgets::Budgets,
-    catalog::{self, ApprovedAnalysis},
+    catalog::{self, ApprovedAnalysis, DescribedTable},
     dry_run::{AnalysisMistake, DryRun, dry_run},
     dry_run_url, new_analysis_url,
     propose::SignForm,
@@ -86,10 +86,11 @@ impl<'a> AnalysisView<'a> {
         visit: &'a PageContext,
         contract: &str,
         analysis: &'a Analysis,
+        tables: Vec<DescribedTable>,
         budgets: &Budgets,
         back: String,
     ) -> Result<Self> {
-        let tables = catalog::as_pinned(catalog::all_tables(visit.service(), contract).await?, &analysis.tables);
+        let tables = catalog::as_pinned(tables, &analysis.tables);
         let facts = AccuracyFacts::load(&visit.site, &tables, analysis, &analysis.default_values()).await;
         let names = |ids: &[String]| {
             let names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
@@ -143,8 +144,9 @@ pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<O
     let Some((analysis, contract)) = analysis.zip(now.contract.as_deref()) else {
         return Ok(None);
     };
-    let budgets = Budgets::load(visit, contract).await?;
-    let view = AnalysisView::load(visit, contract, &analysis, &budgets, now.kind.address(&now.id)).await?;
+    let tables = catalog::all_tables(visit.service(), contract).await?;
+    let budgets = Budgets::load(visit, contract, &tables).await?;
+    let view = AnalysisView::load(visit, contract, &analysis, tables, &budgets, now.kind.address(&now.id)).await?;
     let stage = match now.state {
         ContractState::Accepted => Stage::Question,
         ContractState::Draft | ContractState::Proposed => Stage::Approval,

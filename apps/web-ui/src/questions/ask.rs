@@ -162,7 +162,8 @@ impl<'a> AskPage<'a> {
         let consent = consent?;
         let me = visit.session.member_id();
         let has_stopped = |id: &str| consent.disabled_by.iter().any(|member| member == id);
-        let budgets = Budgets::load(visit, contract).await?;
+        let tables = tables?;
+        let budgets = Budgets::load(visit, contract, &tables).await?;
         let terms = terms::status(service, contract).await?;
         let reviewers = analysis_view::reviewers(terms.as_ref());
         let reviewers: Vec<String> = reviewers.iter().map(|id| visit.names.of(id).to_owned()).collect();
@@ -170,7 +171,7 @@ impl<'a> AskPage<'a> {
         let is_asker = |ids: &&Vec<String>| me.is_some_and(|me| ids.iter().any(|id| id == me));
         let askers = analysis.askers.as_ref().filter(|ids| !is_asker(ids));
         let askers = askers.map(|ids| ids.iter().map(|id| visit.names.of(id).to_owned()).collect::<Vec<_>>());
-        let tables = catalog::as_pinned(tables?, &analysis.tables);
+        let tables = catalog::as_pinned(tables, &analysis.tables);
         let prefilled = valid_values(analysis, given);
         let mut usual = analysis.default_values();
         usual.extend(prefilled.clone());

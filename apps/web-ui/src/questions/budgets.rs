@@ -14,7 +14,7 @@ use workflows::{
 
 use super::{
     analysis::Analysis,
-    catalog::{self, ApprovedAnalysis},
+    catalog::{self, ApprovedAnalysis, DescribedTable},
     default_if_missing,
 };
 use crate::{context::PageContext, error_page::Result, page::render};
@@ -75,17 +75,15 @@ fn times(amount: Amount, count: usize) -> Amount {
 }
 
 impl Budgets {
-    /// Loads a contract's budgets and their usage.
-    pub(super) async fn load(visit: &PageContext, contract: &str) -> Result<Self> {
+    /// Loads a contract's budgets and their usage. `tables` are all of the contract's tables.
+    pub(super) async fn load(visit: &PageContext, contract: &str, tables: &[DescribedTable]) -> Result<Self> {
         let service = visit.service();
-        let (budgets, charged, open, approved, tables) = tokio::join!(
+        let (budgets, charged, open, approved) = tokio::join!(
             service.budgets(contract),
             service.charged_questions(contract),
             service.open_questions(contract),
-            catalog::analyses(service, contract),
-            catalog::all_tables(service, contract)
+            catalog::analyses(service, contract)
         );
-        let tables = tables?;
         let privacy_budgets: Vec<&str> = tables.iter().map(|described| described.table.budget.as_str()).collect();
         Ok(Self::new(
             default_if_missing(budgets)?,

@@ -74,13 +74,10 @@ pub(super) async fn show(
     Query(chosen): Query<Vec<(String, String)>>,
 ) -> Result {
     let choices = Choices::from_query(chosen);
-    let (all, budgets) = tokio::join!(
-        catalog::tables(visit.service(), &contract),
-        Budgets::load(&visit, &contract)
-    );
-    let budgets = budgets?;
+    let all = catalog::tables(visit.service(), &contract).await?;
+    let budgets = Budgets::load(&visit, &contract, &all).await?;
     let tables = AvailableTables {
-        all: all?,
+        all,
         rho_budgets: budgets.in_rho(),
     };
     let Some(first) = tables.all.first() else {
@@ -145,7 +142,7 @@ impl<'a> BuilderPage<'a> {
         }
         builder.as_text = builder.fields.is_some().then(|| as_text(&analysis, choices));
         let back = format!("{}?{}", builder.address, choices.to_query());
-        let view = AnalysisView::load(visit, contract, &analysis, budgets, back).await?;
+        let view = AnalysisView::load(visit, contract, &analysis, tables.all.clone(), budgets, back).await?;
         if view.facts.refusal.is_some() {
             builder.refused = Some(Safe(render(&view.listing)?));
         } else {
