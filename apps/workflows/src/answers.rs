@@ -9,12 +9,12 @@ mod text;
 
 use std::collections::BTreeMap;
 
-use client::{ClientError, ContractState, Service};
+use client::{ContractState, Service};
 use serde::Deserialize;
 use serde_json::Value;
 use tabular::Table;
 
-use crate::tables::PublishedTable;
+use crate::tables::{PublishedTable, find_document};
 pub use figure::Figure;
 pub use notes::{NOISE_NOTE, RowLimits, SumBounds, clamping_warning, describe_margins};
 pub use people_1::{Counts, FUNNEL_NOTE, Group};
@@ -99,9 +99,8 @@ pub async fn tables_of_analysis(
             tables.extend(pinned.map(|version| (name.to_owned(), version.table.clone())));
             continue;
         }
-        let document = match service.user_document(&id).await {
-            Err(ClientError::Refused { status: 404, .. }) => continue,
-            document => document?,
+        let Some(document) = find_document(service, &id).await? else {
+            continue;
         };
         if document.state == ContractState::Accepted && document.contract_id == contract {
             let table = document

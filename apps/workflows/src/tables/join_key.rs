@@ -1,6 +1,6 @@
 //! Finds the join key that a contract's first table declares for its later tables.
 
-use client::{ChangeKind, Service};
+use client::{ChangeKind, Service, TxId};
 use tabular::{ContractKey, is_name};
 
 use super::published::{PublishedTable, find_document, read_terms};
@@ -17,14 +17,7 @@ pub async fn contract_key(service: &Service, contract: &str) -> client::Result<O
     if accepted.is_empty() {
         return Ok(None);
     }
-    // A transaction ID has the form VIEW.SEQNO.
-    accepted.sort_by_key(|change| {
-        change
-            .transaction_id
-            .rsplit('.')
-            .next()
-            .and_then(|seqno| seqno.parse::<u64>().ok())
-    });
+    accepted.sort_by_key(|change| change.transaction_id.parse::<TxId>().ok().map(|id| id.seqno));
     let terms = read_terms(service, contract).await?;
     for change in accepted {
         let document = find_document(service, &change.id).await?;

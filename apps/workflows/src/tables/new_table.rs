@@ -214,7 +214,10 @@ pub async fn inherited_table(
 }
 
 /// Writes a draft and proposes it to its approvers. Returns the proposal ID.
-pub(super) async fn write_and_propose(id: &str, draft: &UserDraft<'_>, service: &Service) -> client::Result<String> {
+///
+/// # Errors
+/// Fails if a request to the service fails, or if someone else changes the draft in between.
+pub async fn write_and_propose(id: &str, draft: &UserDraft<'_>, service: &Service) -> client::Result<String> {
     service.put_user_document(id, draft).await?;
     // Anyone can overwrite a draft. Proposing the caller's own content makes the service refuse if someone has.
     let mut document = service.user_document(id).await?;

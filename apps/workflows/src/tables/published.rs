@@ -212,7 +212,7 @@ pub async fn read_terms(service: &Service, contract: &str) -> client::Result<Ter
     }
 }
 
-pub(super) async fn find_document(service: &Service, id: &str) -> client::Result<Option<UserDocument>> {
+pub(crate) async fn find_document(service: &Service, id: &str) -> client::Result<Option<UserDocument>> {
     match service.user_document(id).await {
         Err(ClientError::Refused { status: 404, .. }) => Ok(None),
         document => document.map(Some),

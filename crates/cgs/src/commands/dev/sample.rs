@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use tabular::Table;
 use web_ui::SampleAnalysis;
-use workflows::tables::NewTable;
+use workflows::tables::{NewTable, write_and_propose};
 
 use crate::error::{CliError, Result};
 use tables::{Owner, SampleTable};
@@ -136,9 +136,7 @@ async fn approve_analysis(owners: [SampleParty<'_>; 2]) -> Result {
         approvers: Some(approvers.to_vec()),
         ..UserDraft::default()
     };
-    author.put_user_document(ANALYSIS, &draft).await?;
-    let document = author.user_document(ANALYSIS).await?;
-    let proposal = author.propose_user_document(&document, &approvers).await?;
+    let proposal = write_and_propose(ANALYSIS, &draft, author).await?;
     for owner in owners {
         owner
             .service
