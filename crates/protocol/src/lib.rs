@@ -9,6 +9,7 @@ mod answers;
 mod ballots;
 mod deciders;
 mod fields;
+pub mod jobs;
 mod members;
 pub mod owner_access;
 mod principals;

@@ -1,0 +1,197 @@
+//! Jobs: scripts that read raw rows, and that the owners of their inputs approve.
+//!
+//! A job is an analysis in the language [`LANGUAGE`]. Its `text` is the script, and its `job` field is a [`Job`]. Each
+//! run is a question, and the run's output is the result with the same ID.
+
+mod validation;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize, Serializer};
+
+use crate::ResultTerms;
+pub use validation::check_script;
+
+/// The analysis language of jobs.
+pub const LANGUAGE: &str = "job_1";
+
+/// Maximum size of a script, in bytes. Every owner has to read all of it.
+pub const MAX_SCRIPT_BYTES: usize = 64 << 10;
+
+/// Maximum number of inputs.
+pub const MAX_INPUTS: usize = 16;
+
+/// Maximum number of runs that one approval can allow.
+pub const MAX_RUNS: u64 = 10_000;
+
+/// Maximum number of versions of one job.
+pub const MAX_VERSIONS: u32 = 1000;
+
+/// Maximum size of an output archive that the service stores, in KiB. The archive must fit into an answer as base64.
+pub const MAX_SERVICE_OUTPUT_KIB: u64 = 352;
+
+/// Everything that the owners approve besides the script and its parameter ranges.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Job {
+    pub kind: ScriptKind,
+    /// The inputs, keyed by the identifier under which the script reads them.
+    pub inputs: BTreeMap<String, JobInput>,
+    pub limits: JobLimits,
+    /// The number of runs that the service starts at most.
+    pub runs: u64,
+    /// A copy of the contract's result terms, so that each owner's signature covers the reviewers and recipients.
+    #[serde(serialize_with = "serialize_result_terms")]
+    pub results: ResultTerms,
+    pub store: OutputStore,
+}
+
+/// The language of a job's script.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ScriptKind {
+    Python,
+    Sql,
+}
+
+/// A granted data set that a job reads.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct JobInput {
+    /// The owner's member ID.
+    pub owner: String,
+    /// The name under which the owner granted the data set.
+    pub data: String,
+    /// The file's extension without the leading dot, such as `csv.gz`, which tells the script how to read the file. It
+    /// is empty if the file has none.
+    pub format: String,
+    /// The version that the owner had granted when the job was proposed: the hex-encoded root digest of the encrypted
+    /// file (`crypto::dataset::DataVersion`).
+    pub version: String,
+    /// Whether the job can also read any version that the owner grants later.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub later_versions: bool,
+    /// Whether the input is code or a model, which the other owners cannot read before they approve the job.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_code: bool,
+}
+
+/// The resources that one run can use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct JobLimits {
+    /// Elapsed time from the start of the script.
+    pub seconds: u64,
+    /// Memory of all the script's processes together.
+    #[serde(rename = "memoryMiB")]
+    pub memory_mib: u64,
+    /// Number of processes and threads.
+    pub processes: u64,
+    /// Space for the files that the script writes. The inputs do not count.
+    #[serde(rename = "scratchMiB")]
+    pub scratch_mib: u64,
+    /// Size of the archive that holds the output files and the logs. Every archive is padded to this size.
+    #[serde(rename = "outputKiB")]
+    pub output_kib: u64,
+}
+
+/// Where the runner puts a run's output archive.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "lowercase", deny_unknown_fields)]
+pub enum OutputStore {
+    /// In the run's answer, which the service encrypts and stores.
+    Service {},
+    /// In an encrypted file on the clean room's host, whose operator passes it on.
+    Host {},
+    /// In an encrypted file in the storage that holds one of the inputs.
+    Owner {
+        /// The input's identifier.
+        input: String,
+        /// The storage's address, as [`GrantedInput::store`] reports it.
+        location: String,
+    },
+}
+
+/// A data set that a member has granted to a contract, as the contract's parties see it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct GrantedInput {
+    /// The owner's member ID.
+    pub owner: String,
+    /// The name under which the owner granted the data set.
+    pub data: String,
+    /// The granted file's extension without the leading dot.
+    pub format: String,
+    /// The hex-encoded root digest of the granted encrypted file. Absent if the grant does not identify a file, in
+    /// which case no job can read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// The size of the encrypted file in bytes, if the grant identifies a file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
+    /// The address of the owner's storage, if the owner allows jobs to write their outputs there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<String>,
+}
+
+impl Job {
+    /// Returns the member IDs of the inputs' owners, who must all sign the job and review each result.
+    #[must_use]
+    pub fn owners(&self) -> BTreeSet<&str> {
+        self.inputs.values().map(|input| input.owner.as_str()).collect()
+    }
+}
+
+impl JobInput {
+    /// Returns the ID of the secret that holds the input's grant.
+    #[must_use]
+    pub fn secret_id(&self) -> String {
+        format!("{}_{}", self.owner, self.data)
+    }
+
+    /// Returns whether the approval covers the file version that the owner currently grants.
+    #[must_use]
+    pub fn admits(&self, granted_version: &str) -> bool {
+        self.later_versions || self.version == granted_version
+    }
+}
+
+impl Default for JobLimits {
+    fn default() -> Self {
+        Self {
+            seconds: 600,
+            memory_mib: 2048,
+            processes: 64,
+            scratch_mib: 512,
+            output_kib: 128,
+        }
+    }
+}
+
+/// Returns the ID of the user document for a version of a job. Versions are numbered from 1.
+#[must_use]
+pub fn document_id(contract: &str, name: &str, version: u32) -> String {
+    format!("{contract}.{name}.job-{version}")
+}
+
+/// Returns the job name and version in a document ID, if [`document_id`] could have produced it for `contract`.
+#[must_use]
+pub fn parse_document_id<'a>(contract: &str, id: &'a str) -> Option<(&'a str, u32)> {
+    let (name, version) = id.strip_prefix(contract)?.strip_prefix('.')?.rsplit_once(".job-")?;
+    let version = version
+        .parse()
+        .ok()
+        .filter(|number| (1..=MAX_VERSIONS).contains(number))?;
+    (is_job_name(name) && document_id(contract, name, version) == id).then_some((name, version))
+}
+
+/// Returns whether `name` consists of 1 to 40 ASCII letters, digits, `_` and `-`, and does not start with `-`.
+#[must_use]
+pub fn is_job_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
+    (1..=40).contains(&name.len()) && name.bytes().all(is_allowed) && !name.starts_with('-')
+}
+
+fn serialize_result_terms<S: Serializer>(terms: &ResultTerms, serializer: S) -> Result<S::Ok, S::Error> {
+    terms.to_json().serialize(serializer)
+}

@@ -1,0 +1,1 @@
+"""The cgs job runner: a clean room workload that runs approved scripts in a sandbox."""
