@@ -151,10 +151,10 @@ class AsyncCleanRoom:
         return await self._threads.run(self._room.run_analysis, id, parameters, request=request)
 
     async def questions(
-        self, *, wait: float | None = None, languages: Sequence[str] = ()
+        self, *, wait: float | None = None, languages: Sequence[str] = (), interval: float | None = None
     ) -> AsyncIterator[AsyncQuestion]:
         """See `CleanRoom.questions`. Iterate with `async for`, and cancel the task to stop."""
-        inbox = Inbox(self._room._sidecar, wait, languages)
+        inbox = Inbox(self._room._sidecar, wait, languages, interval)
         while True:
             question = await self._threads.run(inbox.take)
             if question is not None:

@@ -269,7 +269,9 @@ class CleanRoom:
         asked = {**body, "requestId": request}
         return self._sidecar.ask("POST", target, asked, has_id=True, look="`cgs contract spending`").value
 
-    def questions(self, *, wait: float | None = None, languages: Sequence[str] = ()) -> Iterator[Question]:
+    def questions(
+        self, *, wait: float | None = None, languages: Sequence[str] = (), interval: float | None = None
+    ) -> Iterator[Question]:
         """Yields the parties' questions as they arrive.
 
         For each question, call `question.begin()` to get the analysis to run, and then `question.answer(...)` to
@@ -278,11 +280,12 @@ class CleanRoom:
 
         The iterator polls every two seconds and resumes after an outage. On SIGTERM, it stops once the current question
         has been handled. If `wait` is set, the iterator also stops when no question has arrived for that many seconds.
+        In Python, `interval` sets another number of seconds between polls.
 
         If you list the analysis `languages` that the workload understands, it receives only questions in those
-        languages. Otherwise, it receives all questions except those in `people_2`.
+        languages. Otherwise, it receives all questions except those in `people_2` and the runs of jobs.
         """
-        return questions(self._sidecar, wait, languages)
+        return questions(self._sidecar, wait, languages, interval)
 
     # What identifies the clean room to others.
 

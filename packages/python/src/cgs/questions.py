@@ -139,9 +139,11 @@ class Question:
         return self._sidecar.ask("POST", path("questions", self.id, what), body).value
 
 
-def questions(sidecar: Endpoint, wait: float | None, languages: Sequence[str] = ()) -> Iterator[Question]:
+def questions(
+    sidecar: Endpoint, wait: float | None, languages: Sequence[str] = (), interval: float | None = None
+) -> Iterator[Question]:
     """Yields open questions as they come, until none has come for `wait` seconds."""
-    inbox = Inbox(sidecar, wait, languages)
+    inbox = Inbox(sidecar, wait, languages, interval)
     with Stop() as stop:
         while not stop.is_told:
             with stop.at_once():
@@ -156,9 +158,14 @@ def questions(sidecar: Endpoint, wait: float | None, languages: Sequence[str] = 
 class Inbox:
     """The open questions of a clean room. One that was left without an answer comes again, each time later."""
 
-    def __init__(self, sidecar: Endpoint, wait: float | None, languages: Sequence[str] = ()) -> None:
+    def __init__(
+        self, sidecar: Endpoint, wait: float | None, languages: Sequence[str] = (), interval: float | None = None
+    ) -> None:
         if isinstance(languages, str):
             raise TypeError(f"languages must be a list of names, such as [{languages!r}]")
+        if interval is not None and not interval > 0:
+            raise ValueError(f"the interval must be a positive number of seconds, not {interval!r}")
+        self._interval = interval or POLL_INTERVAL
         self._sidecar = sidecar
         self._languages = list(languages)
         self._wait = wait
@@ -198,8 +205,8 @@ class Inbox:
     def pause(self) -> float:
         """Returns the seconds until the next request."""
         if self._wait is None:
-            return POLL_INTERVAL
-        return min(max(self._since + self._wait - time.monotonic(), 0), POLL_INTERVAL)
+            return self._interval
+        return min(max(self._since + self._wait - time.monotonic(), 0), self._interval)
 
     def postpone(self, question: Question) -> None:
         """Has a question wait that the program has had, if it is still open."""
