@@ -29,7 +29,10 @@ use crate::{
 };
 use build::toolchain;
 use guest::Role;
-use image::Image;
+use image::{
+    Image,
+    python::{JOB_RUNNER, PythonWorkload, QUERY_ENGINE},
+};
 use json::Json;
 
 /// Name of the file that lists the SHA-256 digest of every package, for `sha256sum --check`.
@@ -117,7 +120,9 @@ impl Options {
 /// `true` if the build succeeds and any comparison matches.
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let options = match words {
-        ["--only", "answers"] => return build_query_engine_image(),
+        ["--only", "answers"] => return build_workload_image(&QUERY_ENGINE, &QUERY_ENGINE.requirements()),
+        ["--only", "jobs"] => return build_workload_image(&JOB_RUNNER, &JOB_RUNNER.requirements()),
+        ["--only", "jobs", "--requirements", file] => return build_workload_image(&JOB_RUNNER, Path::new(file)),
         ["--update-pins"] => return pins::update(),
         _ => Options::parse(words).ok_or(crate::USAGE)?,
     };
@@ -179,13 +184,13 @@ fn cleared(directory: PathBuf) -> Result<PathBuf> {
     Ok(directory)
 }
 
-/// Builds only the query engine image, which contains no binary from this repository.
-fn build_query_engine_image() -> Result<bool> {
+/// Builds only a Python workload's image, which contains no binary from this repository.
+fn build_workload_image(workload: &'static PythonWorkload, requirements: &Path) -> Result<bool> {
     let release = Release::from_working_tree()?;
-    let Some(image) = image::answers::image()? else {
+    let Some(image) = workload.image(requirements)? else {
         return Ok(false);
     };
-    let directory = target().join("dist/answers");
+    let directory = target().join("dist").join(workload.package);
     std::fs::create_dir_all(&directory)?;
     let file = directory.join(image.archive(&release));
     image.write(&file, &release)?;
@@ -240,7 +245,9 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
         image.add_notices(&licences);
         let mut described = vec![image];
         if binary == Binary::Full && release.is_for_clean_rooms() {
-            described.extend(image::answers::image()?);
+            for workload in [&QUERY_ENGINE, &JOB_RUNNER] {
+                described.extend(workload.image(&workload.requirements())?);
+            }
         }
         sbom::write(binary, &plain, &described, &materials, release)?;
         images.extend(described);

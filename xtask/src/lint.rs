@@ -127,7 +127,13 @@ fn check_manifests(report: &mut Report, python: &Path) -> Result<()> {
     command
         .current_dir(repository().join("deploy/kubernetes"))
         .args(["--strict", "--quiet", "--no-warn"]);
-    for folder in ["service", "further-node", "clean-room/base", "clean-room/virtual-node"] {
+    for folder in [
+        "service",
+        "further-node",
+        "clean-room/base",
+        "clean-room/jobs",
+        "clean-room/virtual-node",
+    ] {
         for entry in std::fs::read_dir(repository().join("deploy/kubernetes").join(folder))? {
             let path = entry?.path();
             let is_resource = path.file_name().is_some_and(|name| name != "kustomization.yaml");

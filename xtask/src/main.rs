@@ -41,7 +41,7 @@ const USAGE: &str = "usage: cargo xtask check [PACKAGE]...
        cargo xtask bench [--quick] [--only STEP,...] [--rounds N] [--seconds S] [--transactions N]
                          [--jemalloc] [--write]
        cargo xtask dist [--only guests|node-guest|clean-room-guest] [--check [--in DIR] | [--binary FILE] [--to DIR]]
-       cargo xtask dist --only answers | --update-pins
+       cargo xtask dist --only answers | --only jobs [--requirements FILE] | --update-pins
        cargo xtask install-test
 
 check         Run rustfmt, clippy, unit tests and the project's rules for the given packages, or for those that differ

@@ -14,6 +14,8 @@ const BLOCK_SIZE: u64 = 512;
 
 /// Maximum length of a file name in a tar header without extensions.
 const MAX_NAME: usize = 100;
+/// Maximum length of the directories that a ustar header can put in front of a name.
+const MAX_PREFIX: usize = 155;
 
 /// Maximum file size in a tar header without extensions.
 const MAX_SIZE: u64 = 0o77_777_777_777;
@@ -210,13 +212,14 @@ fn header(path: &str, entry: &TreeEntry, size: u64, time: i64) -> Result<Vec<u8>
     } else {
         path.to_owned()
     };
-    if name.len() > MAX_NAME || size > MAX_SIZE || !(0..=MAX_SIZE.cast_signed()).contains(&time) {
+    let fits = size <= MAX_SIZE && (0..=MAX_SIZE.cast_signed()).contains(&time);
+    let Some((prefix, name)) = split_name(&name).filter(|_| fits) else {
         return Err(format!("{name} does not fit into an archive: its name, size or time is too long").into());
-    }
+    };
     let octal = |number: u64, width: usize| format!("{number:0width$o}\0").into_bytes();
     let with = |checksum: &[u8]| {
         let owner = octal(entry.owner.into(), 7);
-        let fields: [(&[u8], usize); 9] = [
+        let fields: [(&[u8], usize); 10] = [
             (name.as_bytes(), MAX_NAME),
             (&octal(entry.mode.into(), 7), 8),
             (&owner, 8),
@@ -225,7 +228,9 @@ fn header(path: &str, entry: &TreeEntry, size: u64, time: i64) -> Result<Vec<u8>
             (&octal(time.cast_unsigned(), 11), 12),
             (checksum, 8),
             (if is_directory { b"5" } else { b"0" }, 101),
-            (b"ustar\x0000", 255),
+            (b"ustar\x0000", 88),
+            // The prefix is followed by 12 bytes of padding.
+            (prefix.as_bytes(), MAX_PREFIX + 12),
         ];
         let padded = fields
             .iter()
@@ -234,6 +239,17 @@ fn header(path: &str, entry: &TreeEntry, size: u64, time: i64) -> Result<Vec<u8>
     };
     let sum: u64 = with(&[b' '; 8]).into_iter().map(u64::from).sum();
     Ok(with(format!("{sum:06o}\0 ").as_bytes()))
+}
+
+/// Splits a path at a slash into the prefix and name fields of a ustar header. The prefix is empty for a short path.
+fn split_name(path: &str) -> Option<(&str, &str)> {
+    if path.len() <= MAX_NAME {
+        return Some(("", path));
+    }
+    let mut splits = path
+        .match_indices('/')
+        .filter_map(|(at, _)| Some((path.get(..at)?, path.get(at + 1..)?)));
+    splits.find(|(prefix, name)| prefix.len() <= MAX_PREFIX && (1..=MAX_NAME).contains(&name.len()))
 }
 
 #[cfg(test)]
@@ -297,6 +313,11 @@ mod tests {
                 "drwx------ 65532/65532 0 2001-09-09 01:46 data/",
             ]
         );
+        let long = format!("{}/{}", "d".repeat(90), "f".repeat(100));
+        tree.text(&long, "found");
+        tree.write(&archive, 0).unwrap();
+        let content = command_output(Command::new("tar").arg("-xOf").arg(&archive).arg(&long));
+        assert_eq!(content.unwrap(), "found");
         tree.text(&"n".repeat(101), "");
         let refused = tree.write(&archive, 0).unwrap_err().to_string();
         std::fs::remove_dir_all(directory).unwrap();

@@ -13,7 +13,7 @@ use std::{
 
 use super::{
     Release, digest,
-    image::{Image, answers},
+    image::{Image, python},
     json::Json,
     notices,
     pins::{self, Pin},
@@ -121,7 +121,7 @@ fn assemble(role: Role, system: &System, binaries: &Path, modules: &[Module]) ->
         Role::Node => Image::new("node-guest", "Runs a node in a confidential VM", system)?,
         Role::CleanRoom => {
             let mut image = Image::new("clean-room-guest", "Runs queries in a confidential VM", system)?;
-            answers::Engine::for_guest(system)?.add_to(&mut image)?;
+            python::QUERY_ENGINE.for_guest(system)?.add_to(&mut image)?;
             image
         }
     };

@@ -1,9 +1,10 @@
 //! Assembles the file systems of container images and guest images, without a container engine. The same binaries,
 //! packages and sources always produce the same bytes.
 
-pub(super) mod answers;
+mod bytecode;
 mod initramfs;
 mod layout;
+pub(super) mod python;
 pub(super) mod service;
 
 use std::{

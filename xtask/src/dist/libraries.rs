@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ffi::OsStr,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -25,9 +26,11 @@ pub(super) struct Package {
 
 /// Returns the packages that provide the shared libraries of `binaries`, sorted by name.
 pub(super) fn packages_of<'a>(binaries: impl IntoIterator<Item = &'a Path>) -> Result<Vec<Package>> {
+    let binaries: Vec<&Path> = binaries.into_iter().collect();
+    let bundled: BTreeSet<&OsStr> = binaries.iter().filter_map(|binary| binary.file_name()).collect();
     let mut libraries = BTreeSet::new();
-    for binary in binaries {
-        libraries.extend(libraries_of(binary)?);
+    for binary in &binaries {
+        libraries.extend(libraries_of(binary, &bundled)?);
     }
     let mut needed: BTreeMap<String, Vec<PathBuf>> = BTreeMap::new();
     for library in libraries {
@@ -36,15 +39,22 @@ pub(super) fn packages_of<'a>(binaries: impl IntoIterator<Item = &'a Path>) -> R
     needed.into_iter().map(|(name, files)| package(&name, files)).collect()
 }
 
-/// Returns the paths of the shared libraries that a binary loads.
-fn libraries_of(binary: &Path) -> Result<Vec<String>> {
+/// Returns the paths of the shared libraries that a binary loads, except those with a file name in `bundled`. Python
+/// wheels bring such libraries with them.
+fn libraries_of(binary: &Path, bundled: &BTreeSet<&OsStr>) -> Result<Vec<String>> {
     let listing = command_output(
         Command::new("ldd")
             .env_remove("LD_LIBRARY_PATH")
             .env_remove("LD_PRELOAD")
             .arg(binary),
     )?;
-    if let Some(missing) = listing.lines().find(|line| line.contains("not found")) {
+    let is_bundled = |line: &str| {
+        line.split_whitespace()
+            .next()
+            .is_some_and(|name| bundled.contains(OsStr::new(name)))
+    };
+    let lines: Vec<&str> = listing.lines().filter(|line| !is_bundled(line)).collect();
+    if let Some(missing) = lines.iter().find(|line| line.contains("not found")) {
         return Err(format!(
             "{} needs a library that is not installed: {}",
             binary.display(),
@@ -52,8 +62,8 @@ fn libraries_of(binary: &Path) -> Result<Vec<String>> {
         )
         .into());
     }
-    let words = listing.split_whitespace().filter(|word| word.starts_with('/'));
-    Ok(words.map(str::to_owned).collect())
+    let words = lines.iter().flat_map(|line| line.split_whitespace());
+    Ok(words.filter(|word| word.starts_with('/')).map(str::to_owned).collect())
 }
 
 /// Returns the installed package `name` with the files for which `is_needed` returns `true`, sorted by path.

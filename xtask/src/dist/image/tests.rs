@@ -81,7 +81,8 @@ fn wheel(directory: &Path, name: &str, files: &[(&str, &str)]) -> PathBuf {
 }
 
 fn engine_image(wheels: &[PathBuf], directory: &Path, sources: &[(String, PathBuf)]) -> Image {
-    let engine = answers::Engine {
+    let engine = python::WorkloadFiles {
+        workload: &python::QUERY_ENGINE,
         python: System::Installed.python_version().unwrap(),
         wheels: wheels.to_vec(),
         unpacked: directory.join("unpacked"),
@@ -160,6 +161,32 @@ fn query_engine_image_runs_its_entry_point() {
         &["-I", "-B", "-m", "answers"],
     );
     assert_eq!(command_output(&mut answers).unwrap(), "42");
+}
+
+#[test]
+#[ignore = "needs Debian's Python"]
+fn bytecode_does_not_depend_on_where_or_when_it_is_compiled() {
+    let directory = Temporary::new("bytecode");
+    let compile = |name: &str, age: u64| {
+        let place = directory.0.join(name);
+        fs::create_dir_all(&place).unwrap();
+        let source = place.join("source.py");
+        fs::write(
+            &source,
+            "def known(word):\n    return word in {'a', 'b', 'c', 'd', 'e'}\n",
+        )
+        .unwrap();
+        let time = std::time::SystemTime::now() - Duration::from_secs(age);
+        File::open(&source).unwrap().set_modified(time).unwrap();
+        let files = ["lib/a.py", "lib/tests/b.py"].map(|path| (path.to_owned(), source.clone()));
+        let compiled = bytecode::compile("/usr/bin/python3", &files, &place).unwrap();
+        let [(path, file)] = compiled.as_slice() else {
+            panic!("{compiled:?}")
+        };
+        assert!(path.starts_with("lib/__pycache__/a."), "{path}");
+        fs::read(file).unwrap()
+    };
+    assert_eq!(compile("one", 0), compile("another", 1000));
 }
 
 #[test]

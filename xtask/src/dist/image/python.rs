@@ -1,0 +1,322 @@
+//! Builds the images of the query engine and the job runner. Each contains Debian's Python, the workload's published
+//! dependencies and this repository's Python packages.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use super::{Image, Wheel, bytecode, relative};
+use crate::{
+    Result,
+    dist::{command_output, digest, git, libraries::Package, system::System},
+    places::{install_once, remove_directory, repository, succeed, target},
+};
+
+/// Path of the build machine's Python interpreter.
+const PYTHON: &str = "/usr/bin/python3";
+
+/// The directory in which Debian's Python looks for packages.
+const PACKAGES: &str = "usr/lib/python3/dist-packages";
+
+/// Source directory of the Python SDK, which every workload uses.
+const SDK_SOURCES: &str = "packages/python/src/";
+
+/// The platform tag of the wheels to download, which limits how recent a glibc their binaries may require.
+const PLATFORM: &str = "manylinux_2_28_x86_64";
+
+/// The platform tag of wheels that are built only for an older glibc.
+const OLDER_PLATFORM: &str = "manylinux2014_x86_64";
+
+/// Python modules that no image needs. They are omitted together with the libraries that they load.
+const UNUSED_MODULES: [&str; 8] = [
+    "_crypt",
+    "_curses",
+    "_curses_panel",
+    "_dbm",
+    "_gdbm",
+    "_tkinter",
+    "nis",
+    "readline",
+];
+
+/// Name prefixes of the modules that only Python's own tests use.
+const TEST_MODULE_PREFIXES: [&str; 4] = ["_test", "_ctypes_test", "_xx", "xx"];
+
+/// A workload of this repository that is written in Python.
+pub(in crate::dist) struct PythonWorkload {
+    /// The workload's directory in `packages`, which is also its name on the command line.
+    pub(in crate::dist) package: &'static str,
+    /// The module that the image runs.
+    module: &'static str,
+    image: &'static str,
+    description: &'static str,
+    /// Python modules that are omitted in addition to [`UNUSED_MODULES`].
+    unused_modules: &'static [&'static str],
+    /// The Debian packages that provide further programs, each with the program's path.
+    programs: &'static [(&'static str, &'static str)],
+    /// Whether the image contains bytecode. Without it, every new process compiles the modules that it imports.
+    has_bytecode: bool,
+}
+
+pub(in crate::dist) const QUERY_ENGINE: PythonWorkload = PythonWorkload {
+    package: "answers",
+    module: "answers",
+    image: "cgs-answers",
+    description: "Answers questions in a clean room",
+    unused_modules: &["_bz2", "_hashlib", "_lzma", "_sqlite3", "_ssl", "_uuid"],
+    programs: &[],
+    has_bytecode: false,
+};
+
+pub(in crate::dist) const JOB_RUNNER: PythonWorkload = PythonWorkload {
+    package: "jobs",
+    module: "cgs_jobs",
+    image: "cgs-jobs",
+    description: "Runs approved scripts in a clean room",
+    unused_modules: &[],
+    programs: &[("bubblewrap", "/usr/bin/bwrap")],
+    has_bytecode: true,
+};
+
+/// The files from which a workload's image is built.
+pub(in crate::dist) struct WorkloadFiles {
+    pub(super) workload: &'static PythonWorkload,
+    /// The Python version, such as `3.11`.
+    pub(super) python: String,
+    pub(super) wheels: Vec<PathBuf>,
+    /// The directory into which the wheels are unpacked.
+    pub(super) unpacked: PathBuf,
+    /// Each module's path relative to the package directory, paired with its file.
+    pub(super) sources: Vec<(String, PathBuf)>,
+}
+
+impl PythonWorkload {
+    /// Returns the file that pins the workload's published dependencies by version and digest.
+    pub(in crate::dist) fn requirements(&self) -> PathBuf {
+        repository()
+            .join("packages")
+            .join(self.package)
+            .join("requirements.txt")
+    }
+
+    /// Builds the image with the dependencies in `requirements`. If they cannot be downloaded, prints a notice and
+    /// returns `None`.
+    pub(in crate::dist) fn image(&'static self, requirements: &Path) -> Result<Option<Image>> {
+        let python = System::Installed.python_version()?;
+        match download_wheels(&python, requirements, &format!("{}-packages", self.package)) {
+            Ok(folder) => self.files(python, &folder)?.image().map(Some),
+            Err(why) => {
+                println!(
+                    "skipped: the image {}, whose packages could not be fetched: {why}",
+                    self.image
+                );
+                Ok(None)
+            }
+        }
+    }
+
+    /// Downloads the published dependencies for a guest, whose Python version can differ from the build machine's.
+    pub(in crate::dist) fn for_guest(&'static self, system: &System) -> Result<WorkloadFiles> {
+        let python = system.python_version()?;
+        let folder = download_wheels(&python, &self.requirements(), "guest-packages/wheels")?;
+        self.files(python, &folder)
+    }
+
+    fn files(&'static self, python: String, folder: &Path) -> Result<WorkloadFiles> {
+        let is_wheel = |file: &PathBuf| file.extension().is_some_and(|end| end == "whl");
+        let mut sources = Vec::new();
+        for folder in [SDK_SOURCES, &format!("packages/{}/src/", self.package)] {
+            for file in git(&["ls-files", "--", folder])?.lines() {
+                let name = file.strip_prefix(folder).unwrap_or(file).to_owned();
+                sources.push((name, repository().join(file)));
+            }
+        }
+        Ok(WorkloadFiles {
+            workload: self,
+            python,
+            wheels: entries(folder)?.into_iter().filter(is_wheel).collect(),
+            unpacked: folder.join("unpacked"),
+            sources,
+        })
+    }
+}
+
+impl WorkloadFiles {
+    pub(super) fn image(&self) -> Result<Image> {
+        let mut image = Image::new(self.workload.image, self.workload.description, &System::Installed)?;
+        self.add_to(&mut image)?;
+        Ok(image)
+    }
+
+    /// Adds Python and the workload to an image, and makes the workload its entry point.
+    pub(in crate::dist) fn add_to(&self, image: &mut Image) -> Result<()> {
+        let program = format!("/usr/bin/python{}", self.python);
+        // `-I` isolates Python, so neither the host's environment variables nor files in the working directory affect
+        // what is loaded. `-B` prevents writing bytecode.
+        image.entrypoint = [program.as_str(), "-I", "-B", "-m", self.workload.module]
+            .map(str::to_owned)
+            .into();
+        let mut packages = self.interpreter(&image.system, &program)?;
+        for (package, path) in self.workload.programs {
+            let found = image.system.package_with(package, |file| file == *path);
+            packages.push(found.map_err(|why| format!("the image needs the Debian package {package}: {why}"))?);
+        }
+        // Each file's path in the image, paired with its path on the build machine.
+        let mut files: Vec<(String, PathBuf)> = Vec::new();
+        for file in packages.iter().flat_map(|package| &package.files) {
+            files.push((relative(file)?.to_owned(), image.system.locate(file)));
+        }
+        image.install(packages)?;
+        for (name, file) in self.unpack_wheels(image)?.iter().chain(&self.sources) {
+            let path = format!("{PACKAGES}/{name}");
+            image.files.copy(&path, file, 0o644);
+            files.push((path, file.clone()));
+        }
+        let binaries = files
+            .iter()
+            .filter(|(path, _)| is_library(path) || path.starts_with("usr/bin/"));
+        image.install(image.system.libraries_of(binaries.map(|(_, file)| file.as_path()))?)?;
+        if self.workload.has_bytecode {
+            for (path, file) in bytecode::compile(&program, &files, &self.unpacked.join(".bytecode"))? {
+                image.files.copy(&path, &file, 0o644);
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the wheels in the image, and returns their files with their paths relative to the package directory.
+    fn unpack_wheels(&self, image: &mut Image) -> Result<Vec<(String, PathBuf)>> {
+        remove_directory(&self.unpacked)?;
+        let mut files = Vec::new();
+        for wheel in &self.wheels {
+            let about = Wheel::read(wheel)?;
+            let place = self.unpacked.join(&about.name);
+            unpack(wheel, &place)?;
+            for file in files_below(&place)? {
+                files.push((file.strip_prefix(&place)?.to_string_lossy().into_owned(), file));
+            }
+            image.wheels.push(about);
+        }
+        Ok(files)
+    }
+
+    /// Returns Python's Debian packages, limited to the files that the workload can use.
+    fn interpreter(&self, system: &System, program: &str) -> Result<Vec<Package>> {
+        let version = &self.python;
+        let library = format!("/usr/lib/python{version}/");
+        let is_needed = |file: &str| {
+            let module = Path::new(file).file_name().unwrap_or_default().to_string_lossy();
+            let module = module.split('.').next().unwrap_or_default();
+            let is_unused = UNUSED_MODULES.contains(&module)
+                || self.workload.unused_modules.contains(&module)
+                || TEST_MODULE_PREFIXES.iter().any(|start| module.starts_with(start));
+            let is_native = file.contains("/lib-dynload/");
+            file == program || (file.starts_with(&library) && !(is_native && is_unused))
+        };
+        let names = [
+            format!("libpython{version}-minimal"),
+            format!("libpython{version}-stdlib"),
+            format!("python{version}-minimal"),
+        ];
+        names.iter().map(|name| system.package_with(name, is_needed)).collect()
+    }
+}
+
+/// Returns the directory `name` in the target directory, after downloading the published dependencies into it.
+fn download_wheels(python: &str, requirements: &Path, name: &str) -> Result<PathBuf> {
+    let content = format!(
+        "the packages for Python {python} in the requirements with SHA-256 {}",
+        digest(requirements)?
+    );
+    let folder = target().join(name);
+    install_once(&folder, &content, || fetch(python, requirements, &folder))?;
+    Ok(folder)
+}
+
+impl Wheel {
+    /// Parses the package name and version from a wheel's file name, and computes the file's digest.
+    fn read(file: &Path) -> Result<Self> {
+        let text = file.file_name().unwrap_or_default().to_string_lossy();
+        let mut words = text.split('-').map(str::to_owned);
+        let mut next = || words.next().ok_or_else(|| format!("{text} names no version"));
+        Ok(Self {
+            name: next()?,
+            version: next()?,
+            digest: digest(file)?,
+        })
+    }
+}
+
+/// Matches `name.so` and `name.so.1`.
+fn is_library(path: &str) -> bool {
+    let without_version = path.trim_end_matches(|letter: char| letter.is_ascii_digit() || letter == '.');
+    without_version.ends_with(".so")
+}
+
+/// Downloads the published dependencies into `folder`, replacing its contents.
+fn fetch(python: &str, requirements: &Path, folder: &Path) -> Result<()> {
+    remove_directory(folder)?;
+    let own = format!("cp{}", python.replace('.', ""));
+    let mut pip = Command::new("python3");
+    pip.args(["-m", "pip", "download", "--quiet", "--disable-pip-version-check"])
+        .args(["--no-deps", "--require-hashes", "--only-binary", ":all:"])
+        .args([
+            "--platform",
+            PLATFORM,
+            "--platform",
+            OLDER_PLATFORM,
+            "--python-version",
+            python,
+        ])
+        .args([
+            "--implementation",
+            "cp",
+            "--abi",
+            &own,
+            "--abi",
+            "abi3",
+            "--abi",
+            "none",
+        ]);
+    succeed(pip.arg("--dest").arg(folder).arg("--requirement").arg(requirements))
+}
+
+/// Unpacks a wheel into a new directory.
+fn unpack(wheel: &Path, folder: &Path) -> Result<()> {
+    let mut python = Command::new(PYTHON);
+    python.args(["-m", "zipfile", "--extract"]);
+    command_output(python.arg(wheel).arg(folder))?;
+    let is_elsewhere = |entry: &&PathBuf| entry.extension().is_some_and(|end| end == "data");
+    match entries(folder)?.iter().find(is_elsewhere) {
+        Some(data) => Err(format!("{} is for other places, which the image does not have", data.display()).into()),
+        None => Ok(()),
+    }
+}
+
+fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(folder).map_err(|why| format!("{}: {why}", folder.display()))?;
+    let mut paths = entries
+        .map(|entry| Ok(entry?.path()))
+        .collect::<std::io::Result<Vec<_>>>()?;
+    paths.sort();
+    Ok(paths)
+}
+
+/// Returns the files of an unpacked Python package, excluding compiled bytecode and type stubs.
+fn files_below(folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in entries(folder)? {
+        let name = entry.file_name().unwrap_or_default().to_string_lossy();
+        if name == "__pycache__" || name.ends_with("-stubs") || name.ends_with(".pyc") {
+            continue;
+        }
+        if entry.is_dir() {
+            files.extend(files_below(&entry)?);
+        } else {
+            files.push(entry);
+        }
+    }
+    Ok(files)
+}
