@@ -59,6 +59,7 @@ def staged(name: str, directory: Path, version: str | None) -> Path:
             ("package.json", r'^  "version": ".*",$', f'  "version": "{version}",'),
             ("src/cgs/__init__.py", r'^__version__ = ".*"$', f'__version__ = "{version}"'),
             ("src/answers/__init__.py", r'^__version__ = ".*"$', f'__version__ = "{version}"'),
+            ("src/cgs_jobs/__init__.py", r'^__version__ = ".*"$', f'__version__ = "{version}"'),
             ("src/index.ts", r'^export const version = ".*";$', f'export const version = "{version}";'),
         ):
             file = stage / manifest
@@ -96,6 +97,11 @@ def answers(to: Path, version: str | None = None) -> Path:
     return wheel(to, version, "answers")
 
 
+def jobs(to: Path, version: str | None = None) -> Path:
+    """Builds the job runner, and returns its path."""
+    return wheel(to, version, "jobs")
+
+
 def tarball(to: Path, version: str | None = None) -> Path:
     """Compiles the package for Node.js with all checks of TypeScript, and returns its path."""
     with tempfile.TemporaryDirectory() as scratch:
@@ -124,7 +130,7 @@ def moved(made: Path, to: Path, name: str | None = None) -> Path:
 
 def main() -> int:
     """Builds all packages, or the named one, and prints their paths."""
-    makers = {"python": wheel, "answers": answers, "typescript": tarball}
+    makers = {"python": wheel, "answers": answers, "jobs": jobs, "typescript": tarball}
     parser = argparse.ArgumentParser(description="Build the Python and Node.js packages.")
     parser.add_argument("--to", type=Path, required=True, help="output directory")
     parser.add_argument("--version", help="version to give the packages [default: from their manifests]")

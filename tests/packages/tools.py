@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -22,15 +23,10 @@ if TYPE_CHECKING:
 REPOSITORY = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or REPOSITORY / "target") / "packages"
 CGS = Path(os.environ.get("CGS_BIN") or TARGET.parent / "debug/cgs")
-SCIENCE = (
-    "pandas==3.1.2",
-    "pyarrow==26.0.1",
-    "scikit-learn==1.9.1",
-    "duckdb==2.0.1",
-    "opendp==0.16.0",
-    "fsspec==2026.9.0",
-    "pytest==9.2.0",
-)
+BWRAP = Path(os.environ.get("CGS_BWRAP") or "/usr/bin/bwrap")
+JOB_LIBRARIES = re.findall(r"^\S+==\S+", (REPOSITORY / "packages/jobs/requirements.txt").read_text(), re.MULTILINE)
+SCIENCE = (*JOB_LIBRARIES, "opendp==0.16.0", "fsspec==2026.9.0", "pytest==9.2.0")
+JOB_IMPORTS = "import duckdb, pandas, pyarrow.parquet, sklearn.linear_model, sklearn.metrics, statsmodels.formula.api"
 RELEASE = "0.1.0+202601020304.abcdef012"
 """A version as `cargo xtask dist` gives it."""
 LIMIT = 120
@@ -122,6 +118,8 @@ def environment() -> Path:
         said, _ = done.communicate()
         if done.returncode:
             raise UnreachableError(said)
+        # A job's sandbox has no bytecode cache, so compile the modules that the tests' scripts import in place.
+        run([python, "-c", JOB_IMPORTS], TARGET, {"PYTHONPYCACHEPREFIX": ""})
         stamp.write_text(repr(SCIENCE))
     return python
 
@@ -133,7 +131,7 @@ def pip(python: Path) -> list[str | Path]:
 
 def start(words: list[str | Path], directory: Path, settings: dict[str, str]) -> subprocess.Popen[str]:
     """Starts a program, whose output and errors are one text."""
-    path = f"{CGS.parent}:{TARGET / 'venv/bin'}:{os.environ['PATH']}"
+    path = f"{CGS.parent}:{TARGET / 'venv/bin'}:{os.environ['PATH']}:{BWRAP.parent}"
     return subprocess.Popen(
         [str(word) for word in words],
         cwd=directory,

@@ -17,7 +17,7 @@ const RERUN_COMMAND: &str = "cargo xtask lint";
 const REFERENCE_SCRIPT: &str = "packages/reference.py";
 
 /// The mypy runs, as (working directory, arguments, directory of additional modules to import).
-const MYPY_TARGETS: [(&str, &[&str], &str); 8] = [
+const MYPY_TARGETS: [(&str, &[&str], &str); 10] = [
     ("packages/python", &["src"], ""),
     // Ignore missing imports, because the dependencies of the query engine and the examples are not installed in this
     // environment.
@@ -26,6 +26,12 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 8] = [
         &["--ignore-missing-imports", "src", "tests"],
         "packages/python/src",
     ),
+    (
+        "packages/jobs",
+        &["--ignore-missing-imports", "src"],
+        "packages/python/src",
+    ),
+    ("examples/jobs", &["--ignore-missing-imports", "."], ""),
     (
         "bench",
         &["--ignore-missing-imports", "answers.py"],
