@@ -5,6 +5,7 @@
 //! | `text` | Reads a contract or document, unsealing it if needed, and writes drafts: [`TextKind`], [`CurrentText`] |
 //! | `results` | Reviewer decisions on clean room results |
 //! | `answers` | Clean room answers to questions |
+//! | `jobs` | Proposing, approving and running scripts, and reading their outputs |
 //! | `tables` | Signing and withdrawing table descriptions |
 //! | `owner_store` | The storage that a profile uploads encrypted files to |
 //! | `terms` | Contract terms in plain language |
@@ -34,6 +35,7 @@ mod changes;
 pub mod check;
 mod consequences;
 pub mod consortium;
+pub mod jobs;
 pub mod log;
 pub mod owner_store;
 mod phrase;

@@ -41,7 +41,8 @@ impl ResultVerdict {
 }
 
 /// Records that the member has read a result's file, which is required before the member can approve it. Returns
-/// `false` if `file` is not the file that was announced.
+/// `false` if `file` is not the file that was announced. A run's file only wraps its output, so reading that file
+/// is not a review.
 ///
 /// # Errors
 /// Fails if the review record cannot be written.
@@ -55,7 +56,7 @@ pub fn record_review(
     if !announced.is_some_and(|announced| announced.digest == hex::encode(file.digest) && announced.size == file.size) {
         return Ok(false);
     }
-    if result.state == ResultState::Pending {
+    if result.state == ResultState::Pending && !crate::jobs::output::is_run(result) {
         service.remember_review(contract, result)?;
     }
     Ok(true)

@@ -12,7 +12,7 @@ use protocol::table_documents::document_id;
 pub use carry_over::{CarriedAnalysis, CarriedTable, CarryOver};
 pub use join_key::contract_key;
 pub use new_table::{NewTable, Progress, inherited_table, write_and_propose};
-pub(crate) use published::find_document;
+pub(crate) use published::{MAX_CONCURRENT_FETCHES, find_document};
 pub use published::{PublishedTable, TableVersion, accepted_documents, digest, read_terms, replaced_contracts};
 
 /// The name of the budget that the web UI adds to a contract for questions, and that proposed descriptions specify.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Approver, ApproverKind, ClientError, ContractState, Service, UserBallot, UserDocument, UserDraft};
 use protocol::{
-    JsonFields as _,
+    JsonFields as _, jobs,
     terms::{Moment, Terms},
 };
 use serde_json::{Map, Value};
@@ -70,6 +70,7 @@ struct Source<'a> {
 }
 
 const NO_BUDGET: &str = "the new contract does not have its budget";
+const IS_JOB: &str = "it is a job, which must be proposed and approved again under the new contract's terms";
 const NAME_TAKEN: &str = "another document in the new contract has its name";
 
 impl CarryOver {
@@ -118,6 +119,10 @@ impl CarryOver {
         let mut analysis_names = BTreeSet::new();
         for (replaced, tables) in lineage {
             for document in accepted.iter().filter(|document| document.contract_id == replaced) {
+                if document.data.pointer("/analysis/language") == Some(&jobs::LANGUAGE.into()) {
+                    plan.leave_job(document, &accepted);
+                    continue;
+                }
                 let Some(data) = pinned_copy(&document.data, &tables) else {
                     continue;
                 };
@@ -138,6 +143,19 @@ impl CarryOver {
             }
         }
         Ok(plan)
+    }
+
+    /// Reports a job that the member signed, until a job with its name is approved under the new contract. A job's
+    /// approval covers one contract's reviewers and recipients, so it is never copied.
+    fn leave_job(&mut self, job: &UserDocument, accepted: &[&UserDocument]) {
+        let name = jobs::parse_document_id(&job.contract_id, &job.id).map(|(name, _)| name);
+        let is_successor = |other: &&UserDocument| {
+            let parsed = jobs::parse_document_id(&self.contract, &other.id);
+            other.contract_id == self.contract && parsed.is_some_and(|(other, _)| Some(other) == name)
+        };
+        if signing_members(job).contains(&self.member.as_str()) && !accepted.iter().any(is_successor) {
+            self.left_behind.push((job.id.clone(), IS_JOB));
+        }
     }
 
     async fn add_table(&mut self, source: &Source<'_>, from: &str, table: &PublishedTable) -> client::Result<()> {
@@ -390,6 +408,27 @@ mod tests {
         data["analysis"]["tables"] = json!({"patients": tables[0].newest().digest});
         assert_eq!(pins(&data), data["analysis"]["tables"]);
         assert_eq!(pinned_copy(&ages_up_to(9), &tables), None);
+    }
+
+    #[test]
+    fn signed_job_is_left_behind_until_it_is_approved_again() {
+        let job = accepted("study.train.job-2", &["ada"], &json!({}));
+        let successor = UserDocument {
+            contract_id: "next".into(),
+            ..accepted("next.train.job-1", &["ada"], &json!({}))
+        };
+        let left_behind = |member: &str, documents: &[&UserDocument]| {
+            let mut plan = CarryOver {
+                contract: "next".into(),
+                member: member.into(),
+                ..CarryOver::default()
+            };
+            plan.leave_job(&job, documents);
+            plan.left_behind
+        };
+        assert_eq!(left_behind("ada", &[&job]), [(job.id.clone(), IS_JOB)]);
+        assert_eq!(left_behind("birch", &[&job]), []);
+        assert_eq!(left_behind("ada", &[&job, &successor]), []);
     }
 
     #[test]

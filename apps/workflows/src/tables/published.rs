@@ -12,7 +12,7 @@ use serde_json::Value;
 use tabular::{Table, is_name};
 
 /// Maximum number of documents that are fetched concurrently.
-const MAX_CONCURRENT_FETCHES: usize = 16;
+pub(crate) const MAX_CONCURRENT_FETCHES: usize = 16;
 
 /// One signed description of a table.
 #[derive(Debug, Clone, PartialEq)]
@@ -93,6 +93,27 @@ impl PublishedTable {
         let terms = read_terms(service, contract).await?;
         let find = |id: &str| documents.iter().find(|document| document.id == id);
         Ok(Self::assemble(contract, name, &terms, find))
+    }
+
+    /// Reads a contract's tables, without fetching other contracts' documents or this contract's jobs.
+    pub(crate) async fn read_all(service: &Service, contract: &str, terms: &Terms) -> client::Result<Vec<Self>> {
+        let prefix = format!("{contract}.");
+        let mut ids: Vec<String> = service.user_documents(None).await?.into_keys().collect();
+        ids.retain(|id| id.starts_with(&prefix) && protocol::jobs::parse_document_id(contract, id).is_none());
+        let mut documents = Vec::new();
+        for some in ids.chunks(MAX_CONCURRENT_FETCHES) {
+            let reads: Vec<_> = some.iter().map(|id| find_document(service, id)).collect();
+            documents.extend(try_join_all(reads).await?.into_iter().flatten());
+        }
+        Ok(Self::all_in(contract, terms, &documents))
+    }
+
+    /// Returns whether the table describes the data set that the member `owner` granted under the name `data`. Clean
+    /// rooms use a description only if the owner of its data signed it.
+    #[must_use]
+    pub fn describes(&self, owner: &str, data: &str) -> bool {
+        let described = self.first.table.data.rsplit_once('/');
+        self.is_signed_by(owner) && described.is_some_and(|(_, name)| name == data)
     }
 
     fn assemble<'a>(

@@ -9,8 +9,8 @@ use crate::{ClientError, Result, Service};
 
 impl Service {
     /// Returns the default approvers for a user document that does not list any. For an analysis, these are the owners
-    /// of the budgets that it charges. For other documents, they are the contract's parties, or all Active voting
-    /// members if the contract lists no parties.
+    /// of the budgets that it charges, and for a job the owners of its inputs. For other documents, they are the
+    /// contract's parties, or all Active voting members if the contract lists no parties.
     ///
     /// # Errors
     /// Any error from [`Self::members`].
@@ -41,6 +41,10 @@ impl Service {
 
 /// Returns the approvers that the terms imply for a document, or `None` if all voting members must approve.
 fn approvers_from_terms(terms: &Terms, data: &Value) -> Option<BTreeSet<String>> {
+    if let Some(inputs) = data.pointer("/analysis/job/inputs").and_then(Value::as_object) {
+        let owners = inputs.values().filter_map(|input| input.get("owner")?.as_str());
+        return Some(owners.map(str::to_owned).collect());
+    }
     let amounts = data.pointer("/analysis/amounts").and_then(Value::as_object);
     let is_charged = |name: &str| amounts.is_some_and(|amounts| amounts.contains_key(name));
     let mut charged = terms
@@ -79,6 +83,10 @@ mod tests {
             (charging(json!({"vitals": 1})), "birch"),
             (charging(json!({"vitals": 1, "all": 1})), "ada birch cedar"),
             (charging(json!({})), "ada birch cedar"),
+            (
+                json!({"analysis": {"job": {"inputs": {"visits": {"owner": "cedar"}}}}}),
+                "cedar",
+            ),
             (json!({"rows": 3}), "ada birch cedar"),
         ] {
             assert_eq!(asked(&terms, &data).as_deref(), Some(expected), "{data}");

@@ -1,0 +1,198 @@
+//! Describes what an approval of a job allows, in plain sentences.
+
+use client::{Names, Principal, ResultTerms};
+use protocol::{
+    PrincipalKind,
+    jobs::{JobInput, JobLimits, OutputStore},
+};
+use serde::Serialize;
+
+use super::definition::JobDefinition;
+
+/// Number of hex digits with which a version is shown: 128 bits, so that nobody can craft a file that looks the same.
+const SHOWN_VERSION_DIGITS: usize = 32;
+
+/// One thing that an approval covers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Fact {
+    pub kind: FactKind,
+    pub label: &'static str,
+    pub text: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FactKind {
+    Input,
+    CodeInput,
+    Parameter,
+    Limits,
+    Runs,
+    Askers,
+    Expiry,
+    Store,
+    Reviewers,
+    Recipients,
+    ReadingOrder,
+}
+
+impl Fact {
+    fn new(kind: FactKind, text: String) -> Self {
+        let label = match kind {
+            FactKind::Input => "Input",
+            FactKind::CodeInput => "Code input",
+            FactKind::Parameter => "Parameter",
+            FactKind::Limits => "Limits",
+            FactKind::Runs => "Runs",
+            FactKind::Askers => "Started by",
+            FactKind::Expiry => "Expires",
+            FactKind::Store => "Output store",
+            FactKind::Reviewers => "Reviewers",
+            FactKind::Recipients => "Recipients",
+            FactKind::ReadingOrder => "Reading order",
+        };
+        Self { kind, label, text }
+    }
+}
+
+/// Returns the facts that only `old` has, and the facts that only `new` has.
+#[must_use]
+pub fn changed_facts(old: &JobDefinition, new: &JobDefinition, names: &Names) -> (Vec<Fact>, Vec<Fact>) {
+    let old = facts_of(old, names);
+    let new = facts_of(new, names);
+    let only_in = |these: &[Fact], others: &[Fact]| -> Vec<Fact> {
+        these.iter().filter(|fact| !others.contains(fact)).cloned().collect()
+    };
+    (only_in(&old, &new), only_in(&new, &old))
+}
+
+pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
+    let job = &definition.job;
+    let inputs = job.inputs.iter();
+    let mut facts: Vec<Fact> = inputs.map(|(name, input)| input_fact(name, input, names)).collect();
+    let mut add = |kind, text: String| facts.push(Fact::new(kind, text));
+    for (name, parameter) in &definition.parameters {
+        add(FactKind::Parameter, format!("{name} is {parameter}."));
+    }
+    add(FactKind::Limits, describe_limits(&job.limits));
+    let runs = if job.runs == 1 { "run" } else { "runs" };
+    add(
+        FactKind::Runs,
+        format!("At most {} {runs}. A run counts even if the script fails.", job.runs),
+    );
+    add(
+        FactKind::Askers,
+        match &definition.askers {
+            Some(askers) => format!("Only {} can start a run.", list_members(askers, names)),
+            None => "Any party to the contract can start a run.".to_owned(),
+        },
+    );
+    if let Some(until) = &definition.until {
+        let end = crate::format_moment(until);
+        add(FactKind::Expiry, format!("The job cannot run from {end} onwards."));
+    }
+    add(FactKind::Store, describe_store(definition, names));
+    let reviewers = list_members(&job.results.reviewers, names);
+    add(
+        FactKind::Reviewers,
+        format!("{reviewers} must approve the output files and the log of each run before they are released."),
+    );
+    let recipients = job.results.recipients.iter().map(|recipient| match recipient.kind {
+        PrincipalKind::Member => names.of(&recipient.id).to_owned(),
+        PrincipalKind::User => format!("the user {:?}", recipient.id),
+    });
+    let recipients = join(recipients.collect());
+    add(
+        FactKind::Recipients,
+        format!("Released output can be opened by {recipients}."),
+    );
+    add(FactKind::ReadingOrder, describe_reading_order(&job.results, names));
+    facts
+}
+
+fn input_fact(identifier: &str, input: &JobInput, names: &Names) -> Fact {
+    let name = input_name(input, names);
+    let version = input.version.get(..SHOWN_VERSION_DIGITS).unwrap_or(&input.version);
+    let format = match input.format.as_str() {
+        "" => String::new(),
+        format => format!(" ({format})"),
+    };
+    let source = format!("{identifier} is {name}{format}");
+    let owner = names.of(&input.owner);
+    if input.is_code {
+        let text = format!("{source}, pinned to version {version}. It is code that the other owners have not read.");
+        Fact::new(FactKind::CodeInput, text)
+    } else if input.later_versions {
+        let text = format!("{source}, in version {version} or any version that {owner} grants later.");
+        Fact::new(FactKind::Input, text)
+    } else {
+        Fact::new(FactKind::Input, format!("{source}, pinned to version {version}."))
+    }
+}
+
+fn describe_limits(limits: &JobLimits) -> String {
+    let JobLimits {
+        seconds,
+        memory_mib,
+        processes,
+        scratch_mib,
+        output_kib,
+    } = limits;
+    let unit = if *seconds == 1 { "second" } else { "seconds" };
+    format!(
+        "Each run can use {seconds} {unit}, {memory_mib} MiB of memory, {processes} processes and threads, \
+         {scratch_mib} MiB of scratch space, and {output_kib} KiB for its output and log."
+    )
+}
+
+fn describe_store(definition: &JobDefinition, names: &Names) -> String {
+    match &definition.job.store {
+        OutputStore::Service {} => "The service stores the encrypted output.".to_owned(),
+        OutputStore::Host {} => {
+            "The encrypted output is a file on the clean room's host, whose operator must pass it on.".to_owned()
+        }
+        OutputStore::Owner { input, location } => {
+            let owner = definition.job.inputs.get(input);
+            let owner = owner.map_or("an owner", |input| names.of(&input.owner));
+            format!("The encrypted output is written to the storage of {owner}, at {location}.")
+        }
+    }
+}
+
+/// Reviewing is reading, so the order decides who can see an output that another owner would have rejected.
+fn describe_reading_order(results: &ResultTerms, names: &Names) -> String {
+    let reads_early = |id: &&String| results.looks_early(&Principal::member(id.as_str()));
+    let (early, late): (Vec<&String>, Vec<&String>) = results.reviewers.iter().partition(reads_early);
+    let order = match (early.as_slice(), late.as_slice()) {
+        ([only], []) | ([], [only]) => format!("{} reads each output before deciding on it.", names.of(only)),
+        (_, []) => "Every reviewer can read each output immediately, before anyone has approved it.".to_owned(),
+        _ if !results.is_reviewable() => {
+            "No output can be released, because the contract lets too few reviewers read it first.".to_owned()
+        }
+        _ => format!(
+            "{} can read each output first, before anyone has approved it. {} can read it only after all other \
+             reviewers have approved it.",
+            list_members(&early, names),
+            list_members(&late, names)
+        ),
+    };
+    format!("{order} A rejection stops the release, but cannot undo what a reviewer has already read.")
+}
+
+pub(super) fn input_name(input: &JobInput, names: &Names) -> String {
+    format!("{}/{}", names.of(&input.owner), input.data)
+}
+
+/// Lists members by name, such as `ada, birch and cedar`.
+pub(super) fn list_members(ids: &[impl AsRef<str>], names: &Names) -> String {
+    join(ids.iter().map(|id| names.of(id.as_ref()).to_owned()).collect())
+}
+
+fn join(mut items: Vec<String>) -> String {
+    items.sort();
+    match items.split_last() {
+        None => "nobody".to_owned(),
+        Some((only, [])) => only.clone(),
+        Some((last, others)) => format!("{} and {last}", others.join(", ")),
+    }
+}

@@ -1,0 +1,219 @@
+//! Builds a job from a script and its options, and proposes it to the owners of its inputs.
+
+use std::collections::BTreeMap;
+
+use client::{ResultTerms, Service, UserDraft};
+use protocol::jobs::{GrantedInput, Job, JobInput, JobLimits, OutputStore, document_id, is_job_name};
+
+use super::{
+    catalogue::Catalogue,
+    definition::JobDefinition,
+    inputs::{Grants, InputName, StoreChoice, identifiers},
+    parameters::Parameter,
+    refusal::{invalid_job, refusal},
+    script::Script,
+    version::{JobVersion, VersionState},
+};
+use crate::{tables::write_and_propose, terms::in_force};
+
+/// What an author chooses besides the script.
+#[derive(Debug, Clone, Default)]
+pub struct JobOptions {
+    /// The job's name. The default comes from the script's file name.
+    pub name: Option<String>,
+    pub title: Option<String>,
+    pub inputs: Vec<InputName>,
+    /// Inputs that are code or a model. They need not be repeated in `inputs`.
+    pub code_inputs: Vec<InputName>,
+    /// Inputs of which the job can also read later versions. They need not be repeated in `inputs`.
+    pub later_versions: Vec<InputName>,
+    pub parameters: BTreeMap<String, Parameter>,
+    /// The number of runs. The default is one.
+    pub runs: Option<u64>,
+    pub limits: JobLimits,
+    pub store: StoreChoice,
+}
+
+/// A checked job that has not been written to the service.
+#[derive(Debug, Clone)]
+pub struct NewJob {
+    pub contract: String,
+    pub name: String,
+    pub definition: JobDefinition,
+}
+
+/// The outcome of proposing a job.
+#[derive(Debug, Clone)]
+pub struct ProposedJob {
+    pub version: JobVersion,
+    /// False if the newest version was already identical, and still awaits approval or has runs left.
+    pub is_new: bool,
+}
+
+impl NewJob {
+    /// Pins the inputs to their granted versions and checks the job, without writing anything.
+    ///
+    /// # Errors
+    /// 400 `InvalidJob`, 404 `UnknownInput`, 409 `InputNotVersioned`, or a failed request to the service.
+    pub async fn prepare(
+        service: &Service,
+        contract: &str,
+        script: Script,
+        options: &JobOptions,
+    ) -> client::Result<Self> {
+        let terms = in_force(&service.contract_terms(contract).await?);
+        let results = terms.results.ok_or_else(|| {
+            invalid_job(&format!(
+                "the terms of the contract {contract} do not list reviewers and recipients. Jobs need a contract in \
+                 which the owner of every input reviews the results"
+            ))
+        })?;
+        let grants = Grants {
+            contract,
+            members: &service.members().await?,
+            granted: &service.granted_inputs(contract).await?,
+        };
+        Self::build(script, options, &grants, results)
+    }
+
+    pub(super) fn build(
+        script: Script,
+        options: &JobOptions,
+        grants: &Grants<'_>,
+        results: ResultTerms,
+    ) -> client::Result<Self> {
+        let name = options.name.clone().unwrap_or(script.default_name);
+        if !is_job_name(&name) {
+            return Err(invalid_job(&format!(
+                "the job cannot be named {name:?}. Choose a name of 1 to 40 letters, digits, '_' and '-' that does not \
+                 start with '-'"
+            )));
+        }
+        let inputs = pin_inputs(options, grants)?;
+        let job = Job {
+            kind: script.kind,
+            store: choose_store(&options.store, &inputs, grants)?,
+            inputs,
+            limits: options.limits,
+            runs: options.runs.unwrap_or(1),
+            results,
+        };
+        job.check(&script.text).map_err(|why| invalid_job(&why))?;
+        Ok(Self {
+            contract: grants.contract.to_owned(),
+            name,
+            definition: JobDefinition {
+                title: options.title.clone(),
+                script: script.text,
+                parameters: options.parameters.clone(),
+                askers: None,
+                until: None,
+                job,
+            },
+        })
+    }
+
+    /// Proposes the job as its next version, without approving it. It is safe to retry after an error.
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails, with 409 or 412 if another party takes the version number first.
+    pub async fn propose(&self, service: &Service) -> client::Result<ProposedJob> {
+        let catalogue = Catalogue::read(service, &self.contract).await?;
+        let is_same = |version: &JobVersion| version.definition == self.definition;
+        // Other drafts are skipped, because their authors can give them any number without asking anyone.
+        let is_relevant = |version: &JobVersion| version.state != VersionState::Draft || is_same(version);
+        let (number, replaced_draft) = match catalogue.newest_where(&self.name, u32::MAX, is_relevant).await? {
+            Some(draft) if draft.state == VersionState::Draft => (draft.number, Some(draft.document.version)),
+            Some(version) if is_same(&version) && version.runs_left() > 0 => {
+                return Ok(ProposedJob { version, is_new: false });
+            }
+            newest => {
+                let after = newest.map_or(0, |version| version.number);
+                (catalogue.free_number(&self.name, after)?, None)
+            }
+        };
+        let id = document_id(&self.contract, &self.name, number);
+        let draft = UserDraft {
+            contract: &self.contract,
+            data: self.definition.to_document(),
+            approvers: Some(self.definition.approvers()),
+            version: replaced_draft.as_deref(),
+            ..UserDraft::default()
+        };
+        write_and_propose(&id, &draft, service).await?;
+        let version = JobVersion::read(service, &self.contract, &id).await?.filter(is_same);
+        let version = version.ok_or_else(|| {
+            let why =
+                format!("the document {id} was replaced immediately after it was proposed. Propose the job again");
+            refusal(409, "JobChanged", &why)
+        })?;
+        Ok(ProposedJob { version, is_new: true })
+    }
+}
+
+fn pin_inputs(options: &JobOptions, grants: &Grants<'_>) -> client::Result<BTreeMap<String, JobInput>> {
+    let find_all = |names: &[InputName]| -> client::Result<Vec<&GrantedInput>> {
+        names.iter().map(|name| grants.find(name)).collect()
+    };
+    let code = find_all(&options.code_inputs)?;
+    let later = find_all(&options.later_versions)?;
+    let mut chosen: Vec<&GrantedInput> = Vec::new();
+    for grant in find_all(&options.inputs)?.iter().chain(&code).chain(&later) {
+        if !chosen.contains(grant) {
+            chosen.push(grant);
+        }
+    }
+    let names: Vec<InputName> = chosen.iter().map(|grant| grants.name_of(grant)).collect();
+    let identifiers = identifiers(&names).map_err(|why| invalid_job(&why))?;
+    let mut inputs = BTreeMap::new();
+    for ((grant, name), identifier) in chosen.into_iter().zip(names).zip(identifiers) {
+        let version = grant.version.clone().ok_or_else(|| {
+            let why = format!(
+                "the grant of {name} does not identify a file, so a job cannot pin its version. Its owner must grant \
+                 the encrypted file again with `cgs data grant {} {} --since FILE`",
+                grants.contract, grant.data
+            );
+            refusal(409, "InputNotVersioned", &why)
+        })?;
+        let input = JobInput {
+            owner: grant.owner.clone(),
+            data: grant.data.clone(),
+            format: grant.format.clone(),
+            version,
+            later_versions: later.contains(&grant),
+            is_code: code.contains(&grant),
+        };
+        inputs.insert(identifier, input);
+    }
+    Ok(inputs)
+}
+
+fn choose_store(
+    choice: &StoreChoice,
+    inputs: &BTreeMap<String, JobInput>,
+    grants: &Grants<'_>,
+) -> client::Result<OutputStore> {
+    let name = match choice {
+        StoreChoice::Service => return Ok(OutputStore::Service {}),
+        StoreChoice::Host => return Ok(OutputStore::Host {}),
+        StoreChoice::Owner(name) => name,
+    };
+    let grant = grants.find(name)?;
+    let mut inputs = inputs.iter();
+    let input = inputs.find(|(_, input)| input.owner == grant.owner && input.data == grant.data);
+    let (identifier, _) = input.ok_or_else(|| {
+        invalid_job(&format!(
+            "the output can be stored only beside one of the job's inputs, and {name} is not one of them"
+        ))
+    })?;
+    let location = grant.store.clone().ok_or_else(|| {
+        invalid_job(&format!(
+            "the owner of {name} does not allow jobs to write to its storage. Ask the owner to allow it, or choose the \
+             service or the host as the store"
+        ))
+    })?;
+    Ok(OutputStore::Owner {
+        input: identifier.clone(),
+        location,
+    })
+}

@@ -1,0 +1,159 @@
+//! Reads scripts as editors save them, and finds the characters that could mislead a reviewer.
+
+use std::{fs::File, path::Path};
+
+use protocol::jobs::{MAX_SCRIPT_BYTES, ScriptKind, check_script};
+use serde::Serialize;
+use strict_input::visible::{is_right_to_left, visible};
+
+/// Maximum size of a script's file. UTF-16 with CRLF takes at most four bytes for each byte of the decoded script.
+const MAX_FILE_BYTES: u64 = 4 * MAX_SCRIPT_BYTES as u64 + 2;
+
+/// A checked script, without a byte order mark and with `\n` line endings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Script {
+    pub kind: ScriptKind,
+    pub text: String,
+    /// The job's name unless another is chosen. It is derived from the file name, and is empty without a file.
+    pub default_name: String,
+}
+
+/// A character in a script that is invisible, looks like a space, or changes the direction of the text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct HiddenCharacter {
+    /// The line number, from 1.
+    pub line: usize,
+    /// The position in the line, in characters from 1.
+    pub column: usize,
+    pub character: char,
+}
+
+impl Script {
+    /// Checks a script that does not come from a file.
+    ///
+    /// # Errors
+    /// A phrase that says why the text cannot be a job's script.
+    pub fn new(kind: ScriptKind, text: &str) -> Result<Self, String> {
+        Self::decode(kind, text.as_bytes().to_vec())
+    }
+
+    /// Checks the content of a file, whose extension gives the script's language.
+    ///
+    /// # Errors
+    /// A phrase that starts with the file name.
+    pub fn from_file(file_name: &str, bytes: Vec<u8>) -> Result<Self, String> {
+        let (kind, default_name) = kind_and_name(Path::new(file_name))?;
+        let script = Self::decode(kind, bytes).map_err(|why| format!("{file_name}: {why}"))?;
+        Ok(Self { default_name, ..script })
+    }
+
+    /// Reads a `.py` or `.sql` file.
+    ///
+    /// # Errors
+    /// A phrase that starts with the path.
+    pub fn read(path: &Path) -> Result<Self, String> {
+        let (kind, default_name) = kind_and_name(path)?;
+        let text = File::open(path).and_then(|file| strict_input::text::read(file, MAX_FILE_BYTES));
+        let text = text.map_err(|why| match why.kind() {
+            std::io::ErrorKind::FileTooLarge => format!(
+                "the script is larger than the limit of {MAX_SCRIPT_BYTES} bytes. Shorten it, or grant embedded data \
+                 as an input"
+            ),
+            _ => why.to_string(),
+        });
+        let text = text.and_then(|text| check_script(&text).map(|()| text));
+        Ok(Self {
+            kind,
+            text: text.map_err(|why| format!("{}: {why}", path.display()))?,
+            default_name,
+        })
+    }
+
+    fn decode(kind: ScriptKind, bytes: Vec<u8>) -> Result<Self, String> {
+        let text = strict_input::text::decode(bytes).map_err(|why| why.to_string())?;
+        check_script(&text)?;
+        Ok(Self {
+            kind,
+            text,
+            default_name: String::new(),
+        })
+    }
+}
+
+fn kind_and_name(path: &Path) -> Result<(ScriptKind, String), String> {
+    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+    let kind = match extension.to_str() {
+        Some("py") => ScriptKind::Python,
+        Some("sql") => ScriptKind::Sql,
+        Some("ipynb") => {
+            return Err(format!(
+                "{} is a notebook. Export its code as a .py file, for example with `jupyter nbconvert --to script`",
+                path.display()
+            ));
+        }
+        _ => return Err(format!("{}: a script's name must end in .py or .sql", path.display())),
+    };
+    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+    let name = stem.replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "-");
+    Ok((kind, name.trim_matches('-').to_owned()))
+}
+
+/// Returns the script with each hidden character written as an escape, such as `\u{202e}`. Unlike prose, code gets no
+/// exception for characters that are part of a language's spelling, because they can make two names look the same.
+#[must_use]
+pub fn visible_script(script: &str) -> String {
+    let mut shown = String::with_capacity(script.len());
+    for character in script.replace("\r\n", "\n").chars() {
+        if is_hidden(character) {
+            shown.extend(character.escape_unicode());
+        } else {
+            shown.push(character);
+        }
+    }
+    shown
+}
+
+pub(super) fn hidden_characters(script: &str) -> Vec<HiddenCharacter> {
+    let mut found = Vec::new();
+    for (text, line) in script.lines().zip(1..) {
+        let hidden = text.chars().zip(1..).filter(|(character, _)| is_hidden(*character));
+        found.extend(hidden.map(|(character, column)| HiddenCharacter {
+            line,
+            column,
+            character,
+        }));
+    }
+    found
+}
+
+fn is_hidden(character: char) -> bool {
+    if character.is_ascii() {
+        return character.is_control() && !matches!(character, '\n' | '\t');
+    }
+    // Without a neighbour, no character counts as part of a word's spelling.
+    let alone = character.to_string();
+    character.is_whitespace() || visible(&alone) != alone
+}
+
+/// Returns the numbers of the lines with right-to-left letters, around which a viewer reorders the code.
+pub(super) fn right_to_left_lines(script: &str) -> Vec<usize> {
+    let is_reversed = |c: char| !c.is_ascii() && is_right_to_left(&c.to_string()) == Some(true);
+    let lines = script.lines().zip(1..);
+    let found = lines.filter(|(text, _)| text.contains(is_reversed));
+    found.map(|(_, number)| number).collect()
+}
+
+/// Returns the encoding that a Python script declares in one of its first two lines (PEP 263), unless it is UTF-8.
+pub(super) fn declared_encoding(script: &str) -> Option<&str> {
+    let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+    let comments = script.lines().take(2).filter(|line| line.trim_start().starts_with('#'));
+    let declarations = comments.flat_map(|line| line.split("coding").skip(1));
+    declarations
+        .filter_map(|rest| {
+            rest.strip_prefix([':', '='])?
+                .trim_start()
+                .split(|c| !is_part(c))
+                .next()
+        })
+        .find(|name| !matches!(name.to_ascii_lowercase().as_str(), "" | "utf-8" | "utf8" | "utf_8"))
+}

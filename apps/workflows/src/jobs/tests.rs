@@ -1,0 +1,296 @@
+use std::collections::BTreeMap;
+
+use client::{Member, Names, ResultTerms, UserDocument};
+use protocol::{
+    jobs::{GrantedInput, MAX_SCRIPT_BYTES, OutputStore, ScriptKind},
+    terms::Terms,
+};
+use serde_json::{Value, json};
+
+use super::{inputs::Grants, warnings::Surroundings, *};
+use crate::tables::PublishedTable;
+
+fn members() -> Vec<Member> {
+    let member = |(id, name)| {
+        let data = json!({ "identifier": name });
+        json!({"memberId": id, "memberData": data, "recoveryRole": "Participant", "status": "Active"})
+    };
+    let members = [("a1", "ada"), ("b2", "birch"), ("c3", "twin"), ("d4", "twin")].map(member);
+    serde_json::from_value(json!(members)).unwrap()
+}
+
+fn granted() -> Vec<GrantedInput> {
+    let version = "ab".repeat(32);
+    serde_json::from_value(json!([
+        {"owner": "a1", "data": "patients", "format": "csv", "version": version, "store": "https://a.example/out"},
+        {"owner": "a1", "data": "old", "format": ""},
+        {"owner": "b2", "data": "Patients", "format": "parquet", "version": version},
+        {"owner": "b2", "data": "2025-model", "format": "json", "version": version},
+        {"owner": "c3", "data": "visits", "format": "csv", "version": version},
+    ]))
+    .unwrap()
+}
+
+fn result_terms(recipients: &[&str], first: &[&str]) -> ResultTerms {
+    let recipients = Vec::from_iter(recipients.iter().map(|id| json!({"id": id, "idType": "member"})));
+    let terms = json!({"reviewers": ["a1", "b2"], "needs": 2, "recipients": recipients, "firstReviewers": first});
+    serde_json::from_value(terms).unwrap()
+}
+
+fn input_names(texts: &[&str]) -> Vec<InputName> {
+    texts.iter().map(|text| text.parse().unwrap()).collect()
+}
+
+fn reading(inputs: &[&str]) -> JobOptions {
+    JobOptions {
+        inputs: input_names(inputs),
+        ..JobOptions::default()
+    }
+}
+
+fn build(options: &JobOptions) -> client::Result<NewJob> {
+    let grants = Grants {
+        contract: "study",
+        members: &members(),
+        granted: &granted(),
+    };
+    let script = Script::from_file("My model.v2.py", b"print(1)\n".to_vec()).unwrap();
+    NewJob::build(script, options, &grants, result_terms(&["b2"], &[]))
+}
+
+fn definition() -> JobDefinition {
+    let ranges = ["depth=1..10", "day=2025-01-01..2025-12-31", "mode=fast"].map(str::to_owned);
+    let options = JobOptions {
+        parameters: parse_parameters(&ranges).unwrap(),
+        ..reading(&["ada/patients"])
+    };
+    build(&options).unwrap().definition
+}
+
+fn document(id: &str, approver: &str, data: &Value) -> UserDocument {
+    serde_json::from_value(json!({
+        "id": id, "state": "Accepted", "contractId": "study", "data": data,
+        "approvers": [{"approverId": approver, "approverIdType": "member"}],
+        "finalVotes": [{"approverId": approver, "ballot": "accepted"}],
+    }))
+    .unwrap()
+}
+
+fn approval(definition: &JobDefinition, tables: Vec<PublishedTable>) -> ApprovalFacts {
+    let surroundings = Surroundings {
+        tables,
+        granted: Some(granted()),
+        has_same_result_terms: true,
+    };
+    ApprovalFacts::new(definition, &surroundings, &Names::new(&members()))
+}
+
+fn specific_warnings(approval: &ApprovalFacts) -> Vec<WarningKind> {
+    let kinds = approval.warnings.iter().map(|warning| warning.kind);
+    kinds.filter(|kind| !kind.is_general()).collect()
+}
+
+#[test]
+fn script_is_the_same_however_an_editor_saves_it() {
+    let utf16 = "\u{feff}a = 1\r\nb\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+    for bytes in [b"\xef\xbb\xbfa = 1\r\nb\r\n".to_vec(), utf16.collect()] {
+        let script = Script::from_file("Report.SQL", bytes).unwrap();
+        assert_eq!((script.kind, script.text.as_str()), (ScriptKind::Sql, "a = 1\nb\n"));
+    }
+    let refused = |name: &str, bytes: &[u8]| Script::from_file(name, bytes.to_vec()).unwrap_err();
+    assert!(refused("a.py", &vec![b'#'; MAX_SCRIPT_BYTES + 1]).contains("65537 bytes"));
+    assert!(refused("a.py", b"print('\x1b[2J')").contains("U+001B"));
+    assert!(refused("a.ipynb", b"{}").contains("nbconvert"));
+    assert!(refused("a.r", b"1").contains(".py or .sql"));
+}
+
+#[test]
+fn ranges_are_parsed_or_refused() {
+    for text in ["-5..10", "2025-01-01..2025-12-31", "a,b..c", "7"] {
+        assert_eq!(Parameter::parse(text).unwrap().to_text(), text);
+    }
+    assert_eq!(Parameter::parse("1, 2,1").unwrap().to_string(), r#"one of "1", "2""#);
+    for text in [
+        "10..1",
+        "0.1..0.5",
+        "1..",
+        "2025-02-30..2025-03-01",
+        "0..9007199254740992",
+        "",
+        "a,,b",
+    ] {
+        assert!(Parameter::parse(text).is_err(), "{text}");
+    }
+    assert!(parse_parameters(&["a=1..2".into(), "a=3..4".into()]).is_err());
+    assert_eq!(json!(["-3", "007", "1.5"].map(guess_value)), json!([-3, "007", "1.5"]));
+}
+
+#[test]
+fn values_must_be_in_the_approved_ranges() {
+    let definition = definition();
+    let values = |texts: &[&str]| {
+        let pairs = Vec::from_iter(texts.iter().map(|text| split_assignment(text).unwrap()));
+        definition.values_from_text(&pairs)
+    };
+    let expected = json!({"day": "2025-12-31", "depth": 10, "mode": "fast"});
+    assert_eq!(json!(values(&["depth=10", "day=2025-12-31"]).unwrap()), expected);
+    for (texts, expected) in [
+        (["depth=11", "day=2025-12-31"], "from 1 to 10, but is 11"),
+        (["depth=1", "day=2025-02-30"], "day must be a date"),
+        (["depth=1", "mode=fast"], "day is missing"),
+        (["depth=1", "depth=2"], "more than once"),
+        (["depth=1", "width=2"], "day, depth, mode"),
+    ] {
+        assert!(values(&texts).unwrap_err().contains(expected), "{texts:?}");
+    }
+}
+
+#[test]
+fn inputs_get_identifiers_and_pinned_versions() {
+    let options = JobOptions {
+        code_inputs: input_names(&["birch/2025-model"]),
+        later_versions: input_names(&["b2/Patients"]),
+        store: "ada/patients".parse().unwrap(),
+        ..reading(&["ada/patients", "birch/Patients"])
+    };
+    let new = build(&options).unwrap();
+    let job = &new.definition.job;
+    assert_eq!((new.name.as_str(), job.runs), ("My-model-v2", 1));
+    let inputs = job.inputs.iter();
+    let inputs = Vec::from_iter(inputs.map(|(name, input)| (name.as_str(), input.is_code, input.later_versions)));
+    let expected = [
+        ("_2025_model", true, false),
+        ("ada_patients", false, false),
+        ("birch_patients", false, true),
+    ];
+    assert_eq!(inputs, expected);
+    assert!(matches!(&job.store, OutputStore::Owner { input, .. } if input == "ada_patients"));
+    let kinds = specific_warnings(&approval(&new.definition, Vec::new()));
+    assert_eq!(kinds, [WarningKind::UnreadCode, WarningKind::LaterVersions]);
+    assert!(identifiers(&input_names(&["ada/a-b", "ada/a_b"])).is_err());
+    let files = ["d.1/a.b.CSV.gz", "a.2025.csv", "a.gz", "d.1/a", ".csv"];
+    assert_eq!(files.map(format_of), ["csv.gz", "csv", "gz", "", ""]);
+}
+
+#[test]
+fn unusable_input_or_store_is_refused_with_the_fix() {
+    let stored_at = |store: &str| JobOptions {
+        store: store.parse().unwrap(),
+        ..reading(&["birch/Patients"])
+    };
+    for (options, code, expected) in [
+        (reading(&["ada/claims"]), "UnknownInput", "ada/old, ada/patients, birch"),
+        (reading(&["twin/visits"]), "UnknownInput", "c3/visits"),
+        (reading(&["ada/old"]), "InputNotVersioned", "cgs data grant"),
+        (reading(&["c3/visits"]), "InvalidJob", "does not review"),
+        (reading(&[]), "InvalidJob", "1 to 16 inputs"),
+        (stored_at("ada/patients"), "InvalidJob", "not one of them"),
+        (stored_at("birch/Patients"), "InvalidJob", "does not allow"),
+    ] {
+        let error = build(&options).unwrap_err();
+        assert_eq!(error.code(), Some(code));
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn document_is_a_job_only_with_the_id_data_and_approvers_of_one() {
+    let data = definition().to_document();
+    let version = JobVersion::parse(document("study.train.job-2", "a1", &data)).unwrap();
+    assert_eq!((version.name.as_str(), version.number), ("train", 2));
+    assert_eq!(version.definition, definition());
+    assert!(version.is_signed_by("a1") && !version.is_signed_by("b2"));
+    let mut with_unknown_field = data.clone();
+    with_unknown_field["analysis"]["network"] = true.into();
+    let query = json!({"analysis": {"language": "people_1", "text": "people in patients"}});
+    for (id, approver, data) in [
+        ("other.train.job-2", "a1", &data),
+        ("study.train.job-2", "b2", &data),
+        ("study.train.job-2", "a1", &with_unknown_field),
+        ("study.train.job-2", "a1", &query),
+    ] {
+        assert_eq!(JobVersion::parse(document(id, approver, data)), None);
+    }
+}
+
+#[test]
+fn approval_warns_about_disguised_code_replaced_inputs_and_budgets() {
+    let plain = approval(&definition(), Vec::new());
+    assert_eq!((specific_warnings(&plain), plain.warnings.len()), (vec![], 5));
+
+    let mut job = definition();
+    job.script = "# -*- coding: utf-7 -*-\r\nx = 'é\u{202e}'\nab\u{ad}c\u{a0}= 1\n".into();
+    job.job.inputs.get_mut("patients").unwrap().version = "cd".repeat(32);
+    let table = json!({"table": {
+        "data": "ada/patients", "budget": "privacy", "person": {"column": "email", "kind": "email"}, "rows": "one",
+        "columns": {"age": {"type": "integer", "least": 0, "most": 99}},
+    }});
+    let documents = [
+        document("study.people", "a1", &table),
+        document("study.fake", "b2", &table),
+    ];
+    let shown = approval(&job, PublishedTable::all_in("study", &Terms::default(), &documents));
+    let expected = [
+        WarningKind::HiddenCharacters,
+        WarningKind::SourceEncoding,
+        WarningKind::InputReplaced,
+        WarningKind::BudgetBypassed,
+    ];
+    assert_eq!(specific_warnings(&shown), expected);
+    let places = Vec::from_iter(shown.hidden_characters.iter().map(|found| (found.line, found.column)));
+    assert_eq!(places, [(2, 7), (3, 3), (3, 5)]);
+    let budgets = json!([{"input": "patients", "table": "people", "budget": "privacy"}]);
+    assert_eq!(json!(shown.budgets), budgets);
+    assert!(visible_script(&job.script).ends_with("-\nx = 'é\\u{202e}'\nab\\u{ad}c\\u{a0}= 1\n"));
+
+    job = definition();
+    job.script = "# coding=UTF-8\nx = 'א' * 100\n".into();
+    assert_eq!(
+        specific_warnings(&approval(&job, Vec::new())),
+        [WarningKind::HiddenCharacters]
+    );
+}
+
+#[test]
+fn approval_says_who_reads_first_and_what_changed() {
+    let names = Names::new(&members());
+    let old = definition();
+    for (terms, expected) in [
+        (result_terms(&["a1"], &[]), "birch can read each output first"),
+        (result_terms(&["a1", "b2"], &["a1", "b2"]), "Every reviewer can read"),
+        (result_terms(&["a1", "b2"], &[]), "No output can be released"),
+    ] {
+        let mut new = old.clone();
+        new.job.results = terms;
+        let (removed, added) = changed_facts(&old, &new, &names);
+        let added = BTreeMap::from_iter(added.iter().map(|fact| (fact.label, fact.text.as_str())));
+        assert!(added["Reading order"].starts_with(expected), "{added:?}");
+        assert!(added["Reading order"].contains("cannot undo"));
+        let removed = Vec::from_iter(removed.iter().map(|fact| fact.kind));
+        assert_eq!(removed, [FactKind::Recipients, FactKind::ReadingOrder]);
+    }
+}
+
+#[test]
+fn run_stage_follows_the_question_and_then_the_review() {
+    let version = JobVersion::parse(document("study.train.job-1", "a1", &definition().to_document())).unwrap();
+    for (asked, reviewed, stage, awaited) in [
+        ("Asked", None, RunStage::Waiting, ""),
+        ("Begun", None, RunStage::Running, ""),
+        ("Failed", None, RunStage::NotStarted, ""),
+        ("Expired", None, RunStage::Expired, ""),
+        ("Answered", Some("Pending"), RunStage::InReview, "b2"),
+        ("Answered", Some("Approved"), RunStage::Released, ""),
+        ("Answered", Some("Rejected"), RunStage::Rejected, ""),
+    ] {
+        let question = json!({
+            "id": "r", "state": asked, "by": "b2", "analysis": "study.train.job-1", "digest": "", "parameters": {},
+            "time": "",
+        });
+        let result =
+            reviewed.map(|state| json!({"id": "r", "state": state, "commitment": "", "needs": 2, "approvals": ["a1"]}));
+        let result = result.map(|result| serde_json::from_value(result).unwrap());
+        let run = Run::new(&version, serde_json::from_value(question).unwrap(), result);
+        assert_eq!((run.stage, run.awaited.concat().as_str()), (stage, awaited));
+    }
+}

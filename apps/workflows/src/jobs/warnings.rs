@@ -1,0 +1,254 @@
+//! Collects everything that an owner must be shown before approving a job, including the risks.
+
+use client::{ClientError, Names, Service};
+use protocol::jobs::{GrantedInput, JobInput, ScriptKind};
+use serde::Serialize;
+
+use super::{
+    definition::JobDefinition,
+    facts::{Fact, facts_of, input_name},
+    script::{HiddenCharacter, declared_encoding, hidden_characters, right_to_left_lines},
+    version::JobVersion,
+};
+use crate::tables::{PublishedTable, read_terms};
+
+/// Maximum number of places in the script that one warning lists.
+const MAX_PLACES_SHOWN: usize = 8;
+
+/// The risks of every job.
+const GENERAL_WARNINGS: [(WarningKind, &str); 5] = [
+    (
+        WarningKind::RawRows,
+        "The script reads raw rows and is outside the privacy guarantee. No noise is added, and no budget is charged.",
+    ),
+    (
+        WarningKind::Irreversible,
+        "Reviewing means reading. Whatever the script writes or prints reaches the first reviewer, even if you reject \
+         the output.",
+    ),
+    (
+        WarningKind::PublicCode,
+        "The script and each run's parameter values can be read for ever by everyone who has the ledger.",
+    ),
+    (
+        WarningKind::SideChannels,
+        "A malicious script can signal rows to the clean room's host through its use of time and resources, and the \
+         host can repeat an execution. The number of runs limits only the results. Your defence is to read the whole \
+         script before you approve it.",
+    ),
+    (
+        WarningKind::Sandbox,
+        "The script runs in a sandbox without network access. The sandbox needs Linux with user namespaces, and the \
+         runner refuses to start if its self-test fails. Kata and Azure's confidential containers are untested.",
+    ),
+];
+
+/// Everything that an owner must be shown besides the script.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ApprovalFacts {
+    pub facts: Vec<Fact>,
+    /// The warnings about this job, followed by the [general](WarningKind::is_general) ones.
+    pub warnings: Vec<Warning>,
+    pub hidden_characters: Vec<HiddenCharacter>,
+    pub budgets: Vec<TouchedBudget>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Warning {
+    pub kind: WarningKind,
+    pub text: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WarningKind {
+    /// The script may look different from what it does.
+    HiddenCharacters,
+    /// A Python script declares an encoding other than UTF-8.
+    SourceEncoding,
+    /// An input is code or a model.
+    UnreadCode,
+    /// An input is not pinned.
+    LaterVersions,
+    /// An input's pinned version is no longer granted.
+    InputReplaced,
+    /// An input is also a table with a privacy budget.
+    BudgetBypassed,
+    /// The job's reviewers or recipients are not those of the contract.
+    TermsChanged,
+    RawRows,
+    Irreversible,
+    PublicCode,
+    SideChannels,
+    Sandbox,
+}
+
+/// A privacy budget whose table a job reads without charging it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct TouchedBudget {
+    /// The input's identifier.
+    pub input: String,
+    pub table: String,
+    pub budget: String,
+}
+
+/// The state of a contract that bears on an approval.
+pub(super) struct Surroundings {
+    pub(super) tables: Vec<PublishedTable>,
+    /// `None` if the viewer is not allowed to list the grants.
+    pub(super) granted: Option<Vec<GrantedInput>>,
+    pub(super) has_same_result_terms: bool,
+}
+
+impl WarningKind {
+    /// Returns whether every job has this warning.
+    #[must_use]
+    pub fn is_general(self) -> bool {
+        GENERAL_WARNINGS.iter().any(|(kind, _)| *kind == self)
+    }
+}
+
+impl ApprovalFacts {
+    /// Describes a version of a job.
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails.
+    pub async fn read(service: &Service, version: &JobVersion, names: &Names) -> client::Result<Self> {
+        Self::of_definition(service, &version.contract, &version.definition, names).await
+    }
+
+    /// Describes a job that need not have been proposed.
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails.
+    pub async fn of_definition(
+        service: &Service,
+        contract: &str,
+        definition: &JobDefinition,
+        names: &Names,
+    ) -> client::Result<Self> {
+        let terms = read_terms(service, contract).await?;
+        let surroundings = Surroundings {
+            // Every table belongs to a budget, so a contract without budgets has no usable tables.
+            tables: if terms.budgets.is_empty() {
+                Vec::new()
+            } else {
+                PublishedTable::read_all(service, contract, &terms).await?
+            },
+            granted: match service.granted_inputs(contract).await {
+                Err(ClientError::Refused { status: 403..=405, .. }) => None,
+                granted => Some(granted?),
+            },
+            has_same_result_terms: terms.results.as_ref() == Some(&definition.job.results),
+        };
+        Ok(Self::new(definition, &surroundings, names))
+    }
+
+    pub(super) fn new(definition: &JobDefinition, surroundings: &Surroundings, names: &Names) -> Self {
+        let mut approval = Self {
+            facts: facts_of(definition, names),
+            warnings: Vec::new(),
+            hidden_characters: hidden_characters(&definition.script),
+            budgets: Vec::new(),
+        };
+        approval.warn_about_script(definition);
+        for (identifier, input) in &definition.job.inputs {
+            approval.warn_about_input(identifier, input, surroundings, names);
+        }
+        if !surroundings.has_same_result_terms {
+            let text = "The contract's reviewers or recipients differ from those in this job, so the job cannot run. \
+                        Propose it again.";
+            approval.warn(WarningKind::TermsChanged, text.to_owned());
+        }
+        for (kind, text) in GENERAL_WARNINGS {
+            approval.warn(kind, text.to_owned());
+        }
+        approval
+    }
+
+    fn warn_about_script(&mut self, definition: &JobDefinition) {
+        let place = |found: &HiddenCharacter| format!("U+{:04X} on line {}", u32::from(found.character), found.line);
+        if let Some(places) = list_places(self.hidden_characters.iter().map(place).collect()) {
+            let text = format!(
+                "The script contains invisible or direction-changing characters, which can disguise what it does: \
+                 {places}. They are shown as escapes such as \\u{{202e}}."
+            );
+            self.warn(WarningKind::HiddenCharacters, text);
+        }
+        let lines = right_to_left_lines(&definition.script);
+        if let Some(places) = list_places(lines.iter().map(|line| format!("line {line}")).collect()) {
+            let text = format!(
+                "The script contains right-to-left letters, around which the code can appear in another order than it \
+                 runs: {places}."
+            );
+            self.warn(WarningKind::HiddenCharacters, text);
+        }
+        let encoding = declared_encoding(&definition.script).filter(|_| definition.job.kind == ScriptKind::Python);
+        if let Some(encoding) = encoding {
+            let text = format!(
+                "The script declares the encoding {encoding}, although it is stored as UTF-8. Such a declaration can \
+                 make Python read a comment as code. Ask the author to remove it."
+            );
+            self.warn(WarningKind::SourceEncoding, text);
+        }
+    }
+
+    fn warn_about_input(&mut self, identifier: &str, input: &JobInput, surroundings: &Surroundings, names: &Names) {
+        let name = input_name(input, names);
+        let owner = names.of(&input.owner);
+        if input.is_code {
+            let text = format!(
+                "The input {name} is code or a model that the other owners have not read. If the script executes it, \
+                 for example by loading a pickle file, {owner} decides what happens to every input."
+            );
+            self.warn(WarningKind::UnreadCode, text);
+        }
+        if input.later_versions {
+            let text = format!(
+                "The input {name} is not pinned. Without another approval, {owner} can replace it with any file, \
+                 including one that is designed to single out a person in another input."
+            );
+            self.warn(WarningKind::LaterVersions, text);
+        }
+        let is_readable = |grant: &GrantedInput| {
+            let is_admitted = grant.version.as_ref().is_some_and(|version| input.admits(version));
+            grant.owner == input.owner && grant.data == input.data && is_admitted
+        };
+        let granted = surroundings.granted.as_ref();
+        if granted.is_some_and(|granted| !granted.iter().any(is_readable)) {
+            let text = format!(
+                "The input {name} is no longer granted in a version that this job can read, so the job cannot run. \
+                 Propose it again once {owner} has granted the right file."
+            );
+            self.warn(WarningKind::InputReplaced, text);
+        }
+        let tables = surroundings.tables.iter();
+        for table in tables.filter(|table| table.describes(&input.owner, &input.data)) {
+            let budget = &table.first.table.budget;
+            let text = format!(
+                "The input {name} is also the table {}, whose people the privacy budget {budget:?} protects. This job \
+                 bypasses that budget, so the budget no longer bounds what can be learnt about them.",
+                table.name
+            );
+            self.warn(WarningKind::BudgetBypassed, text);
+            self.budgets.push(TouchedBudget {
+                input: identifier.to_owned(),
+                table: table.name.clone(),
+                budget: budget.clone(),
+            });
+        }
+    }
+
+    fn warn(&mut self, kind: WarningKind, text: String) {
+        self.warnings.push(Warning { kind, text });
+    }
+}
+
+fn list_places(mut places: Vec<String>) -> Option<String> {
+    places.dedup();
+    let more = places.len().saturating_sub(MAX_PLACES_SHOWN);
+    places.truncate(MAX_PLACES_SHOWN);
+    places.extend((more > 0).then(|| format!("and {more} more")));
+    (!places.is_empty()).then(|| places.join(", "))
+}
