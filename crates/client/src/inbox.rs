@@ -157,6 +157,13 @@ impl InboxItem {
         self.kind == InboxKind::Review && self.summary == format!("result {}", self.id)
     }
 
+    /// Returns the job's name and version number, if the item is a job that awaits the caller's approval.
+    #[must_use]
+    pub fn job(&self) -> Option<(&str, u32)> {
+        let contract = self.contract.as_ref().filter(|_| self.kind == InboxKind::UserDocument);
+        protocol::jobs::parse_document_id(contract?, &self.id)
+    }
+
     /// Returns the `cgs` arguments that show the item, such as `proposal show 4f2a91c07d55`. IDs are shell-quoted.
     #[must_use]
     pub fn command(&self) -> String {
@@ -166,7 +173,10 @@ impl InboxItem {
             InboxKind::Membership | InboxKind::Recovery | InboxKind::Date => "service verify".into(),
             InboxKind::Invitation => format!("user invitation show {id}"),
             InboxKind::Proposal => format!("proposal show {}", id.get(..SHORT_ID_CHARS).unwrap_or(&id)),
-            InboxKind::UserDocument => format!("user-document show {id}"),
+            InboxKind::UserDocument => match self.job() {
+                Some((name, version)) => format!("job show {contract} {name} --version {version}"),
+                None => format!("user-document show {id}"),
+            },
             InboxKind::Review | InboxKind::Result => format!("result show {contract} {id}"),
             InboxKind::Resume => "member confirm-restart".into(),
             InboxKind::Certificate => "member renew".into(),
@@ -308,6 +318,9 @@ mod tests {
             "proposal show abababababab"
         );
         assert_eq!(item(InboxKind::Review, "5d;0e").command(), "result show 'a b' '5d;0e'");
+        let document = |id| item(InboxKind::UserDocument, id).command();
+        assert_eq!(document("a b.train.job-2"), "job show 'a b' train --version 2");
+        assert_eq!(document("c.train.job-2"), "user-document show c.train.job-2");
         assert_eq!(item(InboxKind::Resume, "3").command(), "member confirm-restart");
         assert_eq!(item(InboxKind::Certificate, "ab").command(), "member renew");
     }

@@ -83,6 +83,10 @@ pub struct ResultDescription {
     /// Name of the operator, if a trusted host without a TEE produced the result. The service sets this field.
     #[serde(default, rename = "trustedHost", skip_serializing_if = "Option::is_none")]
     pub trusted_host: Option<String>,
+    /// Hex-encoded SHA-256 hash of the run's manifest, if the result is the output of a job. The service sets this
+    /// field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<String>,
 }
 
 /// An entry in a result's history.

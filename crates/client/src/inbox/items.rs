@@ -283,7 +283,13 @@ impl InboxEntry {
             InboxKind::Membership => MEMBERSHIP_SUMMARY.to_owned(),
             InboxKind::Resume => RESUME_SUMMARY.to_owned(),
             InboxKind::Proposal => summarize_first_actions(&self.actions, self.action_count),
-            InboxKind::UserDocument => format!("user document {}", self.id),
+            InboxKind::UserDocument => {
+                let contract = self.contract_id.as_deref().unwrap_or_default();
+                match protocol::jobs::parse_document_id(contract, &self.id) {
+                    Some((name, version)) => format!("version {version} of the job {name}"),
+                    None => format!("user document {}", self.id),
+                }
+            }
             InboxKind::Review | InboxKind::Result => format!("result {}", self.name.as_ref().unwrap_or(&self.id)),
             InboxKind::Removal | InboxKind::OwnRemoval => {
                 let member = self.member_id.as_deref().map(|id| names.of(id)).unwrap_or_default();
