@@ -23,7 +23,7 @@ mod warnings;
 
 pub use catalogue::{Baseline, Catalogue, JobSummary};
 pub use definition::{JobDefinition, is_job};
-pub use facts::{Fact, FactKind, changed_facts};
+pub use facts::{Fact, FactKind, changed_facts, list_members};
 pub use inputs::{InputName, StoreChoice, format_of, identifiers};
 pub use parameters::{Parameter, guess_value, parse_parameters, split_assignment};
 pub use proposal::{JobOptions, NewJob, ProposedJob};

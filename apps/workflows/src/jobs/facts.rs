@@ -184,7 +184,8 @@ pub(super) fn input_name(input: &JobInput, names: &Names) -> String {
 }
 
 /// Lists members by name, such as `ada, birch and cedar`.
-pub(super) fn list_members(ids: &[impl AsRef<str>], names: &Names) -> String {
+#[must_use]
+pub fn list_members(ids: &[impl AsRef<str>], names: &Names) -> String {
     join(ids.iter().map(|id| names.of(id.as_ref()).to_owned()).collect())
 }
 

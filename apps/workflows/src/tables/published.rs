@@ -96,7 +96,10 @@ impl PublishedTable {
     }
 
     /// Reads a contract's tables, without fetching other contracts' documents or this contract's jobs.
-    pub(crate) async fn read_all(service: &Service, contract: &str, terms: &Terms) -> client::Result<Vec<Self>> {
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails.
+    pub async fn read_all(service: &Service, contract: &str, terms: &Terms) -> client::Result<Vec<Self>> {
         let prefix = format!("{contract}.");
         let mut ids: Vec<String> = service.user_documents(None).await?.into_keys().collect();
         ids.retain(|id| id.starts_with(&prefix) && protocol::jobs::parse_document_id(contract, id).is_none());
