@@ -6,6 +6,7 @@ import { checkConsent } from "./consent.mjs";
 import { recompute } from "./decisions.mjs";
 import { checkDocumentBallots } from "./document-ballots.mjs";
 import { flagEarlierRules } from "./earlier-rules.mjs";
+import { Jobs } from "./jobs.mjs";
 import { checkKeyChange, isKeyChange } from "./key-changes.mjs";
 import { readLedger } from "./ledger.mjs";
 import { Tree } from "./merkle.mjs";
@@ -27,6 +28,7 @@ export class Audit {
   #state = new State();
   #outside = new Outside();
   #charges = new Charges();
+  #jobs = new Jobs();
   #trustedHosts = new TrustedHosts();
   #evidence;
   #protection;
@@ -46,6 +48,7 @@ export class Audit {
       await this.#take(entry);
     }
     this.#report.budgets = this.#charges.budgets(this.#state);
+    this.#report.jobs = this.#jobs.summary(this.#state);
     this.#report.trustedHosts = this.#trustedHosts.summary();
     this.#report.evidence = this.#evidence?.summary();
     this.#report.protection = this.#protection.summary(this.#state, this.#report.agrees());
@@ -74,8 +77,9 @@ export class Audit {
         this.#checkUndecided(entry);
       }
     }
-    // This applies to every kind of transaction, so that a forged approval cannot hide in another step.
+    // These checks apply to every kind of transaction, so that a forged approval or run cannot hide in another step.
     this.#runCheck(checkDocumentBallots, entry);
+    this.#runCheck((...given) => this.#jobs.check(...given), entry);
     this.#last = { seqno: entry.seqno, id: idOf(entry) };
     this.#state.apply(entry.seqno, entry.tables);
     this.#tree?.append(entry.leaf());

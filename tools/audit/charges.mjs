@@ -8,6 +8,7 @@
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
+import { jobOf, ownersOf } from "./jobs.mjs";
 import { decides } from "./resumes.mjs";
 import { ACCEPTED_USER_DOCUMENTS, BUDGETS, CHARGES, CONTRACT_TERMS, FORMAT, MEMBERS_INFO, NEXT_POLICIES } from "./tables.mjs";
 import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
@@ -194,7 +195,8 @@ function faultOfRun(contract, record, { terms, formerParties }, state) {
   if (fault !== undefined) {
     return fault;
   }
-  if (analysis.askers !== undefined && record.question === undefined) {
+  const job = jobOf(document);
+  if ((analysis.askers !== undefined || job !== undefined) && record.question === undefined) {
     return `analysis ${record.analysis} was run without a question`;
   }
   const now = (id) => formerParties?.[id] ?? id;
@@ -204,7 +206,8 @@ function faultOfRun(contract, record, { terms, formerParties }, state) {
   if (unsuitable !== undefined) {
     return `an analysis in ${analysis.language} cannot charge the unit of budget ${unsuitable.name}`;
   }
-  const everybody = terms?.parties ?? membersWhoDecide(state);
+  // A job declares its inputs. Any other analysis without a budget could read any party's data.
+  const everybody = job === undefined ? (terms?.parties ?? membersWhoDecide(state)) : ownersOf(job).map(now);
   // The rules of earlier releases know no owners, and leave them as they were when a party goes on under a new id.
   const asked = (budgets.length > 0 ? budgets : [{}]).flatMap(({ owners }) => owners?.map(now) ?? everybody);
   const missing = asked.find((id) => !accepted.includes(id));

@@ -4,10 +4,12 @@
 // secret is also its own. Clean rooms had also met a policy.
 
 import { POLICIES, lineageOf, membersWhoDecide } from "./charges.mjs";
+import { jobOf } from "./jobs.mjs";
 import { decides, hasVote } from "./resumes.mjs";
 import {
   ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, DOCUMENT_STATUS, EXECUTION_STATUS, MEMBERS_INFO,
-  NEXT_POLICIES, RECOVERIES, RECOVERY_CONFIRMATIONS, RELEASES, RESULT_STEPS, RESUME_WITNESSES, USERS_CERTS, USER_IDENTITIES,
+  NEXT_POLICIES, QUESTIONS, RECOVERIES, RECOVERY_CONFIRMATIONS, RELEASES, RESULT_STEPS, RESUME_WITNESSES, USERS_CERTS,
+  USER_IDENTITIES,
 } from "./tables.mjs";
 import { policyOf } from "./software.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
@@ -23,13 +25,20 @@ export function checkConsent(entry, state, report) {
       const record = jsonOf(value ?? undefined) ?? {};
       // A clean room that announces a result has a release record, too.
       const isAdmitted = table === RESULT_STEPS || policyOf(record, textOf(contract), state).length > 0;
-      const refusal = needsConsent(record) ? faultOf(contract, record, state) : undefined;
+      const subject = table === RESULT_STEPS ? withJob(contract, record, state) : record;
+      const refusal = needsConsent(record) ? faultOf(contract, subject, state) : undefined;
       const fault = refusal ?? (isAdmitted ? undefined : "one to a clean room that no policy admitted");
       if (fault !== undefined) {
         report.difference(entry, undefined, `${what} of contract ${textOf(contract)}`, "one that its parties allowed", fault);
       }
     }
   }
+}
+
+// Every step of a run's result, except a rejection, also needs consent to the job.
+function withJob(contract, step, state) {
+  const { job, analysis } = recordOf(QUESTIONS + contract, binaryOf(step.resultId ?? ""), state);
+  return job === true && step.step !== "rejected" ? { ...step, analysis } : step;
 }
 
 // Clean rooms are also told whether they may log, and whether documents may be used, which depend on other records.
@@ -129,14 +138,15 @@ function isRegistered([id, , kind], state) {
 function awaitedSinceRecovery(contract, terms, state) {
   const recoveries = state.entries(RECOVERIES).sort(([one], [other]) => Number(one) - Number(other));
   const created = jsonOf(recoveries.at(-1)?.[1])?.createTransactionId;
-  if (created === undefined || !dependsOnEarlier(contract, terms, Number(created.split(".")[1]), state)) {
+  if (created === undefined) {
     return undefined;
   }
   const hasSigned = (id) => recordOf(RECOVERY_CONFIRMATIONS, binaryOf(id), state).createTransactionId === created;
-  return (terms.parties ?? membersWhoDecide(state)).find((id) => !hasSigned(id));
+  const awaited = (terms.parties ?? membersWhoDecide(state)).find((id) => !hasSigned(id));
+  return awaited !== undefined && dependsOnEarlier(contract, terms, Number(created.split(".")[1]), state) ? awaited : undefined;
 }
 
-// Limits count anew under the contract that replaces another one; budgets and withdrawals go on.
+// Limits and jobs end with their contract; budgets and withdrawals go on under the contract that replaces it.
 function dependsOnEarlier(contract, { budgets, limits }, recovered, state) {
   const isEarlier = (table, key) => state.written(table, key) < recovered;
   const isByMaker = (id) => {
@@ -144,7 +154,12 @@ function dependsOnEarlier(contract, { budgets, limits }, recovered, state) {
     const next = isEarlier(NEXT_POLICIES, id) ? Object.keys(recordOf(NEXT_POLICIES, id, state).claims) : [];
     return [...claims.map(([claim]) => claim), ...next].some((claim) => MAKER.test(claim));
   };
-  const isCounted = (id) => budgets?.length > 0 || (id === contract && limits?.length > 0);
+  const isEarlierJob = ([key, value]) => {
+    const document = isEarlier(ACCEPTED_USER_DOCUMENTS, key) && value.includes('"job_1"') ? jsonOf(value) : undefined;
+    return document?.contractId === textOf(contract) && jobOf(document) !== undefined;
+  };
+  const hasJob = () => state.entries(ACCEPTED_USER_DOCUMENTS).some(isEarlierJob);
+  const isCounted = (id) => budgets?.length > 0 || (id === contract && (limits?.length > 0 || hasJob()));
   const ids = lineageOf(textOf(contract), state).map(binaryOf);
   return ids.some((id) => !(state.written(ACCEPTED_CONTRACTS, id) > recovered) && (isCounted(id) || isByMaker(id)));
 }

@@ -7,7 +7,7 @@ import { checkConsent } from "./consent.mjs";
 import { State, binaryOf } from "./state.mjs";
 import {
   ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, DOCUMENT_STATUS, EXECUTION_STATUS, MEMBERS_INFO,
-  PROPOSALS, PROPOSALS_INFO, RECOVERIES, RECOVERY_CONFIRMATIONS, RELEASES, RESULT_STEPS, RESUME_WITNESSES, WAITS,
+  PROPOSALS, PROPOSALS_INFO, QUESTIONS, RECOVERIES, RECOVERY_CONFIRMATIONS, RELEASES, RESULT_STEPS, RESUME_WITNESSES, WAITS,
 } from "./tables.mjs";
 
 const POLICY = "public:ccf.gov.policies.cleanroom-";
@@ -120,4 +120,21 @@ test("contracts with something to lose wait for their parties after a recovery",
   assert.match(faultOf([[CONTRACT_TERMS, "new", limited], recovery]), /before member ada had signed/);
   const later = [signed("ada"), recovery, [ACCEPTED_CONTRACTS, "later", {}], [CONTRACT_TERMS, "later", limited]];
   assert.equal(faultOf(later, [RELEASES, "later", SECRET]), "");
+});
+
+test("a run's result needs consent to its job, except for a rejection", () => {
+  const run = [`${QUESTIONS}new`, "r", { analysis: "train", job: true }];
+  const stopped = [DOCUMENT_STATUS, "train_execution", statuses(["birch", "disabled"])];
+  const step = (name) => [RESULT_STEPS, "new", { resultId: "r", step: name, time: SECRET.time }];
+  assert.equal(faultOf([run], step("opened")), "");
+  assert.match(faultOf([run, stopped], step("opened")), /birch had stopped/);
+  assert.equal(faultOf([run, stopped], step("rejected")), "");
+});
+
+test("a contract with a job from before a recovery waits for its parties", () => {
+  const job = (contractId) => [ACCEPTED_USER_DOCUMENTS, "train", { contractId, data: { analysis: { language: "job_1", job: {} } } }];
+  const recovery = [RECOVERIES, "1", { createTransactionId: "4.11" }];
+  assert.match(faultOf([job("new"), recovery]), /before member ada had signed/);
+  assert.equal(faultOf([job("old"), recovery]), "");
+  assert.equal(faultOf([job("old"), recovery, job("new")]), "");
 });

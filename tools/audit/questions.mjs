@@ -13,7 +13,8 @@ import { ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, MEMBERS_INFO, QUESTIO
 
 // What the program names as the cause of a question that was not begun, and so not charged.
 const CAUSES = [
-  "AnalysisNotUnderstood", "BudgetNotCharged", "ConsentMissing", "DataMissing", "KeyDoesNotOpen", "TableNotAccepted",
+  "AnalysisNotUnderstood", "BudgetNotCharged", "ConsentMissing", "DataMissing", "InputReplaced", "KeyDoesNotOpen",
+  "TableNotAccepted",
 ];
 
 // The steps of a question, each with the fields of its record that it may change. The rest stays as it was asked.

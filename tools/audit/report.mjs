@@ -14,6 +14,7 @@ export class Report {
   budgets = [];
   // The number of ballots on user documents, with and without a signature.
   documentBallots = { signed: 0, unsigned: 0 };
+  jobs = [];
   trustedHosts = [];
   // What the files of `--evidence` have proven, if that was asked for.
   evidence;
@@ -93,6 +94,7 @@ export class Report {
       signedByMembers: this.signedByMembers,
       budgets: this.budgets,
       documentBallots: this.documentBallots,
+      jobs: this.jobs,
       ownerAccess: this.ownerAccess(),
       trustedHosts: this.trustedHosts,
       evidence: this.evidence,
@@ -121,6 +123,7 @@ export class Report {
       ...this.trustedHosts.map(describeTrustedHost),
       ...describeDocumentBallots(this.documentBallots),
       ...this.budgets.map(describeBudget),
+      ...this.jobs.flatMap(describeJob),
       ...this.ownerAccess().map(describeAccess),
       ...(this.evidence === undefined ? [] : describeEvidence(this.evidence)),
       ...this.recoveries.map(({ transaction, last }) => `  recovered with a new identity at ${transaction}, after ${last}`),
@@ -156,6 +159,21 @@ function quoted(text) {
 
 function describeDocumentBallots({ signed, unsigned }) {
   return signed + unsigned === 0 ? [] : [`  ballots on user documents: ${signed} signed, ${unsigned} unsigned`];
+}
+
+function describeJob({ contract, id, accepted, inputs, signedBy, runsApproved, runsStarted, runs }) {
+  const members = (ids) => ids.map((member) => quoted(String(member).slice(0, 12))).join(", ") || "nobody";
+  const describeInput = ({ owner, data }) => `    reads ${quoted(String(data))} of member ${members([owner])}`;
+  const describeRun = ({ id: run, by, state, result }) => {
+    const review = result === undefined ? "" : `, result ${quoted(result)}`;
+    return `    run ${quoted(run)}, requested by ${members([by])}: ${quoted(String(state))}${review}`;
+  };
+  return [
+    `  job ${quoted(id)} of contract ${quoted(contract)}: ${runsStarted} of ${Number(runsApproved)} runs started`,
+    `    accepted at ${accepted ?? "no valid transaction"}, signed by ${members(signedBy)}`,
+    ...Object.values(inputs).map(describeInput),
+    ...runs.map(describeRun),
+  ];
 }
 
 function describeBudget({ contract, name, unit, agreed, spent, left, charges }) {

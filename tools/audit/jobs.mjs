@@ -1,0 +1,182 @@
+// Jobs: scripts that read raw rows. Each owner of an input must sign the job and review every output, and the approval
+// allows a fixed number of runs.
+//
+// A job is an accepted user document, and a run is a question. document-ballots.mjs verifies the signatures behind a
+// document's `signedBy`, and questions.mjs and charges.mjs apply the rules that hold for every question. Grants are private,
+// so the inputs' versions cannot be checked here.
+
+import { createHash } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
+
+import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
+import { ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, FORMAT, QUESTIONS, RESULTS } from "./tables.mjs";
+
+const LANGUAGE = "job_1";
+// A run can wait this long to be started, and then as long again to be answered.
+const SECONDS_TO_WAIT = 7 * 86_400;
+
+// Returns the `job` field of a user document, or undefined if the document is not a job.
+export function jobOf(document) {
+  const analysis = document?.data?.analysis;
+  return analysis?.language === LANGUAGE ? (analysis.job ?? undefined) : undefined;
+}
+
+export function ownersOf({ inputs }) {
+  return [...new Set(Object.values(inputs).map(({ owner }) => owner))].sort();
+}
+
+export class Jobs {
+  // By document ID: the accepting transaction, and the IDs of the runs that were requested and started.
+  #jobs = new Map();
+
+  check(entry, state, report) {
+    for (const [key, value] of entry.tables.get(ACCEPTED_USER_DOCUMENTS) ?? []) {
+      const document = jsonOf(value ?? undefined);
+      // Before format level 2, a document could have this form without being a job.
+      if (jobOf(document) !== undefined && hasJobs(state)) {
+        this.#historyOf(textOf(key)).accepted ??= `${entry.view}.${entry.seqno}`;
+        const fault = faultOfApproval(document);
+        if (fault !== undefined) {
+          report.difference(entry, undefined, `job ${textOf(key)}`, "a job that its owners can approve, and have signed", fault);
+        }
+      }
+    }
+    for (const [table, writes] of entry.tables) {
+      for (const [key, value] of table.startsWith(QUESTIONS) ? writes : []) {
+        const contract = textOf(table.slice(QUESTIONS.length));
+        const run = { contract, id: textOf(key), before: jsonOf(state.get(table, key)), after: jsonOf(value ?? undefined) };
+        const fault = run.after === undefined ? undefined : this.#faultOfStep(run, entry, state);
+        if (fault !== undefined) {
+          report.difference(entry, undefined, `run ${run.id} of contract ${contract}`, "a run that its job allows", fault);
+        }
+      }
+    }
+  }
+
+  // Lists the jobs with their approvals and runs, as of the end of the ledger.
+  summary(state) {
+    return [...this.#jobs].flatMap(([id, history]) => {
+      const document = jsonOf(state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(id)));
+      return isListable(document) ? [describeJob(id, document, history, state)] : [];
+    });
+  }
+
+  #historyOf(id) {
+    if (!this.#jobs.has(id)) {
+      this.#jobs.set(id, { accepted: undefined, requested: new Set(), started: new Set() });
+    }
+    return this.#jobs.get(id);
+  }
+
+  #faultOfStep({ contract, id, before, after }, entry, state) {
+    const document = jsonOf(state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(after.analysis ?? "")));
+    const job = jobOf(document);
+    if (job === undefined) {
+      return after.job === undefined ? undefined : `it is marked as a run, but ${after.analysis} is not a job`;
+    }
+    const { requested, started } = this.#historyOf(after.analysis);
+    const startedBefore = started.size;
+    requested.add(id);
+    if (after.state === "Begun") {
+      started.add(id);
+    }
+    if (after.job !== true || !hasJobs(state)) {
+      return "it is not marked as a run, or the service did not support jobs yet";
+    }
+    const late = before === undefined ? undefined : faultOfDelay(before, after, chargeIn(entry, contract));
+    if (late !== undefined || !["Asked", "Begun"].includes(after.state)) {
+      return late;
+    }
+    if (!(startedBefore < job.runs)) {
+      return `the approval of job ${after.analysis} allows ${job.runs} runs, and ${startedBefore} had been started`;
+    }
+    return faultOfApproval(document) ?? faultOfTerms(job, jsonOf(state.get(CONTRACT_TERMS, binaryOf(contract))) ?? {});
+  }
+}
+
+function hasJobs(state) {
+  return (jsonOf(state.get(FORMAT, ONLY)) ?? 1) >= 2;
+}
+
+function chargeIn(entry, contract) {
+  return jsonOf(entry.tables.get(CHARGES)?.get(binaryOf(contract)) ?? undefined);
+}
+
+// The job's own content: each owner has signed it, and the result terms that they signed require each owner's review.
+function faultOfApproval(document) {
+  const job = jobOf(document);
+  const owners = ownersOf(job);
+  if (owners.length === 0) {
+    return "the job has no inputs, so no owner approved it";
+  }
+  const unsigned = owners.find((owner) => !document.signedBy?.includes(owner));
+  if (unsigned !== undefined) {
+    return `member ${unsigned} owns an input, but has not signed the job`;
+  }
+  const { reviewers, needs } = job.results;
+  const excluded = owners.find((owner) => !reviewers.includes(owner));
+  if (excluded !== undefined) {
+    return `member ${excluded} owns an input, but does not review the results`;
+  }
+  return needs >= reviewers.length ? undefined : `a result needs only ${needs} of ${reviewers.length} approvals`;
+}
+
+// The contract's result terms are the ones that the owners signed. A party's new member ID takes its former ID's place.
+function faultOfTerms(job, { terms, formerParties }) {
+  const current = (id) => formerParties?.[id] ?? id;
+  const normalised = ({ reviewers = [], needs = reviewers.length, recipients = [], firstReviewers }) => ({
+    reviewers: new Set(reviewers.map(current)),
+    firstReviewers: new Set((firstReviewers ?? []).map(current)),
+    recipients: new Set(recipients.map(({ id, idType }) => `${idType} ${idType === "member" ? current(id) : id}`)),
+    needs,
+  });
+  const signed = normalised(job.results);
+  const inForce = normalised(terms?.results ?? {});
+  const different = Object.keys(signed).find((name) => !isDeepStrictEqual(signed[name], inForce[name]));
+  return different && `the contract's result terms differ in ${different} from the terms that the owners signed`;
+}
+
+function faultOfDelay(before, after, charge) {
+  if (before.state === "Asked") {
+    const now = after.state === "Begun" ? { time: after.begun, uptime: charge?.uptime } : after.room;
+    return isInTime(before, now) ? undefined : "it had expired, because it had waited for seven days";
+  }
+  const isLate = before.state === "Begun" && !isInTime({ time: before.begun }, after.room);
+  return isLate ? "it had expired, because it was started seven days earlier" : undefined;
+}
+
+// Within one boot of a machine, its uptime counts instead of the date, which the host can set. An uptime is `BOOT SECONDS`.
+function isInTime(earlier, later) {
+  const [earlierBoot, earlierSeconds] = earlier.uptime?.split(" ") ?? [];
+  const [laterBoot, laterSeconds] = later?.uptime?.split(" ") ?? [];
+  const isSameBoot = earlierBoot !== undefined && earlierBoot === laterBoot;
+  const byDate = (Date.parse(later?.time) - Date.parse(earlier.time)) / 1000;
+  return Math.abs(isSameBoot ? Number(laterSeconds) - Number(earlierSeconds) : byDate) < SECONDS_TO_WAIT;
+}
+
+// A malformed job has been reported as a difference, and must not prevent the report.
+function isListable(document) {
+  const inputs = jobOf(document)?.inputs;
+  const hasInputs = Boolean(inputs) && Object.values(inputs).every((input) => typeof input?.owner === "string");
+  return hasInputs && typeof document.contractId === "string" && Array.isArray(document.signedBy ?? []);
+}
+
+function describeJob(id, document, { accepted, requested, started }, state) {
+  const job = jobOf(document);
+  const recordOf = (prefix, run) => jsonOf(state.get(prefix + binaryOf(document.contractId), binaryOf(run)));
+  const runs = [...requested].map((run) => {
+    const { by, parameters, state: progress } = recordOf(QUESTIONS, run) ?? {};
+    return { id: run, by, parameters, state: progress, result: recordOf(RESULTS, run)?.state };
+  });
+  return {
+    contract: document.contractId,
+    id,
+    digest: createHash("sha256").update(JSON.stringify(document.data)).digest("hex"),
+    accepted,
+    inputs: job.inputs,
+    signedBy: document.signedBy ?? [],
+    runsApproved: job.runs,
+    runsStarted: started.size,
+    runs,
+  };
+}
