@@ -15,6 +15,8 @@ from .budgets import Analysis, Budget, Charge, Spending
 from .clean_room import CleanRoom, Consent, Result, Secret
 from .errors import CgsError, ConsentMissing, DataIncomplete, NotFound, Refused, Unavailable
 from .installation import warn_of_others
+from .job_runs import JobOutput, JobRun, JobStatement, ScriptOutput
+from .jobs import Job, JobFact, JobLimits, JobSummary, JobVersion
 from .member import Contract, Document, Event, Member, Proposal
 from .member_results import CleanRoomResult
 from .questions import AskedQuestion, Question
@@ -37,12 +39,21 @@ __all__ = [
     "DataIncomplete",
     "Document",
     "Event",
+    "Job",
+    "JobFact",
+    "JobLimits",
+    "JobOutput",
+    "JobRun",
+    "JobStatement",
+    "JobSummary",
+    "JobVersion",
     "Member",
     "NotFound",
     "Proposal",
     "Question",
     "Refused",
     "Result",
+    "ScriptOutput",
     "Secret",
     "Spending",
     "Unavailable",

@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Callable, TypeVar
 
 from .clean_room import WAIT, CleanRoom, Consent, FilePath, Result, Secret
+from .job_runs import RunWatch
 from .member import POLL_INTERVAL, Contract, Document, Event, Member, Proposal
 from .member import WAIT as MEMBER_WAIT
 from .member_results import CleanRoomResult
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
     from .amounts import Amount
     from .budgets import Analysis, Budget, Charge, Parameter, Spending
+    from .job_runs import JobOutput, JobRun, JobStatement, Milestone, ScriptOutput
+    from .jobs import Job, JobLimits, JobSummary, ParameterRange
 
 T = TypeVar("T")
 Self = TypeVar("Self", bound="AsyncCleanRoom")
@@ -436,3 +439,87 @@ class AsyncMember:
     async def reject(self, result: CleanRoomResult, reason: str) -> CleanRoomResult:
         """See `Member.reject`."""
         return await self._threads.run(self._member.reject, result, reason)
+
+    async def try_job(
+        self, script: FilePath, inputs: Mapping[str, FilePath], parameters: Mapping[str, Parameter] | None = None
+    ) -> ScriptOutput:
+        """See `Member.try_job`. Cancelling the task does not stop the script."""
+        return await self._threads.run(self._member.try_job, script, inputs, parameters)
+
+    async def propose_job(
+        self,
+        contract: str,
+        script: FilePath,
+        inputs: Sequence[str] = (),
+        *,
+        code_inputs: Sequence[str] = (),
+        later_versions: Sequence[str] = (),
+        parameters: Mapping[str, ParameterRange] | None = None,
+        runs: int | None = None,
+        name: str | None = None,
+        title: str | None = None,
+        limits: JobLimits | None = None,
+        store: str | None = None,
+    ) -> Job:
+        """See `Member.propose_job`."""
+        reads = {"code_inputs": code_inputs, "later_versions": later_versions, "parameters": parameters}
+        options = {"runs": runs, "name": name, "title": title, "limits": limits, "store": store}
+        return await self._threads.run(self._member.propose_job, contract, script, inputs, **reads, **options)
+
+    async def jobs(self, contract: str) -> list[JobSummary]:
+        """See `Member.jobs`."""
+        return await self._threads.run(self._member.jobs, contract)
+
+    async def job(self, contract: str, name: str, *, version: int | None = None) -> Job:
+        """See `Member.job`."""
+        return await self._threads.run(self._member.job, contract, name, version=version)
+
+    async def approve_job(self, job: Job) -> Job:
+        """See `Member.approve_job`."""
+        return await self._threads.run(self._member.approve_job, job)
+
+    async def reject_job(self, job: Job) -> Job:
+        """See `Member.reject_job`."""
+        return await self._threads.run(self._member.reject_job, job)
+
+    async def run_job(
+        self,
+        contract: str,
+        name: str,
+        parameters: Mapping[str, Parameter] | None = None,
+        *,
+        version: int | None = None,
+        id: str | None = None,
+    ) -> JobRun:
+        """See `Member.run_job`."""
+        return await self._threads.run(self._member.run_job, contract, name, parameters, version=version, id=id)
+
+    async def job_runs(self, contract: str, name: str | None = None) -> list[JobRun]:
+        """See `Member.job_runs`."""
+        return await self._threads.run(self._member.job_runs, contract, name)
+
+    async def job_run(self, contract: str, id: str) -> JobRun:
+        """See `Member.job_run`."""
+        return await self._threads.run(self._member.job_run, contract, id)
+
+    async def wait_for_run(
+        self,
+        run: JobRun,
+        *,
+        until: Milestone = "review",
+        timeout: float | None = None,
+        progress: Callable[[JobRun], object] | None = None,
+    ) -> JobRun:
+        """See `Member.wait_for_run`. `progress` is an ordinary function, which is called in the event loop."""
+        watch = RunWatch(until, timeout, progress)
+        while (pause := watch.next_pause(run := await self.job_run(run.contract, run.id))) is not None:
+            await asyncio.sleep(pause)
+        return run
+
+    async def job_output(self, run: JobRun, archive: Content | FilePath | None = None) -> JobOutput:
+        """See `Member.job_output`."""
+        return await self._threads.run(self._member.job_output, run, archive)
+
+    async def job_statement(self, run: JobRun, output: str, archive: Content | FilePath | None = None) -> JobStatement:
+        """See `Member.job_statement`."""
+        return await self._threads.run(self._member.job_statement, run, output, archive)

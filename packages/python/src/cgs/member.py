@@ -13,16 +13,30 @@ from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 from .amounts import warn_about_integers
 from .budgets import Budget, Spending, budget_of, spending_of
 from .errors import Refused
+from .job_runs import (
+    JobOutput,
+    JobRun,
+    JobStatement,
+    RunWatch,
+    archive_fields,
+    parse_output,
+    parse_run,
+    parse_statement,
+)
+from .job_trial import try_script
+from .jobs import Job, JobLimits, limits_json, names_of_inputs, parse_job, parse_summary, range_json, script_fields
 from .member_results import CleanRoomResult, decrypt, encrypted_file, result_of, save
 from .once import Unanswered
 from .questions import AskedQuestion, asked_question_of
 from .transport import Endpoint, encoded, get, path
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from .budgets import Parameter
     from .clean_room import FilePath
+    from .job_runs import Milestone, ScriptOutput
+    from .jobs import JobSummary, ParameterRange
     from .results import Content
 
 DEFAULT_URL = "http://127.0.0.1:8290"
@@ -385,6 +399,139 @@ class Member:
         # The agent signs a decision once.
         decided = self._agent.ask("POST", target, {"commitment": result.commitment, **about})
         return result_of(result.contract, decided.value)
+
+    # Jobs, which are scripts that the owners of their inputs approve.
+
+    def try_job(
+        self, script: FilePath, inputs: Mapping[str, FilePath], parameters: Mapping[str, Parameter] | None = None
+    ) -> ScriptOutput:
+        """Runs a script on sample files on this machine, such as `{"ada/patients": "sample.csv"}`.
+
+        This runs `cgs job try`, and needs neither an agent nor a service. A script that fails raises no error, so check
+        the output's `succeeded`.
+        """
+        return try_script(script, inputs, parameters or {})
+
+    def propose_job(
+        self,
+        contract: str,
+        script: FilePath,
+        inputs: Sequence[str] = (),
+        *,
+        code_inputs: Sequence[str] = (),
+        later_versions: Sequence[str] = (),
+        parameters: Mapping[str, ParameterRange] | None = None,
+        runs: int | None = None,
+        name: str | None = None,
+        title: str | None = None,
+        limits: JobLimits | None = None,
+        store: str | None = None,
+    ) -> Job:
+        """Proposes a `.py` or `.sql` file as the next version of a job, with the options of `cgs job propose`.
+
+        Each input has the form `OWNER/NAME`. Proposing does not approve the job. If the newest version is identical and
+        has runs left, that version is returned instead.
+        """
+        body = {
+            **script_fields(script),
+            "inputs": names_of_inputs(inputs),
+            "codeInputs": names_of_inputs(code_inputs),
+            "laterVersions": names_of_inputs(later_versions),
+            "parameters": {key: range_json(key, allowed) for key, allowed in (parameters or {}).items()},
+            "runs": runs,
+            "name": name,
+            "title": title,
+            "limits": limits_json(limits or JobLimits()),
+            "store": store,
+        }
+        return parse_job(self._agent.ask("POST", path("contracts", contract, "jobs"), body).value)
+
+    def jobs(self, contract: str) -> list[JobSummary]:
+        """Lists a contract's jobs by name, without their scripts."""
+        return [parse_summary(job) for job in self._agent.ask("GET", path("contracts", contract, "jobs")).list("value")]
+
+    def job(self, contract: str, name: str, *, version: int | None = None) -> Job:
+        """Fetches a version of a job, by default the newest. Print it to see what an approval would allow."""
+        target = path("contracts", contract, "jobs", name, version=None if version is None else str(version))
+        return parse_job(self._agent.ask("GET", target).value)
+
+    def approve_job(self, job: Job) -> Job:
+        """Signs an approval of exactly the version that you fetched. You must own one of its inputs."""
+        return self._decide_job(job, "approve")
+
+    def reject_job(self, job: Job) -> Job:
+        """Rejects the version that you fetched. One owner's rejection ends the proposal."""
+        return self._decide_job(job, "reject")
+
+    def _decide_job(self, job: Job, verdict: str) -> Job:
+        target = path("contracts", job.contract, "jobs", job.name, verdict)
+        body = {"version": job.version, "digest": job.digest}
+        return parse_job(
+            self._agent.ask("POST", target, body, repeat=verdict == "approve", look="`cgs job show`").value
+        )
+
+    def run_job(
+        self,
+        contract: str,
+        name: str,
+        parameters: Mapping[str, Parameter] | None = None,
+        *,
+        version: int | None = None,
+        id: str | None = None,
+    ) -> JobRun:
+        """Starts a run of an approved version, by default the newest. To wait for the run, use `wait_for_run`.
+
+        A retry uses up no second run under the same conditions as for `ask`.
+        """
+        body = {"job": name, "version": version, "parameters": dict(parameters or {})}
+        if id is not None:
+            return self._start_run(contract, id, body)
+        with self._unanswered.id_for(f"{contract!r} {encoded(body)!r}") as generated:
+            return self._start_run(contract, generated, body)
+
+    def _start_run(self, contract: str, id: str, body: dict[str, Any]) -> JobRun:
+        return parse_run(self._agent.ask("PUT", path("contracts", contract, "runs", id), body).value)
+
+    def job_runs(self, contract: str, name: str | None = None) -> list[JobRun]:
+        """Lists the runs of one job or of all the contract's jobs, newest first."""
+        found = self._agent.ask("GET", path("contracts", contract, "runs", job=name)).list("value")
+        return [parse_run(run) for run in found]
+
+    def job_run(self, contract: str, id: str) -> JobRun:
+        """Fetches the current state of a run."""
+        return parse_run(self._agent.ask("GET", path("contracts", contract, "runs", id)).value)
+
+    def wait_for_run(
+        self,
+        run: JobRun,
+        *,
+        until: Milestone = "review",
+        timeout: float | None = None,
+        progress: Callable[[JobRun], object] | None = None,
+    ) -> JobRun:
+        """Waits until a run's output is ready for review, or with `until="release"` until the review has ended.
+
+        The wait also ends if the run expires or cannot start, so check the returned `stage`. Each change is passed to
+        `progress` and logged at the level INFO. After `timeout` seconds, `Unavailable` is raised and the run continues.
+        """
+        watch = RunWatch(until, timeout, progress)
+        while (pause := watch.next_pause(run := self.job_run(run.contract, run.id))) is not None:
+            time.sleep(pause)
+        return run
+
+    def job_output(self, run: JobRun, archive: Content | FilePath | None = None) -> JobOutput:
+        """Decrypts and verifies a run's files and log, under the same access rules as `open_result`.
+
+        If the job's store is the host or an owner, pass the encrypted `archive` as a path or as bytes. A reviewer then
+        decides with `approve(output.result)` or `reject(output.result, reason)`.
+        """
+        target = path("contracts", run.contract, "runs", run.id, "output")
+        return parse_output(run.contract, self._agent.ask("POST", target, archive_fields(archive)).value)
+
+    def job_statement(self, run: JobRun, output: str, archive: Content | FilePath | None = None) -> JobStatement:
+        """Exports the statement about one output file of a released run. `archive` is as for `job_output`."""
+        target = path("contracts", run.contract, "runs", run.id, "statement")
+        return parse_statement(self._agent.ask("POST", target, {"output": output, **archive_fields(archive)}).value)
 
 
 def proposal_of(found: Any, actions: list[dict[str, Any]] | None = None) -> Proposal:

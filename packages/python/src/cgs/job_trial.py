@@ -1,0 +1,55 @@
+"""Tries a job's script on local sample files, by running `cgs job try`."""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from .errors import Refused
+from .job_runs import ScriptOutput, record_fields
+from .transport import encoded, get
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from .budgets import Parameter
+    from .clean_room import FilePath
+
+log = logging.getLogger("cgs")
+
+
+def try_script(script: FilePath, inputs: Mapping[str, FilePath], parameters: Mapping[str, Parameter]) -> ScriptOutput:
+    """Runs the script and returns its output, also if the script fails."""
+    program = shutil.which("cgs")
+    if program is None:
+        raise FileNotFoundError("trying a job needs the program cgs, which is not on the PATH")
+    options = [f"--input={name}={os.fspath(file)}" for name, file in inputs.items()]
+    options += [f"--set={name}={value}" for name, value in json.loads(encoded(dict(parameters))).items()]
+    with tempfile.TemporaryDirectory(prefix="cgs-job-") as temporary:
+        directory = Path(temporary, "output")
+        command = [program, "job", "try", *options, f"--to={directory}", "--output=json", "--", os.fspath(script)]
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603
+        if not (directory / "run.json").exists():
+            message = done.stderr.decode(errors="replace").strip()
+            raise Refused("JobNotTried", message or f"`cgs job try` exited with status {done.returncode}")
+        if not get(json.loads(done.stdout), "sandboxed", bool):
+            log.warning("the script ran without the sandbox, which this machine does not support")
+        return read_output(directory)
+
+
+def read_output(directory: Path) -> ScriptOutput:
+    """Reads the files that `cgs job try` has unpacked."""
+    record = json.loads((directory / "run.json").read_bytes())
+    names = [get(file, "name", str) for file in get(record, "files", list)]
+    return ScriptOutput(
+        **record_fields(record),
+        files={name: (directory / "outputs" / name).read_bytes() for name in names},
+        stdout=(directory / "stdout.txt").read_bytes(),
+        stderr=(directory / "stderr.txt").read_bytes(),
+    )
