@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Callable, TypeVar
 
 from .clean_room import WAIT, CleanRoom, Consent, FilePath, Result, Secret
 from .job_runs import RunWatch
+from .data import Data
 from .member import POLL_INTERVAL, Contract, Document, Event, Member, Proposal
 from .member import WAIT as MEMBER_WAIT
 from .member_results import CleanRoomResult
@@ -94,9 +95,13 @@ class AsyncCleanRoom:
         """See `CleanRoom.store_secret`."""
         return await self._threads.run(self._room.store_secret, name, value)
 
-    async def open(self, name: str, *, file: str | None = None) -> AsyncData:
+    async def open(self, name: str, *, file: str | None = None, version: str | None = None) -> AsyncData:
         """See `CleanRoom.open`. Example: `async with await room.open("ada/patients") as data: ...`."""
-        return AsyncData(await self._threads.run(self._room.open, name, file=file), self._threads)
+        return AsyncData(await self._threads.run(self._room.open, name, file=file, version=version), self._threads)
+
+    async def store_output(self, data: str, location: str, file: FilePath, *, name: str) -> str:
+        """See `CleanRoom.store_output`."""
+        return await self._threads.run(self._room.store_output, data, location, file, name=name)
 
     async def read(self, name: str, *, file: str | None = None) -> bytes:
         """See `CleanRoom.read`."""
@@ -251,6 +256,11 @@ class AsyncData:
     def __init__(self, data: BinaryIO, threads: Threads) -> None:
         self._data = data
         self._threads = threads
+
+    @property
+    def granted_version(self) -> str | None:
+        """See `Data.granted_version`."""
+        return self._data.granted_version if isinstance(self._data, Data) else None
 
     async def read(self, size: int = -1) -> bytes:
         """Reads up to `size` bytes, or all remaining bytes by default. Returns `b""` at the end of the data."""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar, Union
 
 from .amounts import Amount, warn_about_integers, written
 from .budgets import Analysis, Budget, Charge, Parameter, analysis_of, budget_of, charge_of
-from .data import Data, address, opened
+from .data import Data, address, opened, require_version
 from .errors import Refused, Unavailable
 from .once import Unanswered
 from .questions import Question, questions
@@ -120,7 +120,7 @@ class CleanRoom:
         """Stores a secret for the contract's clean rooms and returns its ID."""
         return self._sidecar.ask("PUT", path("secrets", name), {"value": value}).text("secretId")
 
-    def open(self, name: str, *, file: str | None = None) -> Data:
+    def open(self, name: str, *, file: str | None = None, version: str | None = None) -> Data:
         """Opens a dataset that a member has encrypted and granted to the contract.
 
         `name` is either `OWNER/NAME` or the ID of the data key. If several files in the sidecar's data directory match
@@ -132,6 +132,11 @@ class CleanRoom:
         when you are done, or use a `with` block. While the file is open, the sidecar keeps the data key for ten minutes
         after the last read. If you read again after the key has been discarded, the read counts as a new key release.
 
+        A grant usually covers later files too. To read only the exact file that the owner granted last, set `version`
+        to that file's root digest or to `"granted"`. The error code is `DataVersionNotGranted` if the grant has another
+        version or none, `DataExchanged` if the host supplies another file, and `DataVersionUnsupported` if the sidecar
+        is too old to check versions.
+
         Interrupted transfers resume automatically. Reading raises `DataIncomplete` if the data ends prematurely, or
         `Refused` with the code `DataDamaged` if the file is corrupt.
 
@@ -139,7 +144,24 @@ class CleanRoom:
         `NotFound` with the code `DataNotFound`, or `Unavailable` with the code `OwnerServiceUnavailable`. The error's
         `step` identifies what failed, and its message says how the owner can fix it.
         """
-        return opened(self._sidecar, address(name, file, secrets.token_hex(16)))
+        data = opened(self._sidecar, address(name, file, secrets.token_hex(16), version))
+        if version is not None:
+            require_version(data, version)
+        return data
+
+    def store_output(self, data: str, location: str, file: FilePath, *, name: str) -> str:
+        """Uploads an encrypted file to a data owner's folder for job outputs, and returns the new object's name.
+
+        `data` identifies the owner's grant, in the same way as `name` does for `open`. `location` is the folder's
+        address that the parties approved. The object's name is `name` followed by a random suffix of fixed length, so
+        no existing object is replaced. The file is uploaded as it is, so you must encrypt it first.
+
+        The error code is `OutputsNotAllowed` unless the owner granted the data with `--job-outputs`, and
+        `OutputStoreChanged` if the grant now has another folder. Failures of the storage are reported as for `open`.
+        """
+        target = path("outputs", *data.split("/", 1), location=location, name=name)
+        with Path(file).open("rb") as content:
+            return self._sidecar.upload(target, content).text("file")
 
     def _reopen(self, name: str, opening: str) -> Data:
         """Opens data as one of several files that share an opening."""

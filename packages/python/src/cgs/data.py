@@ -10,7 +10,7 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from .errors import DataIncomplete, Unavailable
+from .errors import DataIncomplete, Refused, Unavailable
 from .transport import FIRST_PAUSE, LONGEST_PAUSE, PIECE, Body, cancelled, path
 
 if TYPE_CHECKING:
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from .transport import Endpoint
 
 RANGE = re.compile(r"bytes (\d+)-\d+/(\d+)")
+VERSION_HEADER = "x-cgs-data-version"
+GRANTED = "granted"
 
 
 class Data(io.BufferedReader):
@@ -40,6 +42,14 @@ class Data(io.BufferedReader):
         """A string that changes whenever the data is replaced, or `None` if the sidecar does not provide one."""
         return self.raw.tag.strip('"') if self.raw.tag else None
 
+    @property
+    def granted_version(self) -> str | None:
+        """The root digest of the granted file against which the sidecar verifies the data, in hex.
+
+        It is `None` unless the dataset was opened with `version`, or its grant allows only one file.
+        """
+        return self.raw.granted_version
+
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
         """Moves the read position and returns the new position."""
         if not self.seekable():
@@ -49,14 +59,22 @@ class Data(io.BufferedReader):
         return super().seek(offset, whence)
 
 
-def address(name: str, file: str | None, opening: str) -> str:
+def address(name: str, file: str | None, opening: str, version: str | None = None) -> str:
     """Returns the path of data: requests with the same opening read the same file, with one release of its key."""
-    return path("data", *name.split("/", 1), file=file, open=opening)
+    return path("data", *name.split("/", 1), file=file, open=opening, version=version)
 
 
 def opened(sidecar: Endpoint, target: str, *, is_shared: bool = False) -> Data:
     """Opens data. If several files share the opening that the target names, none of them ends it."""
     return Data(Pieces(sidecar, target, sidecar.fetch(target), is_shared), PIECE)
+
+
+def require_version(data: Data, version: str) -> None:
+    """Closes the data and fails unless the sidecar confirms the version. Older sidecars ignore the request."""
+    if data.granted_version is None or version.lower() not in {GRANTED, data.granted_version}:
+        data.close()
+        message = "The sidecar did not confirm the requested version of the data. Upgrade the sidecar"
+        raise Refused("DataVersionUnsupported", message)
 
 
 class Pieces(io.RawIOBase):
@@ -80,6 +98,7 @@ class Pieces(io.RawIOBase):
         self.length = self._body.left if has_parts else None
         """Length of the data, if the sidecar answers with parts of them."""
         self.tag = first.getheader("etag")
+        self.granted_version = first.getheader(VERSION_HEADER)
         self._stuck = Interruption(0)
 
     def readable(self) -> bool:
@@ -166,7 +185,7 @@ class Pieces(io.RawIOBase):
     def _has_part(self, response: http.client.HTTPResponse) -> bool:
         """Returns whether an answer has the bytes at the position, of the same data."""
         found = RANGE.fullmatch(response.getheader("content-range") or "")
-        is_same = response.getheader("etag") == self.tag
+        is_same = response.getheader("etag") == self.tag and response.getheader(VERSION_HEADER) == self.granted_version
         return is_same and found is not None and (int(found[1]), int(found[2])) == (self._position, self.length)
 
     def _interrupted(self, why: DataIncomplete) -> None:

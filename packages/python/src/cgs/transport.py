@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Callable, TypeVar
+from typing import TYPE_CHECKING, Any, BinaryIO, Callable, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
 from .errors import CgsError, DataIncomplete, Refused, Unavailable, refusal
@@ -181,6 +181,11 @@ class Endpoint:
         request = Request("GET", target, None, headers or {})
         return self._send(request, lambda response: response, Clock(self.wait, self._limit))
 
+    def upload(self, target: str, file: BinaryIO) -> Answer:
+        """Posts a file without reading it into memory. The request must be safe to repeat."""
+        headers = {"content-type": "application/octet-stream", "content-length": str(file.seek(0, io.SEEK_END))}
+        return self._send(Request("POST", target, None, headers, file=file), self._whole, Clock(self.wait, self._limit))
+
     def tell(self, method: str, target: str) -> None:
         """Sends a request once whose answer does not matter."""
         with suppress(CgsError), self._once(Request(method, target), Attempt(), Clock(0, FORGET_TIMEOUT)):
@@ -225,16 +230,18 @@ class Endpoint:
 
     def _once(self, request: Request, attempt: Attempt, clock: Clock) -> http.client.HTTPResponse:
         kind = http.client.HTTPSConnection if self._is_secure else http.client.HTTPConnection
-        connection = kind(*self._server, timeout=clock.left(CONNECT_TIMEOUT))
+        connection = kind(*self._server, timeout=clock.left(CONNECT_TIMEOUT), blocksize=PIECE)
         headers = {"accept": "*/*", "connection": "close", **self._headers, **request.headers}
         if request.content is not None:
             headers["content-type"] = "application/json"
+        if request.file is not None:
+            request.file.seek(0)
         try:
             connection.connect()
             incoming = connection.sock
             incoming.settimeout(clock.left(ANSWER_TIMEOUT))
             attempt.is_sent = True
-            connection.request(request.method, request.target, request.content, headers)
+            connection.request(request.method, request.target, request.file or request.content, headers)
             response = connection.getresponse()
             incoming.settimeout(min(ANSWER_TIMEOUT, self._limit or ANSWER_TIMEOUT))
         except (OSError, http.client.HTTPException) as why:
@@ -302,6 +309,8 @@ class Request:
     repeat: bool = True
     has_id: bool = False
     look: str = ""
+    file: BinaryIO | None = field(default=None, repr=False)
+    """The body, if it is too large for `content`."""
 
 
 @dataclass

@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Any
 
 from ..member import Member
 from .agent import AGENT_ROUTES, Agent
-from .contract import Content, Contract
+from .contract import Content, Contract, content_of
 from .documents import DOCUMENT_ROUTES, Documents
 from .proposals import PROPOSAL_ROUTES, Proposals
 from .questions import QUESTION_ROUTES, Questions
 from .server import Server, bound
-from .sidecar import SIDECAR_ROUTES, Sidecar
+from .sidecar import SIDECAR_ROUTES, Sidecar, version_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -127,6 +127,12 @@ class FakeCleanRoom:
     def member(self, party: str) -> Member:
         """Returns a client that acts as one of the parties. Use it to withdraw consent, vote and review results."""
         return Member(self.url, token=party)
+
+    def data_version(self, name: str) -> str:
+        """Returns the version of the dataset `OWNER/NAME`, as `CleanRoom.open` accepts it."""
+        owner, _, data = name.partition("/")
+        _, content = self._contract.data[f"{self._contract.parties[owner]}_{data}"]
+        return version_of(content_of(content))
 
     @property
     def releases(self) -> list[str]:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from ..amounts import shown as shown_amount
 from ..amounts import written
+from ..data import GRANTED, VERSION_HEADER
 from .analyses import Run
 from .contract import Contract, Recorded, content_of
 from .server import Answer, RefusalError, Request, invalid
@@ -60,12 +61,27 @@ class Sidecar:
         opening = request.query.get("open")
         if opening is not None and not re.fullmatch(r"[A-Za-z0-9_-]{1,64}", opening):
             raise invalid("The open parameter must consist of 1 to 64 letters, digits, hyphens or underscores.")
-        content = self._open.get(f"{request.path} {opening}")
+        version = request.query.get("version")
+        if version is not None and not re.fullmatch(r"granted|[0-9A-Fa-f]{64}", version):
+            raise invalid("The version parameter must be `granted` or 64 hexadecimal digits.")
+        content = self._open.get(opening_of(request))
         if content is None:
             content = self._released(request)
-            if opening is not None:
-                self._open[f"{request.path} {opening}"] = content
-        return part_of(content, request.headers.get("range"))
+        answer = part_of(content, request.headers.get("range"))
+        if version is not None:
+            answer.headers[VERSION_HEADER] = granted_version(content, version)
+        if opening is not None:
+            self._open[opening_of(request)] = content
+        return answer
+
+    def output(self, request: Request) -> Answer:
+        """Refuses to store a job's output, since no grant names an owner's storage."""
+        self.contract.require_consent()
+        message = (
+            f"The grant '{self._id(request)}' does not allow job outputs in its owner's storage. To allow them, the "
+            "owner must repeat `cgs data grant` with --job-outputs."
+        )
+        raise RefusalError(403, "OutputsNotAllowed", message)
 
     def _released(self, request: Request) -> bytes:
         name = request.parameters.get("name") or request.parameters["id"].partition("_")[2]
@@ -90,7 +106,7 @@ class Sidecar:
 
     def close(self, request: Request) -> Answer:
         """Forgets open data."""
-        self._open.pop(f"{request.path} {request.query.get('open')}", None)
+        self._open.pop(opening_of(request), None)
         return Answer({})
 
     def document(self, request: Request) -> Answer:
@@ -256,6 +272,28 @@ def amount_of(name: str, amount: Any) -> Decimal:
     return found
 
 
+def opening_of(request: Request) -> str:
+    """Returns the key under which the data of a request stays open."""
+    return f"{request.path} {request.query.get('open')} {request.query.get('version')}"
+
+
+def version_of(content: bytes) -> str:
+    """Returns a dataset's version. The fake encrypts nothing, so the version is the digest of the content."""
+    return hashlib.sha256(content).hexdigest()
+
+
+def granted_version(content: bytes, requested: str) -> str:
+    """Returns a dataset's version, which must be the requested version."""
+    granted = version_of(content)
+    if requested.lower() in {GRANTED, granted}:
+        return granted
+    message = (
+        f"Version {requested.lower()} was requested, but the owner now grants version {granted}. Request that version, "
+        "or ask the owner to grant the previous file again."
+    )
+    raise RefusalError(400, "DataVersionNotGranted", message)
+
+
 def part_of(content: bytes, wanted: str | None) -> Answer:
     """Answers with content, or with the range of a request."""
     version = hashlib.sha256(content).hexdigest()[:32]
@@ -280,6 +318,8 @@ SIDECAR_ROUTES: list[Route] = [
     ("GET", "data/{owner}/{name}", Sidecar.data),
     ("DELETE", "data/{id}", Sidecar.close),
     ("DELETE", "data/{owner}/{name}", Sidecar.close),
+    ("POST", "outputs/{id}", Sidecar.output),
+    ("POST", "outputs/{owner}/{name}", Sidecar.output),
     ("POST", "memberdocuments/{id}", Sidecar.document),
     ("POST", "userdocuments/{id}", Sidecar.user_document),
     ("POST", "userdocuments/{id}/consentcheck/{option}", Sidecar.document_consent),
