@@ -31,9 +31,10 @@ FAILURES = (
     "TableNotAccepted",
     "AnalysisNotUnderstood",
     "BudgetNotCharged",
+    "InputReplaced",
 )
 OPEN = ("Asked", "Begun")
-OPT_IN = ("people_2",)
+OPT_IN = ("people_2", "job_1")
 """The languages whose questions go only to clean rooms that ask for them."""
 
 

@@ -1,0 +1,98 @@
+"""`python3 -m cgs_jobs` is the job runner, and `python3 -m cgs_jobs try` runs one script on local files."""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import os
+import resource
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from . import __version__, local_run
+from .sandbox import SandboxError
+from .self_test import open_sandbox
+from .workspace import Workspace, is_in_memory
+
+log = logging.getLogger("cgs_jobs")
+
+DESCRIPTION = """Run the scripts that the data owners have approved.
+
+Start the job runner in a clean room, alongside `cgs sidecar`. It connects to the sidecar on the port given by
+GOVERNANCE_PORT (default: 8300), and keeps a run's unencrypted files in `jobs-room` under the working directory. It
+refuses to start unless its sandbox passes a self-test. On SIGTERM, it finishes the current run and exits.
+
+To run a script on local files, see `python3 -m cgs_jobs try --help`."""
+
+
+class EscapingFormatter(logging.Formatter):
+    """Escapes control characters, because messages can quote text that members wrote."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Returns one printable line."""
+        line = super().format(record)
+        return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in line)
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Runs the command line, and returns the exit code."""
+    if arguments and arguments[0] == "try":
+        return local_run.main(arguments[1:])
+    parser = argparse.ArgumentParser(
+        prog="python3 -m cgs_jobs", description=DESCRIPTION, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--version", action="version", version=__version__)
+    parser.add_argument(
+        "--output-dir", type=Path, metavar="DIR", help="directory for the encrypted outputs of jobs with the host store"
+    )
+    output_dir: Path | None = parser.parse_args(arguments).output_dir
+    if output_dir is not None and not (output_dir.is_dir() and os.access(output_dir, os.W_OK | os.X_OK)):
+        parser.error(f"--output-dir: {output_dir} is not a writable directory")
+    handler = logging.StreamHandler()
+    handler.setFormatter(EscapingFormatter("%(asctime)s %(levelname)s %(message)s"))
+    logging.basicConfig(level=logging.INFO, handlers=[handler])
+    try:
+        return serve(output_dir)
+    except KeyboardInterrupt:
+        return 130
+
+
+def serve(output_dir: Path | None) -> int:
+    """Runs jobs until the process is told to stop."""
+    # `try` works without the SDK.
+    from cgs import CgsError, CleanRoom  # noqa: PLC0415
+
+    from .room import JobRoom  # noqa: PLC0415
+
+    # A core dump would write rows to the host's disk.
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    try:
+        workspace = Workspace(Path.cwd() / "jobs-room")
+    except OSError as why:
+        log.error("cannot store inputs in %s: %s. Mount a tmpfs there", Path.cwd(), why.strerror)
+        return 1
+    # The sandbox's temporary files must not reach another file system, or outlast a crash.
+    tempfile.tempdir = str(workspace.private)
+    try:
+        sandbox = open_sandbox()
+    except SandboxError as why:
+        log.error("the job runner cannot start without its sandbox: %s", why)
+        return 1
+    if not is_in_memory(workspace.private):
+        log.warning(
+            "the job runner writes unencrypted inputs and outputs to %s. Unless that disk is encrypted, use a tmpfs as "
+            "the working directory (--work-dir of `cgs room run`)",
+            workspace.private,
+        )
+    try:
+        JobRoom(CleanRoom(), sandbox, workspace, output_dir).serve()
+    except CgsError as why:
+        log.error("cannot list the waiting runs: %s", why)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

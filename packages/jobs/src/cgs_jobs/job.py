@@ -1,0 +1,187 @@
+"""Parses a job document. An unknown field is an error, because it could be a restriction that the owners rely on."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from datetime import date
+from typing import Any, Literal
+
+from .model import Limits
+
+LANGUAGE = "job_1"
+MAX_INPUTS = 16
+# An input's identifier and format become a file name.
+IDENTIFIER = re.compile(r"[a-z_][a-z0-9_]{0,63}")
+FORMAT = re.compile(r"(?=.{0,32}$)([A-Za-z0-9]+(\.[A-Za-z0-9]+)*)?")
+# A secret's ID joins the owner and the name with an underscore, and the SDK reads a slash as OWNER/NAME.
+OWNER = re.compile(r"[^_/]+")
+DIGEST = re.compile(r"[0-9a-f]{64}")
+TEXT = re.compile(r".+", re.DOTALL)
+DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
+DOCUMENT_ID = re.compile(r".+\.([A-Za-z0-9_][A-Za-z0-9_-]{0,39})\.job-[0-9]+")
+LIMITS = ("seconds", "memoryMiB", "processes", "scratchMiB", "outputKiB")
+
+
+class InvalidJobError(ValueError):
+    """A document is not a job that this runner understands, or a run's parameters are not approved."""
+
+
+@dataclass(frozen=True)
+class JobInput:
+    """A granted data set that a job reads."""
+
+    identifier: str
+    owner: str
+    data: str
+    format: str
+    version: str
+    allows_later_versions: bool
+
+    @property
+    def secret_id(self) -> str:
+        """The ID of the secret that holds the input's grant."""
+        return f"{self.owner}_{self.data}"
+
+    @property
+    def file_name(self) -> str:
+        """The name under which the script finds the input."""
+        return f"{self.identifier}.{self.format}" if self.format else self.identifier
+
+
+@dataclass(frozen=True)
+class OwnerStore:
+    """The storage of one input's owner."""
+
+    input: JobInput
+    location: str
+
+
+@dataclass(frozen=True)
+class Job:
+    """One version of a job."""
+
+    name: str
+    kind: Literal["python", "sql"]
+    script: str
+    inputs: tuple[JobInput, ...]
+    limits: Limits
+    ranges: Mapping[str, Any]
+    store: Literal["service", "host"] | OwnerStore
+
+    @classmethod
+    def parse(cls, document_id: str, data: object) -> Job:
+        """Returns the job in a document's data."""
+        named = DOCUMENT_ID.fullmatch(document_id)
+        if named is None:
+            raise InvalidJobError("the document's ID does not have the form CONTRACT.NAME.job-N")
+        analysis = fields(data, "data", ["analysis"])["analysis"]
+        analysis = fields(analysis, "analysis", ["language", "text", "job"], ["title", "parameters", "askers", "until"])
+        require(analysis["language"] == LANGUAGE, f"the language is not {LANGUAGE}")
+        job = fields(analysis["job"], "job", ["kind", "inputs", "limits", "runs", "results", "store"])
+        require(job["kind"] in ("python", "sql"), "kind must be python or sql")
+        has_inputs = isinstance(job["inputs"], dict) and 1 <= len(job["inputs"]) <= MAX_INPUTS
+        require(has_inputs, f"a job must have 1 to {MAX_INPUTS} inputs")
+        inputs = tuple(parse_input(identifier, value) for identifier, value in job["inputs"].items())
+        ranges = analysis.get("parameters", {})
+        require(isinstance(ranges, dict), "parameters must be an object")
+        return cls(
+            name=named[1],
+            kind=job["kind"],
+            script=text(analysis["text"], "text"),
+            inputs=inputs,
+            limits=parse_limits(job["limits"]),
+            ranges=ranges,
+            store=parse_store(job["store"], inputs),
+        )
+
+    def check_parameters(self, values: Mapping[str, Any]) -> None:
+        """Raises `InvalidJobError` unless `values` has exactly the job's parameters, each within its approved range."""
+        require(values.keys() == self.ranges.keys(), "the run's parameters are not the job's parameters")
+        for name, approved in self.ranges.items():
+            require(is_within(values[name], approved), f"the parameter {name} is outside its approved range")
+
+
+def parse_input(identifier: str, value: object) -> JobInput:
+    """Parses one entry of a job's inputs."""
+    where = f"input {text(identifier, 'the identifier of an input', IDENTIFIER)}"
+    entry = fields(value, where, ["owner", "data", "format", "version"], ["laterVersions", "isCode"])
+    allows_later_versions = entry.get("laterVersions", False)
+    is_code = entry.get("isCode", False)
+    require(type(allows_later_versions) is type(is_code) is bool, f"{where}: laterVersions and isCode must be Booleans")
+    require(not (allows_later_versions and is_code), f"{where} is code, so its version must be pinned")
+    return JobInput(
+        identifier=identifier,
+        owner=text(entry["owner"], f"the owner of {where}", OWNER),
+        data=text(entry["data"], f"the data name of {where}"),
+        format=text(entry["format"], f"the format of {where}", FORMAT),
+        version=text(entry["version"], f"the version of {where}", DIGEST),
+        allows_later_versions=allows_later_versions,
+    )
+
+
+def parse_limits(value: object) -> Limits:
+    """Parses a job's limits, none of which has a default."""
+    try:
+        return Limits.from_json(fields(value, "limits", LIMITS))
+    except ValueError as why:
+        raise InvalidJobError(str(why)) from None
+
+
+def parse_store(value: object, inputs: Collection[JobInput]) -> Literal["service", "host"] | OwnerStore:
+    """Parses a job's output store."""
+    if value == {"kind": "service"}:
+        return "service"
+    if value == {"kind": "host"}:
+        return "host"
+    store = fields(value, "store", ["kind", "input", "location"])
+    for one in inputs:
+        if store["kind"] == "owner" and store["input"] == one.identifier:
+            return OwnerStore(one, text(store["location"], "the store's location"))
+    raise InvalidJobError("the store must be the service, the host or the storage of one of the inputs")
+
+
+def is_within(value: object, approved: object) -> bool:
+    """Returns whether a parameter's value is in the approved range."""
+    match approved:
+        case {"type": "integer", "least": int(least), "most": int(most), **others} if not others:
+            return type(value) is int and least <= value <= most
+        case {"type": "date", "least": str(first), "most": str(last), **others} if not others:
+            return isinstance(value, str) and is_date(value) and first <= value <= last
+        case {"type": "text", "choices": list(choices), **others} if not others:
+            return isinstance(value, str) and value in choices
+    return False
+
+
+def is_date(value: str) -> bool:
+    """Returns whether `value` is a date such as 2025-01-31."""
+    try:
+        date.fromisoformat(value)
+    except ValueError:
+        return False
+    return DATE.fullmatch(value) is not None
+
+
+def fields(value: object, where: str, required: Collection[str], optional: Collection[str] = ()) -> dict[str, Any]:
+    """Returns an object that has all required fields and no unknown field."""
+    if not isinstance(value, dict):
+        raise InvalidJobError(f"{where} must be an object")
+    for name in required:
+        require(name in value, f"{where} lacks the field {name}")
+    for name in value:
+        require(name in required or name in optional, f"{where} has the unknown field {name}")
+    return value
+
+
+def text(value: object, what: str, pattern: re.Pattern[str] = TEXT) -> str:
+    """Returns a string that matches `pattern`."""
+    if not isinstance(value, str) or not pattern.fullmatch(value):
+        raise InvalidJobError(f"{what} is not valid")
+    return value
+
+
+def require(condition: bool, problem: str) -> None:
+    """Raises `InvalidJobError` unless `condition` holds."""
+    if not condition:
+        raise InvalidJobError(problem)

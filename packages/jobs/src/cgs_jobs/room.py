@@ -1,0 +1,259 @@
+"""The runner's loop: takes the waiting runs in turn, and answers each once.
+
+The host reads the log and sees the requests. Nothing here may therefore log, or choose a request, according to a
+script's outcome or output.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+import traceback
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
+
+from cgs import CgsError, CleanRoom, ConsentMissing, NotFound, Question, Refused, Unavailable
+
+from . import __version__
+from .answer import build_answer
+from .approval import CONSENT_MISSING, NOT_UNDERSTOOD, RefusalError, approved_job
+from .archive import write_failure
+from .execution import execute
+from .job import LANGUAGE, Job, JobInput, OwnerStore
+from .model import RunRecord, Script
+from .stores import store_in_answer, store_on_host, store_with_owner
+from .workspace import Workspace, stage
+
+if TYPE_CHECKING:
+    from cgs.data import Data
+
+    from .sandbox import Sandbox
+
+log = logging.getLogger("cgs_jobs")
+
+T = TypeVar("T")
+
+POLL_SECONDS = 0.25
+FIRST_PAUSE = 5
+"""Seconds until a failed announcement or delivery is repeated."""
+LONGEST_PAUSE = 300
+MAX_ATTEMPTS = 5
+"""How often a started run is attempted before its result is a runner error."""
+MAX_DELIVERIES = 10
+"""How often a finished run's output is sent during an outage. The SDK retries each request for a minute."""
+REMEMBERED_REPORTS = 100
+ABANDONED = (
+    f"The run was abandoned after {MAX_ATTEMPTS} attempts. The runner stopped, could not read the approved inputs or "
+    "could not deliver the output. The clean room's log has the details."
+)
+FAILURE_CODES = {
+    "DataVersionNotGranted": "InputReplaced",
+    "DataExchanged": "InputReplaced",
+    "InputReplaced": "InputReplaced",
+    "JobTermsChanged": CONSENT_MISSING,
+    "OwnerNotAsked": CONSENT_MISSING,
+    "RunLimitReached": CONSENT_MISSING,
+    "TrustedHostNotAllowed": CONSENT_MISSING,
+}
+"""The failure code of a run, by the code with which the sidecar refused to open an input or to start the run."""
+
+
+class ObstacleError(Exception):
+    """A run must wait until the clean room's operator or an owner has acted. The parties are told `problem`."""
+
+    def __init__(self, code: str, problem: str, details: str = "") -> None:
+        super().__init__(f"{problem} {details}".rstrip())
+        self.code = code
+        self.problem = problem
+
+
+class JobRoom:
+    """Runs the jobs of one contract."""
+
+    def __init__(self, room: CleanRoom, sandbox: Sandbox, workspace: Workspace, output_dir: Path | None = None) -> None:
+        self._room = room
+        self._sandbox = sandbox
+        self._workspace = workspace
+        self._output_dir = output_dir
+        self._reported: deque[tuple[str, str]] = deque(maxlen=REMEMBERED_REPORTS)
+
+    def serve(self, *, wait: float | None = None) -> None:
+        """Runs jobs until the process is told to stop, or until no run has arrived for `wait` seconds."""
+        self._announce()
+        for question in self._room.questions(wait=wait, languages=[LANGUAGE], interval=POLL_SECONDS):
+            # A run that remains open is delivered again, after the other runs.
+            try:
+                self._settle(question)
+            except ObstacleError as why:
+                log.warning("run %s is waiting: %s", question.id, why)
+                self._report(question, why.code, why.problem)
+            except (CgsError, OSError) as why:
+                log.warning("run %s has no result yet: %s", question.id, why)
+                if isinstance(why, CgsError) and why.step:
+                    # The error's message can contain the addresses of private services, so the parties do not get it.
+                    problem = f"The run is waiting, because {why.step} failed. The data's owner must check its service."
+                    self._report(question, why.code, problem)
+            except Exception as why:
+                log.error("run %s has no result yet. %s", question.id, describe_fault(why))
+
+    def _announce(self) -> None:
+        pause = FIRST_PAUSE
+        while True:
+            try:
+                self._room.event({"ready": "jobs", "version": __version__, "languages": [LANGUAGE]}, id="jobs")
+            except CgsError as why:
+                # A clean room can start before the parties have accepted the contract.
+                log.warning("not ready yet, retrying in %d s: %s", pause, why)
+                time.sleep(pause)
+                pause = min(2 * pause, LONGEST_PAUSE)
+            else:
+                log.info("ready for jobs")
+                return
+
+    def _settle(self, question: Question) -> None:
+        """Answers a run, or reports why it cannot start."""
+        try:
+            self._run(question, approved_job(self._room, question))
+        except RefusalError as why:
+            if not question.is_begun:
+                log.warning("run %s cannot start: %s", question.id, why)
+                question.fail(why.code)
+                return
+            # The run has been counted, and can still get its output if the consent or the data return.
+            log.warning("run %s has no result yet: %s", question.id, why)
+            if why.code != CONSENT_MISSING:
+                self._workspace.count_attempt(question.id)
+
+    def _run(self, question: Question, job: Job) -> None:
+        if question.is_begun:
+            # While consent is withdrawn, the run must wait without using up its attempts.
+            begin(question, job)
+        with self._workspace.run_directory() as directory:
+            archive = directory / "archive.tar"
+            store = self._store(question, job, archive)
+            with archive.open("xb") as file:
+                if question.is_begun and self._workspace.attempts(question.id) >= MAX_ATTEMPTS:
+                    log.warning("run %s is abandoned after %d attempts", question.id, MAX_ATTEMPTS)
+                    versions = {one.identifier: one.version for one in job.inputs}
+                    record = write_failure(file, job.limits, ABANDONED)
+                else:
+                    versions, record = self._attempt(question, job, file)
+            answer = build_answer(question.digest, versions, record, despite_outage(store))
+        despite_outage(lambda: question.answer(answer))
+        self._workspace.forget_attempts(question.id)
+        log.info("answered run %s", question.id)
+
+    def _store(self, question: Question, job: Job, archive: Path) -> Callable[[], dict[str, Any]]:
+        """Returns the function that stores the archive once it is complete."""
+        store = job.store
+        directory = self._output_dir
+        if store == "service":
+            return lambda: store_in_answer(archive)
+        if isinstance(store, OwnerStore):
+            return with_consent(question, lambda: store_with_owner(archive, question.id, store, self._room))
+        if directory is None:
+            problem = "The job stores its output on the host. The operator must restart the runner with --output-dir."
+            raise ObstacleError("OutputDirMissing", problem)
+        return with_consent(question, lambda: store_on_host(archive, question.id, directory))
+
+    def _attempt(self, question: Question, job: Job, archive: BinaryIO) -> tuple[dict[str, str], RunRecord]:
+        """Starts the run and executes the script. Returns the versions of the inputs, and what became of the script."""
+        with self._workspace.run_directory() as directory:
+            with ExitStack() as files:
+                opened = {one: files.enter_context(self._open(one)) for one in job.inputs}
+                versions = {one.identifier: str(data.granted_version) for one, data in opened.items()}
+                self._require_space(job, opened)
+                begin(question, job)
+                # The host can reset the count of attempts, but it cannot hide an execution from the ledger.
+                about = {"run": question.id, "job": question.analysis, "inputs": versions}
+                self._room.event({**about, "message": "The clean room is executing the script."}, id="jobs-run")
+                self._workspace.count_attempt(question.id)
+                log.info("executing run %s of %s", question.id, question.analysis)
+                inputs = {one.file_name: stage(data, directory / one.file_name) for one, data in opened.items()}
+            script = Script(job.kind, job.script, question.parameters, job.name)
+            try:
+                return versions, execute(script, inputs, job.limits, archive, sandbox=self._sandbox)
+            except Exception as why:
+                # A script may have provoked the fault, so only the reviewers can learn of it.
+                archive.seek(0)
+                archive.truncate()
+                return versions, write_failure(archive, job.limits, describe_fault(why))
+
+    def _open(self, one: JobInput) -> Data:
+        """Opens the approved version of an input, for which the service records a key release."""
+        try:
+            return self._room.open(one.secret_id, version="granted" if one.allows_later_versions else one.version)
+        except CgsError as why:
+            if why.step:
+                problem = (
+                    f"The input {one.identifier} is unavailable, because {why.step} failed. Its owner must check its "
+                    "key service, its storage and its grant."
+                )
+                raise ObstacleError(why.code, problem, str(why)) from None
+            if not isinstance(why, Refused):
+                raise
+            code = failure_code(why) or ("DataMissing" if isinstance(why, NotFound) else "KeyDoesNotOpen")
+            raise RefusalError(code, f"input {one.identifier}: {why}") from None
+
+    def _require_space(self, job: Job, opened: Mapping[JobInput, Data]) -> None:
+        archives = 2 if isinstance(job.store, OwnerStore) else 1
+        needed = sum(data.size or 0 for data in opened.values()) + archives * job.limits.archive_bytes
+        if not self._workspace.has_space_for(needed):
+            problem = "The inputs and the output do not fit into the runner's directory. The operator must enlarge it."
+            raise ObstacleError("SpaceMissing", problem, f"The run needs {needed} bytes in {self._workspace.private}.")
+
+    def _report(self, question: Question, code: str, problem: str) -> None:
+        """Tells the parties once why a run is waiting."""
+        if (question.id, code) not in self._reported:
+            with suppress(CgsError):
+                self._room.event({"run": question.id, "code": code, "message": problem}, id="jobs-waiting")
+                self._reported.append((question.id, code))
+
+
+def begin(question: Question, job: Job) -> None:
+    """Has the service count the run, unless an earlier attempt has. No row is read before this."""
+    try:
+        counted = question.begin()
+    except Refused as why:
+        code = failure_code(why)
+        if code is None:
+            raise
+        raise RefusalError(code, str(why)) from None
+    if (counted.digest, counted.text, counted.parameters) != (question.digest, job.script, question.parameters):
+        raise RefusalError(NOT_UNDERSTOOD, "the service started a different job than the one that the runner checked")
+
+
+def failure_code(why: Refused) -> str | None:
+    """Returns the failure code for a refusal that concerns the approval or the consent."""
+    return CONSENT_MISSING if isinstance(why, ConsentMissing) else FAILURE_CODES.get(why.code)
+
+
+def describe_fault(why: Exception) -> str:
+    """Returns where the runner has a bug, without the exception's message, which could quote a row."""
+    place = traceback.extract_tb(why.__traceback__)[-1]
+    return f"Internal error in the job runner: {type(why).__name__} in {place.name}, line {place.lineno}."
+
+
+def with_consent(question: Question, store: Callable[[], T]) -> Callable[[], T]:
+    """Returns a function that calls `store` only if nobody has withdrawn consent during the run."""
+
+    def checked() -> T:
+        # A repeated `begin` counts nothing, and checks the consent to the contract, the job and each input.
+        question.begin()
+        return store()
+
+    return checked
+
+
+def despite_outage(deliver: Callable[[], T]) -> T:
+    """Repeats a request while a service is unavailable, because the alternative is to execute the script again."""
+    for _ in range(MAX_DELIVERIES - 1):
+        try:
+            return deliver()
+        except Unavailable as why:
+            log.warning("cannot deliver an output yet: %s", why)
+            time.sleep(FIRST_PAUSE)
+    return deliver()
