@@ -1,0 +1,85 @@
+"""Runs an SQL script in DuckDB."""
+
+import os
+import re
+from pathlib import Path
+
+import cgs_job
+import duckdb
+
+_READERS = {
+    "csv": "read_csv({})",
+    "tsv": "read_csv({}, delim = '\t')",
+    "parquet": "read_parquet({})",
+    "json": "read_json({})",
+    "jsonl": "read_json({})",
+    "ndjson": "read_json({})",
+}
+
+_LEADING_COMMENTS = re.compile(r"(\s+|--.*)*")
+
+# These return only a count, which must not replace a `result.csv` that the script wrote itself.
+_WITHOUT_ROWS = (duckdb.StatementType.COPY, duckdb.StatementType.EXPORT, duckdb.StatementType.CREATE)
+
+
+def run(file_name: str, text: str) -> None:
+    """Executes each statement, and writes the last statement's rows to `result.csv`. Exits if a statement fails."""
+    place = file_name
+    try:
+        connection = duckdb.connect(
+            config={
+                "autoinstall_known_extensions": False,
+                "autoload_known_extensions": False,
+                # The default of four for each core would use up a low process limit.
+                "async_threads": os.environ["SLURM_CPUS_ON_NODE"],
+                "temp_directory": str(Path(os.environ["TMPDIR"], "duckdb")),
+            }
+        )
+        # DuckDB would otherwise resolve an unknown table name to a variable of this function.
+        connection.execute("SET python_enable_replacements = false")
+        connection.execute("SET enable_progress_bar = false")
+        for name, path in cgs_job.inputs.items():
+            place = f"input {name}"
+            _create_view(connection, name, path)
+
+        place = file_name
+        statements = connection.extract_statements(text)
+        offset = 0
+        for number, statement in enumerate(statements, 1):
+            offset = max(offset, text.find(statement.query, offset))
+            line = text.count("\n", 0, _LEADING_COMMENTS.match(text, offset).end()) + 1  # type: ignore[union-attr]
+            offset += len(statement.query)
+            place = f"{file_name}, statement {number} at line {line}"
+            values = _values(statement.named_parameters, place)
+            if number < len(statements) or statement.type in _WITHOUT_ROWS:
+                connection.execute(statement, values)
+            elif (rows := connection.sql(_without_terminator(statement.query), params=values)) is not None:
+                rows.write_csv(str(cgs_job.outputs / "result.csv"), header=True)
+    except duckdb.Error as error:
+        raise SystemExit(f"{place}: {error}") from error
+
+
+def _create_view(connection: duckdb.DuckDBPyConnection, name: str, path: Path) -> None:
+    """Creates the view for an input, unless its format is not a table's."""
+    reader = _READERS.get(path.name.lower().removesuffix(".gz").removesuffix(".zst").partition(".")[2].split(".")[-1])
+    if reader is not None:
+        literal = "'" + str(path).replace("'", "''") + "'"
+        connection.execute(f'CREATE VIEW "{name}" AS FROM {reader.format(literal)}')
+
+
+def _without_terminator(query: str) -> str:
+    """Removes the final semicolon. DuckDB wraps a query in `COPY (...)`, and misses a semicolon before a comment."""
+    encoded = query.encode()
+    for offset, kind in reversed(duckdb.tokenize(query)):
+        if encoded[offset : offset + 1] != b";" and kind != duckdb.token_type.comment:
+            break
+        encoded = encoded[:offset]
+    return encoded.decode()
+
+
+def _values(names: set[str], place: str) -> dict[str, object] | None:
+    """Returns the values for a statement's placeholders. DuckDB refuses values that the statement does not use."""
+    if missing := sorted(names - cgs_job.parameters.keys()):
+        known = ", ".join(f"${name}" for name in cgs_job.parameters) or "none"
+        raise SystemExit(f"{place}: ${missing[0]} is not a parameter of this job. Its parameters are: {known}")
+    return {name: cgs_job.parameters[name] for name in names} or None

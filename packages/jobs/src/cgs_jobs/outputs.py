@@ -1,0 +1,98 @@
+"""Finds the files that a script left in `outputs/`. No process of the script may be alive while this runs."""
+
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import BinaryIO
+
+#: Maximum length of a path below `outputs/`. With that prefix, the path fits the name field of a tar header.
+MAX_NAME_BYTES = 90
+
+#: Maximum number of components in a path below `outputs/`.
+MAX_DEPTH = 8
+
+_MAX_SKIP_NOTES = 10
+_MAX_SHOWN_CHARACTERS = 100
+
+
+@dataclass
+class Outputs:
+    """The regular files with acceptable names, and notes on everything else."""
+
+    #: A descriptor of the script's working directory, or `None` if no script ran.
+    scratch: int | None = None
+    #: The files' sizes by their paths below `outputs/`.
+    sizes: dict[str, int] = field(default_factory=dict)
+    _skip_notes: list[str] = field(default_factory=list)
+    _skipped: int = 0
+
+    @property
+    def notes(self) -> list[str]:
+        others = self._skipped - len(self._skip_notes)
+        return self._skip_notes + ([f"Skipped {others} more entries for such reasons."] if others else [])
+
+    def collect(self) -> None:
+        if self.scratch is None:
+            return
+        # The script can remove its own permissions, and the runner may be the same user.
+        os.fchmod(self.scratch, 0o700)
+        try:
+            is_directory = stat.S_ISDIR(os.lstat("outputs", dir_fd=self.scratch).st_mode)
+        except FileNotFoundError:
+            is_directory = False
+        if is_directory:
+            self._visit("outputs")
+        else:
+            self._skip("outputs", "the script removed or replaced this directory")
+
+    @contextmanager
+    def open(self, name: str) -> Iterator[BinaryIO]:
+        descriptor = os.open(f"outputs/{name}".encode(), os.O_RDONLY | os.O_NOFOLLOW, dir_fd=self.scratch)
+        with os.fdopen(descriptor, "rb") as file:
+            yield file
+
+    def _visit(self, directory: str) -> None:
+        """Visits a path whose components are all known to be directories, not links."""
+        os.chmod(directory.encode(), 0o700, dir_fd=self.scratch)
+        descriptor = os.open(directory.encode(), os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=self.scratch)
+        try:
+            # The names are decoded as UTF-8 whatever the runner's locale is.
+            entries = sorted(map(os.fsencode, os.listdir(descriptor)))  # noqa: PTH208
+        finally:
+            os.close(descriptor)
+        for entry in entries:
+            path = f"{directory}/{entry.decode(errors='surrogateescape')}"
+            name = path.removeprefix("outputs/")
+            if problem := _name_problem(name):
+                self._skip(path, problem)
+                continue
+            status = os.lstat(path.encode(), dir_fd=self.scratch)
+            if stat.S_ISDIR(status.st_mode):
+                self._visit(path)
+            elif stat.S_ISREG(status.st_mode):
+                if not status.st_mode & stat.S_IRUSR:
+                    os.chmod(path.encode(), 0o400, dir_fd=self.scratch)
+                self.sizes[name] = status.st_size
+            else:
+                self._skip(path, "it is a link" if stat.S_ISLNK(status.st_mode) else "it is not a regular file")
+
+    def _skip(self, path: str, reason: str) -> None:
+        self._skipped += 1
+        if len(self._skip_notes) < _MAX_SKIP_NOTES:
+            shown = ascii(path)[1:-1]
+            if len(shown) > _MAX_SHOWN_CHARACTERS:
+                shown = shown[:_MAX_SHOWN_CHARACTERS] + "..."
+            self._skip_notes.append(f'Skipped "{shown}": {reason}.')
+
+
+def _name_problem(name: str) -> str | None:
+    """Returns why a name could mislead a reviewer, or do harm when the archive is unpacked."""
+    if not name.isprintable() or "\\" in name or ":" in name:
+        return "a name must be printable UTF-8 text without a backslash or a colon"
+    if name.rpartition("/")[2].startswith("."):
+        return "hidden files are not collected"
+    if len(name.encode()) > MAX_NAME_BYTES or name.count("/") >= MAX_DEPTH:
+        return f"a path can have at most {MAX_NAME_BYTES} bytes and {MAX_DEPTH} components"
+    return None

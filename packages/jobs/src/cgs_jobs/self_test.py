@@ -1,0 +1,58 @@
+"""Decides whether the sandbox works on this machine, by running a script that tests it from the inside."""
+
+import io
+import tarfile
+import tempfile
+from pathlib import Path
+
+from .execution import execute
+from .model import MIB, Limits, Outcome, Script
+from .sandbox import Sandbox, SandboxError
+
+_LIMITS = Limits(seconds=30, memory_mib=64, processes=8, scratch_mib=1, output_kib=32)
+
+
+def open_sandbox() -> Sandbox:
+    """Returns a sandbox that has passed the self-test, or raises `SandboxError`."""
+    try:
+        sandbox = Sandbox.find()
+        check(sandbox)
+    except OSError as error:
+        raise SandboxError(f"cannot test the sandbox: {error}") from error
+    return sandbox
+
+
+def check(sandbox: Sandbox) -> None:
+    """Raises `SandboxError` unless the sandbox isolates a script and enforces its limits."""
+    archive = io.BytesIO()
+    with tempfile.TemporaryDirectory(prefix="cgs-self-test-") as directory:
+        sample = Path(directory, "sample.txt")
+        sample.write_text("sample")
+        parameters = {
+            "host_file": directory,
+            "memory_bytes": _LIMITS.memory_mib * MIB,
+            "scratch_bytes": _LIMITS.scratch_mib * MIB,
+        }
+        probe = Script("python", (Path(__file__).parent / "inside/_probe.py").read_text(), parameters)
+        record = execute(probe, {sample.name: sample}, _LIMITS, archive, sandbox=sandbox)
+    if record.outcome is Outcome.RUNNER_ERROR:
+        raise SandboxError(
+            f"the sandbox does not start. It needs user namespaces, in which seccomp and AppArmor must allow it to "
+            f"mount file systems. {record.notes[0]}"
+        )
+    problems = _read_lines(archive, "stdout.txt")
+    if problems[-1:] != ["checked"]:
+        problems += _read_lines(archive, "stderr.txt")[-1:] or [f"the test ended with the outcome {record.outcome}"]
+    else:
+        problems.pop()
+        if record.outcome is not Outcome.MEMORY_LIMIT:
+            problems.append("the memory limit does not work")
+    if problems:
+        raise SandboxError(f"the sandbox failed its self-test: {'; '.join(problems)}")
+
+
+def _read_lines(archive: io.BytesIO, name: str) -> list[str]:
+    archive.seek(0)
+    with tarfile.open(fileobj=archive, mode="r:") as tar:
+        log = tar.extractfile(name)
+        return log.read().decode(errors="replace").splitlines() if log else []

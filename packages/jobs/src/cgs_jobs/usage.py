@@ -1,0 +1,157 @@
+"""Measures a run's processes, memory and scratch space from outside, through the runner's own /proc.
+
+Neither a pod nor an ordinary user can create a cgroup, so the kernel cannot add up a run's memory for us.
+"""
+
+import contextlib
+import os
+import socket
+import threading
+from dataclasses import dataclass
+from pathlib import Path
+
+from .model import KIB, MAX_SCRATCH_FILES, MIB, Limits, Outcome
+from .sandbox import MAX_DESCRIPTORS, ProcessTree
+
+#: The factor by which the resident sets can add up to more than the memory limit, because forked processes share pages.
+#: This bound holds even if a script obstructs the slower measurement that counts shared pages once.
+MAX_SHARING = 4
+
+_PROC = Path("/proc")
+_PIPE_BYTES = 16 * os.sysconf("SC_PAGE_SIZE")
+
+
+@dataclass(frozen=True)
+class _Process:
+    #: The /proc directory of a thread that is still running.
+    directory: Path
+    threads: int
+    #: Anonymous memory, including the pages that are shared with other processes.
+    resident_bytes: int
+    #: Page tables, and the buffers that the descriptors would have if they were all full pipes.
+    kernel_bytes: int
+
+
+class UsageMonitor:
+    """Compares what a run uses with its limits."""
+
+    def __init__(self, tree: ProcessTree, scratch: int, limits: Limits) -> None:
+        #: The number of the script's processes at the last check.
+        self.process_count = 0
+        self._tree = tree
+        self._scratch = scratch
+        self._limits = limits
+        self._namespace = (_PROC / f"{tree.init}/ns/pid").readlink() if tree.is_sandboxed else None
+        self._unrelated: set[tuple[str, int]] = set()
+        self._measurement: threading.Thread | None = None
+        self._memory_exceeded = False
+        with socket.socket(socket.AF_UNIX) as sample:
+            # A socket accepts one more message while its buffer is not quite full.
+            self._socket_bytes = 2 * sample.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF)
+
+    def exceeded_limit(self) -> Outcome | None:
+        """Takes a sample. It never waits for anything that the script can block."""
+        processes = [process for pid in self._pids() if (process := _read_process(pid))]
+        self.process_count = len(processes)
+        if sum(process.threads for process in processes) > self._limits.processes:
+            return Outcome.PROCESS_LIMIT
+        if self._exceeds_memory(processes):
+            return Outcome.MEMORY_LIMIT
+        return Outcome.SCRATCH_LIMIT if self._exceeds_scratch() else None
+
+    def _pids(self) -> list[str]:
+        if not (_PROC / "self/status").exists():
+            return []
+        # A reused process ID gets a new inode number.
+        with os.scandir(_PROC) as entries:
+            present = {(entry.name, entry.inode()) for entry in entries if entry.name.isdigit()}
+        self._unrelated = {key for key in present if key in self._unrelated or not self._belongs_to_script(key[0])}
+        return [pid for pid, _ in present - self._unrelated]
+
+    def _belongs_to_script(self, pid: str) -> bool:
+        if int(pid) == self._tree.init:
+            return False
+        try:
+            if self._namespace is None:
+                return os.getsid(int(pid)) == self._tree.init
+            return (_PROC / pid / "ns/pid").readlink() == self._namespace
+        except (FileNotFoundError, ProcessLookupError, PermissionError):
+            return False
+
+    def _exceeds_memory(self, processes: list[_Process]) -> bool:
+        available = self._limits.memory_mib * MIB - sum(process.kernel_bytes for process in processes)
+        available -= self._socket_count() * self._socket_bytes
+        resident = [process.resident_bytes for process in processes]
+        if self._memory_exceeded or max(resident, default=0) > available or sum(resident) > MAX_SHARING * available:
+            return True
+        if sum(resident) > available and not (self._measurement and self._measurement.is_alive()):
+            self._measurement = threading.Thread(target=self._measure, args=(processes, available), daemon=True)
+            self._measurement.start()
+        return False
+
+    def _measure(self, processes: list[_Process], available: int) -> None:
+        """Counts shared pages once. This walks page tables under a lock that the script can hold, hence the thread."""
+        # A process that exits during a pass leaves its share to the others, which can then be counted twice.
+        if all(sum(map(_proportional_bytes, processes)) > available for _ in range(2)):
+            self._memory_exceeded = True
+
+    def _socket_count(self) -> int:
+        if not self._tree.is_sandboxed:
+            return 0
+        # The first line is "sockets: used N", for the sandbox's network namespace.
+        return int((_PROC / f"{self._tree.init}/net/sockstat").read_bytes().split()[2])
+
+    def _exceeds_scratch(self) -> bool:
+        if self._tree.is_sandboxed:
+            space = os.fstatvfs(self._scratch)
+            return space.f_bavail == 0 or space.f_favail == 0
+        size = 0
+        count = 0
+        with contextlib.suppress(OSError, RecursionError):
+            for _, directories, files, parent in os.fwalk(dir_fd=self._scratch):
+                count += len(directories) + len(files)
+                size += sum(os.lstat(name, dir_fd=parent).st_size for name in files)
+        return size > self._limits.scratch_mib * MIB or count >= MAX_SCRATCH_FILES
+
+
+def _read_process(pid: str) -> _Process | None:
+    """Returns a process's usage, or `None` if it has gone."""
+    directory = _PROC / pid
+    status = _read_numbers(directory / "status")
+    if not status:
+        return None
+    threads = status["Threads"]
+    if "RssAnon" not in status and threads > 1:
+        # The main thread has exited, so only the other threads report the process's memory.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            for thread in sorted((directory / "task").iterdir(), reverse=True):
+                directory = thread
+                status = _read_numbers(thread / "status")
+                if "RssAnon" in status:
+                    break
+    if "RssAnon" not in status:
+        return _Process(directory, threads, 0, 0)
+    try:
+        descriptors = len(os.listdir(directory / "fd"))  # noqa: PTH208
+    except OSError:
+        descriptors = min(status["FDSize"], MAX_DESCRIPTORS)
+    resident = (status["RssAnon"] + status["VmSwap"]) * KIB
+    return _Process(directory, threads, resident, status["VmPTE"] * KIB + descriptors * _PIPE_BYTES)
+
+
+def _proportional_bytes(process: _Process) -> int:
+    try:
+        sizes = _read_numbers(process.directory / "smaps_rollup")
+        return (sizes["Pss_Anon"] + sizes["SwapPss"]) * KIB if sizes else 0
+    except (OSError, KeyError):
+        return process.resident_bytes
+
+
+def _read_numbers(path: Path) -> dict[str, int]:
+    """Reads the numeric fields of a /proc file. The result is empty if the process has gone."""
+    try:
+        # Not `splitlines`: a process can put a carriage return into its name, whereas the kernel escapes line feeds.
+        lines = [line.split() for line in path.read_bytes().split(b"\n")]
+    except (FileNotFoundError, ProcessLookupError):
+        return {}
+    return {words[0][:-1].decode(): int(words[1]) for words in lines if len(words) > 1 and words[1].isdigit()}

@@ -1,0 +1,56 @@
+import hashlib
+import io
+import json
+import tarfile
+import textwrap
+from dataclasses import dataclass
+
+import pytest
+
+from cgs_jobs.execution import execute
+from cgs_jobs.model import Limits, RunRecord, Script
+from cgs_jobs.self_test import open_sandbox
+
+
+@dataclass
+class Run:
+    record: RunRecord
+    stdout: str
+    stderr: str
+    files: dict[str, bytes]
+
+    @property
+    def notes(self):
+        return "\n".join(self.record.notes)
+
+
+@pytest.fixture(scope="session")
+def sandbox():
+    return open_sandbox()
+
+
+@pytest.fixture
+def run_script(sandbox):
+    """Runs a script, and checks everything that must hold for any archive."""
+
+    def run(text, *, kind="python", inputs=None, parameters=None, sandbox=sandbox, **limit_values):
+        limits = Limits(**{"seconds": 120} | limit_values)
+        script = Script(kind, textwrap.dedent(text).removeprefix("\n"), parameters or {}, "train")
+        archive = io.BytesIO()
+        record = execute(script, inputs or {}, limits, archive, sandbox=sandbox)
+        data = archive.getvalue()
+        assert len(data) == limits.archive_bytes
+        with tarfile.open(fileobj=io.BytesIO(data), mode="r:", encoding="utf-8") as tar:
+            assert all(entry.isreg() and entry.offset_data == entry.offset + 512 for entry in tar)
+            entries = {entry.name: tar.extractfile(entry).read() for entry in tar}
+            padding = data[tar.offset :]
+        assert len(padding) >= 1024 and not padding.strip(b"\0")
+        assert list(entries) == ["run.json", "stdout.txt", "stderr.txt", *(f"outputs/{f.name}" for f in record.files)]
+        assert json.loads(entries["run.json"]) == record.to_json()
+        assert all(note.isprintable() for note in record.notes)
+        files = {file.name: entries[f"outputs/{file.name}"] for file in record.files}
+        for file in record.files:
+            assert (file.size, file.sha256) == (len(files[file.name]), hashlib.sha256(files[file.name]).hexdigest())
+        return Run(record, entries["stdout.txt"].decode(), entries["stderr.txt"].decode(), files)
+
+    return run
