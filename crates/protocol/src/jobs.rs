@@ -185,6 +185,13 @@ pub fn parse_document_id<'a>(contract: &str, id: &'a str) -> Option<(&'a str, u3
     (is_job_name(name) && document_id(contract, name, version) == id).then_some((name, version))
 }
 
+/// Returns the contract for which a document with this ID would be a job.
+#[must_use]
+pub fn contract_of(id: &str) -> Option<&str> {
+    let (contract, _) = id.rsplit_once(".job-")?.0.rsplit_once('.')?;
+    parse_document_id(contract, id).map(|_| contract)
+}
+
 /// Returns whether `name` consists of 1 to 40 ASCII letters, digits, `_` and `-`, and does not start with `-`.
 #[must_use]
 pub fn is_job_name(name: &str) -> bool {
@@ -195,3 +202,6 @@ pub fn is_job_name(name: &str) -> bool {
 fn serialize_result_terms<S: Serializer>(terms: &ResultTerms, serializer: S) -> Result<S::Ok, S::Error> {
     terms.to_json().serialize(serializer)
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,97 @@
+use serde_json::{Value, json};
+
+use super::*;
+
+fn job_json() -> Value {
+    json!({
+        "kind": "python",
+        "inputs": {
+            "patients": {"owner": "ada", "data": "patients", "format": "csv.gz", "version": "a".repeat(64)},
+            "model": {"owner": "birch", "data": "my-model", "format": "", "version": "b".repeat(64), "isCode": true},
+        },
+        "limits": {"seconds": 600, "memoryMiB": 2048, "processes": 64, "scratchMiB": 512, "outputKiB": 352},
+        "runs": 1,
+        "results": {"reviewers": ["ada", "birch"], "needs": 2, "recipients": [{"id": "ada", "idType": "member"}]},
+        "store": {"kind": "service"},
+    })
+}
+
+fn check(job: Value) -> Result<(), String> {
+    Job::deserialize(job).map_err(|why| why.to_string())?.check("pass")
+}
+
+#[test]
+fn valid_job_serialises_to_the_same_json() {
+    assert_eq!(check(job_json()), Ok(()));
+    assert_eq!(json!(Job::deserialize(job_json()).unwrap()), job_json());
+}
+
+#[test]
+fn check_identifies_the_invalid_field() {
+    let input = job_json()["inputs"]["patients"].clone();
+    let too_many: BTreeMap<_, _> = (0..=MAX_INPUTS).map(|at| (format!("t{at}"), &input)).collect();
+    let unknown_store = json!({"kind": "owner", "input": "claims", "location": "https://store.example/out"});
+    for (parent, field, value, message) in [
+        ("", "inputs", json!({}), "1 to 16 inputs"),
+        ("", "inputs", json!(too_many), "1 to 16 inputs"),
+        ("/inputs", "Patients", input.clone(), "an input's name"),
+        ("/inputs", "../x", input.clone(), "an input's name"),
+        ("/inputs", "", input.clone(), "an input's name"),
+        ("/inputs/patients", "owner", json!("ada_x"), "owner must be"),
+        ("/inputs/patients", "owner", json!("cedar"), "does not review"),
+        ("/inputs/patients", "format", json!("csv/../x"), "format must be"),
+        ("/inputs/patients", "version", json!("A".repeat(64)), "version must be"),
+        ("/inputs/model", "laterVersions", json!(true), "always pinned"),
+        ("/limits", "seconds", json!(0), "the time limit"),
+        ("/limits", "outputKiB", json!(353), "choose another store"),
+        ("/results", "needs", json!(1), "after 1 of 2 approvals"),
+        ("", "runs", json!(0), "runs must be from 1"),
+        ("", "runs", json!(MAX_RUNS + 1), "runs must be from 1"),
+        ("", "store", unknown_store, "one of the job's inputs"),
+        ("/store", "location", json!("elsewhere"), "unknown field"),
+        ("", "network", json!(true), "unknown field"),
+    ] {
+        let mut job = job_json();
+        job.pointer_mut(parent).unwrap()[field] = value;
+        let why = check(job).unwrap_err();
+        assert!(why.contains(message), "{parent}/{field}: {why}");
+    }
+}
+
+#[test]
+fn script_must_be_short_and_free_of_hidden_line_breaks() {
+    assert_eq!(check_script("if x:\r\n\tpass\n"), Ok(()));
+    assert_eq!(check_script(&"x".repeat(MAX_SCRIPT_BYTES)), Ok(()));
+    for (script, message) in [
+        ("x".repeat(MAX_SCRIPT_BYTES + 1).as_str(), "65537 bytes"),
+        (" \n", "empty"),
+        (
+            "pass\n# note\rleak()",
+            "line 2 of the script contains the control character U+000D",
+        ),
+        ("# \u{1b}[8m", "U+001B"),
+        ("# \u{2028}", "U+2028"),
+    ] {
+        let why = check_script(script).unwrap_err();
+        assert!(why.contains(message), "{why}");
+    }
+}
+
+#[test]
+fn each_job_version_has_exactly_one_document_id() {
+    let id = document_id("study.2026", "train-a", 12);
+    assert_eq!(parse_document_id("study.2026", &id), Some(("train-a", 12)));
+    assert_eq!(parse_document_id("study", &id), None);
+    assert_eq!(contract_of(&id), Some("study.2026"));
+    for other in [
+        "a.job-1",
+        "c..job-1",
+        "c.-a.job-1",
+        "c.a.job-0",
+        "c.a.job-01",
+        "c.a.job-+1",
+        "c.a.job-1001",
+    ] {
+        assert_eq!(contract_of(other), None, "{other}");
+    }
+}
