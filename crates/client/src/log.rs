@@ -51,6 +51,9 @@ pub struct LogEntry {
     /// The reason for a vote, as written by the member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// ID of the job's document, if the event is a step in one of the job's runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job: Option<String>,
 }
 
 /// A filter for activity log entries. The default matches every entry.

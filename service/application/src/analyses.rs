@@ -3,49 +3,45 @@
 //!
 //! An analysis is stored as a user document whose data has the single field `analysis`, and is approved like any other
 //! user document. The service validates each request and accounts for the budget. The agreed workload runs the analysis
-//! and adds the noise.
+//! and adds the noise. A job is an analysis with further rules ([`crate::jobs`]).
+
+mod parameter;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use handler::{ApiError, Result, to_js_text};
+use handler::{ApiError, Caller, Result, to_js_text};
 use kv::Tx;
+use protocol::jobs::{self as job_format, Job};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
-use time::{Date, format_description::BorrowedFormatItem, macros::format_description};
 
 use crate::{
     authorisation::{Principal, PrincipalKind},
     drafts::USER_DOCUMENT,
     format_level::{has_level_2, require_level_2},
-    languages,
+    jobs, languages,
     principal::stored_approvers,
     records::{self, ACCEPTED_CONTRACTS, JsonFields},
     runtime_options,
+    table_documents::{self, NewDocument},
     terms::{
         self, EffectiveTerms, Moment, Terms,
         spending::{self, Amounts},
     },
 };
+use parameter::Parameter;
 
 /// Maximum number of parameters in an analysis, of budgets that it charges, and of tables that it pins.
 const MAX_ENTRIES: usize = 32;
-/// Maximum number of choices for a text parameter.
-const MAX_CHOICES: usize = 256;
 /// Maximum number of members in an analysis's `askers` list.
 const MAX_ASKERS: usize = 100;
 /// Maximum length of an analysis's title, in characters.
 const MAX_TITLE_CHARS: usize = 100;
 /// Maximum length of a language, parameter or table name, in bytes.
 const MAX_NAME_BYTES: usize = 64;
-/// Maximum length of a text parameter's choice, in characters.
-const MAX_CHOICE_CHARS: usize = 200;
 /// Maximum number of characters of caller input to quote in an error message.
 const MAX_SHOWN_CHARS: usize = 100;
-/// Largest integer that every JSON parser represents exactly.
-const MAX_INTEGER: i64 = (1 << 53) - 1;
-
-const DATE_FORMAT: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]");
 
 /// The definition of an analysis, as stored in its user document.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -69,15 +65,8 @@ pub(crate) struct Analysis {
     askers: Option<BTreeSet<String>>,
     /// Expiry time. The analysis cannot run at or after this time.
     until: Option<Moment>,
-}
-
-/// The type and approved values of an analysis parameter.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
-enum Parameter {
-    Date { least: String, most: String },
-    Integer { least: i64, most: i64 },
-    Text { choices: BTreeSet<String> },
+    /// The inputs, limits and recipients of a job, whose script is `text`.
+    job: Option<Job>,
 }
 
 impl Analysis {
@@ -92,7 +81,35 @@ impl Analysis {
         };
         let parsed = Self::deserialize(Value::Object(analysis.clone())).map_err(|why| invalid(format!("{why}")))?;
         parsed.check().map_err(invalid)?;
+        if let (Some(job), Some(json)) = (&parsed.job, analysis.get("job")) {
+            parsed.check_job(job, json).map_err(invalid)?;
+        }
         Ok(Some(parsed))
+    }
+
+    /// Like [`Self::from_document_data`], but also rejects an analysis that has the language of jobs and no `job` field.
+    fn from_stored_data(tx: &mut Tx, data: &Value) -> Result<Option<Self>> {
+        let analysis = Self::from_document_data(data)?;
+        if analysis.as_ref().is_some_and(|analysis| analysis.job.is_none()) && jobs::is_job(tx, data) {
+            return Err(invalid(format!(
+                "the language {} needs the field job",
+                job_format::LANGUAGE
+            )));
+        }
+        Ok(analysis)
+    }
+
+    fn check_job(&self, job: &Job, json: &Value) -> Result<(), String> {
+        if self.language != job_format::LANGUAGE {
+            return Err(format!("the field job needs the language {}", job_format::LANGUAGE));
+        }
+        if !self.amounts.is_empty() || !self.tables.is_empty() || self.smallest_group.is_some() {
+            return Err("a job reads raw rows, so it cannot have amounts, tables or smallestGroup".into());
+        }
+        if !jobs::is_spelt_plainly(job, json) {
+            return Err("job and its parts must be objects with named fields, and each kind must be a string".into());
+        }
+        job.check(&self.text)
     }
 
     fn check(&self) -> Result<(), String> {
@@ -180,8 +197,8 @@ impl Analysis {
         Ok(checked)
     }
 
-    /// Rejects a run if the analysis has expired, or if the analysis lists `askers` and the run does not answer a
-    /// question.
+    /// Rejects a run if the analysis has expired, or if the analysis is a job or lists `askers` and the run does not
+    /// answer a question.
     ///
     /// # Errors
     /// 403 `AnalysisEnded` or `QuestionNeeded`.
@@ -190,6 +207,10 @@ impl Analysis {
             let message =
                 format!("The analysis expired at {end} (until). Ask its approvers to approve a new analysis.");
             return Err(ApiError::forbidden("AnalysisEnded", message));
+        }
+        if self.job.is_some() && !has_question {
+            let message = "A job runs only at a party's request. To request a run, use `cgs job run`.";
+            return Err(ApiError::forbidden("QuestionNeeded", message));
         }
         if self.askers.is_some() && !has_question {
             let message = "This analysis can only run in response to a question from one of the members listed in its \
@@ -202,10 +223,15 @@ impl Analysis {
     /// Returns the fields that a workload needs to run the analysis.
     pub(crate) fn to_workload_json(&self) -> Value {
         let mut shown = json!({ "language": self.language, "text": self.text });
-        if let (Some(shown), Some(smallest)) = (shown.as_object_mut(), self.smallest_group) {
-            shown.insert("smallestGroup".into(), smallest.into());
+        if let Some(fields) = shown.as_object_mut() {
+            records::add_some(fields, "smallestGroup", self.smallest_group);
+            records::add_some(fields, "job", self.job.as_ref().map(|job| json!(job)));
         }
         shown
+    }
+
+    pub(crate) fn job(&self) -> Option<&Job> {
+        self.job.as_ref()
     }
 
     pub(crate) fn source(&self) -> (&str, &str) {
@@ -235,57 +261,6 @@ impl Analysis {
     }
 }
 
-impl Parameter {
-    fn from_json(value: &Value) -> Result<Self, String> {
-        let parameter = Self::deserialize(value).map_err(|why| why.to_string())?;
-        let is_right = match &parameter {
-            Self::Date { least, most } => is_date(least) && is_date(most) && least <= most,
-            Self::Integer { least, most } => {
-                [least, most].iter().all(|bound| bound.abs() <= MAX_INTEGER) && least <= most
-            }
-            Self::Text { choices } => {
-                let is_short = |choice: &String| choice.chars().count() <= MAX_CHOICE_CHARS;
-                (1..=MAX_CHOICES).contains(&choices.len()) && choices.iter().all(is_short)
-            }
-        };
-        match (is_right, parameter) {
-            (true, parameter) => Ok(parameter),
-            (false, Self::Date { .. }) => {
-                Err("least and most must be dates such as 2025-01-31, and least must not be after most".into())
-            }
-            (false, Self::Integer { .. }) => {
-                Err("least and most must be integers below 2^53, and least must not exceed most".into())
-            }
-            (false, Self::Text { .. }) => Err(format!(
-                "choices must contain 1 to {MAX_CHOICES} strings of at most {MAX_CHOICE_CHARS} characters each"
-            )),
-        }
-    }
-
-    fn admits(&self, value: &Value) -> bool {
-        match self {
-            // `YYYY-MM-DD` strings sort in chronological order.
-            Self::Date { least, most } => value
-                .as_str()
-                .is_some_and(|day| is_date(day) && (least.as_str()..=most.as_str()).contains(&day)),
-            Self::Integer { least, most } => value.as_i64().is_some_and(|number| (*least..=*most).contains(&number)),
-            Self::Text { choices } => value.as_str().is_some_and(|text| choices.contains(text)),
-        }
-    }
-
-    /// Describes the approved values for use in an error message.
-    fn describe_range(&self) -> String {
-        match self {
-            Self::Date { least, most } => format!("a date from {least} to {most}"),
-            Self::Integer { least, most } => format!("a whole number from {least} to {most}"),
-            Self::Text { choices } => {
-                let choices: Vec<String> = choices.iter().map(|choice| format!("{choice:?}")).collect();
-                format!("one of {}", choices.join(", "))
-            }
-        }
-    }
-}
-
 /// Returns whether `text` is an ASCII identifier that any language can use as a variable name.
 pub(crate) fn is_identifier(text: &str) -> bool {
     let is_letter = |c: u8| c.is_ascii_alphabetic() || c == b'_';
@@ -305,10 +280,6 @@ fn is_digest(text: &str) -> bool {
 /// Returns the hex-encoded SHA-256 of a user document's data, as serialised by the service.
 pub(crate) fn digest_of(data: &Value) -> String {
     hex::encode(crypto::sha256(to_js_text(data).as_bytes()))
-}
-
-fn is_date(text: &str) -> bool {
-    Date::parse(text, DATE_FORMAT).is_ok_and(|day| day.to_string() == text)
 }
 
 /// Returns whether `amount` can be charged to a budget, which requires it to be non-zero.
@@ -333,18 +304,34 @@ fn not_approved(message: String) -> ApiError {
 
 // Drafts and proposals.
 
-/// Validates a user document's data if the document is an analysis. The format is always checked, and the budgets and
-/// approvers are checked once the contract is accepted. If `approvers` is empty, the proposal supplies them later.
+/// Validates a user document that is being drafted or proposed, according to whether it is an analysis, a job or a
+/// table description.
+///
+/// # Errors
+/// Any error from [`check_document`], [`table_documents::check`] or [`jobs::drafts::check`].
+pub(crate) fn check_new_document(tx: &mut Tx, caller: &Caller, document: &NewDocument<'_>) -> Result {
+    let analysis = Analysis::from_stored_data(tx, document.data)?;
+    if let Some(analysis) = &analysis {
+        check_document(tx, analysis, document)?;
+    }
+    table_documents::check(tx, caller, document)?;
+    jobs::drafts::check(tx, caller, document, analysis.as_ref().and_then(Analysis::job))
+}
+
+/// Validates a new analysis. Its budgets and approvers are checked once the contract is accepted.
 ///
 /// # Errors
 /// 400 `InvalidAnalysis`, identifying the field, the budget or the missing approvers; 400 `BudgetUnitMismatch` or
 /// `UpgradeIncomplete`.
-pub(crate) fn check_document(tx: &mut Tx, contract: &str, data: &Value, approvers: &[Principal]) -> Result {
-    let Some(analysis) = Analysis::from_document_data(data)? else {
-        return Ok(());
-    };
+fn check_document(tx: &mut Tx, analysis: &Analysis, document: &NewDocument<'_>) -> Result {
+    let NewDocument {
+        contract,
+        data,
+        approvers,
+        ..
+    } = *document;
     // An older node rejects these fields even if they are null or empty.
-    for field in ["title", "tables"] {
+    for field in ["title", "tables", "job"] {
         if data.get("analysis").is_some_and(|fields| fields.get(field).is_some()) {
             require_level_2(tx, &format!("the field {field} in an analysis"))?;
         }
@@ -380,7 +367,7 @@ pub(crate) fn check_document(tx: &mut Tx, contract: &str, data: &Value, approver
             "askers: {other:?} is not a party to contract {contract:?}"
         )));
     }
-    if approvers.is_empty() {
+    if approvers.is_empty() || analysis.job.is_some() {
         return Ok(());
     }
     check_owners(tx, &terms, &analysis.amounts, &members).map_err(|why| invalid_draft(&why))
@@ -429,6 +416,8 @@ pub(crate) struct ApprovedAnalysis {
     pub(crate) digest: String,
     /// Members who voted to accept the analysis.
     members: BTreeSet<String>,
+    /// The members among them whose ballots were signed.
+    signers: BTreeSet<String>,
 }
 
 impl ApprovedAnalysis {
@@ -444,12 +433,18 @@ impl ApprovedAnalysis {
             ApiError::forbidden("NotAnAnalysis", message)
         };
         // Documents accepted by older versions of cgs were not validated and may contain any data.
-        let analysis = Analysis::from_document_data(data).map_err(|why| other(&why.message))?;
+        let analysis = Analysis::from_stored_data(tx, data).map_err(|why| other(&why.message))?;
         let analysis = analysis.ok_or_else(|| other("its data must be {\"analysis\": {…}}, with no other fields."))?;
+        if analysis.job.is_some() && job_format::contract_of(document) != Some(contract) {
+            return Err(other("it contains a job, but does not have the ID of a job."));
+        }
+        let members = members_who_accepted(&accepted)?;
+        let has_signed = |member: &&String| accepted.list("signedBy").iter().any(|signer| signer == *member);
         Ok(Self {
             analysis,
             digest: digest_of(data),
-            members: members_who_accepted(&accepted)?,
+            signers: members.iter().filter(has_signed).cloned().collect(),
+            members,
         })
     }
 
@@ -461,9 +456,12 @@ impl ApprovedAnalysis {
     /// Rejects a run unless every party whose data the analysis may read has approved it.
     ///
     /// # Errors
-    /// 403 `OwnerNotAsked`
+    /// 403 `OwnerNotAsked` or `JobTermsChanged`.
     pub(crate) fn check_owners(&self, tx: &mut Tx, in_force: &EffectiveTerms) -> Result {
-        let now = |id: &String| in_force.former_parties.get(id).unwrap_or(id).clone();
+        if let Some(job) = &self.analysis.job {
+            return jobs::check_approval(job, &self.signers, in_force);
+        }
+        let now = |id: &String| in_force.current_id(id).to_owned();
         let members: BTreeSet<String> = self.members.iter().map(now).collect();
         check_owners(tx, &in_force.terms, &self.analysis.amounts, &members)
     }
@@ -475,7 +473,7 @@ impl ApprovedAnalysis {
     /// 403 `NotAsker`, listing the members that may ask.
     pub(crate) fn check_asker(&self, tx: &mut Tx, in_force: &EffectiveTerms, member: &str) -> Result {
         let parties = terms::effective_parties(tx, &in_force.terms)?;
-        let now = |id: &String| in_force.former_parties.get(id).unwrap_or(id).clone();
+        let now = |id: &String| in_force.current_id(id).to_owned();
         let named = self.analysis.askers.as_ref();
         let askers: BTreeSet<String> = match named {
             Some(askers) => askers.iter().map(now).filter(|asker| parties.contains(asker)).collect(),
@@ -495,9 +493,17 @@ impl ApprovedAnalysis {
 
 /// Returns the budget amounts that one run of an accepted analysis charges. The result is empty for any other document.
 pub(crate) fn amounts_of(tx: &mut Tx, document: &str) -> Result<Amounts> {
+    Ok(find(tx, document)?.map(|analysis| analysis.amounts).unwrap_or_default())
+}
+
+/// Returns the job in an accepted document, without checking consent. The result is `None` for any other document.
+pub(crate) fn job_of(tx: &mut Tx, document: &str) -> Result<Option<Job>> {
+    Ok(find(tx, document)?.and_then(|analysis| analysis.job))
+}
+
+fn find(tx: &mut Tx, document: &str) -> Result<Option<Analysis>> {
     let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
-    let analysis = Analysis::from_document_data(accepted.get("data").unwrap_or(&Value::Null)).unwrap_or_default();
-    Ok(analysis.map(|analysis| analysis.amounts).unwrap_or_default())
+    Ok(Analysis::from_document_data(accepted.get("data").unwrap_or(&Value::Null)).unwrap_or_default())
 }
 
 /// The fields of an accepted analysis that decide whether its questions are offered to a clean room.

@@ -65,7 +65,7 @@ pub fn charge_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut
 ///
 /// # Errors
 /// Any error from [`charge_budgets`]; 403 `UserDocumentNotAccepted`, `UserDocumentRuntimeOptionDisabled`,
-/// `NotAnAnalysis`, `OwnerNotAsked`, `BudgetUnitMismatch` or `ParameterNotApproved`.
+/// `NotAnAnalysis`, `OwnerNotAsked`, `BudgetUnitMismatch` or `ParameterNotApproved`; 403 `QuestionNeeded` for a job.
 pub fn run_analysis(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let (request, data) = verify_signed_request(tx, caller, input, context)?;
     check_may_spend(tx, &request, context)?;

@@ -21,7 +21,7 @@ use crate::{
     proposals,
     records::{self, JsonFields, RawObject, invalid},
     schemas::{ApproverBallot, Labels},
-    table_documents::{self, NewDocument},
+    table_documents::NewDocument,
     user_proposals::open_proposal_for,
 };
 
@@ -262,7 +262,7 @@ pub struct LabelledDocument {
 /// # Errors
 /// Any error from [`authorise_write`]; 405 `UserDocumentAlreadyAccepted`, 400 `InvalidInput` (D4), `ContractIdMissing`
 /// or `DataMissing`, 403 `NotParty` or `DocumentIdReserved`, 404 `ContractNotFound`, 409 `UserDocumentAlreadyExists`,
-/// 412 `PreconditionFailed`.
+/// 412 `PreconditionFailed`; the errors for an invalid analysis or job.
 pub fn put_user_document(tx: &mut Tx, caller: &Caller, request: Request<'_, UserDocumentDraft>) -> Result<Output> {
     authorise_write(tx, caller)?;
     let id = request.param("documentId");
@@ -273,14 +273,13 @@ pub fn put_user_document(tx: &mut Tx, caller: &Caller, request: Request<'_, User
         Some(list) if !list.is_null() => approvers(list)?,
         _ => Vec::new(),
     };
-    analyses::check_document(tx, contract, &body.data, &named)?;
     let new = NewDocument {
         id,
         contract,
         data: &body.data,
         approvers: &named,
     };
-    table_documents::check(tx, caller, &new)?;
+    analyses::check_new_document(tx, caller, &new)?;
     let mut draft = Map::from_iter([
         ("contractId".to_owned(), contract.into()),
         ("data".to_owned(), body.data.into_value()),

@@ -18,7 +18,7 @@
 //!    release, and [`secrets`], [`oidc`], [`ca`] and [`results`] contain others. [`key_broker`] and [`dstack`] serve
 //!    machines that use third-party protocols.
 //! 4. [`questions`] combines these: members run approved analyses with parameter values, and a clean room delivers each
-//!    answer as a result.
+//!    answer as a result. `jobs` adds the rules for analyses that read raw rows.
 //! 5. [`inbox`], [`log`] and [`history`] show callers what needs their attention and what has happened.
 
 mod analyses;
@@ -40,6 +40,7 @@ pub mod history;
 mod idempotency;
 pub mod inbox;
 pub mod invitations;
+mod jobs;
 pub mod key_broker;
 mod languages;
 pub mod log;

@@ -77,6 +77,9 @@ struct LogEntry {
     /// The reason that a member gave for a vote, or the failure code of a question.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
+    /// The ID of the job's document, if the entry is a step in one of the job's runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    job: Option<String>,
 }
 
 /// Log entries, newest first.

@@ -11,38 +11,45 @@ use protocol::table_documents::{MAX_VERSIONS, document_id};
 use serde_json::Value;
 
 use crate::{
-    analyses::ApprovedAnalysis,
+    analyses::{ApprovedAnalysis, job_of},
     attested::AdmittedRequest,
     authorisation::PrincipalKind,
     drafts::USER_DOCUMENT,
+    jobs,
     languages::{PEOPLE_1, PEOPLE_2},
     principal::stored_approvers,
     question_record::QuestionRecord,
     records::{self, JsonFields},
     runtime_options::require_document_consent,
-    secrets, trusted_host,
+    secrets,
+    table_documents::table_key_name,
+    trusted_host,
 };
 
 /// Blocks starting or answering a question, and releasing its answer, while consent to its analysis or to one of its
-/// tables is withdrawn, or while a table's key is deleted. `id` can be any result ID. A result that does not answer a
-/// question always passes.
+/// tables is withdrawn, or while a table's key is deleted. For a job, its inputs take the place of the tables. `id` can
+/// be any result ID. A result that does not answer a question always passes.
 ///
 /// # Errors
-/// 403 `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`; 503 while an approver has not confirmed a restart or
-/// recovery.
+/// 403 `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`, and for a job `PartyMissing`; 503 while an approver has
+/// not confirmed a restart or recovery.
 pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Result {
     let Some(question) = QuestionRecord::find(tx, contract, id)? else {
         return Ok(());
     };
-    for table in tables_of(tx, contract, &question)? {
+    let approved = ApprovedAnalysis::read(tx, contract, &question.analysis)?;
+    if let Some(job) = approved.analysis.job() {
+        return jobs::inputs::require_consent(tx, contract, job);
+    }
+    for table in tables_of(tx, contract, &question, &approved)? {
         require_table_consent(tx, contract, &table)?;
     }
     Ok(())
 }
 
 /// Returns whether a clean room may start and answer a question. A trusted host may do so only if the owners of the
-/// question's tables allow it to receive the keys. It could otherwise spend their budget, and invent an answer about
-/// data that it has never seen. `clock` is the node's clock, in milliseconds since the Unix epoch.
+/// question's tables or inputs allow it to receive the keys. It could otherwise spend their budget, and invent an answer
+/// about data that it has never seen. `clock` is the node's clock, in milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -55,7 +62,11 @@ pub(crate) fn is_open_to(
     if request.trusted_host_operator().is_none() {
         return Ok(true);
     }
-    let tables = tables_of(tx, request.contract(), question)?;
+    if let Some(job) = job_of(tx, &question.analysis)? {
+        return jobs::inputs::allow_trusted_hosts(tx, request.contract(), &job);
+    }
+    let approved = ApprovedAnalysis::read(tx, request.contract(), &question.analysis)?;
+    let tables = tables_of(tx, request.contract(), question, &approved)?;
     if tables.is_empty() {
         // The service cannot tell whose data the analysis reads.
         return Ok(!trusted_host::is_beside_hardware(tx, request, clock)?);
@@ -93,8 +104,7 @@ impl QuestionTable {
     fn find(tx: &mut Tx, contract: &str, name: &str, analysis: &ApprovedAnalysis) -> Result<Option<Self>> {
         let id = document_id(contract, name, 1);
         let document = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
-        let data = document.pointer("/data/table/data").and_then(Value::as_str);
-        let Some(data) = data.filter(|_| document.text("contractId") == Some(contract)) else {
+        let Some(key_name) = table_key_name(&document).filter(|_| document.text("contractId") == Some(contract)) else {
             return Ok(None);
         };
         // A clean room reads a table only if the table's owner accepted the analysis, so ignore any other owner. Any
@@ -115,7 +125,7 @@ impl QuestionTable {
         Ok((!owners.is_empty()).then(|| Self {
             name: name.to_owned(),
             documents,
-            key_name: data.split_once('/').map_or(data, |(_, key_name)| key_name).to_owned(),
+            key_name: key_name.to_owned(),
             owners: owners.into_iter().map(|owner| owner.id).collect(),
         }))
     }
@@ -125,8 +135,12 @@ impl QuestionTable {
     }
 }
 
-fn tables_of(tx: &mut Tx, contract: &str, question: &QuestionRecord) -> Result<Vec<QuestionTable>> {
-    let approved = ApprovedAnalysis::read(tx, contract, &question.analysis)?;
+fn tables_of(
+    tx: &mut Tx,
+    contract: &str,
+    question: &QuestionRecord,
+    approved: &ApprovedAnalysis,
+) -> Result<Vec<QuestionTable>> {
     let (language, text) = approved.analysis.source();
     let mut names = possible_table_names(language, text);
     names.extend(approved.analysis.pinned_tables().keys().map(String::as_str));
@@ -134,7 +148,7 @@ fn tables_of(tx: &mut Tx, contract: &str, question: &QuestionRecord) -> Result<V
     names.extend(question.parameters.values().filter_map(Value::as_str).flat_map(words));
     let mut tables = Vec::new();
     for name in names {
-        tables.extend(QuestionTable::find(tx, contract, name, &approved)?);
+        tables.extend(QuestionTable::find(tx, contract, name, approved)?);
     }
     Ok(tables)
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::{
-    analyses::AnalysisAvailability,
+    analyses::{AnalysisAvailability, job_of},
     charges::QuestionRun,
     records::{self, QUESTIONS},
     signed_question::SignedQuestion,
@@ -23,6 +23,10 @@ use index::QuestionIndex;
 /// How long a question waits for a clean room to start it, in seconds. After that it expires and its reserved budget is
 /// freed.
 const SECONDS_TO_BEGIN: i64 = 3600;
+
+/// How long a job's run waits for a clean room to start it, in seconds. A runner handles one run at a time, and a run
+/// can take a day.
+const SECONDS_TO_BEGIN_JOB: i64 = 7 * 86_400;
 
 /// How long a clean room has to answer a question after starting it, in seconds.
 const SECONDS_TO_ANSWER: i64 = 7 * 86_400;
@@ -62,6 +66,8 @@ pub(crate) enum FailureCode {
     AnalysisNotUnderstood,
     /// The analysis does not charge the budget of every table that it uses.
     BudgetNotCharged,
+    /// The owner of a job's input no longer grants the version that the job was approved for.
+    InputReplaced,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -81,6 +87,9 @@ pub(crate) struct QuestionRecord {
     /// The uptime of the node's machine when the question was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) uptime: Option<String>,
+    /// Whether the analysis is a job. The index needs this, and can read only the question's own record.
+    #[serde(default, rename = "job", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_job: bool,
     /// The time at which a clean room started the question.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) begun: Option<Moment>,
@@ -93,8 +102,9 @@ pub(crate) struct QuestionRecord {
 }
 
 impl QuestionRecord {
-    pub(crate) fn new(signed: SignedQuestion, by: &str, request: &[u8], now: &Instant) -> Self {
-        Self {
+    pub(crate) fn new(tx: &mut Tx, signed: SignedQuestion, by: &str, request: &[u8], now: &Instant) -> Result<Self> {
+        Ok(Self {
+            is_job: job_of(tx, &signed.analysis)?.is_some(),
             state: QuestionState::Asked,
             by: by.to_owned(),
             analysis: signed.analysis,
@@ -106,7 +116,7 @@ impl QuestionRecord {
             begun: None,
             failure: None,
             room: None,
-        }
+        })
     }
 
     pub(crate) fn asked_at(&self) -> Instant {
@@ -133,7 +143,7 @@ impl QuestionRecord {
     /// Returns the question's state at `now`, which is `Expired` if it has waited too long.
     pub(crate) fn state_at(&self, now: &Instant) -> QuestionState {
         let is_open = match self.state {
-            QuestionState::Asked => now.is_within(SECONDS_TO_BEGIN, &self.asked_at()),
+            QuestionState::Asked => now.is_within(seconds_to_begin(self.is_job), &self.asked_at()),
             QuestionState::Begun => {
                 let begun = Instant::from_date_and_uptime(self.begun.unwrap_or(self.time), None);
                 now.is_within(SECONDS_TO_ANSWER, &begun)
@@ -232,6 +242,10 @@ impl QuestionRecord {
         tx.put(&table(contract), id.to_owned(), text);
         digest
     }
+}
+
+fn seconds_to_begin(is_job: bool) -> i64 {
+    if is_job { SECONDS_TO_BEGIN_JOB } else { SECONDS_TO_BEGIN }
 }
 
 pub(crate) fn is_asked(tx: &mut Tx, contract: &str, id: &str) -> bool {

@@ -13,6 +13,9 @@
 //! restarted clean room may therefore repeat the computation, but neither a failure nor a lost response can yield a
 //! second answer for the same charge.
 //!
+//! The run of a job is also a question. It charges no budget, and counts towards the job's approved number of runs in
+//! the transaction that starts it (see `jobs`).
+//!
 //! Questions expire automatically (see `question_record`), using the same notion of time as the contract's terms.
 //! Consent and terms are checked when a question is asked, started and answered, so any withdrawal or expiry in between
 //! takes effect. The asker must remain allowed to ask until the question is started. Consent to the analysis and its
@@ -40,11 +43,14 @@ use crate::{
     },
     authorisation::require_active_member,
     charges,
+    format_level::require_level_2,
     history::invalid_query_value,
-    languages,
+    jobs, languages,
     option_status::require_consent,
     question_consent::{is_open_to, require_data_consent},
-    question_record::{self, FailureCode, QuestionRecord, QuestionState, QuestionStatus, is_asked},
+    question_record::{
+        self, FailureCode, QuestionRecord, QuestionState, QuestionStatus, index::QuestionIndex, is_asked,
+    },
     records::{self, invalid},
     result_record, results, signed_message,
     signed_question::SignedQuestion,
@@ -58,7 +64,8 @@ use crate::{
 pub use answer::answer;
 pub use list::{QuestionList, get_question, list_questions};
 
-/// Maximum number of unanswered questions per contract.
+/// Maximum number of unanswered questions per contract. Runs of jobs are counted separately, because they wait for days
+/// and would otherwise block other questions.
 const MAX_OPEN: usize = 100;
 
 /// Maximum size of a signed question, in bytes. An analysis has at most 32 parameters.
@@ -96,7 +103,8 @@ pub fn register_indexes() {
 /// 403 `CallerNotAuthorized`; 400 `InvalidInput` or `QuestionInvalid`; 409 `QuestionAlreadyAsked`; errors from checking
 /// the contract's consent and terms and the document's consent; 403 `NotAsker`, `AnalysisEnded`,
 /// `ParameterNotApproved`, `OwnerNotAsked`, `BudgetUnitMismatch`, `BudgetExhausted`, `QuestionLimitReached`,
-/// `ResultLimitReached`, `ResultTermsMissing` or `ReviewerMissing`; 404 `BudgetNotFound`.
+/// `ResultLimitReached`, `ResultTermsMissing` or `ReviewerMissing`; 404 `BudgetNotFound`. For a job, also 403
+/// `RunLimitReached`, `JobTermsChanged`, `InputReplaced` or `TableKeyDeleted`.
 pub fn ask(
     tx: &mut Tx,
     caller: &Caller,
@@ -112,7 +120,7 @@ pub fn ask(
     let signed = SignedQuestion::read(&request, (contract, id), &caller.id, &certificate).map_err(question_invalid)?;
     let time = terms::time(tx, contract, context.now())?;
     let now = context.instant(time);
-    let asked = QuestionRecord::new(signed, &caller.id, &request, &now);
+    let asked = QuestionRecord::new(tx, signed, &caller.id, &request, &now)?;
     if let Some(known) = QuestionRecord::find(tx, contract, id)?.filter(|known| known.is_same_question(&asked)) {
         return Ok(Output::from_body(&known.status(id, &now))?.into());
     }
@@ -123,6 +131,10 @@ pub fn ask(
     }
     let lineage = require_consent(tx, contract, context.now())?;
     check_new(tx, &lineage, &asked, &now)?;
+    if let Some(job) = analyses::job_of(tx, &asked.analysis)? {
+        jobs::inputs::require_consent(tx, contract, &job)?;
+        jobs::inputs::require_approved_versions(tx, contract, &job)?;
+    }
     let mut output = Output::from_body(&asked.status(id, &now))?;
     output.claims_digest = asked.write(tx, contract, id);
     Ok(output.into())
@@ -140,7 +152,13 @@ fn check_new(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &In
     let contract = lineage.contract.as_str();
     check_allowed(tx, lineage, question, now)?;
     results::check_pending(tx, contract)?;
-    let reserved = reserved_amounts(tx, contract, now)?;
+    let waiting = count_waiting(tx, contract, question.is_job, now)?;
+    if let Some(job) = analyses::job_of(tx, &question.analysis)? {
+        let started = QuestionIndex::read(tx, contract).started_runs(&question.analysis);
+        let waiting = waiting.get(&question.analysis).copied().unwrap_or_default();
+        return jobs::check_runs(&job, &question.analysis, started + waiting);
+    }
+    let reserved = reserved_amounts(tx, waiting)?;
     let amounts = analyses::amounts_of(tx, &question.analysis)?;
     spending::check_left(tx, lineage, &amounts, &reserved)
 }
@@ -164,28 +182,44 @@ fn check_allowed(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now:
     approved.analysis.check_parameters(&question.parameters)?;
     approved.check_owners(tx, &lineage.in_force)?;
     approved.analysis.check_units(tx, &lineage.in_force.terms)?;
+    if let Some(job) = approved.analysis.job() {
+        let started = QuestionIndex::read(tx, contract).started_runs(&question.analysis);
+        jobs::check_runs(job, &question.analysis, started)?;
+    }
     results::check_answerable(tx, contract)
 }
 
-/// Returns the total budget amounts reserved by questions that are still waiting for a clean room.
+/// Returns how many questions are waiting for a clean room, by analysis. `of_jobs` selects either the runs of jobs or
+/// all other questions.
 ///
 /// # Errors
 /// 403 `QuestionLimitReached` if there are too many unanswered questions; 500 if a record is invalid.
-fn reserved_amounts(tx: &mut Tx, contract: &str, now: &Instant) -> Result<Amounts> {
-    let open = QuestionRecord::open(tx, contract, now)?;
+fn count_waiting(tx: &mut Tx, contract: &str, of_jobs: bool, now: &Instant) -> Result<BTreeMap<String, usize>> {
+    let mut open = QuestionRecord::open(tx, contract, now)?;
+    open.retain(|(_, question)| question.is_job == of_jobs);
     if open.len() >= MAX_OPEN {
-        let message = format!("Contract {contract} already has {MAX_OPEN} unanswered questions, which is the limit.");
+        let what = if of_jobs {
+            "unfinished runs"
+        } else {
+            "unanswered questions"
+        };
+        let message = format!("Contract {contract} already has {MAX_OPEN} {what}, which is the limit.");
         return Err(ApiError::forbidden("QuestionLimitReached", message));
     }
-    let mut asked: BTreeMap<String, u64> = BTreeMap::new();
+    let mut asked: BTreeMap<String, usize> = BTreeMap::new();
     for (_, question) in open
         .into_iter()
         .filter(|(_, question)| question.state == QuestionState::Asked)
     {
         *asked.entry(question.analysis).or_default() += 1;
     }
+    Ok(asked)
+}
+
+/// Returns the total budget amounts that the `waiting` questions of each analysis reserve.
+fn reserved_amounts(tx: &mut Tx, waiting: BTreeMap<String, usize>) -> Result<Amounts> {
     let mut reserved = Amounts::new();
-    for (analysis, times) in asked {
+    for (analysis, times) in waiting {
         for (name, amount) in analyses::amounts_of(tx, &analysis)? {
             let sum = reserved.entry(name).or_default();
             for _ in 0..times {
@@ -222,6 +256,10 @@ pub fn list_open(
     }
     let mut value = Vec::new();
     for (id, question) in QuestionRecord::open(tx, contract, &now)? {
+        // Scripts are large, so do not read them for every poll of a clean room that runs no jobs.
+        if question.is_job && !languages::is_offered(protocol::jobs::LANGUAGE, &understood) {
+            continue;
+        }
         let analysis = analyses::AnalysisAvailability::read(tx, &question.analysis)?;
         let is_too_late = question.state == QuestionState::Asked && analysis.has_expired(now.date);
         let is_offered = languages::is_offered(&analysis.language, &understood) && !is_too_late;
@@ -258,8 +296,8 @@ fn require_open_to(
         return Ok(());
     }
     Err(trusted_host::not_allowed(format!(
-        "A trusted host can answer questions for analysis {} only if it may receive the keys of all its tables. Each \
-         table's owner must grant the key with --allow-trusted-host.",
+        "A trusted host can answer questions for analysis {} only if it may receive the keys of all its tables or \
+         inputs. Each owner must grant the key with --allow-trusted-host.",
         question.analysis
     )))
 }
@@ -289,6 +327,9 @@ pub fn begin(
             check_allowed(tx, &lineage, &question, &now)?;
             require_data_consent(tx, contract, id)?;
             require_open_to(tx, &request, &question, context)?;
+            if let Some(job) = analyses::job_of(tx, &question.analysis)? {
+                jobs::inputs::require_approved_versions(tx, contract, &job)?;
+            }
             question.to_begun(now.date).write(tx, contract, id);
             charges::begin_question(tx, &request, context, question.run(id))
         }
@@ -317,6 +358,9 @@ pub fn fail(
     let code = data.get("code").cloned().unwrap_or_default();
     let failure =
         FailureCode::deserialize(code).map_err(|why| invalid(format!("code is not a known failure code: {why}.")))?;
+    if failure == FailureCode::InputReplaced {
+        require_level_2(tx, "the failure code InputReplaced")?;
+    }
     let contract = request.contract();
     let id = input.param("questionId");
     let now = context.instant(terms::time(tx, contract, context.now())?);

@@ -102,6 +102,20 @@ pub(crate) fn version(tx: &mut Tx, table: &str, id: &str) -> Option<String> {
     tx.written(table, id.as_bytes()).map(|written| written.to_string())
 }
 
+/// Returns the keys of a table that extend `prefix`, in order, without reading the rest of the table.
+pub(crate) fn keys_with_prefix(tx: &mut Tx, table: &str, prefix: &str) -> Vec<String> {
+    let mut keys = Vec::new();
+    let mut last = Bytes::copy_from_slice(prefix.as_bytes());
+    while let Some(key) = tx.keys_after(table, Some(&last), 1).pop() {
+        if !key.starts_with(prefix.as_bytes()) {
+            break;
+        }
+        keys.push(lossy(&key));
+        last = key;
+    }
+    keys
+}
+
 /// Decodes a table key or a plain text value as UTF-8, replacing invalid sequences.
 pub(crate) fn lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()

@@ -68,8 +68,14 @@ pub(crate) fn check(tx: &mut Tx, caller: &Caller, document: &NewDocument<'_>) ->
     Ok(())
 }
 
+/// Returns the name of the secret that holds a table's key, if the user document `record` describes a table.
+pub(crate) fn table_key_name(record: &Value) -> Option<&str> {
+    let data = record.pointer("/data/table/data")?.as_str()?;
+    Some(data.split_once('/').map_or(data, |(_, key_name)| key_name))
+}
+
 /// Returns a contract's terms in force, or the terms of its draft if it has not been accepted.
-fn current_terms(tx: &mut Tx, contract: &str) -> Result<Terms> {
+pub(crate) fn current_terms(tx: &mut Tx, contract: &str) -> Result<Terms> {
     if tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
         return terms::read_terms(tx, contract);
     }

@@ -88,6 +88,11 @@ impl EffectiveTerms {
         })
     }
 
+    /// Returns the member ID under which a party now acts, which is `id` unless the party has moved to a new ID.
+    pub(crate) fn current_id<'a>(&'a self, id: &'a str) -> &'a str {
+        self.former_parties.get(id).map_or(id, String::as_str)
+    }
+
     /// Returns whether a member is entitled to grant or withdraw consent to execute the contract. It must be a voting
     /// member and, if the contract lists parties, one of them.
     ///

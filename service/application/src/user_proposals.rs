@@ -4,7 +4,7 @@
 //! A proposal is accepted once all approvers have accepted it, and is rejected by a single rejection. It refers to a
 //! specific version of a stored draft, and must list the same approvers as the draft if the draft has any (D13). The
 //! decision does not wait for approvers that were members or users when the proposal was made but have since been
-//! removed.
+//! removed. A job is different, because it needs a signed ballot from every approver (D59).
 
 pub mod audit;
 mod ballots;
@@ -22,10 +22,11 @@ use crate::{
     analyses,
     authorisation::{Principal, authorise, authorise_write},
     drafts::{USER_DOCUMENT, check_version},
+    jobs,
     principal::{approvers, stored_approvers},
     records::{self, JsonFields, invalid},
     schemas::{ApproverBallot, Labels},
-    table_documents::{self, NewDocument},
+    table_documents::NewDocument,
 };
 pub(crate) use ballots::awaiting;
 pub use ballots::{UserBallot, reconsider, submit_ballot};
@@ -266,8 +267,7 @@ fn check_matches_draft(tx: &mut Tx, caller: &Caller, id: &str, document: &Value,
     check_approvers(named, stored_approvers(&draft)?)?;
     let contract = draft.text("contractId").unwrap_or_default();
     let data = draft.get("data").unwrap_or(&Value::Null);
-    analyses::check_document(tx, contract, data, named)?;
-    table_documents::check(
+    analyses::check_new_document(
         tx,
         caller,
         &NewDocument {
@@ -315,6 +315,10 @@ impl Proposal {
             .get("args")
             .and_then(|args| args.get("document"))
             .unwrap_or(&Value::Null)
+    }
+
+    fn is_job(&self, tx: &mut Tx) -> bool {
+        jobs::is_job(tx, self.document().get("data").unwrap_or(&Value::Null))
     }
 
     fn document_id(&self) -> &str {

@@ -70,6 +70,9 @@ pub struct AnalysisText {
     /// The minimum number of people that a group must contain to appear in a result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub smallest_group: Option<u64>,
+    /// The approved inputs, limits and output store, if the analysis is a job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job: Option<Value>,
 }
 
 #[derive(Deserialize)]

@@ -16,6 +16,7 @@ use crate::{
     drafts::{CONTRACT, MEMBER_DOCUMENT, USER_DOCUMENT},
     history::{HistoryError, Keys, LedgerHistory, Search, Transaction, parse_or_null},
     option_status::EXECUTION_STATUS,
+    question_record,
     records::{
         ACCEPTANCES, CHARGES, DELETED_SECRETS, JsonFields, MEMBER_KEYS, MEMBERS_CERTS, QUESTIONS, RELEASES, RESTARTS,
         RESULT_STEPS, lossy,
@@ -194,6 +195,7 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
         CHARGES => LogEntry {
             subject: text("analysis").or_else(|| text("purpose")),
             text: Some(truncate_text(&charges::format_amounts(&record))),
+            job: text("analysis").filter(|_| is_for_job(tx, key, &record)),
             ..of_contract("charge")
         },
         DELETED_SECRETS => LogEntry {
@@ -316,8 +318,18 @@ fn describe_question(contract: Option<String>, id: String, record: &Value) -> Lo
         subject: Some(id),
         text: Some(state),
         reason: text("failure"),
+        job: text("analysis").filter(|_| record.get("job").is_some()),
         ..LogEntry::default()
     }
+}
+
+/// Returns whether a contract's charge record is for the run of a job.
+fn is_for_job(tx: &Tx, contract: &[u8], charge: &Value) -> bool {
+    let table = question_record::table(&lossy(contract));
+    let question = charge
+        .text("question")
+        .and_then(|id| tx.base().get(&table, id.as_bytes()));
+    question.is_some_and(|question| parse_or_null(&question.value).get("job").is_some())
 }
 
 fn contract_of_document(tx: &Tx, document: &str) -> Option<String> {

@@ -8,7 +8,7 @@ use kv::{Index, IndexKeys, Tx, Versioned};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{QuestionRecord, QuestionState, SECONDS_TO_ANSWER, SECONDS_TO_BEGIN, table};
+use super::{QuestionRecord, QuestionState, SECONDS_TO_ANSWER, seconds_to_begin, table};
 use crate::{
     records::{self, QUESTIONS},
     uptime::{Instant, Uptime},
@@ -20,7 +20,8 @@ pub(crate) static INDEX: Index = Index { maps: QUESTIONS, keys };
 
 /// All questions, by the time at which they were asked.
 const ALL: &[u8] = b"a";
-/// Questions that no clean room has started, by the time at which they were asked.
+/// Questions that no clean room has started, by the time at which they were asked. Runs of jobs wait for longer than
+/// other questions, so this list and the next have a separate part for each ([`waiting`]).
 const WAITING: &[u8] = b"w";
 /// The same questions, by the boot and uptime of the machine on which they were asked.
 const WAITING_BY_UPTIME: &[u8] = b"u";
@@ -34,6 +35,8 @@ const INVALID: &[u8] = b"x";
 const ANSWERED: &[u8] = b"n";
 /// Counts the charged questions of each asker and analysis.
 const CHARGED: &[u8] = b"c";
+/// Counts the started runs of each job.
+const RUNS: &[u8] = b"r";
 
 fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
     let Ok(question) = QuestionRecord::parse(QUESTIONS, &stored.value) else {
@@ -44,9 +47,9 @@ fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
     let mut keys = vec![key(ALL, asked)];
     match question.state {
         QuestionState::Asked => {
-            keys.push(key(WAITING, asked));
+            keys.push(key(&waiting(WAITING, question.is_job), asked));
             let uptime = question.asked_at().uptime;
-            keys.extend(uptime.map(|uptime| key(&waiting_in_boot(&uptime), uptime.seconds)));
+            keys.extend(uptime.map(|uptime| key(&waiting_in_boot(question.is_job, &uptime), uptime.seconds)));
         }
         QuestionState::Begun => keys.push(key(BEGUN, question.begun.unwrap_or(question.time).0)),
         QuestionState::Answered => {
@@ -58,6 +61,7 @@ fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
     }
     if question.begun.is_some() {
         keys.push([CHARGED, question.by.as_bytes(), b" ", question.analysis.as_bytes()].concat());
+        keys.extend(question.is_job.then(|| [RUNS, question.analysis.as_bytes()].concat()));
     }
     keys
 }
@@ -67,8 +71,17 @@ fn rank(seconds: i64) -> u64 {
     seconds.abs_diff(i64::MIN)
 }
 
-fn waiting_in_boot(uptime: &Uptime) -> Vec<u8> {
-    [WAITING_BY_UPTIME, uptime.start.as_bytes(), b" "].concat()
+fn waiting(list: &[u8], is_job: bool) -> Vec<u8> {
+    [list, &[u8::from(is_job)]].concat()
+}
+
+fn waiting_in_boot(is_job: bool, uptime: &Uptime) -> Vec<u8> {
+    [
+        waiting(WAITING_BY_UPTIME, is_job).as_slice(),
+        uptime.start.as_bytes(),
+        b" ",
+    ]
+    .concat()
 }
 
 fn with_fingerprint(fingerprint: &Digest) -> Vec<u8> {
@@ -103,10 +116,13 @@ impl QuestionIndex {
             ordered_ids(&self.0, list, rank(from), rank(to))
         };
         let mut ids: BTreeSet<String> = ordered_ids(&self.0, INVALID, 0, 1).collect();
-        ids.extend(around(WAITING, now.date.0, SECONDS_TO_BEGIN));
         ids.extend(around(BEGUN, now.date.0, SECONDS_TO_ANSWER));
-        if let Some(uptime) = &now.uptime {
-            ids.extend(around(&waiting_in_boot(uptime), uptime.seconds, SECONDS_TO_BEGIN));
+        for is_job in [false, true] {
+            let limit = seconds_to_begin(is_job);
+            ids.extend(around(&waiting(WAITING, is_job), now.date.0, limit));
+            if let Some(uptime) = &now.uptime {
+                ids.extend(around(&waiting_in_boot(is_job, uptime), uptime.seconds, limit));
+            }
         }
         ids
     }
@@ -120,6 +136,11 @@ impl QuestionIndex {
 
     pub(crate) fn answered(&self) -> usize {
         self.0.count(ANSWERED)
+    }
+
+    /// Returns the number of runs of the job `document` that a clean room has started.
+    pub(crate) fn started_runs(&self, document: &str) -> usize {
+        self.0.count(&[RUNS, document.as_bytes()].concat())
     }
 
     pub(crate) fn charged(&self) -> Vec<ChargedQuestions> {

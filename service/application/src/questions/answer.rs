@@ -2,10 +2,10 @@
 //! result.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::Zeroizing;
+use crypto::{Digest, Zeroizing, sha256};
 use handler::{ApiError, Caller, Output, Request, Result};
 use kv::Tx;
-use serde::de::IgnoredAny;
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
 use super::{question_closed_error, require_open_to, settle};
@@ -25,7 +25,7 @@ const PADDED_SIZES: [usize; 6] = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 1
 
 /// `POST /app/contracts/{contractId}/questions/{questionId}/answer`: answers a question that has been started. The
 /// clean room signs `{content}`, a base64-encoded JSON document padded with spaces to one of the allowed sizes. Only
-/// the first answer is accepted.
+/// the first answer is accepted. The answer to a job must be an object with the string field `manifest`.
 ///
 /// # Errors
 /// Any error from [`super::begin`]; 400 `InvalidInput` for invalid content; 409 `QuestionNotBegun`.
@@ -57,12 +57,32 @@ pub fn answer(
         }
         over => return Err(question_closed_error(id, over).into()),
     }
-    results::announce_answer(tx, context, (&request, id), &content)?;
+    let manifest = question.is_job.then(|| manifest_digest(&content)).transpose()?;
+    results::announce_answer(tx, context, (&request, id), &content, manifest)?;
     let answered = QuestionRecord {
         state: QuestionState::Answered,
         ..question
     };
     settle(tx, context, &request, id, answered, &now)
+}
+
+/// Returns the SHA-256 of the manifest in a job's answer.
+///
+/// # Errors
+/// 400 `InvalidInput`. Error messages never quote the content.
+fn manifest_digest(content: &[u8]) -> Result<Digest> {
+    #[derive(Deserialize)]
+    struct JobAnswer {
+        manifest: String,
+    }
+    // Serde would also read a struct from an array.
+    let is_object = content.trim_ascii_start().starts_with(b"{");
+    match serde_json::from_slice::<JobAnswer>(content) {
+        Ok(answer) if is_object => Ok(sha256(answer.manifest.as_bytes())),
+        _ => Err(invalid(
+            "The answer to a job must be a JSON object with exactly one string field called manifest.",
+        )),
+    }
 }
 
 /// Decodes and validates the content of an answer.

@@ -85,7 +85,7 @@ fn audit_ask(tx: &mut Tx, step: QuestionStep<'_>, question: &QuestionRecord) -> 
             )));
         }
     };
-    if QuestionRecord::new(signed, &question.by, &message, &asked_at) != *question {
+    if QuestionRecord::new(tx, signed, &question.by, &message, &asked_at)? != *question {
         return Ok(Some("the record differs from the signed question".into()));
     }
     if results::is_announced(tx, contract, step.id) {

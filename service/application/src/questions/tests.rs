@@ -4,6 +4,7 @@
 mod consent;
 mod endings;
 mod growth;
+mod jobs;
 mod units;
 
 use std::collections::BTreeSet;

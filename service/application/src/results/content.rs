@@ -4,7 +4,7 @@
 use std::io;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{sha256, streaming_aead};
+use crypto::{Digest, sha256, streaming_aead};
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::{State, Tx};
 use schemars::JsonSchema;
@@ -24,8 +24,9 @@ use crate::{
     terms::{CONTRACT_TERMS, EffectiveTerms},
 };
 
-/// The fixed summary used for every answer. The details are already public in the question.
+/// The fixed summaries of answers. The details are already public in the question.
 const SUMMARY: &str = "The answer to a question";
+const JOB_SUMMARY: &str = "The output of a job";
 
 /// Maximum number of answers that one transaction deletes.
 const MAX_DELETIONS: usize = 1000;
@@ -61,7 +62,8 @@ pub(crate) fn is_announced(tx: &mut Tx, contract: &str, id: &str) -> bool {
     tx.has(&super::table(contract), id.as_bytes())
 }
 
-/// Announces a question's answer as a result with the question's ID, and stores the encrypted content.
+/// Announces a question's answer as a result with the question's ID, and stores the encrypted content. `manifest` is
+/// the digest of the manifest in a job's answer.
 ///
 /// # Errors
 /// The same as [`check_answerable`].
@@ -70,6 +72,7 @@ pub(crate) fn announce_answer(
     context: &AttestedContext,
     (request, id): (&AdmittedRequest, &str),
     content: &[u8],
+    manifest: Option<Digest>,
 ) -> Result {
     let contract = request.contract();
     let terms = require_result_terms(tx, contract)?;
@@ -77,9 +80,9 @@ pub(crate) fn announce_answer(
         "name": format!("{id}.json"),
         "digest": hex::encode(sha256(content)),
         "size": content.len(),
-        "summary": SUMMARY,
+        "summary": if manifest.is_some() { JOB_SUMMARY } else { SUMMARY },
     });
-    let description = Description::read(&about, request, id)?;
+    let description = Description::read(&about, request, id, manifest)?;
     let new = NewResult::record(tx, context, &terms, (contract, id), description)?;
     let salt = context.random("salt of the content of a result");
     let failed = |why: io::Error| ApiError::internal(format!("failed to encrypt the result: {why}"));

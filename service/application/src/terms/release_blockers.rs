@@ -4,6 +4,7 @@
 use handler::{ApiError, Result};
 use kv::{Tx, TxId};
 pub use protocol::tables::{RECOVERIES, RECOVERY_CONFIRMATIONS as CONFIRMATIONS};
+use protocol::{jobs::parse_document_id, tables::ACCEPTED_USER_DOCUMENTS};
 use serde_json::Value;
 
 use super::{EffectiveTerms, Lineage, Moment, Terms, effective_parties, last_signed, moment_from_clock};
@@ -141,6 +142,8 @@ impl Lineage {
         let last = last_recovery(tx)?.unwrap_or_default();
         let (kind, lost) = if has_counters(&self.in_force.terms) {
             ("has limits or budgets", "any later usage is no longer counted")
+        } else if has_job_before(tx, &self.contract, u64::MAX)? {
+            ("has approved jobs", "any later runs are no longer counted")
         } else {
             (
                 "allows software signed by its publisher",
@@ -158,9 +161,9 @@ impl Lineage {
         Ok(Some(ApiError::new(503, "RecoveryNotConfirmed", message)))
     }
 
-    /// Returns whether the contract depends on state that the recovery may have lost: usage counters, or withdrawals of
-    /// publisher-signed software. Budget spending and withdrawals carry over from replaced contracts, whereas limits
-    /// start from zero.
+    /// Returns whether the contract depends on state that the recovery may have lost: usage counters, the runs of a
+    /// job, or withdrawals of publisher-signed software. Budget spending and withdrawals carry over from replaced
+    /// contracts, whereas limits and jobs do not.
     fn may_have_lost_state(&self, tx: &mut Tx, recovery: TxId) -> Result<bool> {
         let terms = &self.in_force.terms;
         for (generation, (id, _)) in self.all().enumerate() {
@@ -173,7 +176,7 @@ impl Lineage {
                 return Ok(true);
             }
         }
-        Ok(false)
+        has_job_before(tx, &self.contract, recovery.seqno)
     }
 
     /// Returns the parties that still have to confirm the last recovery for this contract.
@@ -185,9 +188,6 @@ impl Lineage {
         let since = created
             .parse::<TxId>()
             .map_err(|why| records::invalid_record(RECOVERIES, why))?;
-        if !self.may_have_lost_state(tx, since)? {
-            return Ok(Vec::new());
-        }
         let mut missing = Vec::new();
         for member in effective_parties(tx, &self.in_force.terms)? {
             let confirmed = records::get(tx, CONFIRMATIONS, member.as_bytes())?.unwrap_or_default();
@@ -195,8 +195,26 @@ impl Lineage {
                 missing.push(member);
             }
         }
+        if !missing.is_empty() && !self.may_have_lost_state(tx, since)? {
+            missing.clear();
+        }
         Ok(missing)
     }
+}
+
+/// Returns whether a job of the contract was accepted before the transaction `seqno`.
+fn has_job_before(tx: &mut Tx, contract: &str, seqno: u64) -> Result<bool> {
+    for id in records::keys_with_prefix(tx, ACCEPTED_USER_DOCUMENTS, &format!("{contract}.")) {
+        let accepted = tx.written(ACCEPTED_USER_DOCUMENTS, id.as_bytes());
+        if parse_document_id(contract, &id).is_none() || accepted.is_none_or(|accepted| accepted.seqno >= seqno) {
+            continue;
+        }
+        let document = records::get(tx, ACCEPTED_USER_DOCUMENTS, id.as_bytes())?.unwrap_or_default();
+        if document.text("contractId") == Some(contract) && document.pointer("/data/analysis/job").is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn last_recovery(tx: &mut Tx) -> Result<Option<Value>> {

@@ -12,7 +12,7 @@ use super::{
     ballots::{accepted_record, verify_signature},
     find_proposal,
 };
-use crate::records::JsonFields;
+use crate::{authorisation::Principal, jobs, principal::stored_approvers, records::JsonFields};
 
 /// The table of proposals, which these checks read.
 pub const PROPOSALS: &str = super::PROPOSALS;
@@ -34,7 +34,12 @@ pub fn ballot_inconsistency(tx: &mut Tx, id: &str, info: &Value) -> Result<Optio
         return Ok(Some("a previous ballot was changed or removed".to_owned()));
     };
     for ballot in added {
-        let Some(signed) = ballot.get("request") else { continue };
+        let Some(signed) = ballot.get("request") else {
+            if ballot.text("ballot") == Some("accepted") && proposal.is_job(tx) {
+                return Ok(Some("an unsigned approval of a job".to_owned()));
+            }
+            continue;
+        };
         if ballot.text("approverIdType") != Some("member") {
             return Ok(Some("a signed ballot whose approver is not a member".to_owned()));
         }
@@ -48,11 +53,20 @@ pub fn ballot_inconsistency(tx: &mut Tx, id: &str, info: &Value) -> Result<Optio
 }
 
 /// Checks that the accepted document `id` is the document that its approvers voted on, and that it lists exactly the
-/// members whose ballots were signed. `info` is the proposal's status record, as written by the same transaction.
+/// members whose ballots were signed. Every approver must have signed a job. `info` is the proposal's status record, as
+/// written by the same transaction.
 ///
 /// # Errors
 /// 500 if a stored record is invalid.
 pub fn acceptance_inconsistency(tx: &mut Tx, id: &str, record: &Value, info: Option<&Value>) -> Result<Option<String>> {
+    if jobs::is_job(tx, record.get("data").unwrap_or(&Value::Null)) {
+        let approvers = stored_approvers(record)?;
+        let signers = record.list("signedBy").iter().filter_map(Value::as_str);
+        let has_signed = |approver: &Principal| signers.clone().any(|signer| approver.is_member(signer));
+        if approvers.is_empty() || !approvers.iter().all(has_signed) {
+            return Ok(Some("a job that not all of its approvers have signed".to_owned()));
+        }
+    }
     let proposal = find_proposal(tx, record.text("proposalId").unwrap_or_default())?;
     let (Some(proposal), Some(info)) = (proposal, info) else {
         let is_signed = record.get("signedBy").is_some();

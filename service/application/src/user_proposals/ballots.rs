@@ -14,6 +14,7 @@ use crate::{
     authorisation::{Principal, PrincipalKind, authorise_write},
     drafts::USER_DOCUMENT,
     format_level::has_level_2,
+    jobs,
     principal::{is_registered, stored_approvers},
     records::{self, JsonFields, add_some},
     signed_ballot, signed_message, user_proposals,
@@ -41,7 +42,8 @@ pub struct UserBallot {
 ///
 /// # Errors
 /// Any error from [`authorise_write`]; 404 `ProposalNotFound`, 403 `NotProposalApprover`, 409 `ProposalNotOpen` or
-/// `BallotAlreadySubmitted`, 400 `InvalidInput` (D4), `InvalidBallotValue` or `BallotInvalid`.
+/// `BallotAlreadySubmitted`, 400 `InvalidInput` (D4), `InvalidBallotValue` or `BallotInvalid`. For a job, also 400
+/// `BallotNotSigned` or 403 `NotParty`.
 pub fn submit_ballot(
     tx: &mut Tx,
     caller: &Caller,
@@ -72,10 +74,26 @@ pub fn submit_ballot(
     let signed = signed
         .map(|signed| verify_signature(tx, &proposal, &voter.id, ballot, &signed))
         .transpose()?;
+    if ballot == ACCEPTED && proposal.is_job(tx) {
+        check_job_approval(tx, &proposal, &voter, signed.is_some())?;
+    }
     add_ballot(&mut proposal.info, &voter, ballot, signed);
-    let state = decide(&proposal, &remaining_approvers(tx, &proposal.info, approvers));
+    let remaining = remaining_approvers(tx, &proposal.info, approvers);
+    let state = decide(tx, &proposal, &remaining)?;
     conclude(tx, &mut proposal, state);
     Output::from_body(&proposal.status())
+}
+
+/// Requires a job's approval to be signed by a current party. An owner that has moved to a new member ID may still be a
+/// member under its former ID, but that key no longer speaks for it.
+fn check_job_approval(tx: &mut Tx, proposal: &Proposal, voter: &Principal, is_signed: bool) -> Result {
+    if !is_signed {
+        let message = "The approval of a job must be signed. Approve the job with `cgs job approve`, or include the \
+             signed ballot in the request field.";
+        return Err(ApiError::bad_request("BallotNotSigned", message));
+    }
+    let contract = proposal.document().text("contractId").unwrap_or_default();
+    jobs::drafts::require_party(tx, contract, voter, "approve a job")
 }
 
 /// Verifies a member's signed ballot, given in base64, and returns it in the form in which it is stored.
@@ -106,7 +124,7 @@ pub(super) fn verify_signature(
 
 /// Re-evaluates the Open proposals after a member or user is removed. A proposal is accepted if all remaining approvers
 /// have accepted it. It is withdrawn if neither the proposer nor any approver remains, because its document could
-/// otherwise never change again.
+/// otherwise never change again. A job is withdrawn if any approver has left without signing it.
 ///
 /// # Errors
 /// 500 if a record is invalid.
@@ -117,7 +135,7 @@ pub fn reconsider(tx: &mut Tx) -> Result<Output> {
         let Some(mut proposal) = proposal else { continue };
         let approvers = stored_approvers(&proposal.action)?;
         let remaining = remaining_approvers(tx, &proposal.info, approvers);
-        let state = match decide(&proposal, &remaining) {
+        let state = match decide(tx, &proposal, &remaining)? {
             OPEN if remaining.is_empty() && is_proposer_removed(tx, &proposal.info) => "Withdrawn",
             state => state,
         };
@@ -204,20 +222,34 @@ fn add_ballot(info: &mut Value, voter: &Principal, ballot: &str, signed: Option<
     }
 }
 
-/// Returns the proposal state that results from the ballots. A proposal with no approvers is never accepted (D7).
-fn decide(proposal: &Proposal, approvers: &[Principal]) -> &'static str {
+/// Returns the proposal state that results from the ballots of the `approvers` that remain. A proposal with no approvers
+/// is never accepted (D7).
+fn decide(tx: &mut Tx, proposal: &Proposal, approvers: &[Principal]) -> Result<&'static str> {
     let has_accepted = |approver: &Principal| {
         proposal
             .ballots()
             .any(|(voter, ballot)| voter == *approver && ballot == ACCEPTED)
     };
-    if proposal.ballots().any(|(_, ballot)| ballot == REJECTED) {
+    Ok(if proposal.ballots().any(|(_, ballot)| ballot == REJECTED) {
         "Rejected"
+    } else if proposal.is_job(tx) && !can_all_sign(proposal, approvers)? {
+        "Withdrawn"
     } else if !approvers.is_empty() && approvers.iter().all(has_accepted) {
         "Accepted"
     } else {
         OPEN
-    }
+    })
+}
+
+/// Returns whether each of the proposal's approvers has signed its ballot, or is among the `remaining` approvers and has
+/// yet to vote.
+fn can_all_sign(proposal: &Proposal, remaining: &[Principal]) -> Result<bool> {
+    let signers = proposal.signed_by().unwrap_or_default();
+    let can_sign = |approver: &Principal| {
+        let can_vote = remaining.contains(approver) && !proposal.ballots().any(|(voter, _)| voter == *approver);
+        can_vote || signers.iter().any(|signer| approver.is_member(signer))
+    };
+    Ok(stored_approvers(&proposal.action)?.iter().all(can_sign))
 }
 
 /// Stores the proposed document as accepted.

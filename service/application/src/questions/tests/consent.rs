@@ -13,7 +13,7 @@ const DISABLED: &str = "UserDocumentRuntimeOptionDisabled";
 
 impl World {
     /// Adds the data table `name` and stores its key.
-    fn add_table(&mut self, name: &str, owner: &str) {
+    pub(super) fn add_table(&mut self, name: &str, owner: &str) {
         let record = json!({
             "contractId": "c", "data": {"table": {"data": format!("owner/{name}")}},
             "approvers": [{"approverId": owner, "approverIdType": "member"}],
@@ -25,7 +25,7 @@ impl World {
 
     /// If `item` is a document, grants or withdraws consent to it. Otherwise stores or deletes the key of the table
     /// `item`.
-    fn set_granted(&mut self, owner: &str, item: &str, is_granted: bool) {
+    pub(super) fn set_granted(&mut self, owner: &str, item: &str, is_granted: bool) {
         let params = [
             ("contractId", "c"),
             ("documentId", item),
@@ -54,13 +54,13 @@ impl World {
         self.send(answer, id, &content("4711")).unwrap();
     }
 
-    fn as_reviewer<B, T>(&mut self, handler: Handler<B, T>, id: &str, request: &Value) -> Result<Value> {
+    pub(super) fn as_reviewer<B, T>(&mut self, handler: Handler<B, T>, id: &str, request: &Value) -> Result<Value> {
         let output = self.call(handler, &member(&self.ada.id), id, request)?;
         Ok(body(output.output()))
     }
 
     /// Returns the reviewer's signed decision, with its share.
-    fn decision(&mut self, id: &str, decision: &str) -> Value {
+    pub(super) fn decision(&mut self, id: &str, decision: &str) -> Value {
         let shared = self.as_reviewer(results::review, id, &json!({})).unwrap();
         let sealed = STANDARD.decode(shared["sealed"].as_str().unwrap()).unwrap();
         let purpose = [b"cgs result share", &*records::composite_key("c", id)].concat();
@@ -80,7 +80,7 @@ impl World {
         json!({"request": STANDARD.encode(signed.unwrap()), "share": STANDARD.encode(&opened[..44])})
     }
 
-    fn open_as_recipient(&mut self, id: &str) -> Result<AttestedOutput> {
+    pub(super) fn open_as_recipient(&mut self, id: &str) -> Result<AttestedOutput> {
         let request = json!({"publicKey": STANDARD.encode(container().public)});
         self.call(results::open, &member(&self.birch.id), id, &request)
     }
@@ -166,13 +166,13 @@ fn table_named_in_parameter_requires_consent() {
 }
 
 impl World {
-    fn admit_trusted_host(&mut self) -> CleanRoom {
+    pub(super) fn admit_trusted_host(&mut self) -> CleanRoom {
         let host = trusted_host(&mut self.tx);
         self.tx = commit(self.tx.clone());
         host
     }
 
-    fn send_from<B, T>(&mut self, room: &CleanRoom, handler: Handler<B, T>, data: &Value) -> Result<Value> {
+    pub(super) fn send_from<B, T>(&mut self, room: &CleanRoom, handler: Handler<B, T>, data: &Value) -> Result<Value> {
         let output = self.call(
             handler,
             &Caller::anonymous(),
@@ -182,7 +182,7 @@ impl World {
         Ok(body(output.output()))
     }
 
-    fn open_questions(&mut self, room: &CleanRoom) -> usize {
+    pub(super) fn open_questions(&mut self, room: &CleanRoom) -> usize {
         let listed = self.send_from(room, list_open, &json!({})).unwrap();
         listed["value"].as_array().unwrap().len()
     }

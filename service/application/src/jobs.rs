@@ -1,0 +1,116 @@
+//! The rules for jobs: analyses whose script reads raw rows (see [`protocol::jobs`]).
+//!
+//! The rules in this file depend only on public tables, so audits replay them for every run. [`drafts`] refuses a job
+//! before its owners are asked, and [`inputs`] holds the checks of private grants, which audits cannot replay.
+//!
+//! **Invariant:** a run never relies on the checks of its job's draft, because an older version of cgs may have stored
+//! the proposal without them.
+
+pub(crate) mod drafts;
+pub(crate) mod inputs;
+
+use std::collections::BTreeSet;
+
+use handler::{ApiError, Result};
+use kv::Tx;
+use protocol::{
+    Principal, PrincipalKind, ResultTerms,
+    jobs::{Job, LANGUAGE},
+};
+use serde_json::{Value, json};
+
+use crate::{format_level::has_level_2, terms::EffectiveTerms};
+
+/// Returns whether a user document's data is subject to the rules for jobs. Before format level 2, their language had
+/// no special meaning.
+pub(crate) fn is_job(tx: &mut Tx, data: &Value) -> bool {
+    let language = data.pointer("/analysis/language");
+    language.is_some_and(|language| language == LANGUAGE) && has_level_2(tx)
+}
+
+/// Returns whether `json` spells `job` in the documented way. Serde also accepts other spellings, such as an array in
+/// place of an object, which the runner or an audit could interpret differently from the owner who signed them.
+pub(crate) fn is_spelt_plainly(job: &Job, json: &Value) -> bool {
+    is_same_apart_from_defaults(json, &json!(job))
+}
+
+fn is_same_apart_from_defaults(given: &Value, plain: &Value) -> bool {
+    let (Value::Object(given), Value::Object(plain)) = (given, plain) else {
+        return given == plain;
+    };
+    given.iter().all(|(name, value)| match plain.get(name) {
+        Some(plain) => is_same_apart_from_defaults(value, plain),
+        None => matches!(value, Value::Null | Value::Bool(false)),
+    })
+}
+
+/// Rejects a run unless every input's owner has signed the job, and the contract still has the result terms that they
+/// signed. `signers` holds the members with a signed accepting ballot, under the IDs with which they voted.
+///
+/// # Errors
+/// 403 `OwnerNotAsked` or `JobTermsChanged`.
+pub(crate) fn check_approval(job: &Job, signers: &BTreeSet<String>, in_force: &EffectiveTerms) -> Result {
+    let missing = job.owners().into_iter().filter(|owner| !signers.contains(*owner));
+    let missing: Vec<String> = missing.map(|owner| format!("m[{owner}]")).collect();
+    if !missing.is_empty() {
+        let message = format!(
+            "A job needs a signed approval from the owner of every input. Missing signatures: {}. Propose a new \
+             version of the job.",
+            missing.join(", ")
+        );
+        return Err(ApiError::forbidden("OwnerNotAsked", message));
+    }
+    check_result_terms(&with_current_ids(&job.results, in_force), in_force)
+}
+
+/// Rejects another run of the job `document`, of which `taken` runs have been started or are waiting.
+///
+/// # Errors
+/// 403 `RunLimitReached`
+pub(crate) fn check_runs(job: &Job, document: &str, taken: usize) -> Result {
+    if (taken as u64) < job.runs {
+        return Ok(());
+    }
+    let message = format!(
+        "Job {document} has reached its approved number of runs ({}), counting any runs that are still waiting. To \
+         run it again, propose a new version.",
+        job.runs
+    );
+    Err(ApiError::forbidden("RunLimitReached", message))
+}
+
+/// Compares a job's copy of the result terms with the contract's, ignoring the order of the lists.
+///
+/// # Errors
+/// 403 `JobTermsChanged`
+fn check_result_terms(signed: &ResultTerms, in_force: &EffectiveTerms) -> Result {
+    let normalise = |terms: &ResultTerms| {
+        (
+            BTreeSet::from_iter(terms.reviewers.clone()),
+            BTreeSet::from_iter(terms.first_reviewers.clone().unwrap_or_default()),
+            BTreeSet::from_iter(terms.recipients.clone()),
+            terms.needs,
+        )
+    };
+    if in_force.terms.results.as_ref().map(normalise) == Some(normalise(signed)) {
+        return Ok(());
+    }
+    let message = "The reviewers, first reviewers or recipients in the job (job.results) differ from those in the \
+         contract's terms. Propose a new version of the job with the current terms.";
+    Err(ApiError::forbidden("JobTermsChanged", message))
+}
+
+/// Returns result terms in which each party that has moved to a new member ID appears under that ID.
+fn with_current_ids(terms: &ResultTerms, in_force: &EffectiveTerms) -> ResultTerms {
+    let members = |ids: &[String]| ids.iter().map(|id| in_force.current_id(id).to_owned()).collect();
+    let recipient = |recipient: &Principal| match recipient.kind {
+        PrincipalKind::Member => Principal::member(in_force.current_id(&recipient.id)),
+        PrincipalKind::User => recipient.clone(),
+    };
+    ResultTerms {
+        reviewers: members(&terms.reviewers),
+        needs: terms.needs,
+        recipients: terms.recipients.iter().map(recipient).collect(),
+        first_reviewers: terms.first_reviewers.as_deref().map(members),
+    }
+}

@@ -1,0 +1,168 @@
+//! The checks of a job's inputs against their owners' grants. Audits do not replay them, because grants are private.
+
+use handler::{ApiError, Result};
+use kv::Tx;
+use protocol::{
+    PrincipalKind,
+    jobs::{GrantedInput, Job, JobInput, OutputStore},
+    table_documents::contracts_of,
+    tables::ACCEPTED_USER_DOCUMENTS,
+};
+
+use crate::{
+    principal::{is_voting_member, stored_approvers},
+    records::{self, JsonFields},
+    runtime_options::require_document_consent,
+    secrets,
+    table_documents::table_key_name,
+    terms::EffectiveTerms,
+};
+
+/// Rejects a new job unless each of its inputs specifies the version that is currently granted, even if the job also
+/// allows later versions.
+///
+/// # Errors
+/// 400 `InputNotGranted`; 403 `InputReplaced`.
+pub(super) fn require_current_versions(tx: &mut Tx, contract: &str, job: &Job) -> Result {
+    for (name, input) in &job.inputs {
+        let granted = secrets::granted_input(tx, contract, &input.secret_id())?;
+        let Some(granted) = granted.filter(|granted| granted.version.is_some()) else {
+            let message = format!(
+                "Input {name}: member m[{}] has not granted a file named {:?} to contract '{contract}'. The owner \
+                 must grant the file with `cgs data grant`.",
+                input.owner, input.data
+            );
+            return Err(ApiError::bad_request("InputNotGranted", message));
+        };
+        if !is_pinned_version(input, &granted) || granted.format != input.format {
+            return Err(replaced(name, input));
+        }
+        check_store(job, name, &granted)?;
+    }
+    Ok(())
+}
+
+/// Rejects a run unless the job's approval covers the version of each input that is currently granted.
+///
+/// # Errors
+/// 403 `InputReplaced`
+pub(crate) fn require_approved_versions(tx: &mut Tx, contract: &str, job: &Job) -> Result {
+    let in_force = EffectiveTerms::read(tx, contract)?;
+    for (name, input) in &job.inputs {
+        let granted = secrets::granted_input(tx, contract, &input.secret_id())?;
+        let granted = granted.ok_or_else(|| replaced(name, input))?;
+        // A party may have given up its former ID because the key was stolen, and that ID can still store grants.
+        let is_later_version = granted.version.as_deref().is_some_and(|version| input.admits(version))
+            && granted.format == input.format
+            && in_force.current_id(&input.owner) == input.owner;
+        if !is_pinned_version(input, &granted) && !is_later_version {
+            return Err(replaced(name, input));
+        }
+        check_store(job, name, &granted)?;
+    }
+    Ok(())
+}
+
+/// Blocks a run and its output while an input's owner has left, has deleted the grant, or has withdrawn consent to a
+/// table description of the input.
+///
+/// # Errors
+/// 403 `PartyMissing`, `TableKeyDeleted` or `UserDocumentRuntimeOptionDisabled`; 503 while an owner has not confirmed a
+/// restart or recovery.
+pub(crate) fn require_consent(tx: &mut Tx, contract: &str, job: &Job) -> Result {
+    let in_force = EffectiveTerms::read(tx, contract)?;
+    for (name, input) in &job.inputs {
+        // The withdrawals of a member that has left no longer count (D14), so its absence must block the job.
+        let owner = in_force.current_id(&input.owner);
+        if !is_voting_member(tx, owner)? {
+            let message = format!(
+                "The owner of input {name}, m[{owner}], is no longer a voting member, so the job's runs and outputs \
+                 are blocked."
+            );
+            return Err(ApiError::forbidden("PartyMissing", message));
+        }
+        let id = input.secret_id();
+        if secrets::granted_input(tx, contract, &id)?.is_none() {
+            let message = format!(
+                "Member m[{}] has deleted the grant for input {name}. The job's runs and outputs are blocked until \
+                 that member grants the data again.",
+                input.owner
+            );
+            return Err(ApiError::forbidden("TableKeyDeleted", message));
+        }
+        if let Some(why) = secrets::owner_obstacle(tx, &id)? {
+            return Err(why);
+        }
+    }
+    for document in table_descriptions(tx, contract, job, &in_force)? {
+        require_document_consent(tx, contract, &document)?;
+    }
+    Ok(())
+}
+
+/// Returns whether the grant of every input allows trusted hosts.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn allow_trusted_hosts(tx: &mut Tx, contract: &str, job: &Job) -> Result<bool> {
+    for input in job.inputs.values() {
+        if secrets::allows_trusted_host(tx, contract, &input.secret_id())? != Some(true) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Returns the IDs of the table descriptions that an input's owner has accepted for that input. A table's name can
+/// differ from the name of its data, so the descriptions cannot be looked up by ID.
+fn table_descriptions(tx: &mut Tx, contract: &str, job: &Job, in_force: &EffectiveTerms) -> Result<Vec<String>> {
+    let mut ids = records::keys_with_prefix(tx, ACCEPTED_USER_DOCUMENTS, &format!("{contract}."));
+    ids.retain(|id| contracts_of(id).any(|other| other == contract));
+    let mut descriptions = Vec::new();
+    for id in ids {
+        let document = records::get(tx, ACCEPTED_USER_DOCUMENTS, id.as_bytes())?.unwrap_or_default();
+        let Some(key_name) = table_key_name(&document).filter(|_| document.text("contractId") == Some(contract)) else {
+            continue;
+        };
+        let mut approvers = stored_approvers(&document)?;
+        approvers.retain(|approver| approver.kind == PrincipalKind::Member);
+        let is_described = |input: &JobInput| {
+            let owner = in_force.current_id(&input.owner);
+            input.data == key_name
+                && approvers
+                    .iter()
+                    .any(|approver| in_force.current_id(&approver.id) == owner)
+        };
+        if job.inputs.values().any(is_described) {
+            descriptions.push(id);
+        }
+    }
+    Ok(descriptions)
+}
+
+fn is_pinned_version(input: &JobInput, granted: &GrantedInput) -> bool {
+    granted.version.as_ref() == Some(&input.version)
+}
+
+/// If the job stores its outputs with the input `name`, checks that the input's grant offers that storage.
+fn check_store(job: &Job, name: &str, granted: &GrantedInput) -> Result {
+    match &job.store {
+        OutputStore::Owner { input, location } if input == name && granted.store.as_ref() != Some(location) => {
+            let message = format!(
+                "The grant for input {name} does not allow jobs to store outputs at {location:?}. Ask its owner to \
+                 allow it, or propose the job with another store."
+            );
+            Err(ApiError::forbidden("InputReplaced", message))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn replaced(name: &str, input: &JobInput) -> ApiError {
+    let message = format!(
+        "Input {name}: the file that member m[{}] currently grants as {:?} is not the version or format that the job \
+         specifies. Propose the job again for the current file.",
+        input.owner, input.data
+    );
+    ApiError::forbidden("InputReplaced", message)
+}
