@@ -20,6 +20,7 @@ const FAILURES = [
   "TableNotAccepted",
   "AnalysisNotUnderstood",
   "BudgetNotCharged",
+  "InputReplaced",
 ];
 
 /** A question, and what became of it. */
