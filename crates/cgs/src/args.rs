@@ -5,7 +5,7 @@ use crate::commands::{agent, dev, ui};
 use crate::{
     commands::{
         attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
-        deployment, document, event, inbox, invitation, jwt_issuer, key_release, ledger, log, login, member, node,
+        deployment, document, event, inbox, invitation, job, jwt_issuer, key_release, ledger, log, login, member, node,
         oidc, option, policy, profile, proposal, question, receipt, reference, result, room, secret, service, signing,
         software, statement, status, user, user_document,
     },
@@ -85,6 +85,9 @@ pub(crate) enum Command {
     /// List the questions submitted to clean rooms
     #[command(subcommand)]
     Question(Noun<question::QuestionCommand>),
+    /// Propose, approve and run scripts that read the parties' data
+    #[command(subcommand)]
+    Job(Noun<job::JobCommand>),
     /// Review clean room results and open approved results
     #[command(subcommand)]
     Result(Noun<result::ResultCommand>),

@@ -137,6 +137,7 @@ async fn run_online(command: Command, context: &Context) -> Result {
         Command::KeyRelease(verb) => commands::key_release::run(&verb, context).await,
         Command::Ask(args) => commands::question::ask(&args, context).await,
         Command::Question(verb) => commands::question::run(&verb, context).await,
+        Command::Job(verb) => commands::job::run(&verb, context).await,
         Command::Result(verb) => commands::result::run(&verb, context).await,
         Command::Oidc(verb) => commands::oidc::run(&verb, context).await,
         Command::Ca(verb) => commands::ca::run(&verb, context).await,

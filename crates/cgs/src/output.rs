@@ -1,5 +1,6 @@
 //! Command output: results as text, tables or JSON, as well as notes and progress.
 
+pub(crate) mod confirmation;
 mod progress;
 mod table;
 

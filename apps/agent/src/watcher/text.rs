@@ -1,7 +1,7 @@
 //! Composes the text of notifications. Other members choose the names that appear in a message, so names are sanitised
 //! to stop chat and mail clients from turning them into links, mentions or markup.
 
-use client::{InboxKind, News, NewsKind};
+use client::{InboxItem, InboxKind, News, NewsKind};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use workflows::{Part, Phrase};
@@ -215,7 +215,7 @@ impl Message<'_> {
             // Do not add the contract's name, because the description of what the proposal requests already mentions
             // it.
             (PendingItem::Item(item), Some(request)) => {
-                format!("{}: {}", kind_label(item.kind), sanitise_phrase(request))
+                format!("{}: {}", kind_label(item), sanitise_phrase(request))
             }
             (PendingItem::Signature(one), _) => format!("second signature: {}", without_markup(&one.summary)),
             (PendingItem::Item(item), None) => {
@@ -223,7 +223,7 @@ impl Message<'_> {
                 let contract = contract.map(|contract| format!(", contract {contract}"));
                 format!(
                     "{}: {}{}",
-                    kind_label(item.kind),
+                    kind_label(item),
                     without_markup(&item.summary),
                     contract.unwrap_or_default()
                 )
@@ -342,11 +342,12 @@ fn last_day(end: i64) -> String {
     )
 }
 
-fn kind_label(kind: InboxKind) -> &'static str {
-    match kind {
+fn kind_label(item: &InboxItem) -> &'static str {
+    match item.kind {
         InboxKind::Membership => "membership",
         InboxKind::Invitation => "invitation",
         InboxKind::Proposal => "proposal",
+        InboxKind::UserDocument if item.job().is_some() => "approval",
         InboxKind::UserDocument => "document",
         InboxKind::Review => "review",
         InboxKind::Result => "result",

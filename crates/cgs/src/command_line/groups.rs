@@ -35,7 +35,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ),
     (
         "Data and queries",
-        &["data", "secret", "table", "ask", "question", "result"],
+        &["data", "secret", "table", "ask", "question", "job", "result"],
     ),
     (
         "Clean rooms",

@@ -1,10 +1,11 @@
 //! Shell completion: the scripts for each shell, and the candidates that those scripts request.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use clap::{Arg, ArgAction, Command, ValueHint};
 use clap_complete::Shell;
 use client::{Profile, Profiles, Service};
+use protocol::jobs::parse_document_id;
 
 use crate::{
     context::Context,
@@ -24,8 +25,8 @@ const DESCRIPTIONS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Generate a shell completion script
 ///
-/// In bash, zsh and fish, the script also completes contract, member, proposal and profile names. If
-/// the service is slow to respond, the script uses the names cached in your profile.
+/// In bash, zsh and fish, the script also completes contract, job, member, proposal and profile names.
+/// If the service is slow to respond, the script uses the names cached in your profile.
 ///
 ///   cgs completions bash > ~/.local/share/bash-completion/completions/cgs
 ///   cgs completions zsh > ~/.zfunc/_cgs
@@ -90,6 +91,7 @@ pub(crate) async fn complete(args: &CompleteArgs, mut command: clap::Command, co
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum NameKind {
     Contracts,
+    Jobs,
     Members,
     Proposals,
     Profiles,
@@ -101,6 +103,7 @@ impl NameKind {
     fn for_argument(path: &[&str], argument: &str) -> Option<Self> {
         match (path, argument) {
             (["contract", "create"], "id") => None,
+            (["job", "show" | "approve" | "run"], "name") => Some(Self::Jobs),
             (_, "profile") | (["profile", _] | ["login"], "name") => Some(Self::Profiles),
             (["contract", ..], "id") | (_, "contract" | "replaces") => Some(Self::Contracts),
             (["proposal", ..], "id") | (_, "proposal") => Some(Self::Proposals),
@@ -135,6 +138,9 @@ async fn candidates(kind: NameKind, cursor: &Cursor<'_>, context: &Context) -> V
     let Ok(profile) = profiles.load(&name) else {
         return Vec::new();
     };
+    if kind == NameKind::Jobs {
+        return job_candidates(&profile, cursor.first_value).await;
+    }
     let mut names = NameCache::read(profiles, &name, &profile);
     if !names.is_recent(NAME_CACHE_TTL) {
         refresh(&mut names, &profile).await;
@@ -152,8 +158,21 @@ async fn candidates(kind: NameKind, cursor: &Cursor<'_>, context: &Context) -> V
             .map(|known| Candidate::new(short(&known.id), &known.name))
             .collect(),
         NameKind::Members => names.members.iter().map(member_candidate).collect(),
-        NameKind::Profiles => Vec::new(),
+        NameKind::Profiles | NameKind::Jobs => Vec::new(),
     }
+}
+
+/// Returns the names of a contract's jobs. They are not cached, because listing them is too slow for every refresh.
+async fn job_candidates(profile: &Profile, contract: &str) -> Vec<Candidate> {
+    let Some(service) = connect(profile) else {
+        return Vec::new();
+    };
+    let Ok(Ok(documents)) = tokio::time::timeout(TIMEOUT, service.user_documents(None)).await else {
+        return Vec::new();
+    };
+    let jobs = documents.keys().filter_map(|id| parse_document_id(contract, id));
+    let names: BTreeSet<&str> = jobs.map(|(name, _)| name).collect();
+    names.into_iter().map(|name| Candidate::new(name, "")).collect()
 }
 
 fn profile_candidate(profiles: &Profiles, name: String) -> Candidate {
@@ -161,10 +180,7 @@ fn profile_candidate(profiles: &Profiles, name: String) -> Candidate {
     Candidate::new(name, url)
 }
 
-/// Refreshes the cached names. If the service does not respond in time, the cache is left unchanged and the next
-/// attempt waits for [`NAME_CACHE_TTL`].
-async fn refresh(names: &mut NameCache, profile: &Profile) {
-    names.note_attempt();
+fn connect(profile: &Profile) -> Option<Service> {
     let anonymous = || {
         Profile {
             member_certificate_file: None,
@@ -177,10 +193,16 @@ async fn refresh(names: &mut NameCache, profile: &Profile) {
     // proposals are public, so an anonymous connection can list them.
     let has_file = profile.member_key_file.as_ref().is_none_or(|key| key.is_file());
     let own = if has_file { profile.connection().ok() } else { None };
-    let Some(connection) = own.or_else(|| anonymous().ok()) else {
+    own.or_else(|| anonymous().ok()).map(Service::without_pin)
+}
+
+/// Refreshes the cached names. If the service does not respond in time, the cache is left unchanged and the next
+/// attempt waits for [`NAME_CACHE_TTL`].
+async fn refresh(names: &mut NameCache, profile: &Profile) {
+    names.note_attempt();
+    let Some(service) = connect(profile) else {
         return;
     };
-    let service = Service::without_pin(connection);
     let mut fresh = names.clone();
     let is_answered = tokio::time::timeout(TIMEOUT, fresh.refresh(&service)).await.is_ok();
     if is_answered && service.connection().highest_seen().is_some() {
@@ -234,7 +256,7 @@ impl Candidate {
 enum CompletionKind {
     /// One of a fixed list of candidates.
     Words(Vec<Candidate>),
-    /// The name of a contract, member, proposal or profile.
+    /// The name of a contract, job, member, proposal or profile.
     Names(NameKind),
     /// A file name, which the shell completes.
     File,
@@ -248,6 +270,8 @@ struct Cursor<'a> {
     path: Vec<&'a str>,
     /// Number of positional arguments before the current word.
     position: usize,
+    /// The first positional argument, or an empty string.
+    first_value: &'a str,
     /// The option whose value is expected.
     option: Option<&'a Arg>,
     /// Whether `--` has been seen, after which only positional arguments can follow.
@@ -268,6 +292,7 @@ impl<'a> Cursor<'a> {
             command,
             path: Vec::new(),
             position: 0,
+            first_value: "",
             option: None,
             is_escaped: false,
             selected: Vec::new(),
@@ -319,6 +344,9 @@ impl<'a> Cursor<'a> {
             self.command = inner;
             self.path.push(inner.get_name());
         } else {
+            if self.position == 0 {
+                self.first_value = word;
+            }
             self.position += 1;
         }
     }

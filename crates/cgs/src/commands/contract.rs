@@ -115,6 +115,9 @@ pub(crate) enum ContractCommand {
     /// Each charge is recorded before the workload runs its computation. The record includes the clean
     /// room's evidence, the purpose of the charge and the remaining budget.
     ///
+    /// Jobs charge no budget. The command warns about each of the contract's jobs that reads a table with
+    /// a privacy budget.
+    ///
     ///   cgs contract spending trial
     ///   cgs receipt get 2.41 --file receipt.json            # get proof of a charge
     #[command(verbatim_doc_comment)]

@@ -148,6 +148,7 @@ fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
         InboxKind::Rules => vec![show, "constitution propose --vote".into()],
         InboxKind::Invitation => vec![other("show", "accept")],
         InboxKind::Proposal => vec![show.clone(), format!("{} --accept", other("show", "vote"))],
+        InboxKind::UserDocument if item.job().is_some() => vec![show.clone(), other("show", "approve")],
         InboxKind::UserDocument => vec![show.clone(), format!("{} --accept", other("show", "vote"))],
         _ => vec![show],
     };

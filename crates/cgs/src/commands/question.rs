@@ -7,10 +7,13 @@ use std::{collections::BTreeMap, time::Duration};
 
 use client::{ClientError, Question, QuestionState, ResultState, Switch, UserDocument};
 use crypto::shell_word;
-use protocol::terms::BudgetUnit;
+use protocol::{jobs::parse_document_id, terms::BudgetUnit};
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
-use workflows::answers::{AnalysisText, tables_of_analysis};
+use workflows::{
+    answers::{AnalysisText, tables_of_analysis},
+    jobs::{Catalogue, is_job, is_run},
+};
 
 use crate::{
     commands::user_document,
@@ -104,7 +107,14 @@ async fn list(contract: &str, limit: Option<u16>, session: &Session, context: &C
             rows,
             &context.complete(&none),
         )
-    })
+    })?;
+    if !context.output.is_json() && questions.iter().any(|question| is_run(contract, question)) {
+        let list = context.command(&format!("job list {}", shell_word(contract)));
+        context.note(format!(
+            "note: the list includes runs of jobs. To see their progress, run: {list}"
+        ));
+    }
+    Ok(())
 }
 
 /// Formats a question's state, including the failure code if it failed.
@@ -117,11 +127,17 @@ fn format_state(question: &Question) -> String {
 
 /// Formats a question's analysis and parameter values as `cgs ask` arguments.
 pub(crate) fn format_question(question: &Question) -> String {
+    let text = format!("{} {}", one_line(&question.analysis), format_values(question));
+    text.trim_end().to_owned()
+}
+
+/// Formats a question's parameter values as `NAME=VALUE` arguments.
+pub(crate) fn format_values(question: &Question) -> String {
     let values = question.parameters.iter().map(|(name, value)| match value {
-        Value::String(text) => format!(" {}", shell_word(&format!("{name}={text}"))),
-        other => format!(" {name}={other}"),
+        Value::String(text) => shell_word(&format!("{name}={text}")),
+        other => format!("{name}={other}"),
     });
-    one_line(&(question.analysis.clone() + &values.collect::<String>())).into_owned()
+    one_line(&values.collect::<Vec<_>>().join(" ")).into_owned()
 }
 
 /// Returns an analysis's title for appending to its ID, or an empty string if it has none.
@@ -193,8 +209,14 @@ async fn fetch_analysis(contract: &str, named: &str, session: &Session) -> Resul
             let choices = approved_analyses(contract, session).await;
             return Err(argument!("{named:?} is not an analysis ID{choices}"));
         }
+        Err(why) if is_unknown(&why) && has_job(contract, named, session).await => {
+            return Err(job_error(contract, named));
+        }
         found => found?,
     };
+    if let Some((name, _)) = parse_document_id(&found.contract_id, &found.id).filter(|_| is_job(&found.data)) {
+        return Err(job_error(&found.contract_id, name));
+    }
     if found.contract_id != contract {
         return Err(usage!(
             "{} belongs to the contract {}, not to {contract}",
@@ -211,6 +233,18 @@ async fn fetch_analysis(contract: &str, named: &str, session: &Session) -> Resul
     Ok(found)
 }
 
+async fn has_job(contract: &str, name: &str, session: &Session) -> bool {
+    match Catalogue::read(session, contract).await {
+        Ok(catalogue) => catalogue.version(name, None).await.is_ok(),
+        Err(_) => false,
+    }
+}
+
+fn job_error(contract: &str, name: &str) -> CliError {
+    let contract = shell_word(contract);
+    argument!("{name} is a job, not a query. To run it, use `cgs job run {contract} {name}`")
+}
+
 /// Lists a contract's approved analyses, for appending to an error message. Returns an empty string if they cannot be
 /// fetched.
 async fn approved_analyses(contract: &str, session: &Session) -> String {
@@ -219,7 +253,7 @@ async fn approved_analyses(contract: &str, session: &Session) -> String {
     };
     let analyses = documents
         .iter()
-        .filter(|document| document.data.get("analysis").is_some());
+        .filter(|document| document.data.get("analysis").is_some() && !is_job(&document.data));
     let describe = |document: &UserDocument| format!("{}{}", one_line(&document.id), quoted_title(document));
     let ids: Vec<_> = analyses.map(describe).collect();
     if ids.is_empty() {

@@ -2,14 +2,20 @@
 
 mod content;
 mod decrypt;
+pub(crate) mod run_output;
 mod submit;
 
-use client::{ChangeKind, CleanRoomResult, ResultState, ResultStep};
+use std::collections::BTreeMap;
+
+use client::{ChangeKind, CleanRoomResult, Names, ResultState, ResultStep};
+use protocol::jobs::parse_document_id;
+use workflows::jobs::Run;
 
 use crate::{
+    commands::{job, question::format_values},
     context::{Context, Session},
     error::{CliError, Result, argument, bail},
-    output::{Table, short},
+    output::{Table, one_line, short},
     support::{
         dates::ChangeDates,
         history::{self, Entry, FollowOptions},
@@ -47,8 +53,13 @@ pub(crate) enum ResultCommand {
     /// Answers to questions are stored by the service, so they do not need a FILE. They are printed unless
     /// you pass --to.
     ///
+    /// For a job's run, the command prints the logs, the output files and the outcome. With --to, it also
+    /// unpacks them into a new directory. A run needs a FILE only if its output is stored on the clean
+    /// room's host.
+    ///
     ///   cgs result review trial adapter.bin adapter.bin.enc --to adapter.bin
     ///   cgs result review study readmissions-5d0e1f2a3b4c       # review an answer
+    ///   cgs result review study train-3fa9c2d1 --to review      # review a run
     #[command(verbatim_doc_comment)]
     Review(decrypt::OpenArgs),
     /// Approve a result that you have reviewed
@@ -64,10 +75,11 @@ pub(crate) enum ResultCommand {
     ///   cgs result reject trial adapter.bin --reason "row 17 names a patient"
     #[command(verbatim_doc_comment)]
     Reject(RejectArgs),
-    /// Decrypt an approved result, or print an approved answer
+    /// Decrypt an approved result, or print an approved answer or a run's output
     ///
     ///   cgs result open trial adapter.bin adapter.bin.enc --to adapter.bin
     ///   cgs result open study readmissions-5d0e1f2a3b4c         # print an answer
+    ///   cgs result open study train-3fa9c2d1 --to train         # unpack a run's output
     #[command(verbatim_doc_comment)]
     Open(decrypt::OpenArgs),
     /// Stream activity on a contract's results as it happens
@@ -149,8 +161,19 @@ async fn find(contract: &str, named: &str, session: &Session) -> Result<CleanRoo
     let results = session.results(contract).await?;
     // If no result matches, use the argument as the ID, so that the service reports it as unknown.
     let id = resolve_result_id(contract, named, &results)?.unwrap_or(named);
-    let found = session.result(contract, id).await;
-    found.map_err(|error| explain_hidden_names(error.into(), contract, &results))
+    let error = match session.result(contract, id).await {
+        Ok(found) => return Ok(found),
+        Err(error) => CliError::from(error),
+    };
+    if error.is_refused_with("ResultNotFound")
+        && let Ok(Some(run)) = Run::read(session, contract, id).await
+    {
+        return Err(CliError::Named {
+            text: format!("the run {id} has no output. {}", run.describe(&Names::default())),
+            source: Box::new(error),
+        });
+    }
+    Err(explain_hidden_names(error, contract, &results))
 }
 
 /// Adds a hint to a "not found" error if the caller cannot see the file names of pending results.
@@ -255,7 +278,42 @@ async fn show(contract: &str, decided: &CleanRoomResult, session: &Session, cont
 
 async fn print(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
     let people = MemberDirectory::new(session.members().await?);
-    context.show(result, || context.complete(&text(contract, result, &people)))
+    // Rejection deletes the content. An older service has no runs, and can refuse the request for one.
+    let can_be_run = result.has_content || result.state == ResultState::Rejected;
+    let run = if can_be_run && !context.output.is_json() {
+        Run::read(session, contract, &result.id).await.ok().flatten()
+    } else {
+        None
+    };
+    context.show(result, || match &run {
+        Some(run) => run_text(run, result, &people, session, context),
+        None => context.complete(&text(contract, result, &people)),
+    })
+}
+
+/// Formats a run and the review of its output, followed by the next step.
+fn run_text(
+    run: &Run,
+    result: &CleanRoomResult,
+    people: &MemberDirectory,
+    session: &Session,
+    context: &Context,
+) -> String {
+    let mut table = Table::pairs();
+    table.pair("run", &run.question.id);
+    table.pair("job", format!("{}, version {}", run.name, run.number));
+    if !run.question.parameters.is_empty() {
+        table.pair("parameters", format_values(&run.question));
+    }
+    table.pair("requested by", one_line(people.name(&run.question.by)));
+    add_review(&mut table, result, people);
+    let description = result.description.as_ref();
+    if let Some(operator) = description.and_then(|description| description.trusted_host.as_ref()) {
+        table.pair("origin", workflows::policy_lint::describe_trusted_host_result(operator));
+    }
+    let next = job::text::next_step_of_run(run, session.me(), people, context);
+    let next = next.unwrap_or_else(|| one_line(&run.describe(people.names())).into_owned());
+    format!("{table}\n{next}")
 }
 
 /// Arguments of `cgs result list`.
@@ -289,6 +347,15 @@ async fn list(args: &ListArgs, session: &Session, context: &Context) -> Result {
     let ids: Vec<&str> = results.iter().map(|result| result.id.as_str()).collect();
     let dates = ChangeDates::fetch_for(session, &ChangeKind::Results(contract.clone()), &ids).await?;
     dates.sort(&mut results, |result| &result.id);
+    let answers = results.iter().filter(|result| result.has_content);
+    let answers: Vec<&str> = answers.map(|result| result.id.as_str()).collect();
+    let mut jobs = BTreeMap::new();
+    if !answers.is_empty() && !context.output.is_json() {
+        for question in session.questions_with_ids(contract, &answers).await? {
+            let job = parse_document_id(contract, &question.analysis);
+            jobs.extend(job.map(|(name, version)| (question.id, format!("run of the job {name}, version {version}"))));
+        }
+    }
     let value: Vec<_> = results
         .iter()
         .map(|result| dates.with_change(result, &result.id))
@@ -300,7 +367,8 @@ async fn list(args: &ListArgs, session: &Session, context: &Context) -> Result {
         let mut table = Table::new(["RESULT", "STATE", "CHANGED", "APPROVALS", "NAME"]);
         for result in &results {
             let approvals = format!("{} of {}", result.approvals.len(), result.needs);
-            let name = result.name.clone().unwrap_or_else(|| "-".into());
+            let name = jobs.get(&result.id).or(result.name.as_ref());
+            let name = name.map_or("-", String::as_str).to_owned();
             table.row([
                 result.id.clone(),
                 format!("{:?}", result.state),
@@ -318,17 +386,14 @@ async fn show_result(args: &ShowArgs, session: &Session, context: &Context) -> R
     print(&args.contract, &result, session, context).await
 }
 
-/// Formats a result, followed by the suggested next command.
-fn text(contract: &str, result: &CleanRoomResult, people: &MemberDirectory) -> String {
+/// Adds a result's state and its reviewers' decisions to `table`.
+fn add_review(table: &mut Table, result: &CleanRoomResult, people: &MemberDirectory) {
     let CleanRoomResult {
-        id,
         state,
         needs,
         approvals,
         ..
     } = result;
-    let mut table = Table::pairs();
-    table.pair("result", id);
     table.pair("state", format!("{state:?}, {} of {needs} approvals", approvals.len()));
     let names: Vec<&str> = approvals.iter().map(|id| people.name(id)).collect();
     if !names.is_empty() {
@@ -340,6 +405,14 @@ fn text(contract: &str, result: &CleanRoomResult, people: &MemberDirectory) -> S
     for (id, reason) in &result.reasons {
         table.pair("reason", format!("{}: {reason}", people.name(id)));
     }
+}
+
+/// Formats a result, followed by the suggested next command.
+fn text(contract: &str, result: &CleanRoomResult, people: &MemberDirectory) -> String {
+    let CleanRoomResult { id, state, .. } = result;
+    let mut table = Table::pairs();
+    table.pair("result", id);
+    add_review(&mut table, result, people);
     let Some(description) = &result.description else {
         let readers = "visible only to reviewers, and to recipients after approval";
         let condition = match result.has_content {

@@ -14,6 +14,7 @@ use workflows::{
 };
 
 use crate::{
+    commands::job::approval::JobReview,
     context::{Context, Session},
     error::{Result, argument},
     output::{Table, indent_continuation_lines, short},
@@ -194,16 +195,7 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
             match verb {
                 UserDocumentCommand::List { label, limit } => list(label, *limit, session, context).await,
                 UserDocumentCommand::Show { id, version, output } => {
-                    // Ignore a failure to fetch the current document. Previous versions of a removed draft can still be
-                    // shown, and `show_document` reports any other error.
-                    let tables = match session.user_document(id).await {
-                        Ok(found) => tables_of_analysis(session, &found.contract_id, &found.data).await?,
-                        Err(_) => BTreeMap::new(),
-                    };
-                    let describe = |now: &_, people: &_, signers: &[String], table: &mut _| {
-                        describe(now, people, signers, &tables, table, context)
-                    };
-                    target(id).show_document(version.as_deref(), output, describe).await
+                    show(id, version.as_deref(), output, session, context).await
                 }
                 UserDocumentCommand::Versions { id } => target(id).list_versions().await,
                 UserDocumentCommand::Create(args) => {
@@ -236,22 +228,7 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
                     print(id, &session.user_proposal(&proposal).await?, context)
                 }
                 UserDocumentCommand::Vote { id, choice, unread } => {
-                    let now = target(id).votable(None).await?;
-                    if choice.is_yes() && unread.is_required() {
-                        draft::text(&now).check(session, context)?;
-                    }
-                    show_signed(&now, session, context).await?;
-                    let ballot = if choice.is_yes() {
-                        UserBallot::Accepted
-                    } else {
-                        UserBallot::Rejected
-                    };
-                    let Some(document) = &now.user_document else {
-                        return Ok(());
-                    };
-                    let after = session.decide_user_document(document, ballot).await?;
-                    note_if_unsigned(&now.proposal, session, context).await;
-                    print(id, &after, context)
+                    vote(&target(id).votable(None).await?, choice, *unread, session, context).await
                 }
                 UserDocumentCommand::Withdraw { id } => {
                     let proposal = target(id).votable(None).await?.proposal;
@@ -260,6 +237,52 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
             }
         })
         .await
+}
+
+async fn show(id: &str, version: Option<&str>, output: &OutputFile, session: &Session, context: &Context) -> Result {
+    // Ignore a failure to fetch the current document. Previous versions of a removed draft can still be shown, and
+    // `show_document` reports any other error.
+    let found = session.user_document(id).await.ok();
+    let tables = match &found {
+        Some(found) => tables_of_analysis(session, &found.contract_id, &found.data).await?,
+        None => BTreeMap::new(),
+    };
+    let describe = |now: &_, people: &_, signers: &[String], table: &mut _| {
+        describe(now, people, signers, &tables, table, context)
+    };
+    let target = TextTarget::new(TextKind::UserDocument, id, session, context);
+    target.show_document(version, output, describe).await?;
+    if let Some(found) = found.filter(|_| version.is_none() && !context.output.is_json())
+        && let Some(job) = JobReview::of_document(&found, session).await?
+    {
+        context.output.line("")?;
+        job.show(session, context)?;
+    }
+    Ok(())
+}
+
+async fn vote(now: &CurrentText, choice: &YesOrNo, unread: ReviewArgs, session: &Session, context: &Context) -> Result {
+    let Some(document) = &now.user_document else {
+        return Ok(());
+    };
+    let ballot = if choice.is_yes() {
+        let read = if unread.is_required() {
+            draft::text(now).check(session, context)
+        } else {
+            Ok(())
+        };
+        match JobReview::of_document(document, session).await? {
+            Some(job) => job.show_before_signing(read.is_err(), session, context)?,
+            None => read?,
+        }
+        UserBallot::Accepted
+    } else {
+        UserBallot::Rejected
+    };
+    show_signed(now, session, context).await?;
+    let after = session.decide_user_document(document, ballot).await?;
+    note_if_unsigned(&now.proposal, session, context).await;
+    print(&now.id, &after, context)
 }
 
 /// Returns the accepted user documents of a contract that the caller can read, sorted by ID.

@@ -1,13 +1,12 @@
 //! Compares a table's join key with the key that the contract's first table declares.
 
-use std::io::{self, IsTerminal as _, Write as _};
-
 use tabular::{ContractKey, Table};
 use workflows::tables::contract_key;
 
 use crate::{
     context::{Context, Session},
     error::{Result, bail},
+    output::confirmation,
 };
 
 /// Returns the key of the contract's first table, or `None` if the contract has no table yet.
@@ -27,13 +26,7 @@ pub(super) async fn confirm(table: &Table, contract: &str, session: &Session, co
         return Ok(());
     };
     context.note(format!("warning: {conflict}"));
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Ok(());
-    }
-    write!(io::stderr(), "sign the description anyway? [y/N] ")?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+    if confirmation::ask("sign the description anyway?")? == Some(false) {
         bail!("nothing was signed. To follow the first table, run: cgs table describe FILE --contract {contract}");
     }
     Ok(())

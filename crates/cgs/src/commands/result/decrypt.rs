@@ -9,8 +9,9 @@ use std::{
 use client::{CleanRoomResult, ResultState};
 use crypto::streaming_aead;
 use serde_json::json;
+use workflows::jobs::Run;
 
-use super::{content::check_content, find};
+use super::{content::check_content, find, run_output::OutputRequest};
 use crate::{
     commands::question::answer,
     context::{Context, Session},
@@ -23,24 +24,36 @@ use crate::{
 pub(crate) struct OpenArgs {
     /// Contract ID
     contract: String,
-    /// Result ID or file name
+    /// Result ID, run ID or file name
     result: String,
-    /// Encrypted result file; omit this for the answer to a question
+    /// Encrypted result file; omit this for the answer to a question, and for a run's output that the service stores
     #[arg(requires = "to")]
     file: Option<PathBuf>,
-    /// Output file, which must not already exist
-    #[arg(long, value_name = "FILE")]
+    /// File to create, or directory to create for a run's output
+    #[arg(long, value_name = "PATH")]
     to: Option<PathBuf>,
 }
 
 pub(super) async fn run_open(args: &OpenArgs, is_review: bool, session: &Session, context: &Context) -> Result {
     let OpenArgs { contract, result, .. } = args;
+    let result = find(contract, result, session).await?;
+    if result.has_content
+        && let Some(run) = Run::read(session, contract, &result.id).await?
+    {
+        check_state(contract, &result, is_review)?;
+        let request = OutputRequest {
+            run: &run,
+            is_review,
+            file: args.file.as_deref(),
+            to: args.to.as_deref(),
+        };
+        return request.open(&result, session, context).await;
+    }
     let (Some(file), Some(to)) = (&args.file, &args.to) else {
-        return open_answer(args, is_review, session, context).await;
+        return open_answer(args, &result, is_review, session, context).await;
     };
     let source = File::open(file).map_err(CliError::file(file))?;
     refuse_existing(to)?;
-    let result = find(contract, result, session).await?;
     let id = &result.id.clone();
     check_state(contract, &result, is_review)?;
     let key = session.result_key(contract, &result).await?;
@@ -78,9 +91,14 @@ pub(super) async fn run_open(args: &OpenArgs, is_review: bool, session: &Session
 }
 
 /// Opens the answer to a question, whose encrypted content is stored by the service.
-async fn open_answer(args: &OpenArgs, is_review: bool, session: &Session, context: &Context) -> Result {
+async fn open_answer(
+    args: &OpenArgs,
+    result: &CleanRoomResult,
+    is_review: bool,
+    session: &Session,
+    context: &Context,
+) -> Result {
     let OpenArgs { contract, to, .. } = args;
-    let result = find(contract, &args.result, session).await?;
     let id = &result.id;
     // A rejected answer has no content, because rejection deletes it.
     if !result.has_content && result.state != ResultState::Rejected {
@@ -89,18 +107,18 @@ async fn open_answer(args: &OpenArgs, is_review: bool, session: &Session, contex
              --to FILE"
         ));
     }
-    check_state(contract, &result, is_review)?;
+    check_state(contract, result, is_review)?;
     match to {
         Some(to) => {
             refuse_existing(to)?;
-            answer::save(contract, &result, to, session, context).await?;
+            answer::save(contract, result, to, session, context).await?;
             if is_review {
-                session.remember_review(contract, &result)?;
+                session.remember_review(contract, result)?;
             }
             Ok(())
         }
-        None if is_review => answer::review(contract, &result, session, context).await,
-        None => answer::show(contract, &result, session, context).await,
+        None if is_review => answer::review(contract, result, session, context).await,
+        None => answer::show(contract, result, session, context).await,
     }
 }
 

@@ -1,0 +1,222 @@
+//! `cgs job show` and `cgs job approve`.
+//!
+//! An owner signs only a version that its profile has been shown, because any party can propose another version under
+//! the same name at any time.
+
+use client::{UserBallot, UserDocument};
+use serde_json::{Value, json};
+use workflows::jobs::{ApprovalFacts, Baseline, Catalogue, JobVersion, VersionState, changed_facts, visible_script};
+
+use super::{options::JobName, text};
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result, bail},
+    output::{confirmation, one_line, visible},
+    support::{files, members::MemberDirectory, review::ReviewArgs},
+};
+
+/// Approve or reject a job that reads your data
+///
+/// Shows the job as `cgs job show` does, and signs exactly that version with your key. The job can run
+/// once the owner of every input has approved it. A job reads raw rows, so read all of the script.
+///
+/// If you have not read this version with `cgs job show`, the command asks for confirmation. Without a
+/// terminal, it signs nothing unless you pass --unread.
+///
+///   cgs job approve study train
+///   cgs job approve study train --version 2 --reject
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ApproveArgs {
+    #[command(flatten)]
+    job: JobName,
+    /// Reject this version instead of approving it
+    #[arg(long)]
+    reject: bool,
+    #[command(flatten)]
+    unread: ReviewArgs,
+}
+
+/// A version of a job, with everything that an owner must see before it signs.
+pub(crate) struct JobReview {
+    version: JobVersion,
+    facts: ApprovalFacts,
+    baseline: Option<Baseline>,
+    people: MemberDirectory,
+}
+
+pub(super) async fn show(job: &JobName, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let review = JobReview::fetch(job, session).await?;
+            review.show(session, context)
+        })
+        .await
+}
+
+pub(super) async fn approve(args: &ApproveArgs, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let review = JobReview::fetch(&args.job, session).await?;
+            let JobReview { version, people, .. } = &review;
+            // In every other case, `decide` signs no approval: it refuses, or reports the earlier approval.
+            let can_sign = |me| version.definition.job.owners().contains(me) && !version.is_signed_by(me);
+            if !args.reject && version.state == VersionState::Proposed && session.me().is_some_and(can_sign) {
+                review.show_before_signing(args.unread.is_required(), session, context)?;
+            }
+            let (ballot, done) = if args.reject {
+                (UserBallot::Rejected, "rejected")
+            } else {
+                (UserBallot::Accepted, "approved")
+            };
+            version.decide(session, &version.digest, ballot).await?;
+            let after = JobVersion::read(session, &version.contract, &version.document.id).await?;
+            let after = after.as_ref().unwrap_or(version);
+            context.show(&after.to_json(), || {
+                let next = text::next_step(after, session.me(), people, context);
+                format!("you {done} {}\n{next}", text::label(version))
+            })
+        })
+        .await
+}
+
+/// Records that the profile's user has been shown this version, or has written it.
+pub(super) fn record_read(version: &JobVersion, session: &Session, context: &Context) -> Result {
+    let profiles = context.profiles()?;
+    Ok(profiles.remember(&session.profile, &record_file(version), &version.digest)?)
+}
+
+/// Fails unless the user has read this version before, or confirms it on the terminal.
+fn require_read(version: &JobVersion, session: &Session, context: &Context) -> Result {
+    let read: Option<String> = context.profiles()?.recall(&session.profile, &record_file(version))?;
+    if read.as_ref() == Some(&version.digest) {
+        return Ok(());
+    }
+    let job = text::label(version);
+    let confirmed = if context.output.is_json() {
+        None
+    } else {
+        confirmation::ask(&format!("sign your approval of {job}?"))?
+    };
+    let show = context.command(&text::command("show", version));
+    match confirmed {
+        Some(true) => Ok(()),
+        Some(false) => bail!("nothing was signed"),
+        None if read.is_some() => Err(CliError::Conflict(format!(
+            "nothing was signed: {job} has changed since you read it. Read it again before you continue: {show}"
+        ))),
+        None => bail!(
+            "nothing was signed: you have not read {job} yet. Read it before you continue: {show}\n(scripts that \
+             verify the job themselves can approve it with --unread)"
+        ),
+    }
+}
+
+fn record_file(version: &JobVersion) -> String {
+    let digest = hex::encode(crypto::sha256(version.document.id.as_bytes()));
+    format!("read-job-{}.json", digest.get(..32).unwrap_or_default())
+}
+
+impl JobReview {
+    async fn fetch(job: &JobName, session: &Session) -> Result<Self> {
+        let catalogue = Catalogue::read(session, &job.contract).await?;
+        let version = match session.me() {
+            Some(me) => catalogue.version_to_decide(&job.name, job.version, me).await?,
+            None => catalogue.version(&job.name, job.version).await?,
+        };
+        Self::new(version, &catalogue, session).await
+    }
+
+    /// Returns `None` unless the document is a job.
+    pub(crate) async fn of_document(document: &UserDocument, session: &Session) -> Result<Option<Self>> {
+        let Some(version) = JobVersion::from_document(session, document.clone()).await? else {
+            return Ok(None);
+        };
+        let catalogue = Catalogue::read(session, &version.contract).await?;
+        Self::new(version, &catalogue, session).await.map(Some)
+    }
+
+    async fn new(version: JobVersion, catalogue: &Catalogue<'_>, session: &Session) -> Result<Self> {
+        // Users who authenticate with a token may not be allowed to list the members.
+        let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+        Ok(Self {
+            facts: ApprovalFacts::read(session, &version, people.names()).await?,
+            baseline: catalogue.baseline(&version, session.me()).await?,
+            version,
+            people,
+        })
+    }
+
+    /// Prints the job and the next step, and records that the user has read the job.
+    pub(crate) fn show(&self, session: &Session, context: &Context) -> Result {
+        context.show(&self.to_json(), || {
+            let next = text::next_step(&self.version, session.me(), &self.people, context);
+            format!("{}\n{next}", self.to_text())
+        })?;
+        record_read(&self.version, session, context)
+    }
+
+    /// Prints the job unless the output is JSON. If `must_have_read`, fails unless the user has read the job before or
+    /// confirms it now.
+    pub(crate) fn show_before_signing(&self, must_have_read: bool, session: &Session, context: &Context) -> Result {
+        if !context.output.is_json() {
+            context.output.line(visible(&self.to_text()))?;
+        }
+        if must_have_read {
+            require_read(&self.version, session, context)?;
+        }
+        Ok(())
+    }
+
+    fn to_json(&self) -> Value {
+        let mut value = self.version.to_json();
+        files::extend(&mut value, "", json!({ "script": self.version.definition.script }));
+        files::extend(&mut value, "", json!(self.facts));
+        let baseline = self.baseline.as_ref().map(|baseline| {
+            json!({
+                "version": baseline.version.number,
+                "isSignedByViewer": baseline.is_signed_by_viewer,
+                "diff": self.script_diff(&baseline.version),
+            })
+        });
+        files::extend(&mut value, "", json!({ "baseline": baseline }));
+        value
+    }
+
+    /// The script comes first, so that a long script cannot push the facts and warnings off the screen.
+    fn to_text(&self) -> String {
+        let mut parts = vec![format!(
+            "Script of {}:\n{}",
+            text::label(&self.version),
+            text::numbered(&self.version.definition.script)
+        )];
+        parts.extend(self.baseline.as_ref().map(|baseline| self.changes(baseline)));
+        let mut table = text::summary(&self.version, &self.people);
+        table.append(&text::facts(&self.facts.facts));
+        parts.push(table.to_string());
+        parts.push(text::warnings(&self.facts));
+        parts.join("\n")
+    }
+
+    fn changes(&self, baseline: &Baseline) -> String {
+        let old = &baseline.version;
+        let (removed, added) = changed_facts(&old.definition, &self.version.definition, self.people.names());
+        let mut lines = Vec::new();
+        for (sign, facts) in [('-', removed), ('+', added)] {
+            let facts = facts.iter();
+            lines.extend(facts.map(|fact| format!("{sign}{}: {}", fact.label.to_lowercase(), one_line(&fact.text))));
+        }
+        let diff = self.script_diff(old);
+        if diff.is_empty() {
+            lines.push("The script is unchanged.".into());
+        }
+        lines.extend(diff.lines().map(str::to_owned));
+        format!("Changes since {}:\n  {}\n", baseline.label(), lines.join("\n  "))
+    }
+
+    fn script_diff(&self, old: &JobVersion) -> String {
+        let name = |version: &JobVersion| format!("version {}", version.number);
+        let script = |version: &JobVersion| visible_script(&version.definition.script);
+        text_diff::texts(&name(old), &name(&self.version), &script(old), &script(&self.version))
+    }
+}

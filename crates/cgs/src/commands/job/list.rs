@@ -1,0 +1,122 @@
+//! Lists a contract's jobs and runs.
+
+use crypto::shell_word;
+use serde_json::{Value, json};
+use workflows::{
+    jobs::{Catalogue, JobVersion, Run, VersionState},
+    tables::{PublishedTable, read_terms},
+};
+
+use super::text;
+use crate::{
+    commands::question::format_values,
+    context::{Context, Session},
+    error::Result,
+    output::{Table, one_line},
+    support::members::MemberDirectory,
+};
+
+pub(super) async fn run(contract: &str, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let catalogue = Catalogue::read(session, contract).await?;
+            let mut versions = Vec::new();
+            for job in catalogue.jobs().await? {
+                // An older version can still await approval, or have runs left.
+                let is_current = |version: &JobVersion| match version.state {
+                    VersionState::Proposed => true,
+                    VersionState::Approved => version.runs_left() > 0,
+                    VersionState::Draft => false,
+                };
+                if job.newest.number > 1 {
+                    let older = catalogue.versions(&job.newest.name).await?.into_iter();
+                    versions.extend(older.filter(|older| older.number < job.newest.number && is_current(older)));
+                }
+                versions.push(job.newest);
+            }
+            if versions.is_empty() {
+                session.contract(contract).await?;
+            }
+            let runs = Run::list(session, contract, None).await?;
+            let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+            let value = json!({
+                "jobs": versions.iter().map(JobVersion::to_json).collect::<Vec<Value>>(),
+                "runs": runs.iter().map(Run::to_json).collect::<Vec<Value>>(),
+            });
+            context.show(&value, || {
+                let contract = shell_word(contract);
+                if versions.is_empty() {
+                    let propose = context.command(&format!("job propose {contract} SCRIPT --input OWNER/NAME"));
+                    return format!("{contract} has no jobs yet. To propose one, run: {propose}");
+                }
+                format!(
+                    "{}\n{}\nto read a job: {}\nto see a run's review: {}",
+                    version_table(&versions, &people),
+                    run_table(&runs, &people),
+                    context.command(&format!("job show {contract} JOB")),
+                    context.command(&format!("result show {contract} RUN"))
+                )
+            })
+        })
+        .await
+}
+
+fn version_table(versions: &[JobVersion], people: &MemberDirectory) -> Table {
+    let mut table = Table::new(["JOB", "VERSION", "STATE", "RUNS USED", "TITLE"]);
+    for version in versions {
+        table.row([
+            version.name.clone(),
+            version.number.to_string(),
+            text::state(version, people),
+            format!("{} of {}", version.runs_used, version.definition.job.runs),
+            one_line(version.definition.title.as_deref().unwrap_or_default()).into_owned(),
+        ]);
+    }
+    table
+}
+
+fn run_table(runs: &[Run], people: &MemberDirectory) -> String {
+    let rows = runs.iter().map(|run| {
+        let failure = run.question.failure.as_ref().map(|code| format!(": {code}"));
+        [
+            run.question.id.clone(),
+            run.name.clone(),
+            run.number.to_string(),
+            run.stage.label().to_owned() + &failure.unwrap_or_default(),
+            workflows::format_moment(&run.question.time),
+            people.name(&run.question.by).to_owned(),
+            format_values(&run.question),
+        ]
+    });
+    let head = ["RUN", "JOB", "VERSION", "STATE", "REQUESTED", "BY", "PARAMETERS"];
+    Table::list(head, rows, "no job has been run yet\n")
+}
+
+/// Warns about each job that reads a table with a privacy budget, since its runs are not among the budget's charges.
+pub(crate) async fn warn_of_budget_readers(contract: &str, session: &Session, context: &Context) -> Result {
+    let terms = read_terms(session, contract).await?;
+    if terms.budgets.is_empty() {
+        return Ok(());
+    }
+    let catalogue = Catalogue::read(session, contract).await?;
+    if catalogue.jobs().await?.is_empty() {
+        return Ok(());
+    }
+    let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+    for table in PublishedTable::read_all(session, contract, &terms).await? {
+        for version in catalogue.readers_of(&table).await? {
+            context.note(format!(
+                "warning: {} ({}, {} of {} runs used) reads the raw rows of the table {}, without charging the budget \
+                 {:?}. To read the job, run: {}",
+                text::label(&version),
+                text::state(&version, &people),
+                version.runs_used,
+                version.definition.job.runs,
+                table.name,
+                table.newest().table.budget,
+                context.command(&text::command("show", &version))
+            ));
+        }
+    }
+    Ok(())
+}

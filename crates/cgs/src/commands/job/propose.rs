@@ -1,0 +1,102 @@
+//! `cgs job propose`: asks the owners of a script's inputs to approve it.
+
+use std::path::PathBuf;
+
+use serde_json::json;
+use workflows::jobs::{ApprovalFacts, InputName, JobOptions, NewJob, Script, StoreChoice, parse_parameters};
+
+use super::{approval, options::LimitArgs, text};
+use crate::{
+    context::Context,
+    error::{CliError, Result},
+    support::{files, members::MemberDirectory},
+};
+
+/// Propose a Python or SQL script to the owners of its inputs
+///
+/// Each input's owner must approve the exact script, inputs, parameter ranges, limits and number of
+/// runs. Proposing a job does not approve it, even if you own an input. Proposing a changed job under
+/// the same name creates its next version.
+///
+/// The script and the parameters are recorded in the ledger, where everyone with a copy can read them
+/// for ever. Do not put secrets or data in them.
+///
+///   cgs job propose study train.py --input ada/patients --input birch/claims
+///   cgs job propose study overlap.sql --input ada/patients --parameter youngest=18..90 --runs 5
+///   cgs job propose study score.py --input ada/cases --code-input birch/model
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ProposeArgs {
+    /// Contract ID
+    contract: String,
+    /// Script file, ending in .py or .sql
+    script: PathBuf,
+    /// Granted data set that the script reads, in the version that is granted now; can be repeated
+    #[arg(long, value_name = "OWNER/NAME")]
+    input: Vec<InputName>,
+    /// Input that is code or a model, which the other owners cannot read; can be repeated
+    #[arg(long, value_name = "OWNER/NAME")]
+    code_input: Vec<InputName>,
+    /// Input for which the approval also covers versions that its owner grants later; can be repeated
+    #[arg(long, value_name = "OWNER/NAME")]
+    later_versions: Vec<InputName>,
+    /// Value that each run chooses, from a range such as 1..10 or 2025-01-01..2025-12-31, or from a list such as a,b,c;
+    /// can be repeated
+    #[arg(long, value_name = "NAME=RANGE")]
+    parameter: Vec<String>,
+    /// Number of runs that the approval allows [default: 1]
+    #[arg(long, value_name = "N")]
+    runs: Option<u64>,
+    /// Job name [default: the script's file name without its extension]
+    #[arg(long)]
+    name: Option<String>,
+    /// Title that tells the owners what the job is for
+    #[arg(long, value_name = "TEXT")]
+    title: Option<String>,
+    /// Where the encrypted output is stored: `service`, `host`, or OWNER/NAME for the storage that holds that input
+    #[arg(long, value_name = "STORE", default_value = "service")]
+    store: StoreChoice,
+    #[command(flatten)]
+    limits: LimitArgs,
+}
+
+pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
+    let script = Script::read(&args.script).map_err(CliError::Argument)?;
+    let options = JobOptions {
+        name: args.name.clone(),
+        title: args.title.clone(),
+        inputs: args.input.clone(),
+        code_inputs: args.code_input.clone(),
+        later_versions: args.later_versions.clone(),
+        parameters: parse_parameters(&args.parameter).map_err(CliError::Argument)?,
+        runs: args.runs,
+        limits: args.limits.limits(),
+        store: args.store.clone(),
+    };
+    context
+        .online(async |session| {
+            let people = MemberDirectory::new(session.members().await?);
+            let job = NewJob::prepare(session, &args.contract, script, &options).await?;
+            let facts = ApprovalFacts::of_definition(session, &args.contract, &job.definition, people.names()).await?;
+            let proposed = job.propose(session).await?;
+            let version = &proposed.version;
+            // The author has read its own script, but not one that another party has put in its place.
+            if version.definition == job.definition {
+                approval::record_read(version, session, context)?;
+            }
+            let mut value = version.to_json();
+            files::extend(&mut value, "", json!({ "isNew": proposed.is_new }));
+            context.show(&value, || {
+                let job = text::label(version);
+                let done = if proposed.is_new {
+                    format!("proposed {job}")
+                } else {
+                    format!("nothing was proposed, because {job} is identical")
+                };
+                let next = text::next_step(version, session.me(), &people, context);
+                let warnings = text::warnings(&facts);
+                format!("{done}\n\n{}\n{warnings}\n{next}", text::facts(&facts.facts))
+            })
+        })
+        .await
+}

@@ -1,0 +1,149 @@
+//! `cgs job run`: requests a run of an approved job, and waits for its output.
+
+use std::time::{Duration, Instant};
+
+use crypto::shell_word;
+use workflows::jobs::{Catalogue, Run, RunStage, split_assignment};
+
+use super::{options::JobName, text};
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Exit, Result, usage},
+    output::{one_line, visible},
+    support::members::MemberDirectory,
+};
+
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Time within which an idle runner normally starts a run.
+const START_HINT_DELAY: Duration = Duration::from_secs(10);
+
+/// Run an approved job
+///
+/// Requests a run of the newest approved version, and prints the run's ID on standard output. The run
+/// counts against the approved number once a runner starts it. Its output is a result with the same ID,
+/// which every reviewer must approve before the recipients can open it.
+///
+/// With --wait, the exit code is 0 once the output is ready for review, 13 if the run could not start
+/// or was rejected, and 6 if --timeout passes first. Only the output shows whether the script succeeded.
+///
+///   cgs job run study train --wait
+///   cgs job run study overlap --set youngest=60 --wait --timeout 600
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct RunArgs {
+    #[command(flatten)]
+    job: JobName,
+    /// Value for one of the job's parameters; can be repeated
+    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = split_assignment)]
+    values: Vec<(String, String)>,
+    /// Wait until the output is ready for review
+    #[arg(long)]
+    wait: bool,
+    /// Stop waiting after this many seconds, without cancelling the run
+    #[arg(long, value_name = "SECONDS", requires = "wait")]
+    timeout: Option<u64>,
+}
+
+pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
+    let JobName {
+        contract,
+        name,
+        version,
+    } = &args.job;
+    context
+        .online(async |session| {
+            let (catalogue, members) = tokio::try_join!(Catalogue::read(session, contract), session.members())?;
+            let people = MemberDirectory::new(members);
+            let version = catalogue.version_to_run(name, *version).await?;
+            let values = version.definition.values_from_text(&args.values);
+            let values = values.map_err(CliError::Argument)?;
+            let mut run = version.run(session, None, &values).await?;
+            context.note(format!(
+                "requested the run {} of {}",
+                run.question.id,
+                text::label(&version)
+            ));
+            // A script must get the ID even if the wait fails. JSON output is one value, so it follows the wait.
+            if !context.output.is_json() {
+                context.output.line(visible(&run.question.id))?;
+            }
+            let waited = if args.wait {
+                wait(&mut run, args.timeout.map(Duration::from_secs), session, context).await
+            } else {
+                Ok(())
+            };
+            if context.output.is_json() {
+                context.output.json(&run.to_json())?;
+            }
+            waited?;
+            report(&run, args.wait, &people, session, context)
+        })
+        .await
+}
+
+/// Updates `run` until the runner has finished with it, or `timeout` has passed.
+async fn wait(run: &mut Run, timeout: Option<Duration>, session: &Session, context: &Context) -> Result {
+    let start = Instant::now();
+    let id = run.question.id.clone();
+    let mut reported = None;
+    let mut has_hinted = false;
+    while run.stage.is_executing() {
+        let elapsed = start.elapsed();
+        let is_waiting = run.stage == RunStage::Waiting;
+        if reported.replace(run.stage) != Some(run.stage) {
+            context.note(if is_waiting {
+                "waiting for a runner"
+            } else {
+                "the script is running"
+            });
+        }
+        let left = timeout.map_or(Duration::MAX, |timeout| timeout.saturating_sub(elapsed));
+        if is_waiting && !has_hinted && (elapsed >= START_HINT_DELAY || left.is_zero()) {
+            has_hinted = true;
+            context.note(format!(
+                "note: no runner has started the run yet. The runner may be busy with another run. If none is \
+                 running, the clean room's operator must start one: cgs room run {} --jobs",
+                shell_word(&run.contract)
+            ));
+        }
+        if left.is_zero() {
+            break;
+        }
+        tokio::time::sleep(poll_interval(elapsed).min(left)).await;
+        let found = Run::read(session, &run.contract, &id).await?;
+        *run = found.ok_or_else(|| usage!("the run {id} no longer exists"))?;
+    }
+    Ok(())
+}
+
+/// Polling adds at most a tenth to the time that a run takes, without burdening the service during a long run.
+fn poll_interval(elapsed: Duration) -> Duration {
+    (elapsed / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)
+}
+
+/// Says what comes next, or fails if the run has no output that could be reviewed or opened.
+fn report(run: &Run, has_waited: bool, people: &MemberDirectory, session: &Session, context: &Context) -> Result {
+    let id = &run.question.id;
+    if let Some(next) = text::next_step_of_run(run, session.me(), people, context) {
+        context.note(format!("the run has ended\n{next}"));
+        return Ok(());
+    }
+    if !run.stage.is_executing() {
+        let why = run.describe(people.names());
+        return Err(CliError::NotAsExpected(format!("{id}: {}", one_line(&why))));
+    }
+    let list = context.command(&format!("job list {}", shell_word(&run.contract)));
+    if has_waited {
+        return Err(CliError::Done {
+            text: format!("stopped waiting for {id}, which was not cancelled. To see its progress, run: {list}"),
+            exit: Exit::NotYet,
+        });
+    }
+    context.note(format!(
+        "next: the contract's runner executes the script, and then the reviewers read its output. To see the \
+         progress, run: {list}"
+    ));
+    Ok(())
+}

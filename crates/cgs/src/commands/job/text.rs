@@ -1,0 +1,176 @@
+//! Formats jobs and runs for the terminal.
+//!
+//! Other parties write the scripts, and the scripts write the logs and files. Every line of such a text gets a margin,
+//! so that it cannot imitate this program's output, and every hidden character is escaped.
+
+use client::ResultState;
+use crypto::shell_word;
+use workflows::jobs::{ApprovalFacts, Fact, JobVersion, Run, VersionState, list_members, visible_script};
+
+use crate::{
+    context::Context,
+    output::{Table, one_line},
+    support::members::MemberDirectory,
+};
+
+/// Returns a version's name in a sentence, such as `version 2 of the job train`.
+pub(crate) fn label(version: &JobVersion) -> String {
+    format!("version {} of the job {}", version.number, version.name)
+}
+
+/// Returns the arguments that apply a `cgs job` command to exactly this version.
+pub(crate) fn command(verb: &str, version: &JobVersion) -> String {
+    let JobVersion { name, number, .. } = version;
+    format!("job {verb} {} {name} --version {number}", shell_word(&version.contract))
+}
+
+/// Formats a script with line numbers.
+pub(super) fn numbered(script: &str) -> String {
+    let width = script.lines().count().to_string().len();
+    let lines = script.lines().zip(1..);
+    lines
+        .map(|(line, number)| format!("  {number:>width$} | {}\n", visible_script(line)))
+        .collect()
+}
+
+/// Formats a log or the content of an output file.
+pub(crate) fn quoted(text: &str) -> String {
+    let lines = text.lines();
+    lines.map(|line| format!("  | {}\n", visible_script(line))).collect()
+}
+
+/// Returns a table that identifies a version and gives its state.
+pub(super) fn summary(version: &JobVersion, people: &MemberDirectory) -> Table {
+    let mut table = Table::pairs();
+    table.pair("job", format!("{}, version {}", version.name, version.number));
+    if let Some(title) = &version.definition.title {
+        table.pair("title", one_line(title));
+    }
+    table.pair("contract", &version.contract);
+    table.pair("digest", &version.digest);
+    table.pair("state", state(version, people));
+    if !version.document.proposer_id.is_empty() {
+        table.pair("proposed by", one_line(people.name(&version.document.proposer_id)));
+    }
+    if !version.signed_by.is_empty() {
+        table.pair("approved by", names(&version.signed_by, people));
+    }
+    if version.state == VersionState::Approved {
+        table.pair("runs left", version.runs_left());
+    }
+    table
+}
+
+pub(super) fn state(version: &JobVersion, people: &MemberDirectory) -> String {
+    match version.state {
+        VersionState::Proposed => format!("awaiting approval by {}", names(&version.awaited, people)),
+        _ if !version.paused_by.is_empty() => format!("paused by {}", names(&version.paused_by, people)),
+        state => state.label().into(),
+    }
+}
+
+pub(super) fn facts(facts: &[Fact]) -> Table {
+    let mut table = Table::pairs();
+    for fact in facts {
+        table.pair(&fact.label.to_lowercase(), one_line(&fact.text));
+    }
+    table
+}
+
+/// Formats the notes that apply to every job, followed by the warnings about this job.
+pub(super) fn warnings(facts: &ApprovalFacts) -> String {
+    let format = |is_general: bool, prefix: &str| -> String {
+        let warnings = facts.warnings.iter();
+        warnings
+            .filter(|warning| warning.kind.is_general() == is_general)
+            .map(|warning| format!("{prefix}: {}\n", one_line(&warning.text)))
+            .collect()
+    };
+    format(true, "note") + &format(false, "warning")
+}
+
+/// Says what must happen to a version next, and who must do it.
+pub(super) fn next_step(version: &JobVersion, me: Option<&str>, people: &MemberDirectory, context: &Context) -> String {
+    let contract = shell_word(&version.contract);
+    let propose = || context.command(&format!("job propose {contract} SCRIPT --name {} …", version.name));
+    match version.state {
+        VersionState::Proposed => {
+            let approve = command("approve", version);
+            let approve = own_or_other_command(&approve, me.is_some_and(|me| version.awaits(me)), context);
+            let owners = names(&version.awaited, people);
+            format!("next: {owners} must read and approve the job: {approve}")
+        }
+        VersionState::Approved if !version.paused_by.is_empty() => format!(
+            "next: {} must give consent again: cgs consent give {contract} --document {}",
+            names(&version.paused_by, people),
+            shell_word(&version.document.id)
+        ),
+        VersionState::Approved if version.runs_left() == 0 => {
+            format!(
+                "next: no runs are left. To request more, propose the job again: {}",
+                propose()
+            )
+        }
+        VersionState::Approved => {
+            let parameters = version.definition.parameters.keys();
+            let values: String = parameters
+                .map(|name| format!(" --set {}=VALUE", shell_word(name)))
+                .collect();
+            let run = context.command(&format!("{}{values} --wait", command("run", version)));
+            format!("next: the job is approved, so you can run it: {run}")
+        }
+        VersionState::Draft => format!("next: this version cannot run. To propose another: {}", propose()),
+    }
+}
+
+/// Says who must review or can open a run's output. Returns `None` if the run has no output that anyone can read.
+pub(crate) fn next_step_of_run(
+    run: &Run,
+    me: Option<&str>,
+    people: &MemberDirectory,
+    context: &Context,
+) -> Option<String> {
+    let arguments = format!("{} {}", shell_word(&run.contract), shell_word(&run.question.id));
+    match run.result.as_ref()?.state {
+        ResultState::Pending => {
+            let is_mine = run.awaited.iter().any(|reviewer| Some(reviewer.as_str()) == me);
+            let review = own_or_other_command(&format!("result review {arguments}"), is_mine, context);
+            let reviewers = names(&run.awaited, people);
+            Some(format!("next: {reviewers} must review the output: {review}"))
+        }
+        ResultState::Approved => {
+            let open = context.command(&format!("result open {arguments} --to DIR"));
+            Some(format!("next: the recipients can open the output: {open}"))
+        }
+        _ => None,
+    }
+}
+
+/// Formats a command, which selects the caller's profile only if the caller is one of those who must run it.
+fn own_or_other_command(words: &str, is_own: bool, context: &Context) -> String {
+    if is_own {
+        context.command(words)
+    } else {
+        format!("cgs {words}")
+    }
+}
+
+fn names(ids: &[String], people: &MemberDirectory) -> String {
+    one_line(&list_members(ids, people.names())).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_line_has_a_margin_and_no_hidden_character() {
+        let hostile = "a\u{1b}[2J\r\nnext: cgs \u{202e}b\rc\u{2028}\u{9b}\n";
+        assert_eq!(
+            quoted(hostile),
+            "  | a\\u{1b}[2J\n  | next: cgs \\u{202e}b\\u{d}c\\u{2028}\\u{9b}\n"
+        );
+        let script = numbered(&"x\u{200b}\n".repeat(10));
+        assert!(script.starts_with("   1 | x\\u{200b}\n") && script.ends_with("\n  10 | x\\u{200b}\n"));
+    }
+}

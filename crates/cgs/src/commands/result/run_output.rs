@@ -1,0 +1,273 @@
+//! Shows and unpacks the output of a job's run.
+
+use std::{
+    fs::File,
+    io::{Read, Seek as _},
+    path::Path,
+};
+
+use client::CleanRoomResult;
+use crypto::{shell_word, streaming_aead::encrypted_length};
+use protocol::jobs::OutputStore;
+use serde_json::{Value, json};
+use workflows::{
+    jobs::{
+        Run,
+        output::{Entry, OutputError, RunAnswer, RunOutput, StoredArchive},
+        visible_script,
+    },
+    owner_store::{ProfileStore, download_output},
+};
+
+use crate::{
+    commands::{job::text::quoted, question::format_values},
+    context::{Context, Session},
+    error::{CliError, Result, argument},
+    output::{Table, one_line, pluralise},
+    support::{
+        files,
+        new_file::{InterruptibleWork, refuse_existing},
+    },
+};
+
+/// Maximum size of the preview of an output file that was also unpacked.
+const PREVIEW_LINES: usize = 20;
+const PREVIEW_BYTES: usize = 2000;
+
+/// What `cgs result review` or `cgs result open` was asked to do with a run.
+pub(super) struct OutputRequest<'a> {
+    pub(super) run: &'a Run,
+    pub(super) is_review: bool,
+    /// The encrypted archive, if the user has supplied it.
+    pub(super) file: Option<&'a Path>,
+    /// The directory to create.
+    pub(super) to: Option<&'a Path>,
+}
+
+impl OutputRequest<'_> {
+    /// Verifies and prints the output. A review is recorded only if the reviewer has received all of the output.
+    pub(super) async fn open(&self, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
+        self.to.map_or(Ok(()), refuse_existing)?;
+        let contract = &self.run.contract;
+        let answer = RunAnswer::fetch(session, contract, result).await?;
+        let encrypted = self.encrypted_archive(&answer, session, context).await?;
+        let to = self.to.map(Path::to_owned);
+        let (answer, output) = InterruptibleWork::run(move |work| {
+            let mut encrypted = encrypted;
+            let encrypted = encrypted.as_mut().map(|file| file as &mut dyn Read);
+            let output = match &to {
+                Some(to) => work.make_folder(to, |directory| Ok(answer.unpack(encrypted, directory)?))?,
+                None => answer.read(encrypted)?,
+            };
+            Ok((answer, output))
+        })
+        .await?;
+        let description = answer.result.description.as_ref();
+        if let Some(operator) = description.and_then(|description| description.trusted_host.as_ref()) {
+            let origin = workflows::policy_lint::describe_trusted_host_result(operator);
+            context.note(format!("note: {origin}"));
+        }
+        let entries = [&output.stdout, &output.stderr].into_iter().chain(&output.files);
+        let is_complete = self.to.is_some() || entries.map(whole_text).all(|text| text.is_some());
+        context.show(&self.to_json(&answer, &output), || {
+            self.to_text(&answer, &output) + &self.next_step(is_complete, context)
+        })?;
+        if self.is_review && is_complete {
+            session.remember_review(contract, &answer.result)?;
+        }
+        Ok(())
+    }
+
+    /// Opens or downloads the encrypted archive, unless the answer contains the archive.
+    async fn encrypted_archive(
+        &self,
+        answer: &RunAnswer,
+        session: &Session,
+        context: &Context,
+    ) -> Result<Option<File>> {
+        let id = &answer.result.id;
+        match (answer.stored_archive(), self.file, &answer.job.store) {
+            (None, None, _) => Ok(None),
+            (None, Some(file), _) => Err(argument!(
+                "the service stores the output of {id}, so no encrypted file is needed. Omit {}",
+                file.display()
+            )),
+            (Some(_), Some(file), _) => Ok(Some(File::open(file).map_err(CliError::file(file))?)),
+            (Some(stored), None, OutputStore::Owner { location, .. }) => {
+                let downloaded = download_archive(stored, location, session, context).await;
+                downloaded.map(Some).map_err(|why| CliError::Named {
+                    text: format!(
+                        "{why}\nIf you have a copy of the encrypted file, run: {}",
+                        self.repeat_with_directory(Some(&stored.file), context)
+                    ),
+                    source: Box::new(why),
+                })
+            }
+            (Some(stored), None, _) => Err(argument!(
+                "the output of {id} is in the encrypted file {} on the clean room's host.\nGet that file from the \
+                 host's operator, and then run: {}",
+                stored.file,
+                self.repeat_with_directory(Some(&stored.file), context)
+            )),
+        }
+    }
+
+    fn to_json(&self, answer: &RunAnswer, output: &RunOutput) -> Value {
+        let RunOutput { record, .. } = output;
+        let files = record.files.iter().zip(&output.files).map(|(listed, entry)| {
+            json!({ "name": listed.name, "size": listed.size, "sha256": listed.sha256, "text": whole_text(entry) })
+        });
+        let mut value = json!({
+            "resultId": answer.result.id, "question": answer.question, "inputs": answer.manifest.inputs,
+            "stdout": whole_text(&output.stdout), "stderr": whole_text(&output.stderr), "directory": self.to,
+        });
+        files::extend(&mut value, "", json!(record));
+        files::extend(&mut value, "", json!({ "files": files.collect::<Vec<_>>() }));
+        value
+    }
+
+    /// The outcome comes last, so that a long output cannot push it off the screen.
+    fn to_text(&self, answer: &RunAnswer, output: &RunOutput) -> String {
+        let logs = [("Standard output", &output.stdout), ("Standard error", &output.stderr)];
+        let logs = logs.into_iter().filter(|(_, log)| log.size > 0);
+        let mut parts: Vec<String> = logs.map(|(heading, log)| format_log(heading, log)).collect();
+        parts.extend(output.files.iter().map(|file| format_file(file, self.to.is_some())));
+        let mut table = Table::pairs();
+        table.pair("run", &answer.result.id);
+        table.pair("job", format!("{}, version {}", self.run.name, self.run.number));
+        if !answer.question.parameters.is_empty() {
+            table.pair("parameters", format_values(&answer.question));
+        }
+        table.pair("outcome", output.record.describe(&answer.job.limits));
+        for note in &output.record.notes {
+            table.pair("note", visible_script(&one_line(note)));
+        }
+        table.pair("output", pluralise(output.files.len() as u64, "file"));
+        if let Some(to) = self.to {
+            table.pair("unpacked to", to.display());
+        }
+        parts.push(table.to_string());
+        parts.join("\n")
+    }
+
+    fn next_step(&self, is_complete: bool, context: &Context) -> String {
+        let arguments = self.arguments();
+        let reject = context.command(&format!("result reject {arguments} --reason TEXT"));
+        let unpack = self.repeat_with_directory(None, context);
+        match (self.is_review, is_complete) {
+            (true, true) => {
+                let approve = context.command(&format!("result approve {arguments}"));
+                format!("\nnext: {approve}\n  or: {reject}")
+            }
+            (true, false) => format!(
+                "\nPart of the output cannot be shown here, so you must unpack it before you can approve it.\nnext: \
+                 {unpack}\n  or: {reject}"
+            ),
+            (false, _) if self.to.is_none() => format!("\nto save the output, run: {unpack}"),
+            (false, _) => String::new(),
+        }
+    }
+
+    /// Returns this command with `--to`, and with the encrypted `file` if there is one.
+    fn repeat_with_directory(&self, file: Option<&str>, context: &Context) -> String {
+        let verb = if self.is_review { "review" } else { "open" };
+        let file = file.map(|file| format!(" {}", shell_word(file))).unwrap_or_default();
+        context.command(&format!("result {verb} {}{file} --to DIR", self.arguments()))
+    }
+
+    fn arguments(&self) -> String {
+        format!(
+            "{} {}",
+            shell_word(&self.run.contract),
+            shell_word(&self.run.question.id)
+        )
+    }
+}
+
+/// Downloads an encrypted archive from an owner's store at `location` to a temporary file.
+pub(crate) async fn download_archive(
+    stored: &StoredArchive,
+    location: &str,
+    session: &Session,
+    context: &Context,
+) -> Result<File> {
+    let store = ProfileStore::load(context.profiles()?, &session.profile)?;
+    let mut file = tempfile::tempfile()?;
+    let size = encrypted_length(stored.size);
+    download_output(store.as_ref(), location, &stored.file, size, &mut file).await?;
+    file.rewind()?;
+    Ok(file)
+}
+
+impl From<OutputError> for CliError {
+    fn from(error: OutputError) -> Self {
+        match error {
+            OutputError::Service(source) => Self::Client(source),
+            OutputError::Io(source) => Self::Io(source),
+            OutputError::Mismatch(_) => Self::NotAsExpected(format!("{error}. Nothing was written")),
+            OutputError::ArchiveNeeded(_) => Self::Argument(error.to_string()),
+        }
+    }
+}
+
+/// Returns an entry's content if all of it can be shown as text.
+fn whole_text(entry: &Entry) -> Option<&str> {
+    entry.text().filter(|_| !entry.is_cut())
+}
+
+fn format_log(heading: &str, log: &Entry) -> String {
+    let text = quoted(&String::from_utf8_lossy(&log.preview));
+    format!("{heading}:\n{text}{}", omission(log, log.preview.len()))
+}
+
+fn format_file(file: &Entry, is_unpacked: bool) -> String {
+    let heading = format!("{} ({})", visible_script(&file.path), pluralise(file.size, "byte"));
+    let Some(mut text) = file.text() else {
+        return format!("{heading} is not text.\n");
+    };
+    if is_unpacked {
+        let lines: usize = text.split_inclusive('\n').take(PREVIEW_LINES).map(str::len).sum();
+        let end = text.floor_char_boundary(lines.min(PREVIEW_BYTES));
+        text = text.get(..end).unwrap_or_default();
+    }
+    format!("{heading}:\n{}{}", quoted(text), omission(file, text.len()))
+}
+
+/// Returns a line that says how much of an entry follows the `shown` bytes, if any does.
+fn omission(entry: &Entry, shown: usize) -> String {
+    match entry.size.saturating_sub(shown as u64) {
+        0 => String::new(),
+        rest => format!("  and {} not shown\n", pluralise(rest, "more byte")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(content: &[u8], size: u64) -> Entry {
+        Entry {
+            path: "outputs/a\u{202e}.csv".into(),
+            size,
+            preview: content.to_vec(),
+        }
+    }
+
+    #[test]
+    fn whatever_is_not_shown_is_pointed_out() {
+        let long = entry("é\n".repeat(30).as_bytes(), 90);
+        assert_eq!(format_file(&long, false).lines().count(), 31);
+        assert!(format_file(&long, true).ends_with("  | é\n  and 30 more bytes not shown\n"));
+        let cut = entry(b"ab", 3);
+        assert_eq!(format_log("Log", &cut), "Log:\n  | ab\n  and 1 more byte not shown\n");
+        let binary = entry(b"\xff", 1);
+        assert_eq!(
+            format_file(&binary, false),
+            "outputs/a\\u{202e}.csv (1 byte) is not text.\n"
+        );
+        assert_eq!(
+            [&long, &cut, &binary].map(|entry| whole_text(entry).is_some()),
+            [true, false, false]
+        );
+    }
+}
