@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use percent_encoding::percent_decode_str;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use strict_input::json::from_storable_json;
 
@@ -167,6 +168,15 @@ impl Call {
     /// Returns a field of the JSON body if it is a non-empty string.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.field(name).and_then(Value::as_str).filter(|text| !text.is_empty())
+    }
+
+    /// Parses the whole JSON body. Unlike in [`Self::field`], field names are case-sensitive.
+    ///
+    /// # Errors
+    /// Returns 400, identifying the field.
+    pub(crate) fn parse_body<T: DeserializeOwned>(&self) -> Result<T, Failure> {
+        serde_path_to_error::deserialize(&self.body)
+            .map_err(|why| Failure::invalid("InvalidInput", format!("The request body is invalid: {why}.")))
     }
 
     /// Returns a query parameter, percent-decoded; `None` if it is absent or empty.

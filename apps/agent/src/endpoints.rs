@@ -5,11 +5,13 @@ mod documents;
 mod drafts;
 mod events;
 mod governance_reads;
+mod jobs;
 mod members;
 mod proposals;
 mod questions;
 mod relay;
 mod results;
+mod runs;
 mod runtime_options;
 mod secrets;
 mod service;
@@ -31,6 +33,8 @@ fn all() -> impl Iterator<Item = &'static Route> {
         events::ROUTES,
         questions::ROUTES,
         results::ROUTES,
+        jobs::ROUTES,
+        runs::ROUTES,
         documents::ROUTES,
         runtime_options::OPTION_ROUTES,
         service::ISSUER_ROUTES,

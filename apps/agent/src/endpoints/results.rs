@@ -7,7 +7,7 @@ use base64::prelude::*;
 use client::{CleanRoomResult, Names, Service};
 use crypto::streaming_aead::PIECE;
 use serde_json::{Value, json};
-use workflows::results::ResultVerdict;
+use workflows::{jobs::output::is_run, results::ResultVerdict};
 
 use crate::{
     call::Call,
@@ -57,7 +57,7 @@ async fn reply(service: &Service, contract: &str, id: &str) -> EndpointResult {
 }
 
 /// Serialises a result in the JSON format of `cgs result show`, adding the names of the members that it mentions.
-fn result_json(result: &CleanRoomResult, names: &Names) -> Value {
+pub(super) fn result_json(result: &CleanRoomResult, names: &Names) -> Value {
     let members = result
         .approvals
         .iter()
@@ -96,10 +96,17 @@ async fn decide(call: Call, verdict: ResultVerdict) -> EndpointResult {
     if !verdict.is_signed(&result, call.upstream.member_id()) {
         let is_unread = call.field("unread") == Some(&Value::Bool(true));
         if verdict == ResultVerdict::Approve && !is_unread && !service.has_reviewed(&contract, &result)? {
-            let message = format!(
-                "Nothing was signed, because the file for {id} has not been opened through this agent. Open and \
-                 review it first."
-            );
+            let message = if is_run(&result) {
+                format!(
+                    "Nothing was signed, because the output of the run {id} has not been read through this agent. \
+                     Review its files and log first, in Python with `job_output`."
+                )
+            } else {
+                format!(
+                    "Nothing was signed, because the file for {id} has not been opened through this agent. Open and \
+                     review it first."
+                )
+            };
             return Err(Failure::new(409, "ResultNotReviewed", message));
         }
         let signing = call.upstream.signed(|service| async move {
