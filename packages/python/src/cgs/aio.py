@@ -451,10 +451,15 @@ class AsyncMember:
         return await self._threads.run(self._member.reject, result, reason)
 
     async def try_job(
-        self, script: FilePath, inputs: Mapping[str, FilePath], parameters: Mapping[str, Parameter] | None = None
+        self,
+        script: FilePath,
+        inputs: Mapping[str, FilePath],
+        parameters: Mapping[str, Parameter] | None = None,
+        *,
+        limits: JobLimits | None = None,
     ) -> ScriptOutput:
         """See `Member.try_job`. Cancelling the task does not stop the script."""
-        return await self._threads.run(self._member.try_job, script, inputs, parameters)
+        return await self._threads.run(self._member.try_job, script, inputs, parameters, limits=limits)
 
     async def propose_job(
         self,

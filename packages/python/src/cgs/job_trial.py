@@ -20,17 +20,21 @@ if TYPE_CHECKING:
 
     from .budgets import Parameter
     from .clean_room import FilePath
+    from .jobs import JobLimits
 
 log = logging.getLogger("cgs")
 
 
-def try_script(script: FilePath, inputs: Mapping[str, FilePath], parameters: Mapping[str, Parameter]) -> ScriptOutput:
+def try_script(
+    script: FilePath, inputs: Mapping[str, FilePath], parameters: Mapping[str, Parameter], limits: JobLimits
+) -> ScriptOutput:
     """Runs the script and returns its output, also if the script fails."""
     program = shutil.which("cgs")
     if program is None:
         raise FileNotFoundError("trying a job needs the program cgs, which is not on the PATH")
     options = [f"--input={name}={os.fspath(file)}" for name, file in inputs.items()]
     options += [f"--set={name}={value}" for name, value in json.loads(encoded(dict(parameters))).items()]
+    options += [f"--{name.replace('_', '-')}={value}" for name, value in vars(limits).items() if value is not None]
     with tempfile.TemporaryDirectory(prefix="cgs-job-") as temporary:
         directory = Path(temporary, "output")
         command = [program, "job", "try", *options, f"--to={directory}", "--output=json", "--", os.fspath(script)]

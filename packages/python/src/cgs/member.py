@@ -403,14 +403,19 @@ class Member:
     # Jobs, which are scripts that the owners of their inputs approve.
 
     def try_job(
-        self, script: FilePath, inputs: Mapping[str, FilePath], parameters: Mapping[str, Parameter] | None = None
+        self,
+        script: FilePath,
+        inputs: Mapping[str, FilePath],
+        parameters: Mapping[str, Parameter] | None = None,
+        *,
+        limits: JobLimits | None = None,
     ) -> ScriptOutput:
         """Runs a script on sample files on this machine, such as `{"ada/patients": "sample.csv"}`.
 
         This runs `cgs job try`, and needs neither an agent nor a service. A script that fails raises no error, so check
         the output's `succeeded`.
         """
-        return try_script(script, inputs, parameters or {})
+        return try_script(script, inputs, parameters or {}, limits or JobLimits())
 
     def propose_job(
         self,

@@ -1,0 +1,112 @@
+"""Jobs through the Python SDK and the members' agents, against the real service, runner and sandbox."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import TYPE_CHECKING
+
+import tools
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+FILES = {
+    "patients.csv": "id,age\n1,45\n2,61\n3,70\n4,80\n",
+    "claims.csv": "id,cost\n1,10\n2,20\n3,30\n",
+    # A Windows editor adds a byte order mark and carriage returns.
+    "overlap.sql": "\ufeffSELECT count(*) AS people\r\nFROM patients JOIN claims USING (id) WHERE age >= $youngest\r\n",
+}
+
+SETUP = """
+import sys
+from cgs import Member
+
+ada, birch = Member(sys.argv[1]), Member(sys.argv[2])
+"""
+
+# Continues with the variables of the manual's example.
+CHECKS = r"""
+import asyncio, dataclasses
+from cgs import AsyncMember, CgsError, JobLimits
+
+def refusal(call, *arguments, **options):
+    try:
+        call(*arguments, **options)
+    except CgsError as error:
+        return error.code
+    raise AssertionError(f"{call.__name__} succeeded")
+
+assert tried.files == {"result.csv": b"people\n3\n"}, tried.files
+assert refusal(birch.try_job, "overlap.sql", samples, limits=JobLimits(memory_mib=1)) == "JobNotTried"
+assert birch.job_output(run).files == {"result.csv": b"people\n2\n"}
+assert (run.stage, sorted(run.approved_by), run.started_by) == ("released", ["ada", "birch"], "birch")
+assert job.script.startswith("SELECT count(*) AS people\nFROM") and job.signed_by == ["ada"] and job.changes is None
+assert birch.run_job("trial", "overlap", {"youngest": 60}, id=run.id) == run
+assert refusal(birch.run_job, "trial", "overlap", {"youngest": 17}) == "ParameterNotApproved"
+assert refusal(birch.run_job, "trial", "overlap", {"youngest": 18}) == "RunLimitReached"
+assert refusal(birch.job_statement, run, "other.csv") == "OutputNotFound"
+assert refusal(birch.propose_job, "trial", "overlap.sql", ["ada/visits"]) == "UnknownInput"
+
+# Birch alone approves a version that reads only its own data. Ada must not see it as her baseline.
+script = Path("overlap.py")
+script.write_text("import cgs_job\nprint(cgs_job.parameters)\n")
+own = birch.propose_job("trial", script, ["birch/claims"])
+assert birch.propose_job("trial", script, ["birch/claims"]) == own
+assert refusal(ada.approve_job, own) == "NotProposalApprover"
+assert birch.approve_job(own).state == birch.approve_job(own).state == "approved"
+
+script.write_text("import cgs_job\nprint(cgs_job.parameters)\nraise SystemExit(3)  # \u202e\n", encoding="utf-8")
+options = {"parameters": {"mode": ["a,b"], "depth": range(1, 4)}, "limits": JobLimits(output_kib=512), "store": "host"}
+birch.propose_job("trial", script, ["ada/patients"], **options)
+third = ada.job("trial", "overlap")
+assert (third.version, third.awaited, third.warnings[0].kind) == (3, ["ada"], "hidden_characters")
+assert third.changes.startswith("Changes since version 1, which you signed") and "\u202e" not in str(third)
+assert refusal(ada.approve_job, dataclasses.replace(third, digest=own.digest)) == "JobChanged"
+assert refusal(birch.run_job, "trial", "overlap", version=3) == "JobNotApproved"
+assert ada.reject_job(third).state == "draft"
+[summary] = ada.jobs("trial")
+assert (summary.newest.version, summary.approved.version) == (3, 2)
+
+# The rejected version is proposed again, and approved like any other user document.
+assert birch.propose_job("trial", script, ["ada/patients"], **options).version == 3
+assert ada.decide(ada.document("trial.overlap.job-3"), accept=True).state == "Accepted"
+
+async def run_and_wait():
+    member = AsyncMember(sys.argv[2])
+    return await member.wait_for_run(await member.run_job("trial", "overlap", {"depth": 3}), timeout=100)
+
+failed = asyncio.run(run_and_wait())
+assert (failed.stage, failed.version, sorted(failed.awaited)) == ("in_review", 3, ["ada", "birch"]), failed
+assert refusal(ada.wait_for_run, failed, until="release", timeout=0) == "Timeout"
+assert refusal(ada.job_statement, failed, "result.csv") == "ResultNotApproved"
+[archive] = Path(sys.argv[3]).iterdir()
+assert refusal(ada.job_output, failed) == "ArchiveNeeded"
+assert refusal(ada.job_output, failed, archive.read_bytes()[:-1]) == "ResultFileInvalid"
+result = ada.result("trial", failed.id)
+ada.read_answer(result)
+assert refusal(ada.approve, result) == "ResultNotReviewed"
+output = ada.job_output(failed, archive)
+assert (output.outcome, output.exit_status, output.files) == ("failed", 3, {}), output
+assert output.stdout == b"{'depth': 3, 'mode': 'a,b'}\n", output.stdout
+ada.reject(output.result, "it failed")
+assert {run.id: run.stage for run in birch.job_runs("trial", "overlap")} == {run.id: "released", failed.id: "rejected"}
+"""
+
+
+def test_job_goes_from_trial_to_statement_as_the_manual_shows(installed: tools.Installed, tmp_path: Path) -> None:
+    for name, text in FILES.items():
+        (tmp_path / name).write_bytes(text.encode())
+    page = (tools.REPOSITORY / "docs/members/agent.md").read_text()
+    section = page.partition("## Run jobs from a notebook")[2].partition("\n## ")[0]
+    example = "".join(re.findall(r"^```python [^\n]*\n(.*?)^```$", section, re.MULTILINE | re.DOTALL))
+    data: list[str | Path] = ["--data", "ada/patients=patients.csv", "--data", "birch/claims=claims.csv"]
+    with tools.trial(["--jobs", *data], tmp_path) as trial:
+        agents = [member["agent"] for member in trial.about["members"]]
+        said = installed.run(SETUP + example + CHECKS, "python", tmp_path, {}, *agents, trial.about["outputs"])
+        verify: list[str | Path] = [tools.CGS, "--profile", "ada", "receipt", "verify", "statement.json"]
+        verified = json.loads(tools.run([*verify, "--output", "json"], tmp_path, trial.settings))
+    assert "   2  FROM patients JOIN claims" in said
+    assert "Warning: The script reads raw rows" in said
+    assert "Its output awaits review by ada and birch." in said
+    assert verified["output"]["name"] == "result.csv"
