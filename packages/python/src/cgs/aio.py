@@ -13,8 +13,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Callable, TypeVar
 
 from .clean_room import WAIT, CleanRoom, Consent, FilePath, Result, Secret
-from .job_runs import RunWatch
 from .data import Data
+from .job_runs import RunWatch
 from .member import POLL_INTERVAL, Contract, Document, Event, Member, Proposal
 from .member import WAIT as MEMBER_WAIT
 from .member_results import CleanRoomResult

@@ -79,7 +79,7 @@ class JobSummary:
 
 @dataclass(frozen=True)
 class Job(JobVersion):
-    """A version of a job with everything that an owner must read. To see all of it, print the job."""
+    """A `JobVersion` with everything that an owner must read. To see all of it, print the job."""
 
     script: str = field(repr=False)
     """The exact script. Unlike `visible_script`, it can contain characters that disguise code."""
