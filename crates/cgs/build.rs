@@ -1,4 +1,4 @@
-//! Links debug builds of `cgs` at a fixed address, and lists the Python sources that `answers` embeds.
+//! Links debug builds of `cgs` at a fixed address, and lists the Python sources that it embeds.
 //!
 //! The test suites start this program thousands of times. With address randomisation, the dynamic linker must first
 //! relocate four megabytes of pointers, which takes a quarter of a short command's run time. Release builds keep
@@ -9,8 +9,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Source directories of the Python modules that the query engine in `packages/answers` needs.
-const MODULES: [&str; 2] = ["packages/answers/src/answers", "packages/python/src/cgs"];
+/// The embedded Python modules, as pairs of source root and module name. Each is listed in `OUT_DIR/MODULE.rs`.
+const MODULES: [(&str, &str); 3] = [
+    ("packages/answers/src", "answers"),
+    ("packages/jobs/src", "cgs_jobs"),
+    ("packages/python/src", "cgs"),
+];
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
@@ -20,20 +24,20 @@ fn main() -> io::Result<()> {
     }
     let variable = |name| env::var(name).map(PathBuf::from).map_err(io::Error::other);
     let project = variable("CARGO_MANIFEST_DIR")?.join("../..").canonicalize()?;
-    let mut files = Vec::new();
-    for module in MODULES {
-        let module = project.join(module);
-        println!("cargo::rerun-if-changed={}", module.display());
-        find_sources(&module, &mut files)?;
+    for (root, module) in MODULES {
+        let root = project.join(root);
+        println!("cargo::rerun-if-changed={}", root.join(module).display());
+        let mut files = Vec::new();
+        find_sources(&root.join(module), &mut files)?;
+        files.sort();
+        let mut list = "&[\n".to_owned();
+        for file in &files {
+            let path = file.strip_prefix(&root).unwrap_or(file);
+            list += &format!("({path:?}, include_str!({file:?})),\n");
+        }
+        fs::write(variable("OUT_DIR")?.join(format!("{module}.rs")), list + "]\n")?;
     }
-    files.sort();
-    let mut list = "&[\n".to_owned();
-    for file in &files {
-        let named = file.ancestors().find(|folder| folder.ends_with("src"));
-        let path = named.and_then(|folder| file.strip_prefix(folder).ok()).unwrap_or(file);
-        list += &format!("({path:?}, include_str!({file:?})),\n");
-    }
-    fs::write(variable("OUT_DIR")?.join("answers.rs"), list + "]\n")
+    Ok(())
 }
 
 fn find_sources(folder: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {

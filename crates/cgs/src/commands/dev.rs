@@ -1,6 +1,8 @@
 //! `cgs dev`: runs everything that a clean room workload needs on a single machine.
 
 mod consortium;
+mod instructions;
+mod jobs;
 mod options;
 mod room;
 mod sample;
@@ -14,33 +16,36 @@ use std::{
 
 use ::agent::{Agent, Settings};
 use client::Profiles;
-use crypto::{age::Identity, shell_path};
+use crypto::age::Identity;
 use futures_util::future::{join_all, select_all};
-use serde_json::{Value, json};
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
 };
 use web_ui::{SampleAnalysis, SimulatedParty, Simulation};
 
-use consortium::{DevConsortium, DevContract, Party};
+use consortium::{DevConsortium, DevContract, DevWorkload, Party};
+use instructions::{Instructions, JobSetup, WARNING};
 use options::OwnedArgument;
+use room::RunningWorkload;
 use sample::{EncryptedTable, SampleParty};
 
 use crate::{
     commands::{
         agent::{agent_directory, agent_error, serve_with_test_runs},
+        data::grant_of_file,
         member::generate_files,
     },
     context::Context,
     error::{CliError, Result, usage},
     signals::stop_requested,
     support::{
-        files, local_api,
-        local_service::{self, Founder, LocalNode, Process, Sidecar, SidecarSetup, WorkingDirectory},
+        job_runner, local_api,
+        local_service::{self, Founder, LocalNode, Sidecar, SidecarSetup, WorkingDirectory},
         new_file::make_directory,
         program::Program,
-        query_engine::{AnalysisTestRunner, QueryEngine},
+        python::PythonWorkload,
+        query_engine::{AnalysisTestRunner, QUERY_ENGINE},
     },
 };
 
@@ -53,8 +58,6 @@ const DEFAULT_PARTY: &str = "ada";
 const AGENT_PORT: u16 = 8290;
 const CERTIFICATE_VALIDITY_DAYS: u32 = 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-const WARNING: &str =
-    "For testing only: the attestation evidence is simulated, and anyone on this machine can read the data.";
 
 /// Run a workload locally in a simulated clean room
 ///
@@ -79,6 +82,12 @@ const WARNING: &str =
 /// OpenDP are installed automatically if they are missing.
 ///
 ///   cgs dev --answers
+///
+/// To try jobs, use --jobs. It starts the job runner for the contract `trial`, in which every party then
+/// reviews and receives each result. This requires Python 3.11 or later and bubblewrap. The libraries
+/// for scripts are installed automatically if they are missing.
+///
+///   cgs dev --jobs --data ada/patients=patients.csv --data birch/claims=claims.csv
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct DevArgs {
@@ -94,6 +103,9 @@ pub(crate) struct DevArgs {
     /// Run the built-in query engine instead of your own workload
     #[arg(long)]
     answers: bool,
+    /// Run the built-in job runner instead of your own workload
+    #[arg(long, conflicts_with = "answers")]
+    jobs: bool,
     /// Port for the sidecar API [default: 8300, or a free port when running a command]
     #[arg(long, env = "GOVERNANCE_PORT", value_name = "PORT")]
     port: Option<u16>,
@@ -114,7 +126,7 @@ pub(crate) async fn run(args: &DevArgs, context: &Context) -> Result {
         place: WorkingDirectory::new(args.dir.as_deref(), "cgs-dev-")?,
         node: None,
         sidecars: Vec::new(),
-        engines: Vec::new(),
+        workloads: Vec::new(),
         program: None,
     };
     // SIGHUP arrives when the terminal is closed.
@@ -133,15 +145,15 @@ struct DevEnvironment {
     place: WorkingDirectory,
     node: Option<LocalNode>,
     sidecars: Vec<Sidecar>,
-    /// The query engine of each contract, with its working directory.
-    engines: Vec<(Process, PathBuf)>,
+    /// The query engine or job runner of each contract.
+    workloads: Vec<RunningWorkload>,
     program: Option<Program>,
 }
 
 /// A contract's simulated clean room.
 struct RoomSetup {
     contract: &'static str,
-    /// The directory that contains the working directories of the sidecar and the query engine.
+    /// The directory that contains the working directories of the sidecar and the built-in workload.
     directory: PathBuf,
     /// The port of the sidecar API.
     port: u16,
@@ -170,8 +182,13 @@ impl DevEnvironment {
                  different --port"
             )
         })?);
+        let sources = self.place.path.join("python");
         let answers = match args.answers {
-            true => Some(QueryEngine::install(&self.place.path.join("python"), context).await?),
+            true => Some(QUERY_ENGINE.install(&sources, context).await?),
+            false => None,
+        };
+        let runner = match args.jobs {
+            true => Some(job_runner::install(&sources, context).await?),
             false => None,
         };
         let data = self.data_directory();
@@ -188,6 +205,9 @@ impl DevEnvironment {
             port,
         };
         self.start_room(&trial, &data, answers.as_ref()).await?;
+        if let Some(runner) = &runner {
+            self.start_runner(runner, &trial)?;
+        }
         let sample = match &answers {
             Some(engine) => self.start_sample(&service, &tables?, engine).await?,
             None => None,
@@ -200,7 +220,7 @@ impl DevEnvironment {
                 &self.environment_variables(port, &agents),
             )?);
         } else {
-            self.print_instructions(port, &agents, sample.as_ref(), context)?;
+            self.print_instructions(args, port, &agents, sample.as_ref(), context)?;
         }
         let parties = agents.iter().map(|bound| SimulatedParty {
             name: bound.party.clone(),
@@ -231,7 +251,7 @@ impl DevEnvironment {
     }
 
     /// Starts a sidecar that reads encrypted files from `data`, and the query engine if there is one.
-    async fn start_room(&mut self, room: &RoomSetup, data: &Path, engine: Option<&QueryEngine>) -> Result {
+    async fn start_room(&mut self, room: &RoomSetup, data: &Path, engine: Option<&PythonWorkload>) -> Result {
         if let Some(node) = &self.node {
             let setup = SidecarSetup {
                 directory: &room.directory.join("clean-room"),
@@ -244,10 +264,18 @@ impl DevEnvironment {
             self.sidecars.push(sidecar);
         }
         if let Some(engine) = engine {
-            let directory = room.directory.join("answers");
-            self.engines
-                .push((room::start(engine, &directory, room.port)?, directory));
+            let running = RunningWorkload::start(engine, &[], &room.directory, room.port)?;
+            self.workloads.push(running);
         }
+        Ok(())
+    }
+
+    fn start_runner(&mut self, runner: &PythonWorkload, room: &RoomSetup) -> Result {
+        let outputs = self.output_directory();
+        make_directory(&outputs)?;
+        let arguments = [Path::new("--output-dir"), &outputs];
+        let running = RunningWorkload::start(runner, &arguments, &room.directory, room.port)?;
+        self.workloads.push(running);
         Ok(())
     }
 
@@ -256,7 +284,7 @@ impl DevEnvironment {
         &mut self,
         agreed: &DevConsortium,
         tables: &[EncryptedTable],
-        engine: &QueryEngine,
+        engine: &PythonWorkload,
     ) -> Result<Option<SampleAnalysis>> {
         let [first, second, ..] = agreed.parties.as_slice() else {
             return Ok(None);
@@ -326,11 +354,12 @@ impl DevEnvironment {
             false => args.budget.clone(),
         };
         let sample_budgets = [sample::BUDGET.to_owned()];
-        let contract = |id, budgets| DevContract {
-            id,
-            budgets,
-            is_for_questions: args.answers,
+        let workload = match (args.answers, args.jobs) {
+            (true, _) => DevWorkload::QueryEngine,
+            (_, true) => DevWorkload::JobRunner,
+            _ => DevWorkload::Own,
         };
+        let contract = |id, budgets| DevContract { id, budgets, workload };
         let mut contracts = vec![contract(CONTRACT, budgets.as_slice())];
         contracts.extend(
             args.answers
@@ -359,7 +388,9 @@ impl DevEnvironment {
             let encrypt = ["data", "encrypt", "--recipient", &recipient, "--to"];
             local_service::run_cgs(&encrypt, &[&file, &data.value])?;
             let service = agreed.service_for(&data.owner)?;
-            service.put_secret(CONTRACT, &data.name, &key.to_key_file()?).await?;
+            service
+                .put_secret(CONTRACT, &data.name, &grant_of_file(&key, &file)?)
+                .await?;
         }
         for secret in &args.secret {
             let service = agreed.service_for(&secret.owner)?;
@@ -397,6 +428,38 @@ impl DevEnvironment {
         self.place.path.join("data")
     }
 
+    /// Returns the directory of the job runner's `host` output store.
+    fn output_directory(&self) -> PathBuf {
+        self.place.path.join("outputs")
+    }
+
+    fn print_instructions(
+        &self,
+        args: &DevArgs,
+        port: u16,
+        agents: &[BoundAgent],
+        sample: Option<&SampleAnalysis>,
+        context: &Context,
+    ) -> Result {
+        let outputs = self.output_directory();
+        let instructions = Instructions {
+            contract: CONTRACT,
+            port,
+            agents: agents
+                .iter()
+                .map(|bound| (bound.party.as_str(), bound.address))
+                .collect(),
+            profiles: &self.place.path.join("profiles"),
+            data: &self.data_directory(),
+            sample,
+            jobs: args.jobs.then_some(JobSetup {
+                inputs: &args.data,
+                outputs: &outputs,
+            }),
+        };
+        instructions.print(context)
+    }
+
     /// Returns the environment variables that a workload uses to find the sidecar, profiles, data and member agent.
     fn environment_variables(&self, port: u16, agents: &[BoundAgent]) -> Vec<(&'static str, String)> {
         let profiles = self.place.path.join("profiles").display().to_string();
@@ -413,82 +476,7 @@ impl DevEnvironment {
         settings
     }
 
-    /// Prints code snippets to paste and where to find further details.
-    fn print_instructions(
-        &self,
-        port: u16,
-        agents: &[BoundAgent],
-        sample: Option<&SampleAnalysis>,
-        context: &Context,
-    ) -> Result {
-        let profiles = self.place.path.join("profiles");
-        let sidecar = format!("http://127.0.0.1:{port}");
-        let members: Vec<Value> = agents
-            .iter()
-            .map(|agent| json!({ "name": agent.party, "agent": format!("http://{}", agent.address) }))
-            .collect();
-        let start = sample.and_then(|sample| {
-            let asker = agents.iter().find(|agent| agent.party == sample.asker)?;
-            Some((sample, format!("http://{}{}", asker.address, sample.path())))
-        });
-        let mut value = json!({
-            "sidecar": sidecar, "contract": CONTRACT, "members": members, "profiles": profiles, "data": self.data_directory(),
-            "warning": WARNING,
-        });
-        if let Some((sample, url)) = &start {
-            let about = json!({ "contract": sample.contract, "analysis": sample.document, "url": url });
-            files::extend(&mut value, "", json!({ "sample": about }));
-        }
-        if context.output.is_json() {
-            // Print the JSON on a single line, because other programs read it while this process keeps running.
-            return Ok(context.output.line(value)?);
-        }
-        let room = if port == local_api::PORT {
-            "CleanRoom()".to_owned()
-        } else {
-            format!("CleanRoom(\"{sidecar}\")")
-        };
-        let mut text = format!("{WARNING}\n\n");
-        if let Some((
-            SampleAnalysis {
-                contract,
-                asker,
-                reviewer,
-                ..
-            },
-            url,
-        )) = &start
-        {
-            text += &format!(
-                "The contract {contract} has synthetic tables and the approved analysis \"{}\".\n\
-                 Next: {asker} asks the first question, and then {reviewer} reviews the answer. Start here:\n\n    \
-                 {url}\n\nThe contract {CONTRACT} is empty, for your own test tables. Each party has its own web UI:\n\n",
-                sample::TITLE
-            );
-            for BoundAgent { party, address, .. } in agents {
-                text += &format!("    {party}: http://{address}/ui/contracts/{CONTRACT}\n");
-            }
-            let data = shell_path(&self.data_directory());
-            text += &format!("\nEncrypted tables are stored in {data}\n");
-        } else {
-            text += &format!("    from cgs import CleanRoom\n    room = {room}\n\n");
-            for BoundAgent { party, address, .. } in agents {
-                text += &format!("{party}: member agent at http://{address}, web UI at http://{address}/ui\n");
-            }
-        }
-        if let Some(first) = agents.first() {
-            let profiles = shell_path(&profiles);
-            let party = &first.party;
-            text += &format!(
-                "To follow events in another terminal: cgs --profile-dir {profiles} --profile {party} event follow \
-                 {CONTRACT}\n"
-            );
-        }
-        text += "Press Ctrl-C to stop. Unless you passed --dir, this also deletes all files.";
-        Ok(context.output.line(text)?)
-    }
-
-    /// Waits for the workload to exit. Fails if the node, the sidecar or the query engine exits first.
+    /// Waits for the workload to exit. Fails if the node, the sidecar or a built-in workload exits first.
     async fn wait_for_exit(&mut self) -> Result {
         loop {
             if let Some(program) = &mut self.program
@@ -496,10 +484,8 @@ impl DevEnvironment {
             {
                 return program.outcome(status);
             }
-            for (engine, directory) in &mut self.engines {
-                if let Some(status) = engine.exit_status()? {
-                    return Err(room::exit_error(directory, status));
-                }
+            for workload in &mut self.workloads {
+                workload.require_running()?;
             }
             let node = self.node.as_mut().map(|node| ("the node", &mut node.process));
             let sidecars = self
@@ -525,7 +511,7 @@ impl DevEnvironment {
         if let Some(program) = self.program.take() {
             program.stop().await;
         }
-        join_all(self.engines.iter_mut().map(|(engine, _)| engine.stop())).await;
+        join_all(self.workloads.iter_mut().map(|workload| workload.process.stop())).await;
         join_all(self.sidecars.iter_mut().map(|sidecar| sidecar.process.stop())).await;
         if let Some(node) = &mut self.node {
             node.process.stop().await;

@@ -3,7 +3,7 @@
 use client::{Action, Profiles, Service};
 use serde_json::{Value, json};
 
-use super::room;
+use super::{jobs, room};
 use crate::{
     error::{CliError, Result, usage},
     support::{
@@ -18,8 +18,15 @@ pub(super) struct DevContract<'a> {
     pub(super) id: &'a str,
     /// The budgets, in the format of `cgs contract create --budget`.
     pub(super) budgets: &'a [String],
-    /// Whether the contract's clean room is the query engine.
-    pub(super) is_for_questions: bool,
+    pub(super) workload: DevWorkload,
+}
+
+/// What a contract's clean room runs.
+#[derive(Clone, Copy)]
+pub(super) enum DevWorkload {
+    Own,
+    QueryEngine,
+    JobRunner,
 }
 
 pub(super) struct Party {
@@ -98,18 +105,20 @@ impl DevConsortium {
         Ok(())
     }
 
-    /// Returns a contract's text and terms. Results need one party's approval and go to all parties.
+    /// Returns a contract's text and terms. Results go to all parties.
     fn draft(&self, contract: &DevContract<'_>, people: &MemberDirectory) -> Result<(Value, Value)> {
         let budgets = contract.budgets.iter();
         let budgets = budgets.map(|budget| terms::parse_budget(budget, people).map(|budget| budget.to_json()));
         let budgets = budgets.collect::<Result<Vec<_>, _>>()?;
         let ids: Vec<&str> = self.parties.iter().map(|party| party.id.as_str()).collect();
         let recipients: Vec<Value> = ids.iter().map(|id| json!({ "id": id, "idType": "member" })).collect();
-        let (text, results) = if contract.is_for_questions {
-            room::contract(&recipients, ids.first())
-        } else {
-            let results = json!({ "reviewers": ids, "needs": 1, "recipients": recipients });
-            (json!({ "purpose": "local testing" }), results)
+        let (text, results) = match contract.workload {
+            DevWorkload::QueryEngine => room::contract(&recipients, ids.first()),
+            DevWorkload::JobRunner => jobs::contract(&recipients, &ids),
+            DevWorkload::Own => {
+                let results = json!({ "reviewers": ids, "needs": 1, "recipients": recipients });
+                (json!({ "purpose": "local testing" }), results)
+            }
         };
         Ok((text, json!({ "parties": ids, "budgets": budgets, "results": results })))
     }

@@ -1,6 +1,6 @@
-//! `cgs dev --answers`: runs the query engine, with the budget and parties that it needs.
+//! The built-in workloads of `cgs dev`, and the budget and parties that the query engine needs.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use crate::{
     support::{
         local_service::{Process, log_tail},
         new_file::make_directory,
-        query_engine::QueryEngine,
+        python::PythonWorkload,
     },
 };
 
@@ -17,7 +17,6 @@ use crate::{
 const DEFAULT_PARTIES: [&str; 2] = ["ada", "birch"];
 /// The budget to use if none is specified. The web UI suggests this budget for each table.
 const DEFAULT_BUDGET: &str = "privacy of people: 8; only approved analyses";
-const LOG: &str = "answers.log";
 
 const CONTRACT_TEXT: &str = "\
 Each party describes a table of records about people. A clean room joins the tables and answers questions about them.
@@ -54,20 +53,40 @@ pub(super) fn contract(recipients: &[Value], reviewer: Option<&&str>) -> (Value,
     (CONTRACT_TEXT.into(), results)
 }
 
-/// Starts the query engine in its own directory, connected to the sidecar on `port`.
-pub(super) fn start(answers: &QueryEngine, directory: &Path, port: u16) -> Result<Process> {
-    make_directory(directory)?;
-    let mut command = answers.command();
-    command.env("GOVERNANCE_PORT", port.to_string());
-    Process::start(command, &directory.join(LOG), None)
+/// A running query engine or job runner.
+pub(super) struct RunningWorkload {
+    pub(super) process: Process,
+    title: &'static str,
+    log: PathBuf,
 }
 
-/// Returns the error for an unexpected exit of the query engine, including the end of its log.
-pub(super) fn exit_error(directory: &Path, status: std::process::ExitStatus) -> CliError {
-    let log = log_tail(&directory.join(LOG));
-    CliError::Node(format!(
-        "the query engine exited unexpectedly ({status}). Last lines of its log:\n{log}"
-    ))
+impl RunningWorkload {
+    /// Starts a workload in its own subdirectory of `parent`, connected to the sidecar on `port`.
+    pub(super) fn start(workload: &PythonWorkload, arguments: &[&Path], parent: &Path, port: u16) -> Result<Self> {
+        let package = workload.package;
+        let directory = parent.join(package.module);
+        make_directory(&directory)?;
+        let log = directory.join(format!("{}.log", package.module));
+        let mut command = workload.command();
+        command.args(arguments).env("GOVERNANCE_PORT", port.to_string());
+        Ok(Self {
+            process: Process::start(command, &log, None)?,
+            title: package.title,
+            log,
+        })
+    }
+
+    /// Fails with the end of the workload's log if the workload has exited.
+    pub(super) fn require_running(&mut self) -> Result {
+        match self.process.exit_status()? {
+            None => Ok(()),
+            Some(status) => Err(CliError::Node(format!(
+                "{} exited unexpectedly ({status}). Last lines of its log:\n{}",
+                self.title,
+                log_tail(&self.log)
+            ))),
+        }
+    }
 }
 
 #[cfg(test)]

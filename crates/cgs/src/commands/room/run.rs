@@ -34,9 +34,9 @@ const LOG_FILTER: &str = "warn";
 
 /// Run a clean room for an accepted contract on this machine
 ///
-/// Starts the sidecar, and then either the built-in query engine or your own command. The command
-/// finds the sidecar's port in GOVERNANCE_PORT, and cgs returns the command's exit code. The profile
-/// specifies the service and keeps the pinned receipt between runs.
+/// Starts the sidecar, and then the built-in query engine, the built-in job runner or your own command.
+/// The command finds the sidecar's port in GOVERNANCE_PORT, and cgs returns the command's exit code. The
+/// profile specifies the service and keeps the pinned receipt between runs.
 ///
 /// Before it starts the workload, cgs checks that this machine's evidence meets the attestation policy,
 /// that all parties consent, and that every granted data set can be opened. It lists everything that is
@@ -44,6 +44,7 @@ const LOG_FILTER: &str = "warn";
 ///
 ///   cgs room run trial -- python3 train.py
 ///   cgs room run study --answers --data-dir tables
+///   cgs room run study --jobs --data-dir data --work-dir /dev/shm/study
 ///
 /// On a machine without a TEE, the parties must first vote to trust its operator:
 ///
@@ -54,7 +55,7 @@ const LOG_FILTER: &str = "warn";
 #[derive(Debug, clap::Args)]
 #[command(
     verbatim_doc_comment,
-    override_usage = "cgs room run [OPTIONS] <CONTRACT> (--answers | -- <PROGRAM>...)"
+    override_usage = "cgs room run [OPTIONS] <CONTRACT> (--answers | --jobs | -- <PROGRAM>...)"
 )]
 pub(crate) struct RunArgs {
     /// ID of an accepted contract

@@ -20,8 +20,11 @@ use crate::{
     context::Context,
     error::{CliError, Result, usage},
     support::{
+        job_runner,
+        new_file::make_directory,
         program::{self, Program},
-        query_engine::{QueryEngine, data_folder},
+        python::{PythonWorkload, data_folder},
+        query_engine::QUERY_ENGINE,
     },
 };
 
@@ -53,18 +56,21 @@ const WITHHELD_PREFIXES: [&str; 20] = [
     "SSH_AUTH_SOCK",
 ];
 
-/// The query engine's subdirectory for loaded rows.
-const ROWS: &str = "answers-room/rows";
-
 /// Options that select the workload.
 #[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("workload").required(true).args(["answers", "program"]))]
+#[command(group = clap::ArgGroup::new("workload").required(true).args(["answers", "jobs", "program"]))]
 pub(super) struct WorkloadArgs {
     /// Run the built-in query engine instead of your own command
     #[arg(long)]
     answers: bool,
-    /// Directory for the query engine's files, which can include unencrypted rows [default: a directory in
-    /// $XDG_DATA_HOME/cgs or ~/.local/share/cgs]
+    /// Run the built-in job runner instead of your own command
+    #[arg(long)]
+    jobs: bool,
+    /// Directory for the encrypted outputs of jobs that were proposed with `--store host`
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["answers", "program"])]
+    output_dir: Option<PathBuf>,
+    /// Directory for the files of the query engine or the job runner, which can include unencrypted rows [default: a
+    /// directory in $XDG_DATA_HOME/cgs or ~/.local/share/cgs]
     #[arg(long, value_name = "DIR", conflicts_with = "program")]
     work_dir: Option<PathBuf>,
     /// Pass this environment variable to the workload although it can hold a credential; can be repeated
@@ -85,24 +91,26 @@ pub(super) struct Workload {
 
 enum WorkloadKind {
     Command(Vec<OsString>),
-    QueryEngine {
-        engine: QueryEngine,
+    BuiltIn {
+        workload: PythonWorkload,
+        /// The job runner's `--output-dir`.
+        output_dir: Option<PathBuf>,
         directory: PathBuf,
-        /// A second engine in the same directory would delete this engine's rows.
+        /// A second instance in the same directory would delete this instance's rows.
         _lock: File,
     },
 }
 
 impl Workload {
-    /// Finds the command or installs the query engine. This precedes the checks, which can use up key releases.
+    /// Finds the command or installs the built-in workload. This precedes the checks, which can use up key releases.
     pub(super) async fn prepare(
         args: &WorkloadArgs,
         contract: &str,
         data_dir: Option<&Path>,
         context: &Context,
     ) -> Result<Self> {
-        let kind = if args.answers {
-            WorkloadKind::query_engine(args, contract, context).await?
+        let kind = if args.answers || args.jobs {
+            WorkloadKind::built_in(args, contract, context).await?
         } else {
             program::require_runnable(&args.program)?;
             WorkloadKind::Command(args.program.clone())
@@ -116,10 +124,10 @@ impl Workload {
 
     /// Runs the workload until it exits. The first signal asks it to stop, and the second signal kills it.
     pub(super) async fn run(&self, port: u16, mut signals: Signals, context: &Context) -> Result {
-        let is_engine = matches!(self.kind, WorkloadKind::QueryEngine { .. });
+        let is_built_in = matches!(self.kind, WorkloadKind::BuiltIn { .. });
         // Only the foreground process group can read from a terminal. Any other workload gets its own group, so that
         // signals also reach the processes that it starts.
-        let shares_terminal = !is_engine && io::stdin().is_terminal();
+        let shares_terminal = !is_built_in && io::stdin().is_terminal();
         let (name, mut command) = self.command(port, context)?;
         if !shares_terminal {
             command.process_group(0);
@@ -136,8 +144,8 @@ impl Workload {
             let signal = signals.next().await;
             is_stopping = true;
             match signal {
-                // The engine finishes its current question only after SIGTERM.
-                _ if is_engine => send(Signal::TERM),
+                // A built-in workload finishes its current question only after SIGTERM, and needs its children for that.
+                _ if is_built_in => kill_process(id, Signal::TERM).unwrap_or_default(),
                 // The terminal has delivered Ctrl-C to the workload too.
                 Signal::INT if shares_terminal => {}
                 signal => send(signal),
@@ -154,9 +162,12 @@ impl Workload {
             status = program.wait() => status?,
             never = stop => never,
         };
-        if let WorkloadKind::QueryEngine { directory, .. } = &self.kind {
-            // An engine that was killed has left its unencrypted rows behind.
-            let _ = fs::remove_dir_all(directory.join(ROWS));
+        if let WorkloadKind::BuiltIn {
+            workload, directory, ..
+        } = &self.kind
+        {
+            // A workload that was killed has left its unencrypted rows behind.
+            let _ = fs::remove_dir_all(directory.join(workload.package.plaintext_directory));
             if is_stopping {
                 return Ok(());
             }
@@ -168,17 +179,26 @@ impl Workload {
     fn command(&self, port: u16, context: &Context) -> Result<(String, Command)> {
         let (name, mut command) = match &self.kind {
             WorkloadKind::Command(words) => (program::require_runnable(words)?, program::command(words)),
-            WorkloadKind::QueryEngine { engine, directory, .. } => {
-                if !is_in_memory(directory) {
+            WorkloadKind::BuiltIn {
+                workload,
+                output_dir,
+                directory,
+                ..
+            } => {
+                // The job runner gives this warning itself.
+                if workload.package.module == QUERY_ENGINE.module && !is_in_memory(directory) {
                     context.note(format!(
                         "warning: the query engine can write unencrypted rows to {}. Unless that disk is encrypted, \
                          choose a tmpfs with --work-dir",
                         shell_path(directory)
                     ));
                 }
-                let mut command = engine.command();
+                let mut command = workload.command();
+                if let Some(output_dir) = output_dir {
+                    command.arg("--output-dir").arg(output_dir);
+                }
                 command.current_dir(directory).stdin(Stdio::null());
-                ("the query engine".to_owned(), command)
+                (workload.package.title.to_owned(), command)
             }
         };
         for (name, _) in env::vars_os().filter(|(name, _)| is_withheld(name) && !self.kept.contains(name)) {
@@ -191,8 +211,8 @@ impl Workload {
 }
 
 impl WorkloadKind {
-    async fn query_engine(args: &WorkloadArgs, contract: &str, context: &Context) -> Result<Self> {
-        // The directory outlasts the run, because the engine counts its attempts at each question there.
+    async fn built_in(args: &WorkloadArgs, contract: &str, context: &Context) -> Result<Self> {
+        // The directory outlasts the run, because the workload counts its attempts at each question there.
         let directory = match &args.work_dir {
             Some(directory) => path::absolute(directory)?,
             None => {
@@ -202,17 +222,28 @@ impl WorkloadKind {
         };
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
         created.map_err(CliError::file(&directory))?;
-        let file = directory.join("answers-room.lock");
+        let (package, lock) = match args.jobs {
+            true => (&job_runner::JOB_RUNNER, "jobs-room.lock"),
+            false => (&QUERY_ENGINE, "answers-room.lock"),
+        };
+        let file = directory.join(lock);
         let lock = File::create(&file).map_err(CliError::file(&file))?;
         lock.try_lock().map_err(|why| {
             usage!(
-                "cannot lock {}: {why}. Stop the query engine that uses this directory, or choose a different \
-                 --work-dir",
-                directory.display()
+                "cannot lock {}: {why}. Stop {} that uses this directory, or choose a different --work-dir",
+                directory.display(),
+                package.title
             )
         })?;
-        Ok(Self::QueryEngine {
-            engine: QueryEngine::install(&directory.join("answers-engine"), context).await?,
+        let output_dir = args.output_dir.as_deref().map(path::absolute).transpose()?;
+        output_dir.as_deref().map(make_directory).transpose()?;
+        let workload = match args.jobs {
+            true => job_runner::install(&directory.join("jobs-runner"), context).await?,
+            false => package.install(&directory.join("answers-engine"), context).await?,
+        };
+        Ok(Self::BuiltIn {
+            workload,
+            output_dir,
             directory,
             _lock: lock,
         })

@@ -2,6 +2,7 @@
 
 use std::{
     io::{Read, Write as _},
+    path::PathBuf,
     process::{Command, Stdio},
     sync::{Mutex, PoisonError},
     thread::{self, JoinHandle},
@@ -11,7 +12,8 @@ use std::{
 use serde_json::Value;
 use web_ui::{AnalysisDryRun, AnalysisDryRunError};
 
-use super::{KillOnDrop, LIBRARIES, POLL_INTERVAL, QueryEngine, VERSIONS_SCRIPT, pinned_versions};
+use super::QUERY_ENGINE;
+use crate::support::python::{KillOnDrop, POLL_INTERVAL, PythonWorkload};
 
 /// Timeout for a test run, which processes only a few synthetic rows.
 const TEST_RUN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -26,15 +28,15 @@ const MAX_ERROR_CHARS: usize = 500;
 /// Runs `python3 -m answers try` and `python3 -m answers accuracy`. The web UI limits how many run at the same time.
 #[derive(Debug, Default)]
 pub(crate) struct AnalysisTestRunner {
-    for_trials: Mutex<Option<QueryEngine>>,
+    for_trials: Mutex<Option<PythonWorkload>>,
     /// The query engine used for computing margins of error. It is cached apart from the engine for test runs, because
     /// it needs no third-party Python libraries.
-    for_accuracy: Mutex<Option<QueryEngine>>,
+    for_accuracy: Mutex<Option<PythonWorkload>>,
 }
 
 impl AnalysisTestRunner {
     /// Creates a runner that uses an already installed engine.
-    pub(crate) fn from_engine(answers: QueryEngine) -> Self {
+    pub(crate) fn from_engine(answers: PythonWorkload) -> Self {
         Self {
             for_trials: Mutex::new(Some(answers.clone())),
             for_accuracy: Mutex::new(Some(answers)),
@@ -64,38 +66,49 @@ impl AnalysisDryRun for AnalysisTestRunner {
 
 /// Returns the cached engine, calling `find` if none is cached or its sources were deleted.
 fn cached_or_find(
-    known: &Mutex<Option<QueryEngine>>,
-    find: fn() -> Result<QueryEngine, String>,
-) -> Result<QueryEngine, AnalysisDryRunError> {
+    known: &Mutex<Option<PythonWorkload>>,
+    find: fn() -> Result<PythonWorkload, String>,
+) -> Result<PythonWorkload, AnalysisDryRunError> {
     let mut program = known.lock().unwrap_or_else(PoisonError::into_inner);
     Ok(match &*program {
-        Some(answers) if answers.is_complete() => answers.clone(),
+        Some(answers) if is_complete(answers) => answers.clone(),
         _ => program
             .insert(find().map_err(AnalysisDryRunError::Unavailable)?)
             .clone(),
     })
 }
 
+/// Returns `true` if all source files still exist. Users may clean up their data directories.
+fn is_complete(answers: &PythonWorkload) -> bool {
+    QUERY_ENGINE
+        .files()
+        .all(|(path, _)| answers.sources.join(path).is_file())
+}
+
 /// Sets up the engine for commands that need no libraries, provided that Python 3.10 or later is installed.
-fn with_any_python() -> Result<QueryEngine, String> {
-    let answers = QueryEngine::without_libraries().map_err(|why| why.to_string())?;
-    let mut check = Command::new(&answers.python);
-    let checked = check.args(["-I", "-c", VERSIONS_SCRIPT]).stdin(Stdio::null()).output();
-    let is_recent = checked.is_ok_and(|output| output.status.success());
-    is_recent
-        .then_some(answers)
-        .ok_or_else(|| "Python 3.10 or later must be installed on this machine as python3.".to_owned())
+fn with_any_python() -> Result<PythonWorkload, String> {
+    let python = PathBuf::from("python3");
+    if !QUERY_ENGINE.libraries.support(&python) {
+        return Err("Python 3.10 or later must be installed on this machine as python3.".to_owned());
+    }
+    write_to_data_folder(python)
 }
 
 /// Sets up the engine, provided that its libraries are installed on this machine.
-fn find_installed() -> Result<QueryEngine, String> {
-    let found = QueryEngine::find().map_err(|why| why.to_string())?;
-    found.ok_or_else(installation_advice)
+fn find_installed() -> Result<PythonWorkload, String> {
+    let found = QUERY_ENGINE.libraries.find_python().map_err(|why| why.to_string())?;
+    write_to_data_folder(found.ok_or_else(installation_advice)?)
 }
 
-/// Says how to install the engine's libraries, at the versions that [`QueryEngine::find`] accepts.
+fn write_to_data_folder(python: PathBuf) -> Result<PythonWorkload, String> {
+    let folder = QUERY_ENGINE.shared_folder().map_err(|why| why.to_string())?;
+    QUERY_ENGINE.write(python, &folder).map_err(|why| why.to_string())
+}
+
+/// Says how to install the engine's libraries, at the versions that [`find_installed`] accepts.
 fn installation_advice() -> String {
-    let pins = LIBRARIES.iter().zip(pinned_versions());
+    let libraries = &QUERY_ENGINE.libraries;
+    let pins = libraries.names.iter().zip(libraries.pinned_versions());
     let pins: Vec<String> = pins.map(|(library, version)| format!("{library}=={version}")).collect();
     format!(
         "The preview needs two Python packages on the machine that runs this web UI. Run `python3 -m pip install {}` \
@@ -105,7 +118,12 @@ fn installation_advice() -> String {
     )
 }
 
-fn run(answers: &QueryEngine, command: &str, request: &Value, timeout: Duration) -> Result<Value, AnalysisDryRunError> {
+fn run(
+    answers: &PythonWorkload,
+    command: &str,
+    request: &Value,
+    timeout: Duration,
+) -> Result<Value, AnalysisDryRunError> {
     let failed =
         |why: std::io::Error| AnalysisDryRunError::Unavailable(format!("The analysis could not be tested: {why}."));
     let [python, arguments @ ..] = answers.command_line();
@@ -165,7 +183,7 @@ fn read(stream: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::REQUIREMENTS, *};
+    use super::*;
 
     #[test]
     fn advice_installs_the_pinned_versions() {
@@ -176,7 +194,13 @@ mod tests {
             .unwrap()
             .split(' ')
             .collect();
-        let is_pinned = |pin: &&str| REQUIREMENTS.split_whitespace().any(|word| word == *pin);
+        let is_pinned = |pin: &&str| {
+            QUERY_ENGINE
+                .libraries
+                .requirements
+                .split_whitespace()
+                .any(|word| word == *pin)
+        };
         assert!(pins.len() == 2 && pins.iter().all(is_pinned), "{advice}");
     }
 }

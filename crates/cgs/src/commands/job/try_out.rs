@@ -1,0 +1,157 @@
+//! `cgs job try`: runs a script on local files, with the job runner's own code.
+
+use std::{
+    ffi::OsString,
+    fs,
+    path::{Path, PathBuf},
+    process::Stdio,
+};
+
+use serde_json::{Map, Value, json};
+use workflows::jobs::{InputName, Script, format_of, guess_value, identifiers, split_assignment};
+
+use super::options::LimitArgs;
+use crate::{
+    context::Context,
+    error::{CliError, Result, argument, bail},
+    signals::stop_requested,
+    support::{job_runner::JOB_RUNNER, program::Program},
+};
+
+/// Run a script on sample files on this machine
+///
+/// Runs a Python or SQL script with the same libraries, sandbox and limits as a job, and needs no service.
+/// Give each input the name that you will use for `cgs job propose`, and a sample file in the same format.
+/// The command prints the script's log, and writes the files that a reviewer would get. It exits with
+/// code 1 if the script does not succeed.
+///
+/// This requires Python 3.11 or later. The libraries are installed automatically if they are missing. If
+/// the sandbox is unavailable, for example without bubblewrap, cgs warns and runs the script without it.
+///
+///   cgs job try train.py --input ada/patients=sample.csv
+///   cgs job try overlap.sql --input ada/patients=a.csv --input birch/claims=b.csv --set youngest=60
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct TryArgs {
+    /// Python (.py) or SQL (.sql) file
+    script: PathBuf,
+    /// Input, and the file that stands in for it; can be repeated
+    #[arg(long = "input", value_name = "OWNER/NAME=FILE", value_parser = parse_input)]
+    inputs: Vec<(InputName, PathBuf)>,
+    /// Parameter value, which is text unless it is a whole number; can be repeated
+    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = split_assignment)]
+    values: Vec<(String, String)>,
+    /// Directory for the output files and logs. The files of a previous try are replaced
+    #[arg(long, value_name = "DIR", default_value = "job-output")]
+    to: PathBuf,
+    #[command(flatten)]
+    limits: LimitArgs,
+}
+
+pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
+    let script = Script::read(&args.script).map_err(CliError::usage)?;
+    let options = args.runner_options()?;
+    // The runner gets the text that a proposal would contain, whatever the file's encoding and line endings.
+    let directory = tempfile::Builder::new().prefix("cgs-job-").tempdir()?;
+    let copy = directory.path().join(args.script.file_name().unwrap_or_default());
+    fs::write(&copy, &script.text).map_err(CliError::file(&copy))?;
+    let runner = JOB_RUNNER.install(&directory.path().join("python"), context).await?;
+    let mut command = runner.command();
+    command.arg("try").arg(&copy).args(options).stdin(Stdio::null());
+    command.args(context.output.is_json().then_some("--json"));
+    let mut program = Program::spawn(format!("the try of {}", args.script.display()), command)?;
+    let status = tokio::select! {
+        status = program.wait() => Some(status?),
+        stopped = stop_requested() => stopped.map(|()| None)?,
+    };
+    let Some(status) = status else {
+        program.stop().await;
+        return Err(CliError::Interrupted);
+    };
+    program.outcome(status)
+}
+
+impl TryArgs {
+    /// Checks the arguments, and returns them as options of `python3 -m cgs_jobs try`.
+    fn runner_options(&self) -> Result<Vec<OsString>> {
+        let limits = self.limits.limits();
+        limits.check().map_err(CliError::Argument)?;
+        let mut values = Map::new();
+        for (name, value) in &self.values {
+            if values.insert(name.clone(), guess_value(value)).is_some() {
+                return Err(argument!("--set: the parameter {name} is given more than once"));
+            }
+        }
+        let mut options = vec![
+            format!("--limits={}", json!(limits)).into(),
+            format!("--parameters={}", Value::Object(values)).into(),
+            with_path("--to=", &self.to),
+        ];
+        let names: Vec<InputName> = self.inputs.iter().map(|(name, _)| name.clone()).collect();
+        let identifiers = identifiers(&names).map_err(CliError::Argument)?;
+        for (identifier, (name, file)) in identifiers.iter().zip(&self.inputs) {
+            if !file.is_file() {
+                bail!("--input {name}: {} is not a file", file.display());
+            }
+            let format = format_of(&file.to_string_lossy());
+            let dot = if format.is_empty() { "" } else { "." };
+            options.push(with_path(&format!("--input={identifier}{dot}{format}="), file));
+        }
+        Ok(options)
+    }
+}
+
+fn parse_input(text: &str) -> Result<(InputName, PathBuf), String> {
+    let parts = text.split_once('=').filter(|(_, file)| !file.is_empty());
+    let (name, file) = parts.ok_or("expected OWNER/NAME=FILE, such as ada/patients=sample.csv")?;
+    Ok((name.parse()?, file.into()))
+}
+
+fn with_path(prefix: &str, path: &Path) -> OsString {
+    let mut option = OsString::from(prefix);
+    option.push(path);
+    option
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+
+    #[derive(clap::Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: TryArgs,
+    }
+
+    fn options(line: &str) -> Result<Vec<OsString>> {
+        Line::parse_from(line.split(' ')).args.runner_options()
+    }
+
+    #[test]
+    fn runner_gets_identifiers_formats_and_typed_values() {
+        let found = options("try a.py --input ada/Ward-7=Cargo.toml --set age=60 --set code=007 --seconds 5").unwrap();
+        assert_eq!(
+            found,
+            [
+                r#"--limits={"seconds":5,"memoryMiB":2048,"processes":64,"scratchMiB":512,"outputKiB":128}"#,
+                r#"--parameters={"age":60,"code":"007"}"#,
+                "--to=job-output",
+                "--input=ward_7.toml=Cargo.toml",
+            ]
+        );
+    }
+
+    #[test]
+    fn invalid_arguments_are_refused_before_the_installation() {
+        for (line, expected) in [
+            ("try a.py --set a=1 --set a=2", "more than once"),
+            ("try a.py --memory-mib 1", "memory limit"),
+            ("try a.py --input ada/patients=src", "src is not a file"),
+        ] {
+            let why = options(line).unwrap_err().to_string();
+            assert!(why.contains(expected), "{why}");
+        }
+    }
+}

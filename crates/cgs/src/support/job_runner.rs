@@ -1,0 +1,46 @@
+//! The job runner (`packages/jobs`).
+
+use std::path::Path;
+
+use super::{
+    program,
+    python::{EmbeddedPackage, Libraries, PythonWorkload},
+};
+use crate::{
+    context::Context,
+    error::{Result, usage},
+};
+
+pub(crate) static JOB_RUNNER: EmbeddedPackage = EmbeddedPackage {
+    title: "the job runner",
+    module: "cgs_jobs",
+    sources: include!(concat!(env!("OUT_DIR"), "/cgs_jobs.rs")),
+    libraries: Libraries {
+        requirements: include_str!("../../../../packages/jobs/requirements.txt"),
+        names: &["duckdb", "pandas", "pyarrow", "scikit-learn", "statsmodels"],
+        oldest_python: 11,
+        download_mb: 160,
+        // Scripts cannot see the user's home directory.
+        allows_user_site: false,
+    },
+    plaintext_directory: "jobs-room/run",
+};
+
+/// Installs the runner for a clean room. A missing bubblewrap is reported before the libraries are downloaded.
+pub(crate) async fn install(folder: &Path, context: &Context) -> Result<PythonWorkload> {
+    program::require_runnable(&["bwrap".into()]).map_err(|_| {
+        usage!(
+            "the job runner needs bubblewrap for its sandbox, but bwrap is not on the PATH. Install the package \
+             bubblewrap (on Debian and Ubuntu: apt install bubblewrap)"
+        )
+    })?;
+    JOB_RUNNER.install(folder, context).await
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn binary_embeds_runner_sources_and_pinned_requirements() {
+        super::JOB_RUNNER.assert_complete();
+    }
+}

@@ -1,0 +1,120 @@
+//! The Python workloads that are embedded in this binary: the query engine and the job runner.
+
+mod libraries;
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+#[cfg(feature = "web")]
+pub(super) use libraries::{KillOnDrop, POLL_INTERVAL};
+pub(crate) use libraries::{Libraries, data_folder};
+
+use crate::{
+    context::Context,
+    error::{CliError, Result},
+    support::{new_file::make_directory, program},
+};
+
+/// Source files, as pairs of relative path and contents.
+type Sources = &'static [(&'static str, &'static str)];
+
+/// The Python SDK, which every workload imports.
+const SDK: Sources = include!(concat!(env!("OUT_DIR"), "/cgs.rs"));
+
+/// A Python workload whose sources are embedded in this binary.
+#[derive(Debug)]
+pub(crate) struct EmbeddedPackage {
+    /// The workload's name in messages.
+    pub(crate) title: &'static str,
+    /// The argument of `python3 -m`.
+    pub(crate) module: &'static str,
+    pub(super) sources: Sources,
+    pub(super) libraries: Libraries,
+    /// The subdirectory of the working directory in which the workload keeps unencrypted data.
+    pub(crate) plaintext_directory: &'static str,
+}
+
+/// An embedded package that is ready to run.
+#[derive(Debug, Clone)]
+pub(crate) struct PythonWorkload {
+    pub(crate) package: &'static EmbeddedPackage,
+    pub(super) python: PathBuf,
+    /// Folder that contains the Python modules.
+    pub(super) sources: PathBuf,
+}
+
+impl EmbeddedPackage {
+    /// Writes the sources into `folder`, and finds a suitable Python or creates a virtual environment.
+    pub(crate) async fn install(&'static self, folder: &Path, context: &Context) -> Result<PythonWorkload> {
+        let python = match self.libraries.find_python()? {
+            Some(python) => python,
+            None => self.libraries.install(context).await?,
+        };
+        self.write(python, folder)
+    }
+
+    /// Returns the folder in the user's data directory that is reserved for this version of the sources.
+    pub(crate) fn shared_folder(&self) -> Result<PathBuf> {
+        let sources: String = self.files().map(|(path, text)| format!("{path}\n{text}\n")).collect();
+        data_folder(self.module, &sources)
+    }
+
+    /// Writes the sources into `folder`, to be run by `python`.
+    pub(super) fn write(&'static self, python: PathBuf, folder: &Path) -> Result<PythonWorkload> {
+        for (path, text) in self.files() {
+            let file = folder.join(path);
+            // Do not rewrite a source file that is up to date, because another process may be reading it.
+            if fs::read(&file).is_ok_and(|found| found == text.as_bytes()) {
+                continue;
+            }
+            make_directory(file.parent().unwrap_or(folder))?;
+            fs::write(&file, text).map_err(CliError::file(&file))?;
+        }
+        Ok(PythonWorkload {
+            package: self,
+            python,
+            sources: folder.to_owned(),
+        })
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &'static (&'static str, &'static str)> {
+        self.sources.iter().chain(SDK)
+    }
+
+    #[cfg(test)]
+    pub(super) fn assert_complete(&self) {
+        let own = ["__main__.py", "py.typed"].map(|file| format!("{}/{file}", self.module));
+        for path in own.iter().map(String::as_str).chain(["cgs/testing/__init__.py"]) {
+            assert!(self.files().any(|(source, _)| *source == path), "{path}");
+        }
+        let libraries = &self.libraries;
+        assert_eq!(libraries.pinned_versions().len(), libraries.names.len());
+        assert!(libraries.requirements.matches("--hash=sha256:").count() > libraries.names.len());
+    }
+}
+
+impl PythonWorkload {
+    /// Returns the command `python3 -m MODULE`, which receives SIGTERM when this process exits.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = program::command(&self.command_line());
+        command.envs(self.variables());
+        command
+    }
+
+    pub(super) fn command_line(&self) -> [&std::ffi::OsStr; 3] {
+        [self.python.as_os_str(), "-m".as_ref(), self.package.module.as_ref()]
+    }
+
+    /// Returns the environment variables that make Python import the workload, and not modules from the working
+    /// directory.
+    pub(super) fn variables(&self) -> [(&'static str, String); 3] {
+        [
+            ("PYTHONPATH", self.sources.display().to_string()),
+            ("PYTHONSAFEPATH", "1".to_owned()),
+            ("PYTHONDONTWRITEBYTECODE", "1".to_owned()),
+        ]
+    }
+}

@@ -1,0 +1,276 @@
+//! Finds or installs the libraries of an embedded Python workload.
+//!
+//! The libraries come either from the `python3` on the `PATH`, or from a virtual environment that is created once in
+//! the user's data directory from hash-pinned requirements.
+
+use std::{
+    fs::{self, File},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    thread,
+    time::Duration,
+};
+
+use tokio::sync::mpsc;
+
+use crate::{
+    context::Context,
+    error::{CliError, Result, bail, usage},
+    support::{
+        environment::variable,
+        new_file::{InterruptibleWork, directory, make_directory},
+    },
+};
+
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum amount of pip's output, taken from the end, that is included in an error, in bytes.
+const MAX_ERROR_OUTPUT_BYTES: usize = 2000;
+/// The highest minor version of Python 3 that is looked for by name if `python3` is too old.
+const NEWEST_PYTHON: u8 = 14;
+const LOG: &str = "install.log";
+
+/// The third-party libraries that a workload needs.
+#[derive(Debug)]
+pub(crate) struct Libraries {
+    /// Hash-pinned pip requirements.
+    pub(crate) requirements: &'static str,
+    /// Libraries that an existing `python3` must have at exactly the pinned versions.
+    pub(crate) names: &'static [&'static str],
+    /// The lowest supported minor version of Python 3.
+    pub(crate) oldest_python: u8,
+    pub(crate) download_mb: u32,
+    /// Whether libraries that were installed with `pip install --user` can be used.
+    pub(crate) allows_user_site: bool,
+}
+
+impl Libraries {
+    /// Returns the pinned version of each library in [`Self::names`].
+    pub(crate) fn pinned_versions(&self) -> Vec<&'static str> {
+        let version = |library: &&str| {
+            self.pins()
+                .find(|(name, _)| name == library)
+                .map(|(_, version)| version)
+        };
+        self.names.iter().filter_map(version).collect()
+    }
+
+    /// Returns a Python that has the libraries, trying `python3` on the `PATH` and then the virtual environment.
+    pub(crate) fn find_python(&self) -> Result<Option<PathBuf>> {
+        let own = self.environment_folder()?.join("bin/python3");
+        let candidates = [PathBuf::from("python3"), own];
+        Ok(candidates.into_iter().find(|python| self.are_installed_for(python)))
+    }
+
+    /// Returns whether `python` exists and is recent enough.
+    pub(crate) fn support(&self, python: &Path) -> bool {
+        self.ask_versions(python, &[]).is_some()
+    }
+
+    /// Creates the virtual environment, and returns the path of its interpreter.
+    pub(super) async fn install(&'static self, context: &Context) -> Result<PathBuf> {
+        let base = self.base_python()?;
+        let folder = self.environment_folder()?;
+        make_directory(directory(&folder))?;
+        if folder.exists() {
+            // The existing environment is unusable, because its Python was replaced or removed.
+            fs::remove_dir_all(&folder).map_err(CliError::file(&folder))?;
+        }
+        context.note(format!(
+            "installing the Python packages {} in {} (a one-time download of about {} MB)",
+            self.names.join(", "),
+            folder.display(),
+            self.download_mb
+        ));
+        let target = folder.clone();
+        let (progress, mut steps) = mpsc::unbounded_channel();
+        let making = InterruptibleWork::run(move |work| {
+            work.make_folder(&target, |new| self.fill_environment(&base, new, work, &progress))
+        });
+        let reporting = async {
+            while let Some(step) = steps.recv().await {
+                context.note(step);
+            }
+            std::future::pending().await
+        };
+        let made = tokio::select! {
+            made = making => made,
+            never = reporting => never,
+        };
+        let python = folder.join("bin/python3");
+        // Ignore a failure if a concurrent process has already created the environment.
+        if !self.are_installed_for(&python) {
+            made?;
+            bail!(
+                "the Python environment in {} is broken. Remove it and try again",
+                folder.display()
+            );
+        }
+        context.note("installed");
+        Ok(python)
+    }
+
+    /// Returns the name and version of each requirement.
+    fn pins(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let words = self.requirements.lines().filter_map(|line| line.split(' ').next());
+        words.filter_map(|word| word.split_once("=="))
+    }
+
+    fn environment_folder(&self) -> Result<PathBuf> {
+        data_folder("python", self.requirements)
+    }
+
+    fn are_installed_for(&self, python: &Path) -> bool {
+        let found = self.ask_versions(python, self.names);
+        found.is_some_and(|found| found.split_whitespace().eq(self.pinned_versions()))
+    }
+
+    /// Returns the installed versions of `libraries`, or `None` if one is missing or if `python` is missing or too old.
+    fn ask_versions(&self, python: &Path, libraries: &[&str]) -> Option<String> {
+        let script = format!(
+            "import sys; from importlib.metadata import version; sys.version_info >= (3, {}) or sys.exit(1); \
+             print(*map(version, sys.argv[1:]))",
+            self.oldest_python
+        );
+        let is_isolated = libraries.is_empty() || !self.allows_user_site;
+        let asked = Command::new(python)
+            .args(is_isolated.then_some("-I"))
+            .args(["-c", &script])
+            .args(libraries)
+            .env("PYTHONSAFEPATH", "1")
+            .stdin(Stdio::null())
+            .output();
+        let answer = asked.ok().filter(|answer| answer.status.success())?;
+        Some(String::from_utf8_lossy(&answer.stdout).into_owned())
+    }
+
+    /// Returns the interpreter for a new virtual environment. Distributions install newer versions beside `python3`.
+    fn base_python(&self) -> Result<PathBuf> {
+        let versioned = (self.oldest_python..=NEWEST_PYTHON).map(|minor| format!("python3.{minor}"));
+        let mut candidates = ["python3".to_owned()].into_iter().chain(versioned).map(PathBuf::from);
+        let found = candidates.find(|python| self.support(python));
+        found.ok_or_else(|| usage!("no suitable Python is on the PATH: {}", self.python_advice()))
+    }
+
+    fn python_advice(&self) -> String {
+        format!(
+            "install Python 3.{} or later with the venv module (on Debian and Ubuntu: apt install python3-venv)",
+            self.oldest_python
+        )
+    }
+
+    fn fill_environment(
+        &self,
+        base: &Path,
+        folder: &Path,
+        work: &InterruptibleWork,
+        progress: &mpsc::UnboundedSender<String>,
+    ) -> Result {
+        let mut make = Command::new(base);
+        make.args(["-I", "-m", "venv"]).arg(folder);
+        run(make, folder, &self.python_advice(), || work.check())?;
+        let requirements = folder.join("requirements.txt");
+        fs::write(&requirements, self.requirements).map_err(CliError::file(&requirements))?;
+        let mut install = Command::new(folder.join("bin/python3"));
+        install
+            .args(["-I", "-m", "pip", "install"])
+            .args(["--disable-pip-version-check", "--no-input", "--no-cache-dir"])
+            .args(["--only-binary", ":all:", "--require-hashes", "--requirement"])
+            .arg(&requirements);
+        let advice =
+            "check your connection to the package index (pip uses PIP_INDEX_URL and HTTPS_PROXY) and try again";
+        let mut reported = 0;
+        run(install, folder, advice, || {
+            let log = fs::read_to_string(folder.join(LOG)).unwrap_or_default();
+            for step in self.steps(&log).skip(reported) {
+                reported += 1;
+                // The receiver is gone only after an interruption.
+                let _ = progress.send(step);
+            }
+            work.check()
+        })?;
+        // Under root, a job's script runs as another user, which must be able to read the libraries.
+        let mut publish = Command::new("chmod");
+        publish.args(["-R", "go+rX"]).arg(folder);
+        run(publish, folder, "check the directory's permissions", || work.check())
+    }
+
+    /// Returns a progress message for each slow step that pip's log reports.
+    fn steps<'a>(&'a self, log: &'a str) -> impl Iterator<Item = String> + 'a {
+        log.lines().filter_map(|line| {
+            if line.starts_with("Installing collected packages") {
+                return Some("  unpacking".to_owned());
+            }
+            let (name, _) = line.strip_prefix("Collecting ")?.split_once("==")?;
+            let number = self.pins().position(|(pinned, _)| pinned == name)? + 1;
+            let total = self.pins().count();
+            let is_shown = self.names.contains(&name);
+            is_shown.then(|| format!("  downloading {name} (package {number} of {total})"))
+        })
+    }
+}
+
+/// Returns a folder for files that this program can regenerate. The folder name includes a digest of `content`.
+pub(crate) fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
+    let own = variable("XDG_DATA_HOME").map(PathBuf::from);
+    let base = own.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/share")));
+    let base = base.ok_or_else(|| CliError::usage("cannot locate the data directory. Set XDG_DATA_HOME or HOME"))?;
+    let digest = hex::encode(crypto::sha256(content.as_bytes()));
+    let digest = digest.get(..12).unwrap_or(&digest);
+    Ok(base.join("cgs").join(format!("{name}-{digest}")))
+}
+
+/// Runs a command until it exits or `poll` fails. On failure, the error includes the end of the command's output.
+fn run(mut command: Command, folder: &Path, advice: &str, mut poll: impl FnMut() -> Result) -> Result {
+    let log = folder.join(LOG);
+    let output = File::create(&log).map_err(CliError::file(&log))?;
+    let errors = output.try_clone()?;
+    command.stdin(Stdio::null()).stdout(output).stderr(errors);
+    let program = command.get_program().display().to_string();
+    let started = command.spawn();
+    let mut child = KillOnDrop(started.map_err(|why| usage!("failed to start {program} ({why}): {advice}"))?);
+    let status = loop {
+        if let Some(status) = child.0.try_wait()? {
+            break status;
+        }
+        poll()?;
+        thread::sleep(POLL_INTERVAL);
+    };
+    if status.success() {
+        return Ok(());
+    }
+    let said = fs::read_to_string(&log).unwrap_or_default();
+    let end = said.ceil_char_boundary(said.len().saturating_sub(MAX_ERROR_OUTPUT_BYTES));
+    let said = said.get(end..).unwrap_or_default().trim();
+    bail!("{program} failed ({status}): {advice}\n{said}")
+}
+
+pub(crate) struct KillOnDrop(pub(crate) Child);
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        // An error only means that the process has already exited.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_follows_the_pip_log() {
+        let libraries = Libraries {
+            requirements: "# a==0\nnumpy==2.0 \\\n    --hash=sha256:00\npandas==3.1 \\\n    --hash=sha256:11\n",
+            names: &["pandas"],
+            oldest_python: 11,
+            download_mb: 1,
+            allows_user_site: false,
+        };
+        assert_eq!(libraries.pinned_versions(), ["3.1"]);
+        let log = "Collecting numpy==2.0\n  Downloading numpy-2.0.whl\nCollecting pandas==3.1 (from -r r.txt (line 4))\n\
+                   Installing collected packages: numpy, pandas\n";
+        let steps: Vec<String> = libraries.steps(log).collect();
+        assert_eq!(steps, ["  downloading pandas (package 2 of 2)", "  unpacking"]);
+    }
+}
