@@ -87,6 +87,7 @@ pub use application::{Author, DraftId, DraftVersion, EarlierDraft};
 pub use application::{Budget, BudgetStatus, Charge};
 pub use application::{ChargedQuestions, ListPage, Question, QuestionState};
 pub use application::{ContractText, SealedText, sealed_commitment};
+pub use application::{MemberMessage, RecordWithReceipt, RunRecords};
 pub use application::{OwnerIdentity, ReleaseDetails};
 pub use application::{PersonalValue, PersonalValueState, PrivateActions};
 pub use application::{SoftwareRelease, SoftwareStatus, TrustedLedger, Withdrawal};
