@@ -16,6 +16,7 @@ mod proposal;
 mod refusal;
 mod runs;
 mod script;
+pub mod statement;
 #[cfg(test)]
 mod tests;
 mod version;

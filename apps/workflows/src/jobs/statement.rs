@@ -1,0 +1,125 @@
+//! Statements about a job's output: this code, with these parameters, on these versions of the data, gave this file.
+//!
+//! A recipient exports a statement ([`export`]), and anyone can verify it offline with the service certificate
+//! ([`verify`]). `docs/reference/jobs.md` specifies the format and the checks.
+//!
+//! **Invariant:** every field of a [`VerifiedStatement`] comes from a text that a receipt covers, directly or through a
+//! chain of digests, or from a verified signature. The file has no other field from which to copy.
+
+mod chain;
+mod format;
+mod runner;
+mod signatures;
+#[cfg(test)]
+mod tests;
+mod verified;
+
+use std::{fs::File, io::Read, path::Path};
+
+use client::{ResultState, Service};
+
+use super::output::{FileRecord, OutputError, RunAnswer};
+pub use chain::verify;
+use format::StatementFile;
+pub use format::{StatementError, is_statement};
+pub use runner::{Assurance, StatedRunner};
+pub use signatures::MemberApproval;
+pub use verified::{StatedInput, StatedJob, StatedOutput, VerifiedStatement};
+
+/// What a statement reveals to its readers. Show this text to whoever exports one.
+pub const DISCLOSURE: &str = "The statement discloses the job's whole script and approval, the parameter values, the \
+    names and versions of the inputs, the members' IDs and certificates, the runner's software, the run's outcome and \
+    number of files, and this file's name, size and digest. A short file can be guessed from its digest. The statement \
+    contains no other file, no log and no key.";
+
+/// A statement that has been assembled and verified.
+#[derive(Debug, Clone)]
+pub struct ExportedStatement {
+    /// The content of the statement file, which is JSON.
+    pub text: String,
+    pub verified: VerifiedStatement,
+}
+
+/// Opens an approved run, and returns the statement for its output file `output`. `archive_file` is the encrypted
+/// archive, which is required unless the service stores the output.
+///
+/// # Errors
+/// [`StatementError::NoSuchFile`], and the errors of [`open_approved_run`] and [`assemble`].
+pub async fn export(
+    service: &Service,
+    contract: &str,
+    run: &str,
+    output: &str,
+    archive_file: Option<&Path>,
+) -> Result<ExportedStatement, StatementError> {
+    let archive = archive_file.map(File::open).transpose().map_err(OutputError::Io)?;
+    let answer = open_approved_run(service, contract, run).await?;
+    export_answer(service, contract, answer, output, archive).await
+}
+
+/// Opens a run's answer, unless the run still awaits its review or was rejected.
+///
+/// # Errors
+/// [`StatementError::NotApproved`], [`StatementError::Client`] or [`StatementError::Output`].
+pub async fn open_approved_run(service: &Service, contract: &str, run: &str) -> Result<RunAnswer, StatementError> {
+    let result = service.result(contract, run).await?;
+    // The service would record a review if a reviewer opened a pending result.
+    if result.state != ResultState::Approved {
+        return Err(StatementError::NotApproved(run.to_owned()));
+    }
+    Ok(RunAnswer::fetch(service, contract, &result).await?)
+}
+
+/// Like [`export`], for a caller that needs the answer in order to obtain the encrypted archive.
+///
+/// # Errors
+/// See [`export`].
+pub async fn export_answer(
+    service: &Service,
+    contract: &str,
+    answer: RunAnswer,
+    output: &str,
+    mut archive: Option<File>,
+) -> Result<ExportedStatement, StatementError> {
+    let run = answer.result.id.clone();
+    let manifest = answer.manifest_text.clone();
+    let read = tokio::task::spawn_blocking(move || answer.read(archive.as_mut().map(|file| file as &mut dyn Read)));
+    let files = read.await.map_err(|why| OutputError::Io(why.into()))??.record.files;
+    let file = find_file(&files, output).ok_or_else(|| StatementError::NoSuchFile {
+        name: output.to_owned(),
+        available: files.iter().map(|file| file.name.clone()).collect(),
+    })?;
+    assemble(service, contract, &run, &manifest, file).await
+}
+
+/// Returns the statement for one file of an approved run whose output the caller has already opened. `manifest` is the
+/// text of the answer's manifest.
+///
+/// # Errors
+/// [`StatementError::Client`] if the caller cannot open the run, and the errors of [`verify`].
+pub async fn assemble(
+    service: &Service,
+    contract: &str,
+    run: &str,
+    manifest: &str,
+    file: &FileRecord,
+) -> Result<ExportedStatement, StatementError> {
+    let records = service.run_records(contract, run).await?;
+    let mut file = StatementFile::new(records, manifest, file);
+    let certificate = service.connection().service();
+    chain::remove_unverifiable_signatures(&mut file, certificate)?;
+    let text = file.to_text()?;
+    let verified = verify(text.as_bytes(), certificate)?;
+    if verified.contract_id != contract || verified.run_id != run {
+        return Err(StatementError::mismatch(
+            "the service returned the records of a different run",
+        ));
+    }
+    Ok(ExportedStatement { text, verified })
+}
+
+/// Finds a file by its name, or else by its path in the unpacked archive.
+fn find_file<'a>(files: &'a [FileRecord], output: &str) -> Option<&'a FileRecord> {
+    let named = |name: &str| files.iter().find(|file| file.name == name);
+    named(output).or_else(|| named(output.strip_prefix("outputs/")?))
+}

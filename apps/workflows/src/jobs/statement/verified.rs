@@ -1,0 +1,171 @@
+//! The content of a verified statement, and its description for people.
+
+use std::collections::BTreeMap;
+
+use client::TxId;
+use protocol::jobs::ScriptKind;
+use serde::{Serialize, Serializer};
+use serde_json::{Map, Value, json};
+use text_diff::{one_line, visible};
+
+use super::{runner::StatedRunner, signatures::MemberApproval};
+use crate::jobs::output::Outcome;
+
+/// The sentences that state what every statement depends on.
+const RELIANCE: &str = "The service verified the runner's evidence and the approvals, so this statement is only as \
+    trustworthy as the service.\nThe statement does not show whether a TEE protects the service. To check that, run \
+    `cgs service verify`.";
+
+/// What a statement proves, given an honest service. Members appear only by ID, because nothing in a statement proves
+/// a member's name.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct VerifiedStatement {
+    pub contract_id: String,
+    pub run_id: String,
+    pub job: StatedJob,
+    pub parameters: Map<String, Value>,
+    /// The inputs, keyed by the identifiers under which the script read them.
+    pub inputs: BTreeMap<String, StatedInput>,
+    pub outcome: Outcome,
+    pub output: StatedOutput,
+    pub runner: StatedRunner,
+    /// The ID of the member that requested the run.
+    pub requested_by: String,
+    /// The inputs' owners, who approved the job.
+    pub approvals: Vec<MemberApproval>,
+    /// The reviewers that the job lists.
+    pub reviews: Vec<MemberApproval>,
+    /// The time at which the runner answered, by the service's clock.
+    pub answered_at: String,
+    #[serde(serialize_with = "serialize_transaction")]
+    pub answer_transaction_id: TxId,
+    /// The time at which the last reviewer approved the result, by the service's clock.
+    pub released_at: String,
+    #[serde(serialize_with = "serialize_transaction")]
+    pub release_transaction_id: TxId,
+}
+
+/// The job that was run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StatedJob {
+    pub document_id: String,
+    /// The hex-encoded SHA-256 hash of the document's data, which the owners signed.
+    pub digest: String,
+    pub kind: ScriptKind,
+    pub script: String,
+    pub script_sha256: String,
+}
+
+/// An input, in the version that the run read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StatedInput {
+    /// The owner's member ID.
+    pub owner: String,
+    /// The name under which the owner granted the data set.
+    pub data: String,
+    /// The hex-encoded root digest of the encrypted file.
+    pub version: String,
+    /// Whether this is the version in the approval, as opposed to a later version that the approval allows.
+    pub is_approved_version: bool,
+    /// Whether the input is code or a model, which the statement does not contain.
+    pub is_code: bool,
+}
+
+/// The output file that a statement is about.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct StatedOutput {
+    pub name: String,
+    pub size: u64,
+    pub sha256: String,
+}
+
+impl VerifiedStatement {
+    /// Describes the statement as labelled texts. A text can have several lines, but line breaks and terminal escapes
+    /// that a member or the script chose are escaped.
+    #[must_use]
+    pub fn facts(&self) -> Vec<(&'static str, String)> {
+        let job = &self.job;
+        let output = &self.output;
+        let language = match job.kind {
+            ScriptKind::Python => "Python",
+            ScriptKind::Sql => "SQL",
+        };
+        let script = format!("{language}, {} bytes, SHA-256 {}", job.script.len(), job.script_sha256);
+        let file = format!("{} bytes, SHA-256 {}", output.size, output.sha256);
+        let at = |time: &str, transaction: TxId| vec![format!("{time}, in transaction {transaction}")];
+        let mut facts = vec![
+            ("contract", vec![self.contract_id.clone()]),
+            ("job", vec![job.document_id.clone()]),
+            ("run", vec![self.run_id.clone()]),
+            ("script", vec![script]),
+            ("parameters", list_values(&self.parameters)),
+        ];
+        facts.extend(self.inputs.iter().map(|(name, input)| ("input", input.describe(name))));
+        facts.extend([
+            ("outcome", vec![describe_outcome(self.outcome)]),
+            ("output", vec![format!("{:?}", output.name), file]),
+            ("requested by", vec![format!("member {}", self.requested_by)]),
+            ("owners", list_members(&self.approvals, "approved the job")),
+            ("reviewers", list_members(&self.reviews, "approved the output")),
+            ("answered", at(&self.answered_at, self.answer_transaction_id)),
+            ("released", at(&self.released_at, self.release_transaction_id)),
+            ("runner", self.runner.explanation.clone()),
+            ("platform", vec![self.runner.platform.clone()]),
+            ("claims", list_values(&self.runner.claims)),
+            ("relies on", RELIANCE.lines().map(str::to_owned).collect()),
+        ]);
+        let escape = |line: &String| visible(&one_line(line)).into_owned();
+        let join = |lines: Vec<String>| lines.iter().map(escape).collect::<Vec<_>>().join("\n");
+        facts.into_iter().map(|(label, lines)| (label, join(lines))).collect()
+    }
+}
+
+impl StatedInput {
+    fn describe(&self, identifier: &str) -> Vec<String> {
+        let mut lines = vec![
+            format!("{identifier}, the data set {:?} of member {}", self.data, self.owner),
+            format!("version {}", self.version),
+        ];
+        if !self.is_approved_version {
+            lines.push("The owner granted this version after the job was proposed, as the job allows.".to_owned());
+        }
+        if self.is_code {
+            lines.push("This input is code or a model, which the statement does not contain.".to_owned());
+        }
+        lines
+    }
+}
+
+fn describe_outcome(outcome: Outcome) -> String {
+    let name = json!(outcome);
+    let name = name.as_str().unwrap_or_default();
+    if outcome == Outcome::Succeeded {
+        return name.to_owned();
+    }
+    format!("{name}. The script DID NOT SUCCEED, so the output may be incomplete")
+}
+
+fn list_values(values: &Map<String, Value>) -> Vec<String> {
+    if values.is_empty() {
+        return vec!["none".to_owned()];
+    }
+    values.iter().map(|(name, value)| format!("{name} = {value}")).collect()
+}
+
+fn list_members(members: &[MemberApproval], approved: &str) -> Vec<String> {
+    let describe = |MemberApproval { member_id, signed }: &MemberApproval| {
+        if *signed {
+            format!("member {member_id} {approved} (signature verified)")
+        } else {
+            format!("member {member_id}: no signature included, so only the service vouches for the approval")
+        }
+    };
+    members.iter().map(describe).collect()
+}
+
+fn serialize_transaction<S: Serializer>(transaction: &TxId, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(transaction)
+}
