@@ -11,7 +11,7 @@ from typing import BinaryIO
 from .archive import Archive, plan, plan_failure
 from .model import Limits, RunRecord, Script
 from .outputs import Outputs
-from .sandbox import Launch, Sandbox, start_unconfined
+from .sandbox import Launch, Sandbox, SandboxError, start_unconfined
 from .supervisor import Supervisor
 
 #: An input's file name: its identifier, followed by its format if it has one.
@@ -33,6 +33,8 @@ def execute(
     with ExitStack() as resources:
         try:
             contents = _run(script, inputs, limits, sandbox, resources)
+        except SandboxError as error:
+            contents = plan_failure(limits, str(error))
         except Exception as error:
             contents = plan_failure(limits, f"The runner could not run the script: {error}")
         contents.write(archive)

@@ -37,8 +37,8 @@ def check(sandbox: Sandbox) -> None:
         record = execute(probe, {sample.name: sample}, _LIMITS, archive, sandbox=sandbox)
     if record.outcome is Outcome.RUNNER_ERROR:
         raise SandboxError(
-            f"the sandbox does not start. It needs user namespaces, in which seccomp and AppArmor must allow it to "
-            f"mount file systems. {record.notes[0]}"
+            f"the sandbox does not start: {record.notes[0].removesuffix('.')}. It needs user namespaces, in which "
+            "seccomp and AppArmor must allow it to mount file systems"
         )
     problems = _read_lines(archive, "stdout.txt")
     if problems[-1:] != ["checked"]:

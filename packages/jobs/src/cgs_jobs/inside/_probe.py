@@ -58,7 +58,7 @@ def _check_limits() -> dict[str, bool]:
     return {
         "the scratch space is unbounded": not is_bounded,
         "untracked shared memory is allowed": not _fails(errno.EPERM, mmap.mmap, -1, 4096),
-        "the process limit does not work (it needs Linux 5.14 or later)": not _process_limit_works(),
+        "the process limit does not work (it needs Linux 5.14 and a non-root host user)": not _process_limit_works(),
     }
 
 
