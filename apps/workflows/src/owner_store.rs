@@ -84,6 +84,7 @@ impl ProfileStore {
             Self::Remote(store) => Some(StoredFile {
                 store: store.clone(),
                 file: name.to_owned(),
+                job_outputs: None,
             }),
             Self::Folder(_) => None,
         }
@@ -124,6 +125,25 @@ impl fmt::Display for ProfileStore {
             Self::Folder(folder) => write!(f, "{}", folder.display()),
         }
     }
+}
+
+/// Downloads the encrypted output `file` from the folder `location` in an owner's store, with the member's own
+/// credentials. `store` is the store in the member's profile. Returns the file's size.
+///
+/// # Errors
+/// See [`owner_services::download_output`].
+pub async fn download_output(
+    store: Option<&ProfileStore>,
+    location: &str,
+    file: &str,
+    max_bytes: u64,
+    to: &mut (impl io::Write + Send),
+) -> Result<u64, OwnerError> {
+    let own_store = match store {
+        Some(ProfileStore::Remote(store)) => Some(store),
+        _ => None,
+    };
+    owner_services::download_output(own_store, location, file, max_bytes, to).await
 }
 
 /// Checks that `name` is a relative path that stays within a folder.

@@ -12,6 +12,7 @@
 //! A table grant is also bound to a contract and a table description ([`GrantedFiles::Table`]), because an owner can
 //! reuse a key and a table name across contracts.
 
+mod input;
 mod version;
 
 use std::sync::Arc;
@@ -22,7 +23,11 @@ use crate::{
     CryptoError, Result, Zeroizing,
     age::{Identity, read_key_file},
 };
-pub use version::{DataVersion, ExchangedData, VersionedFile};
+pub use input::{InputVersion, format_of};
+pub use version::{DataVersion, ExchangedData, VersionHasher, VersionedFile};
+
+/// The format of a table's file. A table is converted to tab-separated values before it is encrypted.
+pub const TABLE_FORMAT: &str = "tsv";
 
 /// Prefix of the key file line that specifies the granted version.
 const GRANT_LINE_PREFIX: &str = "cgs-data: ";
@@ -39,6 +44,8 @@ pub struct DataLabel {
     pub description: Option<String>,
     /// For a table, the contract it was encrypted for, if the owner specified one.
     pub contract: Option<String>,
+    /// The extension of the unencrypted file, if `name` does not end with it.
+    pub extension: Option<String>,
 }
 
 impl DataLabel {
@@ -50,6 +57,7 @@ impl DataLabel {
             number,
             description: None,
             contract: None,
+            extension: None,
         }
     }
 
@@ -57,7 +65,11 @@ impl DataLabel {
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut label = Map::from_iter([("name".into(), json!(self.name)), ("number".into(), json!(self.number))]);
-        for (member, text) in [("description", &self.description), ("contract", &self.contract)] {
+        for (member, text) in [
+            ("description", &self.description),
+            ("contract", &self.contract),
+            ("extension", &self.extension),
+        ] {
             label.extend(text.as_ref().map(|text| (member.to_owned(), json!(text))));
         }
         Value::Object(label).to_string().into_bytes()
@@ -72,7 +84,18 @@ impl DataLabel {
             number: value.get("number")?.as_u64()?,
             description: string_field(&value, "description"),
             contract: string_field(&value, "contract"),
+            extension: string_field(&value, "extension"),
         })
+    }
+
+    /// Returns the extension that describes the decrypted content, such as `csv.gz`. It is empty if it is unknown.
+    #[must_use]
+    pub fn format(&self) -> String {
+        match (&self.description, &self.extension) {
+            (Some(_), _) => TABLE_FORMAT.to_owned(),
+            (None, Some(extension)) => format_of(&format!("file.{extension}")),
+            (None, None) => format_of(&self.name),
+        }
     }
 
     /// Returns whether the labelled file belongs to the dataset `name` (see [`is_file_of`]).

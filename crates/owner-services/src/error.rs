@@ -48,7 +48,7 @@ pub enum Step {
     StoreSignIn,
     /// Reading the encrypted file.
     Read,
-    /// Uploading the encrypted file, from the owner's machine.
+    /// Uploading the encrypted file from the owner's machine, or a job's output from a clean room.
     Upload,
     /// Deleting the encrypted file, from the owner's machine.
     Delete,

@@ -1,10 +1,10 @@
-//! The lines of a grant that name the owner's key service and storage.
+//! The lines of a grant that name the owner's key service and storage, and the file that jobs read.
 
 use crypto::{
     Zeroizing,
-    dataset::{DataGrant, GrantedFiles},
+    dataset::{DataGrant, GrantedFiles, InputVersion},
 };
-use protocol::owner_access::{KEY_LINE, STORE_LINE, grant_line};
+use protocol::owner_access::{INPUT_LINE, KEY_LINE, MAX_SECRET_UTF16_UNITS, STORE_LINE, grant_line};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -26,6 +26,10 @@ pub struct StoredFile {
     pub store: Store,
     /// The file's path within the storage, such as `patients.csv.age`.
     pub file: String,
+    /// The result of [`Store::output_location`], if the owner allows jobs to store their outputs there. The service
+    /// shows this field to the parties ([`protocol::owner_access::OUTPUTS_FIELD`]).
+    #[serde(rename = "jobOutputs", default, skip_serializing_if = "Option::is_none")]
+    pub job_outputs: Option<String>,
 }
 
 impl Grant {
@@ -55,6 +59,22 @@ impl Grant {
             text = Zeroizing::new([text.as_str(), end, &line].concat());
         }
         Ok(text)
+    }
+
+    /// Returns the grant `text`, which covers `files`, with a line that identifies the file that jobs read. Returns
+    /// `None` if the result would be too long for a secret, which can happen with long CA files.
+    #[must_use]
+    pub fn with_input(text: &str, files: &GrantedFiles, input: &InputVersion) -> Option<Zeroizing<String>> {
+        let line = format!("{INPUT_LINE}{}\n", input.to_json(files));
+        let end = if text.ends_with('\n') { "" } else { "\n" };
+        let text = Zeroizing::new([text, end, &line].concat());
+        (text.encode_utf16().count() <= MAX_SECRET_UTF16_UNITS).then_some(text)
+    }
+
+    /// Returns the file that jobs read under the grant `text`, which covers `files`.
+    #[must_use]
+    pub fn read_input(text: &str, files: &GrantedFiles) -> Option<InputVersion> {
+        InputVersion::from_json(&serde_json::from_str(grant_line(text, INPUT_LINE)?).ok()?, files)
     }
 
     /// Returns the grant `text` with the unwrapped `key_file` in place of its key service, as [`DataGrant::read`]

@@ -25,5 +25,8 @@ pub use error::{Cause, OwnerError, Result, Step};
 pub use grant::{Grant, StoredFile};
 pub use key::{Kek, KeyService, ReleasableKey, TransitKey};
 pub use network::Network;
-pub use store::{BlobStore, FILE_PLACEHOLDER, S3Store, Store, StoreClient, StoreOptions, file_url, whole_length};
+pub use store::{
+    BlobStore, FILE_PLACEHOLDER, OUTPUT_FOLDER, OutputSource, S3Store, Store, StoreClient, StoreOptions,
+    download_output, file_url, whole_length,
+};
 pub use token_source::IdTokenSource;

@@ -6,7 +6,9 @@ mod blob;
 mod client;
 mod credential;
 mod cryptography;
+mod download;
 mod options;
+mod output;
 mod refusal;
 mod s3;
 mod sts;
@@ -25,11 +27,16 @@ use crate::{Endpoint, OwnerError, Result};
 pub use access::whole_length;
 pub use blob::BlobStore;
 pub use client::StoreClient;
+pub use download::download_output;
 pub use options::StoreOptions;
+pub use output::OutputSource;
 pub use s3::S3Store;
 
 /// The placeholder for the file's path in the URL of an HTTP folder.
 pub const FILE_PLACEHOLDER: &str = "{file}";
+
+/// The folder within an owner's store to which clean rooms can write, if the owner allows job outputs.
+pub const OUTPUT_FOLDER: &str = "job-outputs";
 
 /// The characters to percent-encode in a file path: all except unreserved characters and `/`.
 const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
@@ -72,6 +79,15 @@ impl Store {
     #[must_use]
     pub fn can_upload(&self) -> bool {
         !matches!(self, Self::Https { .. })
+    }
+
+    /// Returns the URL of the store's [`OUTPUT_FOLDER`]. Unlike an `s3://` address, it also identifies the server.
+    ///
+    /// # Errors
+    /// Fails if a setting is malformed, or if cgs cannot write to this kind of storage.
+    pub fn output_location(&self) -> Result<String> {
+        self.require_writable()?;
+        Ok(self.url_of(&self.endpoint()?, OUTPUT_FOLDER)?.into())
     }
 
     /// Checks the settings, and returns the address of the bucket, container or folder.

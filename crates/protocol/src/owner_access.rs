@@ -15,6 +15,18 @@ pub const KEY_LINE: &str = "cgs-key: ";
 /// sidecars ignore it and still enforce the granted version.
 pub const STORE_LINE: &str = "# cgs-store: ";
 
+/// Prefix of the grant line that identifies the exact file that jobs read. The line is a comment too.
+pub const INPUT_LINE: &str = "# cgs-input: ";
+
+/// The field of the [`STORE_LINE`] with the address of the folder in which jobs can store their outputs.
+pub const OUTPUTS_FIELD: &str = "jobOutputs";
+
+/// Maximum length of a secret, and therefore of a grant, in UTF-16 code units. It matches Azure CGS.
+pub const MAX_SECRET_UTF16_UNITS: usize = 25_600;
+
+/// The `access` field of a release record for storing a job's output.
+pub const OUTPUTS_ACCESS: &str = "outputs";
+
 /// Prefix of the token subjects that only the service can choose.
 pub const RESERVED_PREFIX: &str = "urn:cgs:";
 
@@ -51,6 +63,8 @@ pub mod code {
     pub const NO_SERVICE: &str = "GrantHasNoService";
     /// The secret was requested directly, but its key is held by the owner's key service.
     pub const NEEDS_KEY_SERVICE: &str = "GrantNeedsKeyService";
+    /// The grant does not allow jobs to store their outputs in the owner's storage.
+    pub const OUTPUTS_NOT_ALLOWED: &str = "OutputsNotAllowed";
 }
 
 /// The kind of a release record for new tokens that a clean room obtains for a grant that it has already received. No
@@ -66,11 +80,13 @@ pub enum AccessPurpose {
     Key,
     /// To continue a read whose storage session has expired.
     Renew,
+    /// To store a job's output in the owner's storage. The clean room receives no key.
+    Output,
 }
 
 impl AccessPurpose {
     /// Every purpose.
-    pub const ALL: [Self; 3] = [Self::Store, Self::Key, Self::Renew];
+    pub const ALL: [Self; 4] = [Self::Store, Self::Key, Self::Renew, Self::Output];
 
     /// Returns the value of the `purpose` query parameter.
     #[must_use]
@@ -79,6 +95,7 @@ impl AccessPurpose {
             Self::Store => "store",
             Self::Key => "key",
             Self::Renew => "renew",
+            Self::Output => "output",
         }
     }
 }
@@ -89,6 +106,7 @@ pub fn describe_access(access: &str) -> String {
     let words = access.split(' ').map(|word| match word {
         "wrapped-key" => "wrapped key",
         "kek" => "KEK",
+        OUTPUTS_ACCESS => "folder for job outputs",
         other => other,
     });
     match words.collect::<Vec<_>>().split_last() {

@@ -4,21 +4,25 @@ mod access;
 mod file;
 mod granted;
 mod open_files;
+mod output;
 mod remote;
 mod stored;
 mod url_folder;
+mod version;
 
 use std::{
     io::{self, Read},
     path::Path,
+    sync::Arc,
 };
 
 use base64::prelude::*;
 use crypto::{
     Zeroizing,
     age::{AgeError, Decryptor, Identity, Parts, is_key_file, read_key_file},
-    dataset::{DataGrant, ExchangedData, GrantedFiles, VersionedFile},
+    dataset::{DataGrant, DataVersion, ExchangedData, GrantedFiles, VersionedFile},
 };
+use owner_services::Grant;
 use protocol::owner_access::{KEY_LINE, code, grant_line};
 use tokio::task::spawn_blocking;
 
@@ -30,6 +34,7 @@ pub(crate) use file::{CandidateFiles, DataPlaces, EncryptedFile};
 pub(crate) use open_files::OpenFileCache;
 use remote::FetchError;
 pub(crate) use url_folder::STORAGE_REQUEST_HEADER;
+pub(crate) use version::RequestedVersion;
 
 /// Size in bytes of the chunks in which data is read.
 const CHUNK_LEN: usize = 256 << 10;
@@ -46,9 +51,23 @@ pub fn data_keys(secret: &str) -> Result<Vec<Identity>> {
     parse_secret(secret, read_key_file)
 }
 
-/// Parses a secret into its data keys and the files to which the owner has granted access.
-fn parse_grant(secret: &str) -> Result<DataGrant> {
-    parse_secret(secret, DataGrant::read)
+/// Parses a secret into its data keys and the files to which the owner has granted access. Also returns the exact
+/// version that the file must have, if the grant or the workload requires one.
+fn parse_grant(secret: &str, requested: Option<&RequestedVersion>) -> Result<(DataGrant, Option<Arc<DataVersion>>)> {
+    let (grant, input) = parse_secret(secret, |text| {
+        let grant = DataGrant::read(text)?;
+        let input = Grant::read_input(text, &grant.files);
+        Ok((grant, input))
+    })?;
+    let version = match (&grant.files, requested) {
+        (GrantedFiles::Only(version), _) => Some(version.clone()),
+        (_, Some(_)) => input.map(|input| input.version),
+        (_, None) => None,
+    };
+    if let Some(requested) = requested {
+        requested.check(version.as_deref())?;
+    }
+    Ok((grant, version))
 }
 
 fn parse_secret<T>(secret: &str, parse: impl Fn(&str) -> crypto::Result<T>) -> Result<T> {
@@ -100,14 +119,14 @@ impl CleanRoom {
 /// # Errors
 /// Returns [`SidecarError::Input`] as described for [`CleanRoom::open_data`].
 pub async fn open_granted(secret: &str, file: &Path) -> Result<OpenData> {
-    open(secret, EncryptedFile::Local(file.to_owned()).into()).await
+    open_version(secret, EncryptedFile::Local(file.to_owned()).into(), None).await
 }
 
 /// Opens whichever of the candidate files the granted key decrypts. Runs on a blocking thread, since the storage may be
 /// slow.
-pub(crate) async fn open(secret: &str, found: CandidateFiles) -> Result<OpenData> {
-    let grant = parse_grant(secret)?;
-    let opened = spawn_blocking(move || OpenData::one_of(&grant, found)).await;
+async fn open_version(secret: &str, found: CandidateFiles, requested: Option<&RequestedVersion>) -> Result<OpenData> {
+    let (grant, version) = parse_grant(secret, requested)?;
+    let opened = spawn_blocking(move || OpenData::one_of(&grant, version.as_ref(), found)).await;
     opened.unwrap_or_else(|why| Err(SidecarError::invalid_response(why)))
 }
 
@@ -120,6 +139,8 @@ pub struct OpenData {
     name: String,
     content: Decryptor<Box<dyn ReadSeek>>,
     length: Option<u64>,
+    /// The version against which every chunk is verified, if any.
+    version: Option<Arc<DataVersion>>,
     opened: Option<OpenedFile>,
 }
 
@@ -129,18 +150,19 @@ pub struct OpenData {
 pub(crate) struct OpenedFile {
     file: EncryptedFile,
     parts: Parts,
-    files: GrantedFiles,
+    version: Option<Arc<DataVersion>>,
 }
 
 impl OpenData {
     /// Opens the one candidate file that matches the grant.
-    fn one_of(grant: &DataGrant, found: CandidateFiles) -> Result<Self> {
+    fn one_of(grant: &DataGrant, version: Option<&Arc<DataVersion>>, found: CandidateFiles) -> Result<Self> {
         let names: Vec<String> = found.files.iter().map(ToString::to_string).collect();
         let mut opened = Vec::new();
         let mut refused = None;
         for (number, file) in found.files.into_iter().enumerate() {
-            match Self::new(grant, file) {
-                Ok(data) if number == 0 && found.has_exact => return Ok(data),
+            match Self::new(grant, version, file) {
+                // Files that have the same version are copies of each other.
+                Ok(data) if version.is_some() || (number == 0 && found.has_exact) => return Ok(data),
                 Ok(data) => opened.push(data),
                 Err(why) => refused = refused.or(Some(why)),
             }
@@ -158,12 +180,12 @@ impl OpenData {
         }
     }
 
-    fn new(grant: &DataGrant, file: EncryptedFile) -> Result<Self> {
+    fn new(grant: &DataGrant, version: Option<&Arc<DataVersion>>, file: EncryptedFile) -> Result<Self> {
         let name = file.to_string();
         let fault = |why: io::Error| read_error(&name, &why);
         let length = file.length().map_err(fault)?;
         let input = file.open(None).map_err(fault)?;
-        let input = with_version_check(input, length, &grant.files).map_err(fault)?;
+        let input = with_version_check(input, length, version).map_err(fault)?;
         let content = Decryptor::new(&grant.keys, input).map_err(|why| fault(why.into()))?;
         granted::check(&grant.files, content.label(), &file)?;
         let opened = length.filter(|_| file.can_seek()).map(|length| {
@@ -172,7 +194,7 @@ impl OpenData {
             parts.map(|parts| OpenedFile {
                 file: file.clone(),
                 parts,
-                files: grant.files.clone(),
+                version: version.cloned(),
             })
         });
         let opened = opened.transpose().map_err(|why| fault(why.into()))?;
@@ -184,6 +206,7 @@ impl OpenData {
             length: length.and_then(|length| content.content_length(length)),
             name: name.clone(),
             content,
+            version: version.cloned(),
             opened,
         })
     }
@@ -197,6 +220,11 @@ impl OpenData {
     /// Returns the file's name, for error messages.
     pub(crate) fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Returns the hex-encoded root of the version against which the data is verified, if any.
+    pub(crate) fn version(&self) -> Option<String> {
+        self.version.as_ref().map(|version| hex::encode(version.root()))
     }
 
     /// Returns a handle for random access, if the file is seekable.
@@ -236,29 +264,29 @@ impl OpenedFile {
         let name = self.file.to_string();
         let fault = |why: io::Error| read_error(&name, &why);
         let length = self.file.length().map_err(fault)?;
-        // If the grant covers one exact version of the file, the file is verified against digests of whole chunks, so
-        // do not cut the fetched range short at `end`.
-        let is_versioned = matches!(self.files, GrantedFiles::Only(_));
+        // An exact version is verified against digests of whole chunks, so do not cut the fetched range short at `end`.
+        let is_versioned = self.version.is_some();
         let end = end.filter(|_| !is_versioned).map(|end| self.parts.end_in_file(end));
         let input = self.file.open(end).map_err(fault)?;
-        let input = with_version_check(input, length, &self.files).map_err(fault)?;
+        let input = with_version_check(input, length, self.version.as_ref()).map_err(fault)?;
         let content = self.parts.read_from(offset, input).map_err(|why| fault(why.into()))?;
         Ok(OpenData {
             name: name.clone(),
             content,
             length: Some(self.length()),
+            version: self.version.clone(),
             opened: Some(self.clone()),
         })
     }
 }
 
-/// Wraps `input` so that every chunk is verified, if the grant is restricted to one version of the file.
+/// Wraps `input` so that every chunk is verified, if the file must have an exact version.
 fn with_version_check(
     input: Box<dyn ReadSeek>,
     length: Option<u64>,
-    files: &GrantedFiles,
+    version: Option<&Arc<DataVersion>>,
 ) -> io::Result<Box<dyn ReadSeek>> {
-    let GrantedFiles::Only(version) = files else {
+    let Some(version) = version else {
         return Ok(input);
     };
     let length =

@@ -5,6 +5,7 @@
 
 mod data_routes;
 mod managed_identity;
+mod output_routes;
 mod routes;
 
 use std::{future::Future, io, path::PathBuf, sync::Arc, time::Duration};
@@ -168,17 +169,22 @@ async fn guard(State(guard): State<Arc<RequestGuard>>, request: Request, next: N
         .get::<MatchedPath>()
         .map_or("unknown", MatchedPath::as_str)
         .to_owned();
+    let timeout = if route.starts_with(output_routes::PREFIX) {
+        output_routes::OUTPUT_TIMEOUT
+    } else {
+        REQUEST_TIMEOUT
+    };
     let response = match guard.limiter.admit() {
         _ if request.headers().contains_key(data::STORAGE_REQUEST_HEADER) => {
             let message = "A data URL leads to the sidecar's own API. Set --data-url to the address of the storage.";
             refuse(StatusCode::LOOP_DETECTED, "DataUrlInvalid", message)
         }
-        Ok(_permit) => match tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await {
+        Ok(_permit) => match tokio::time::timeout(timeout, next.run(request)).await {
             Ok(response) => response,
             Err(_) => refuse(
                 StatusCode::GATEWAY_TIMEOUT,
                 "Timeout",
-                &format!("The request timed out after {REQUEST_TIMEOUT:?}."),
+                &format!("The request timed out after {timeout:?}."),
             ),
         },
         Err(exceeded) => {

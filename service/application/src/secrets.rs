@@ -5,6 +5,7 @@
 //! so the contract does not have to exist (D26).
 
 pub(crate) mod grants;
+mod inputs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,9 +29,10 @@ use crate::{
     terms, trusted_host, unconfirmed_members,
     withdrawals::{Grant, Precondition},
 };
+pub use inputs::{granted_input, list_inputs};
 
 /// Maximum length of a secret, in UTF-16 code units, matching Azure CGS.
-pub(crate) const MAX_UTF16_UNITS: usize = 25_600;
+pub(crate) const MAX_UTF16_UNITS: usize = protocol::owner_access::MAX_SECRET_UTF16_UNITS;
 /// The owner ID of secrets stored by clean rooms.
 pub(crate) const CLEAN_ROOM: &str = "cleanroom";
 /// The owner ID of secrets stored by trusted hosts, which must not replace the secrets of attested clean rooms. No user

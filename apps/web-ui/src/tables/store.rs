@@ -10,6 +10,7 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
+    sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -17,7 +18,7 @@ use agent::{Agent, Failure};
 use crypto::{
     Zeroizing,
     age::{Decryptor, Encryptor, Identity, Recipient},
-    dataset::{DataLabel, GrantedFiles},
+    dataset::{DataLabel, DataVersion, GrantedFiles, InputVersion, TABLE_FORMAT},
 };
 use owner_services::{Grant, StoredFile};
 use tabular::{ConversionSummary, FileError, Table, convert, convert_leaving_out};
@@ -51,6 +52,8 @@ pub(super) struct Version {
     /// The key to release to clean rooms. It decrypts only this version.
     key_file: Zeroizing<String>,
     granted: GrantedFiles,
+    /// The version that jobs read, unless the file is too large to have one.
+    input: Option<InputVersion>,
     /// The import report, for the table's owner.
     pub(super) report: ConversionSummary,
 }
@@ -61,7 +64,12 @@ impl Version {
     /// # Errors
     /// See [`Grant::write`].
     pub(super) fn grant(&self, stored: Option<StoredFile>) -> owner_services::Result<Zeroizing<String>> {
-        Grant { key: None, stored }.write(&self.key_file, &self.granted)
+        let text = Grant { key: None, stored }.write(&self.key_file, &self.granted)?;
+        let with_input = self
+            .input
+            .as_ref()
+            .and_then(|input| Grant::with_input(&text, &self.granted, input));
+        Ok(with_input.unwrap_or(text))
     }
 }
 
@@ -118,6 +126,7 @@ impl Store {
             "encrypted a table"
         );
         let id = file_id(begun.path(), &key).map_err(FileError::Write)?;
+        let input = input_version(begun.path()).map_err(FileError::Write)?;
         let name = format!("{}{number}{FILE_SUFFIX}", self.prefix);
         let path = self.path_of(&name);
         begun
@@ -138,6 +147,7 @@ impl Store {
             public_key: key.recipient(),
             key_file,
             granted,
+            input,
             report: converted,
         })
     }
@@ -212,6 +222,18 @@ fn file_id(path: &Path, key: &Identity) -> io::Result<String> {
     Ok(hex::encode(parts.ok_or(io::ErrorKind::UnexpectedEof)?.id()))
 }
 
+fn input_version(path: &Path) -> io::Result<Option<InputVersion>> {
+    let file = fs::File::open(path)?;
+    let length = file.metadata()?.len();
+    if !DataVersion::supports(length) {
+        return Ok(None);
+    }
+    Ok(Some(InputVersion {
+        version: Arc::new(DataVersion::of(file, length)?),
+        format: TABLE_FORMAT.to_owned(),
+    }))
+}
+
 #[cfg(test)]
 pub(super) mod tests {
     use std::io::Read as _;
@@ -249,6 +271,10 @@ pub(super) mod tests {
             .add(&table(), &pending_upload(folder.path(), rows), false)
             .unwrap();
         assert!(first.file < second.file);
+        let input = Grant::read_input(&first.grant(None).unwrap(), &first.granted).unwrap();
+        let bytes = fs::read(&first.file).unwrap();
+        assert_eq!(*input.version, DataVersion::of(&*bytes, bytes.len() as u64).unwrap());
+        assert_eq!(input.format, "tsv");
         let opened = |version: &Version, key: &Version| {
             let grant = DataGrant::read(&key.grant(None).unwrap()).unwrap();
             let mut text = String::new();

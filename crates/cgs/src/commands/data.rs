@@ -8,6 +8,7 @@ mod decrypt;
 mod encrypt;
 mod folder;
 mod grant;
+mod input_version;
 mod join_key;
 mod kek_options;
 mod publish;
@@ -41,6 +42,7 @@ use crate::{
     },
 };
 use copy::{IoLocation, Progress};
+pub(crate) use input_version::grant_of_file;
 
 const DEFAULT_KEY_FILE: &str = "data.key";
 

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use crypto::{Certificate, ExposedKey, KeyFile, PeerPublicKey};
 use http::Method;
+use protocol::jobs::GrantedInput;
 use serde::Deserialize;
 use serde_json::Map;
 
@@ -254,6 +255,17 @@ impl Service {
     /// See [`Self::application`].
     pub async fn trusted_host_secrets(&self, contract: &str) -> Result<Vec<String>> {
         self.secret_ids(contract, |secret| secret.allow_trusted_host).await
+    }
+
+    /// Returns the data sets that the parties have granted to a contract, with the versions that jobs can read. They
+    /// are sorted by secret ID.
+    ///
+    /// # Errors
+    /// See [`Self::application`]. Includes 403 `NotParty`, 404 `ContractNotFound` if the contract has not been accepted,
+    /// and 404 `ResourceNotFound` if the node runs a cgs version without jobs.
+    pub async fn granted_inputs(&self, contract: &str) -> Result<Vec<GrantedInput>> {
+        let path = path::contract(contract)? + "/inputs";
+        self.connection().get(&path).await?.list("the list of granted data")
     }
 
     async fn secret_ids(&self, contract: &str, is_wanted: fn(&SecretIdResponse) -> bool) -> Result<Vec<String>> {

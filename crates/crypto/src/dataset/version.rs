@@ -1,13 +1,13 @@
 use std::{
     fmt,
-    io::{self, Read, Seek, SeekFrom},
+    io::{self, BufReader, Read, Seek, SeekFrom, Write},
     sync::Arc,
 };
 
 use base64::prelude::*;
 use serde_json::{Value, json};
 
-use crate::{Digest, Hasher, sha256};
+use crate::{Digest, Hasher};
 
 /// Minimum chunk size, in bytes.
 const MIN_CHUNK_SIZE: u64 = 1 << 20;
@@ -21,6 +21,8 @@ const MAX_CHUNKS: u64 = 256;
 
 /// Number of bytes that are hashed at a time, so that a download can continue while a chunk is being hashed.
 const HASH_STEP: u64 = 256 << 10;
+
+const READ_BUFFER_BYTES: usize = 256 << 10;
 
 /// Domain separation prefix for the root digest.
 const ROOT_PREFIX: &[u8] = b"cgs data version 1";
@@ -64,31 +66,30 @@ impl DataVersion {
     ///
     /// # Errors
     /// Fails if the file is too large, reading fails or the file's actual length differs from `length`.
-    pub fn of(mut file: impl Read, length: u64) -> io::Result<Self> {
-        let piece = chunk_size_for(length);
-        if piece > MAX_CHUNK_SIZE {
+    pub fn of(file: impl Read, length: u64) -> io::Result<Self> {
+        if !Self::supports(length) {
             let limit = (MAX_CHUNKS * MAX_CHUNK_SIZE) >> 30;
             let why = format!("a grant of one exact file is limited to {limit} GiB. Grant the file with --since");
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
         }
-        let mut digests = Vec::new();
-        let mut found = 0;
-        let mut buffer = Vec::new();
-        loop {
-            buffer.clear();
-            found += file.by_ref().take(piece).read_to_end(&mut buffer)? as u64;
-            if buffer.is_empty() {
-                break;
-            }
-            digests.push(sha256(&buffer));
-            if found > length {
-                break;
-            }
-        }
-        if found != length {
-            return Err(io::Error::other("the file changed while it was being read"));
-        }
-        Ok(Self { length, piece, digests })
+        let mut hasher = VersionHasher::new(io::sink(), length);
+        // One more byte is enough to notice that the file has grown.
+        let mut file = BufReader::with_capacity(READ_BUFFER_BYTES, file.take(length + 1));
+        io::copy(&mut file, &mut hasher)?;
+        let version = hasher.finish().filter(|version| version.length == length);
+        version.ok_or_else(|| io::Error::other("the file changed while it was being read"))
+    }
+
+    /// Returns whether a file of `length` bytes is small enough to have a version.
+    #[must_use]
+    pub fn supports(length: u64) -> bool {
+        length <= MAX_CHUNKS * MAX_CHUNK_SIZE
+    }
+
+    /// Returns the file's length in bytes.
+    #[must_use]
+    pub fn length(&self) -> u64 {
+        self.length
     }
 
     /// Returns a single digest that identifies this version of the file. It covers the file length, the chunk size and
@@ -122,6 +123,59 @@ impl DataVersion {
             piece,
             digests: digests.to_vec(),
         })
+    }
+}
+
+/// A writer that computes the [`DataVersion`] of the bytes that pass through it.
+#[derive(Debug)]
+pub struct VersionHasher<W> {
+    output: W,
+    version: DataVersion,
+    chunk: Hasher,
+}
+
+impl<W> VersionHasher<W> {
+    /// Wraps `output`. The chunk size depends on the file's length, so it is chosen from `expected_length`.
+    pub fn new(output: W, expected_length: u64) -> Self {
+        let version = DataVersion {
+            length: 0,
+            piece: chunk_size_for(expected_length).min(MAX_CHUNK_SIZE),
+            digests: Vec::new(),
+        };
+        Self {
+            output,
+            version,
+            chunk: Hasher::default(),
+        }
+    }
+
+    /// Returns the version of the written bytes, or `None` if their length needs another chunk size than expected.
+    pub fn finish(mut self) -> Option<DataVersion> {
+        if !self.version.length.is_multiple_of(self.version.piece) {
+            self.version.digests.push(self.chunk.finish());
+        }
+        (chunk_size_for(self.version.length) == self.version.piece).then_some(self.version)
+    }
+}
+
+impl<W: Write> Write for VersionHasher<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let DataVersion { length, piece, digests } = &mut self.version;
+        let room = usize::try_from(*piece - *length % *piece).unwrap_or(usize::MAX);
+        let written = self.output.write(bytes.get(..room).unwrap_or(bytes))?;
+        // With more chunks than this, `finish` returns no version.
+        if (digests.len() as u64) < MAX_CHUNKS {
+            self.chunk.update(bytes.get(..written).unwrap_or_default());
+            if written == room {
+                digests.push(std::mem::take(&mut self.chunk).finish());
+            }
+        }
+        *length += written as u64;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.output.flush()
     }
 }
 
@@ -240,6 +294,8 @@ mod tests {
         for length in [0, 1, CHUNK_SIZE, CHUNK_SIZE + 1, 3 * CHUNK_SIZE + 5] {
             let file = data(length);
             let version = DataVersion::of(&*file, length as u64).unwrap();
+            let digests: Vec<Digest> = file.chunks(CHUNK_SIZE).map(crate::sha256).collect();
+            assert_eq!(version.digests, digests);
             assert_eq!(DataVersion::from_json(&version.to_json()), Some(version.clone()));
             let mut reader = open_versioned(&file, &version).unwrap();
             for from in [0, length / 2, length] {
@@ -285,6 +341,22 @@ mod tests {
         }
         let why = DataVersion::of(io::empty(), largest.length + 1).unwrap_err();
         assert_eq!(why.kind(), io::ErrorKind::FileTooLarge);
+    }
+
+    #[test]
+    fn hasher_returns_a_version_only_with_the_chunk_size_of_the_actual_length() {
+        let file = data(CHUNK_SIZE + 5);
+        let version = DataVersion::of(&*file, file.len() as u64).unwrap();
+        for (expected_length, expected) in [(0, Some(version)), (1 << 30, None), (u64::MAX, None)] {
+            let mut copy = Vec::new();
+            let mut hasher = VersionHasher::new(&mut copy, expected_length);
+            file.chunks(70_001).for_each(|part| hasher.write_all(part).unwrap());
+            assert_eq!(hasher.finish(), expected);
+            assert!(copy == file);
+        }
+        for wrong_length in [file.len() - 1, file.len() + 1] {
+            assert!(DataVersion::of(&*file, wrong_length as u64).is_err());
+        }
     }
 
     #[test]

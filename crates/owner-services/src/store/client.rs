@@ -1,11 +1,21 @@
-//! A clean room's read access to an owner's store.
+//! A clean room's access to an owner's store.
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use reqwest::{Method, Response, header::HeaderMap};
 use tokio::{sync::Mutex, time::Instant};
 
-use super::{Store, access::StoreAccess, blob, credential::Credential, refusal::Caller, sts};
+use super::{
+    OUTPUT_FOLDER, Store,
+    access::StoreAccess,
+    blob,
+    credential::Credential,
+    output::{self, OutputSource},
+    refusal::Caller,
+    sts,
+    transport::UploadTransport,
+    upload::READ_TIMEOUT,
+};
 use crate::{Cause, IdTokenSource, Network, OwnerError, Result, Step};
 
 /// A session is renewed this long before it expires, or half-way through a shorter session.
@@ -89,6 +99,25 @@ impl StoreClient {
             }
             rejected = Some(session);
         }
+    }
+
+    /// Writes `size` bytes from `source` as the file `name` in the store's [`OUTPUT_FOLDER`]. The upload must end within
+    /// one session.
+    ///
+    /// # Errors
+    /// Fails if `name` contains a folder, `source` fails, or the sign-in or the upload is refused.
+    pub async fn put_output(&self, name: &str, size: u64, source: &mut impl OutputSource) -> Result<()> {
+        let Shared { access, network, .. } = &*self.0;
+        access.store.require_writable()?;
+        output::check_name(name)?;
+        let (session, _) = self.session(None).await?;
+        let transport = UploadTransport {
+            access: StoreAccess::new(&access.store, &network.clone().with_read_timeout(READ_TIMEOUT))?,
+            credential: session.credential.clone(),
+            caller: Caller::CleanRoom,
+            name: format!("{OUTPUT_FOLDER}/{name}"),
+        };
+        output::upload(&transport, size, source).await
     }
 
     /// Returns a session other than `rejected`, and whether this call has started it.

@@ -28,6 +28,8 @@ const REGION_CODES: [&str; 3] = ["AuthorizationHeaderMalformed", "InvalidRegion"
 pub(super) enum Caller {
     CleanRoom,
     Owner,
+    /// A member that downloads a job's output, possibly from another member's store.
+    Reader,
 }
 
 /// An error response from a storage server.
@@ -68,6 +70,8 @@ impl Refusal {
         let Self { status, code, message } = self;
         let (cause, fix) = if request::is_transient(*status) {
             (Cause::Unavailable, "Try again later.")
+        } else if caller == Caller::Reader {
+            (Cause::Refused, READER_FIX)
         } else if MISSING_STORE_CODES.contains(&code.as_str()) {
             (Cause::Refused, "Create the bucket or container, or correct its name.")
         } else if REGION_CODES.contains(&code.as_str()) {
@@ -80,6 +84,9 @@ impl Refusal {
             (Cause::NotFound, "Upload the file, or grant a file that exists.")
         } else if self.rejects_credentials() {
             (Cause::Refused, credentials_fix(caller, store))
+        } else if *status == StatusCode::FORBIDDEN && caller == Caller::CleanRoom && step == Step::Upload {
+            let fix = "Apply the permissions that `cgs data setup CONTRACT --job-outputs` prints.";
+            (Cause::Refused, fix)
         } else if *status == StatusCode::FORBIDDEN {
             (Cause::Refused, permissions_fix(caller, store))
         } else {
@@ -96,18 +103,21 @@ impl Refusal {
     }
 }
 
+pub(super) const READER_FIX: &str =
+    "Ask the store's owner for read access or for a copy of the encrypted file, which you can then pass as FILE.";
+
 const URL_FIX: &str =
     "Check that the file exists, and that the URL is public or contains a token that has not expired.";
 
 fn credentials_fix(caller: Caller, store: &Store) -> &'static str {
     match (store, caller) {
         (Store::S3(_), Caller::CleanRoom) => "Check that the STS server issues credentials for this S3 server.",
-        (Store::S3(_), Caller::Owner) => {
+        (Store::S3(_), _) => {
             "Check your AWS access key. If you use SSO or a role, renew it with \
              `eval \"$(aws configure export-credentials --format env)\"`."
         }
         (Store::AzureBlob(_), Caller::CleanRoom) => "Check that the storage account belongs to the specified tenant.",
-        (Store::AzureBlob(_), Caller::Owner) => "Sign in to the storage account's tenant with `az login --tenant`.",
+        (Store::AzureBlob(_), _) => "Sign in to the storage account's tenant with `az login --tenant`.",
         (Store::Https { .. }, _) => URL_FIX,
     }
 }
@@ -119,14 +129,14 @@ fn permissions_fix(caller: Caller, store: &Store) -> &'static str {
              role has the policy that `cgs data setup` prints for this contract, which allows s3:GetObject. For a \
              trusted host, that command needs --allow-trusted-host."
         }
-        (Store::S3(_), Caller::Owner) => {
+        (Store::S3(_), _) => {
             "Check that your credentials allow s3:PutObject, s3:GetObject, s3:AbortMultipartUpload and \
              s3:DeleteObject. Without s3:ListBucket, S3 also denies access to a missing file."
         }
         (Store::AzureBlob(_), Caller::CleanRoom) => {
             "Assign the role Storage Blob Data Reader to the application, and check the account's firewall."
         }
-        (Store::AzureBlob(_), Caller::Owner) => {
+        (Store::AzureBlob(_), _) => {
             "Check that you have the role Storage Blob Data Contributor, and check the account's firewall."
         }
         (Store::Https { .. }, _) => URL_FIX,

@@ -20,6 +20,7 @@ const MIN_RATE: u64 = 16 << 10;
 pub(super) struct UploadTransport {
     pub(super) access: StoreAccess,
     pub(super) credential: Credential,
+    pub(super) caller: Caller,
     pub(super) name: String,
 }
 
@@ -64,7 +65,7 @@ impl HttpService for UploadTransport {
         let response = request::send(Step::Upload, endpoint, build).await.map_err(failed)?;
         if !response.status().is_success() {
             let refusal = self.access.refusal(&self.credential, &head.headers, response).await;
-            return Err(failed(refusal.explain(Step::Upload, Caller::Owner, store, &self.name)));
+            return Err(failed(refusal.explain(Step::Upload, self.caller, store, &self.name)));
         }
         let (status, headers) = (response.status(), response.headers().clone());
         let body = request::body(Step::Upload, endpoint, response).await.map_err(failed)?;

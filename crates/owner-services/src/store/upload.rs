@@ -32,13 +32,13 @@ use super::{
 use crate::{Cause, Network, OwnerError, Result, Step};
 
 /// A larger file is uploaded in parts of this many bytes, or more if it would otherwise exceed [`MAX_PARTS`].
-const PART_BYTES: u64 = 8 << 20;
+pub(super) const PART_BYTES: u64 = 8 << 20;
 /// S3's limit on the number of parts. Azure allows more.
 const MAX_PARTS: u64 = 10_000;
 const CONCURRENT_PARTS: usize = 4;
 /// The HTTP client's read timeout includes the time to send the request, so [`UploadTransport`] limits each request by
 /// its size instead.
-const READ_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 impl Store {
     /// Uploads the local file `path` as `name`, and checks that the store then has a file of that size. Returns the
@@ -101,7 +101,7 @@ impl Store {
         }
     }
 
-    fn require_writable(&self) -> Result<()> {
+    pub(super) fn require_writable(&self) -> Result<()> {
         self.can_upload().then_some(()).ok_or_else(|| read_only(self))
     }
 }
@@ -111,6 +111,25 @@ fn read_only(store: &Store) -> OwnerError {
         format!("cgs cannot write to {store}, which is neither an S3 bucket nor an Azure container with a tenant"),
         "Copy the file there with your storage provider's tool.",
     )
+}
+
+/// Returns the credential that the member has for this kind of store on its own machine.
+pub(super) async fn own_credential(store: &Store) -> Result<Credential> {
+    Ok(match store {
+        Store::S3(s3) => own_aws_credential(&s3.region)?,
+        Store::AzureBlob(store) => {
+            Credential::Azure(store.application.owner_token(Step::StoreSignIn, blob::SCOPE).await?)
+        }
+        Store::Https { .. } => Credential::None,
+    })
+}
+
+pub(super) fn own_aws_credential(region: &str) -> Result<Credential> {
+    let key = aws_credentials::find(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
+    Ok(Credential::Aws {
+        key: Arc::new(key),
+        region: region.to_owned(),
+    })
 }
 
 /// A store and the owner's credential for it.
@@ -123,19 +142,7 @@ impl OwnerSession {
     /// Looks up the credential anew, so that a long-running program notices when the owner has renewed it.
     async fn start(store: &Store) -> Result<Self> {
         let access = StoreAccess::new(store, &Network::for_owner())?;
-        let credential = match store {
-            Store::S3(s3) => {
-                let key = aws_credentials::find(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
-                Credential::Aws {
-                    key: Arc::new(key),
-                    region: s3.region.clone(),
-                }
-            }
-            Store::AzureBlob(store) => {
-                Credential::Azure(store.application.owner_token(Step::StoreSignIn, blob::SCOPE).await?)
-            }
-            Store::Https { .. } => Credential::None,
-        };
+        let credential = own_credential(store).await?;
         Ok(Self { access, credential })
     }
 
@@ -172,6 +179,7 @@ impl OwnerSession {
         let transport = UploadTransport {
             access: StoreAccess::new(store, &Network::for_owner().with_read_timeout(READ_TIMEOUT))?,
             credential: self.credential.clone(),
+            caller: Caller::Owner,
             name: name.to_owned(),
         };
         let (objects, path) = open_object_store(&transport)?;
@@ -201,7 +209,7 @@ impl OwnerSession {
 /// Returns the `object_store` client for an upload, and the path at which it reaches the URL that a clean room reads.
 ///
 /// The clients always get explicit credentials, because they would otherwise ask the instance metadata service.
-fn open_object_store(transport: &UploadTransport) -> Result<(Box<dyn ObjectStore>, ObjectPath)> {
+pub(super) fn open_object_store(transport: &UploadTransport) -> Result<(Box<dyn ObjectStore>, ObjectPath)> {
     let StoreAccess { store, endpoint, .. } = &transport.access;
     let url = store.url_of(endpoint, &transport.name)?;
     let failed = |why| transport.explain(&why);

@@ -16,7 +16,7 @@ use owner_services::{Cause, Grant, IdTokenSource, OwnerError, Step};
 use protocol::owner_access::{AccessPurpose, code};
 use tokio::task::spawn_blocking;
 
-use super::{CandidateFiles, DataPlace, DataPlaces, EncryptedFile, OpenData, stored};
+use super::{CandidateFiles, DataPlace, DataPlaces, EncryptedFile, OpenData, RequestedVersion, stored};
 use crate::{CleanRoom, Result, SidecarError};
 
 /// Identifies the secret that holds a grant, as the workload named it.
@@ -26,6 +26,13 @@ pub(crate) enum DataKeyRef {
 }
 
 impl DataKeyRef {
+    pub(crate) async fn secret_id(&self, room: &CleanRoom) -> Result<String> {
+        match self {
+            Self::Member { owner, name } => room.secret_id(owner, name).await,
+            Self::Secret(id) => Ok(id.clone()),
+        }
+    }
+
     /// Returns the secret's name, without its owner's ID. By default, a file on the host is located by this name.
     fn name(&self) -> &str {
         match self {
@@ -46,17 +53,18 @@ impl CleanRoom {
     /// See [`Self::open_data`]. Returns [`SidecarError::Owner`] if the owner's key service or storage fails.
     pub async fn open_grant(&self, id: &str, places: &[DataPlace]) -> Result<Option<OpenData>> {
         let places = Arc::new(DataPlaces::new(places.to_vec())?);
-        match self.open_with_services(id, None, None).await {
+        match self.open_with_services(id, None, None, None).await {
             Err(why) if why.has_code(code::NOT_DATA_GRANT) => Ok(None),
             Err(why) if names_no_store(&why) => {
                 let files = find_on_host(&places, &DataKeyRef::Secret(id.to_owned()), None).await?;
-                self.open_files(id, files).await.map(Some)
+                self.open_files(id, files, None).await.map(Some)
             }
             opened => opened.map(Some),
         }
     }
 
-    /// Opens granted data for a workload. `file` selects another file than the default one.
+    /// Opens granted data for a workload. `file` selects another file than the default one, and `version` requires
+    /// an exact file.
     ///
     /// A file on the host is located before its key is requested, so that a missing file does not use up one of the key
     /// releases that the contract's terms allow.
@@ -64,25 +72,22 @@ impl CleanRoom {
         &self,
         key: &DataKeyRef,
         file: Option<&str>,
+        version: Option<&RequestedVersion>,
         places: &Arc<DataPlaces>,
     ) -> Result<OpenData> {
-        let id = match key {
-            DataKeyRef::Member { owner, name } => self.secret_id(owner, name).await,
-            DataKeyRef::Secret(id) => Ok(id.clone()),
-        };
         // Without a data location, only an owner's storage could have been meant, so an unknown owner or grant is a
         // better explanation than the missing file.
-        let id = match id {
+        let id = match key.secret_id(self).await {
             Ok(id) => id,
             Err(why) if places.is_empty() => return Err(why),
             Err(why) => return find_on_host(places, key, file).await.and(Err(why)),
         };
-        let refusal = match self.open_with_services(&id, file, None).await {
+        let refusal = match self.open_with_services(&id, file, None, version).await {
             Err(why) if names_no_store(&why) => why,
             opened => return opened,
         };
         match find_on_host(places, key, file).await {
-            Ok(files) => self.open_files(&id, files).await,
+            Ok(files) => self.open_files(&id, files, version).await,
             Err(_) if places.is_empty() && refusal.has_code("SecretNotFound") => Err(refusal),
             Err(why) => Err(why),
         }
@@ -90,14 +95,22 @@ impl CleanRoom {
 
     /// Opens a local file with the key that the secret `id` grants.
     pub(super) async fn open_local(&self, id: &str, file: &Path) -> Result<OpenData> {
-        self.open_files(id, EncryptedFile::Local(file.to_owned()).into()).await
+        self.open_files(id, EncryptedFile::Local(file.to_owned()).into(), None)
+            .await
     }
 
     /// Opens one of the host's files with the key that the secret `id` grants.
-    async fn open_files(&self, id: &str, files: CandidateFiles) -> Result<OpenData> {
+    async fn open_files(
+        &self,
+        id: &str,
+        files: CandidateFiles,
+        version: Option<&RequestedVersion>,
+    ) -> Result<OpenData> {
         match self.secret(id).await {
-            Err(why) if why.has_code(code::NEEDS_KEY_SERVICE) => self.open_with_services(id, None, Some(files)).await,
-            grant => super::open(grant?.value.as_text()?, files).await,
+            Err(why) if why.has_code(code::NEEDS_KEY_SERVICE) => {
+                self.open_with_services(id, None, Some(files), version).await
+            }
+            grant => super::open_version(grant?.value.as_text()?, files, version).await,
         }
     }
 
@@ -108,6 +121,7 @@ impl CleanRoom {
         id: &str,
         file: Option<&str>,
         on_host: Option<CandidateFiles>,
+        version: Option<&RequestedVersion>,
     ) -> Result<OpenData> {
         let purpose = on_host.as_ref().map_or(AccessPurpose::Store, |_| AccessPurpose::Key);
         let unopened = &self.credentials.unopened_grants;
@@ -149,7 +163,7 @@ impl CleanRoom {
             }
             None => text,
         };
-        let data = super::open(&text, files).await?;
+        let data = super::open_version(&text, files, version).await?;
         unopened.remove(&path);
         Ok(data)
     }
@@ -161,7 +175,7 @@ fn names_no_store(why: &SidecarError) -> bool {
     matches!(why, SidecarError::Service(ClientError::Refused { status: 404, .. }))
 }
 
-fn missing(what: &str) -> SidecarError {
+pub(super) fn missing(what: &str) -> SidecarError {
     SidecarError::invalid_response(format!("{what} is missing"))
 }
 

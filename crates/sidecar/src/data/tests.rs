@@ -20,7 +20,7 @@ use axum::{
 };
 use crypto::{
     age::Encryptor,
-    dataset::{DataLabel, DataVersion},
+    dataset::{DataLabel, InputVersion},
 };
 use futures_util::StreamExt as _;
 use tempfile::TempDir;
@@ -76,7 +76,16 @@ impl Store {
     }
 }
 
+async fn open(secret: &str, found: CandidateFiles) -> Result<OpenData> {
+    open_version(secret, found, None).await
+}
+
 async fn read(secret: &str, files: &[&Path]) -> Result<Vec<u8>> {
+    read_version(secret, files, None).await
+}
+
+async fn read_version(secret: &str, files: &[&Path], version: Option<&str>) -> Result<Vec<u8>> {
+    let version = version.map(RequestedVersion::parse).transpose()?;
     let found = CandidateFiles {
         files: files
             .iter()
@@ -84,7 +93,7 @@ async fn read(secret: &str, files: &[&Path]) -> Result<Vec<u8>> {
             .collect(),
         has_exact: files.len() == 1,
     };
-    let mut data = open(secret, found).await?;
+    let mut data = open_version(secret, found, version.as_ref()).await?;
     let mut whole = Vec::new();
     data.read_to_end(&mut whole)
         .map_err(|why| read_error("the file", &why))?;
@@ -124,6 +133,45 @@ async fn only_granted_version_is_opened() {
         read(&store.grant(&GrantedFiles::Any), &[&adults]).await.unwrap(),
         b"children"
     );
+}
+
+#[tokio::test]
+async fn requested_version_opens_only_the_file_that_was_granted_last() {
+    let store = Store::new();
+    let granted = store.put("adults.1", 10, b"granted");
+    let later = store.put("adults.2", 11, b"altered");
+    let version = DataVersion::of(File::open(&granted).unwrap(), fs::metadata(&granted).unwrap().len()).unwrap();
+    let input = InputVersion {
+        version: Arc::new(version),
+        format: "csv".into(),
+    };
+    let since = GrantedFiles::Since {
+        first: DataLabel::new("adults", 10),
+        is_asked: true,
+    };
+    let with_input = |files: &GrantedFiles| Grant::with_input(&store.grant(files), files, &input).unwrap();
+    let root = input.root();
+    for secret in [
+        with_input(&since),
+        with_input(&GrantedFiles::Only(input.version.clone())),
+    ] {
+        for version in [root.as_str(), "granted"] {
+            let found = read_version(&secret, &[&later, &granted], Some(version)).await;
+            assert_eq!(found.unwrap(), b"granted");
+            assert_eq!(
+                code(read_version(&secret, &[&later], Some(version)).await),
+                "DataExchanged"
+            );
+        }
+        let other = read_version(&secret, &[&granted], Some(&"0".repeat(64))).await;
+        assert_eq!(code(other), "DataVersionNotGranted");
+        assert_eq!(code(read_version(&secret, &[&granted], Some("")).await), "InvalidInput");
+    }
+    assert_eq!(read(&with_input(&since), &[&later]).await.unwrap(), b"altered");
+    let unversioned = read_version(&store.grant(&since), &[&granted], Some("granted")).await;
+    assert_eq!(code(unversioned), "DataVersionNotGranted");
+    assert!(data_keys(&with_input(&GrantedFiles::Any)).is_ok());
+    assert!(Grant::with_input(&"#".repeat(25_500), &since, &input).is_none());
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use tokio::{sync::mpsc, task::spawn_blocking};
 use super::{Params, Reply, RequestCleanRoom, refuse};
 use crate::{
     CleanRoom, OpenData, SidecarError,
-    data::{self, DataKeyRef, DataPlaces, OpenFileCache},
+    data::{self, DataKeyRef, DataPlaces, OpenFileCache, RequestedVersion},
 };
 
 /// Limit on concurrent data streams. Each stream uses a thread and up to three chunks of memory.
@@ -28,6 +28,10 @@ const MAX_BUFFERED_CHUNKS: usize = 2;
 
 /// Maximum length of the `open` parameter, the workload's handle for an open file.
 const MAX_HANDLE_LEN: usize = 64;
+
+/// The response header with the version against which the data is verified. Older sidecars ignore `?version=`, and send
+/// no such header.
+const VERSION_HEADER: header::HeaderName = header::HeaderName::from_static("x-cgs-data-version");
 
 pub(super) fn router(places: DataPlaces) -> Router<CleanRoom> {
     let data = DataRoutesState {
@@ -54,6 +58,8 @@ struct DataQuery {
     file: Option<String>,
     /// A handle that the workload chooses for the open file. All requests with the same handle share one key release.
     open: Option<String>,
+    /// The root digest of the exact file to open, or `granted`.
+    version: Option<String>,
 }
 
 async fn get_member_data(
@@ -96,8 +102,8 @@ async fn close_secret(
 }
 
 impl DataQuery {
-    /// Returns a cache key for the open file that is unique across handles, contracts and files. Returns `None` if the
-    /// request has no `open` parameter.
+    /// Returns a cache key for the open file that is unique across handles, contracts, versions and files. Returns
+    /// `None` if the request has no `open` parameter.
     fn open_id(&self, room: &CleanRoom, key: &DataKeyRef) -> Result<Option<String>, SidecarError> {
         let Some(open) = &self.open else { return Ok(None) };
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
@@ -112,7 +118,15 @@ impl DataQuery {
             DataKeyRef::Secret(id) => format!("data/{id}"),
         };
         let file = self.file.as_deref().unwrap_or_default();
-        Ok(Some(format!("{open} {} {file}", room.path(&data)?)))
+        Ok(Some(format!(
+            "{open} {:?} {} {file}",
+            self.version()?,
+            room.path(&data)?
+        )))
+    }
+
+    fn version(&self) -> Result<Option<RequestedVersion>, SidecarError> {
+        self.version.as_deref().map(RequestedVersion::parse).transpose()
     }
 }
 
@@ -155,7 +169,9 @@ impl DataRoutesState {
     }
 
     async fn open(&self, room: &CleanRoom, key: &DataKeyRef, query: &DataQuery) -> Result<OpenData, SidecarError> {
-        room.open_requested(key, query.file.as_deref(), &self.places).await
+        let version = query.version()?;
+        room.open_requested(key, query.file.as_deref(), version.as_ref(), &self.places)
+            .await
     }
 
     fn close(&self, room: &CleanRoom, key: &DataKeyRef, query: &DataQuery) -> Reply {
@@ -237,6 +253,7 @@ async fn part_response(opened: data::OpenedFile, asked: Option<RequestedRange>, 
 async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: Permit) -> Reply {
     let length = data.length();
     let tag = data.opened().map(data::OpenedFile::tag);
+    let version = data.version();
     let name = data.name().to_owned();
     let mut left = part.map_or(u64::MAX, |(start, end)| end - start);
     let (sender, mut receiver) = mpsc::channel::<io::Result<Bytes>>(MAX_BUFFERED_CHUNKS);
@@ -271,6 +288,9 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
         Body::from_stream(pieces),
     )
         .into_response();
+    if let Some(version) = version {
+        insert_header(&mut response, VERSION_HEADER, &version);
+    }
     if let Some(tag) = tag {
         insert_header(&mut response, header::ACCEPT_RANGES, "bytes");
         insert_header(&mut response, header::ETAG, &format!("\"{tag}\""));

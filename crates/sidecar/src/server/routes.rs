@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 
 use super::{
     JsonBody, Params, Reply, RequestCleanRoom, RequestGuard, bearer, data_routes, empty, guard, managed_identity,
-    refuse, reply,
+    output_routes, refuse, reply,
 };
 use crate::{
     Announced, CleanRoom, Committed, Secret, SidecarError, TokenAlgorithm, TokenOptions, TokenRequest, Trust,
@@ -56,6 +56,7 @@ pub(super) fn router(room: CleanRoom, places: DataPlaces, watched: Arc<RequestGu
         .route("/userdocuments/{id}", post(user_document))
         .merge(terms_routes())
         .merge(data_routes::router(places))
+        .merge(output_routes::router())
         .route("/members", post(members))
         .route("/users/isactive", post(user_status))
         .route(

@@ -10,8 +10,8 @@ use crypto::{Zeroizing, sha256};
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId};
 use protocol::owner_access::{
-    AWS_AUDIENCE, AccessPurpose, OwnGrant, OwnerIdentity, RENEWAL_KIND, STORE_LINE, TOKEN_SECONDS, claim, code,
-    grant_line, owner_subject,
+    AWS_AUDIENCE, AccessPurpose, OUTPUTS_ACCESS, OwnGrant, OwnerIdentity, RENEWAL_KIND, STORE_LINE, TOKEN_SECONDS,
+    claim, code, grant_line, owner_subject,
 };
 use serde_json::{Map, Value, json};
 
@@ -28,14 +28,11 @@ use crate::{
     records::{self, ACCEPTED_CONTRACTS, JsonFields, add_some, invalid},
     secrets::{
         self,
-        grants::{OwnerService, key_service, owner_of, owner_service},
+        grants::{OwnerService, is_data_grant, key_service, output_location, owner_of, owner_service},
     },
     service_key::KeyPair,
     terms, trusted_host,
 };
-
-/// Prefix of a data key in a grant.
-const AGE_KEY_LINE: &str = "AGE-SECRET-KEY-1";
 
 /// The claim in which AWS STS expects session tags. See "Pass session tags in AWS STS" in the IAM User Guide.
 const AWS_TAGS: &str = "https://aws.amazon.com/tags";
@@ -45,10 +42,11 @@ const AWS_TAGS: &str = "https://aws.amazon.com/tags";
 ///
 /// The request counts as one release of the secret. A clean room that has already received the grant proves this with
 /// the grant's SHA-256 in `received`, and is then not counted again, however long its read or the owner's outage lasts.
+/// A request to store a job's output releases only the grant's storage line, so it is not counted either.
 ///
 /// # Errors
-/// The errors of [`secrets::get_secret`]; 404 `NotDataGrant` or `GrantHasNoService`; 409 `GrantChanged`; 405
-/// `OwnerTokensNotAvailable`, `IssuerUrlNotSet` or `SigningKeyNotAvailable`.
+/// The errors of [`secrets::get_secret`]; 404 `NotDataGrant` or `GrantHasNoService`; 403 `OutputsNotAllowed`;
+/// 409 `GrantChanged`; 405 `OwnerTokensNotAvailable`, `IssuerUrlNotSet` or `SigningKeyNotAvailable`.
 pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let request = AttestedRequest::read(caller, input)?;
     request.require_encryption_key()?;
@@ -71,12 +69,26 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
         Some(_) => Some(TokenSigner::new(tx, context, &verified, owner_of(id))?),
         None => None,
     };
-    let access = services.accessed();
+    let is_output = purpose == AccessPurpose::Output;
+    let access = if is_output {
+        OUTPUTS_ACCESS.to_owned()
+    } else {
+        services.accessed()
+    };
+    let released = match purpose {
+        AccessPurpose::Renew => None,
+        AccessPurpose::Output => grant_line(&grant, STORE_LINE).map(|line| format!("{STORE_LINE}{line}").into()),
+        AccessPurpose::Store | AccessPurpose::Key => Some(grant),
+    };
     let subject = signer.as_ref().map(|signer| signer.subject.clone());
     let mut statements = vec![("access", access.as_str())];
     statements.extend(subject.as_deref().map(|subject| ("subject", subject)));
     let item = ReleasedItem {
-        kind: if is_received { RENEWAL_KIND } else { "secret" },
+        kind: if is_received || is_output {
+            RENEWAL_KIND
+        } else {
+            "secret"
+        },
         id,
         statements: &statements,
         content: &secrets::version_of(tx, &table, id),
@@ -92,11 +104,7 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
                 response.insert(field.into(), records::lossy(&token).into());
             }
         }
-        add_some(
-            &mut response,
-            "grant",
-            (purpose != AccessPurpose::Renew).then_some(grant.as_str()),
-        );
+        add_some(&mut response, "grant", released.as_ref().map(|text| text.as_str()));
         Ok(Zeroizing::new(to_js_text(&response.into()).into_bytes()))
     })
 }
@@ -155,7 +163,7 @@ fn parse_purpose(input: &Input) -> Result<AccessPurpose> {
     let purpose = AccessPurpose::ALL.into_iter().find(|purpose| purpose.name() == name);
     purpose.ok_or_else(|| {
         invalid(format!(
-            "Value for purpose '{name}' is invalid: use store, key or renew."
+            "Value for purpose '{name}' is invalid: use store, key, renew or output."
         ))
     })
 }
@@ -186,13 +194,20 @@ struct OwnerServices {
 impl OwnerServices {
     fn needed_for(id: &str, grant: &str, purpose: AccessPurpose) -> Result<Self> {
         let key = key_service(id, grant);
-        if key.is_none() && grant_line(grant, AGE_KEY_LINE).is_none() {
+        if !is_data_grant(id, grant) {
             let message = format!("The secret '{id}' is not a data grant.");
             return Err(ApiError::not_found(code::NOT_DATA_GRANT, message));
         }
+        if purpose == AccessPurpose::Output && output_location(grant).is_none() {
+            let message = format!(
+                "The grant '{id}' does not allow job outputs in its owner's storage. To allow them, the owner must \
+                 repeat `cgs data grant` with --job-outputs."
+            );
+            return Err(ApiError::forbidden(code::OUTPUTS_NOT_ALLOWED, message));
+        }
         match (purpose, key, owner_service(id, grant, STORE_LINE)) {
             (AccessPurpose::Store, key, store @ Some(_)) => Ok(Self { key, store }),
-            (AccessPurpose::Renew, _, store @ Some(_)) => Ok(Self { key: None, store }),
+            (AccessPurpose::Renew | AccessPurpose::Output, _, store @ Some(_)) => Ok(Self { key: None, store }),
             (AccessPurpose::Key, key @ Some(_), _) => Ok(Self { key, store: None }),
             _ => {
                 let needed = if purpose == AccessPurpose::Key {

@@ -1,10 +1,16 @@
 //! Recognises the secrets that are data grants with an owner's own key service or storage.
 
 use handler::{ApiError, Result};
-use protocol::owner_access::{KEY_LINE, code, grant_line};
+use protocol::owner_access::{KEY_LINE, OUTPUTS_FIELD, STORE_LINE, code, grant_line};
 use serde_json::{Map, Value};
 
 use super::CLEAN_ROOM;
+
+/// Prefix of a data key in a grant.
+const AGE_KEY_LINE: &str = "AGE-SECRET-KEY-1";
+
+/// Maximum length of an output folder's address, in bytes.
+const MAX_LOCATION_BYTES: usize = 1024;
 
 /// One of an owner's services, as far as the node needs to understand it.
 pub(crate) struct OwnerService {
@@ -22,6 +28,22 @@ pub(crate) fn owner_service(id: &str, grant: &str, prefix: &str) -> Option<Owner
 
 pub(crate) fn key_service(id: &str, grant: &str) -> Option<OwnerService> {
     owner_service(id, grant, KEY_LINE).filter(|service| service.audience.is_some())
+}
+
+/// Returns whether a secret contains a data key, or names the key service that holds one.
+pub(crate) fn is_data_grant(id: &str, value: &str) -> bool {
+    key_service(id, value).is_some() || grant_line(value, AGE_KEY_LINE).is_some()
+}
+
+/// Returns the address of the folder in which the grant allows jobs to store their outputs. The parties can read the
+/// address, so it is ignored if it could contain a credential.
+pub(crate) fn output_location(grant: &str) -> Option<String> {
+    let stored: Value = serde_json::from_str(grant_line(grant, STORE_LINE)?).ok()?;
+    let location = stored.get(OUTPUTS_FIELD)?.as_str()?;
+    let host = location.strip_prefix("https://")?.split('/').next()?;
+    let is_allowed = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'?' | b'#');
+    let is_plain = location.len() <= MAX_LOCATION_BYTES && location.bytes().all(is_allowed) && !host.contains('@');
+    is_plain.then(|| location.to_owned())
 }
 
 /// Returns the ID of a secret's owner, which never contains an underscore.

@@ -12,6 +12,7 @@ use serde_json::Value;
 use simulated_guest::Claims;
 use suites::{Azurite, Result, http_client, run};
 
+use super::outputs::store_output;
 use super::owner::{data_key_in, text};
 use super::scene::{read, refusal};
 use super::service::{APPROVED, CONTRACT, Service};
@@ -101,12 +102,19 @@ impl Tenant {
             CONTRACT,
             "--pin-host-data",
             host_data,
+            "--job-outputs",
             "--output",
             "json",
         ];
         let setup: Value = serde_json::from_str(&self.cgs_with_kek(service, "cedar", &arguments)?)?;
         let listed = |name: &str| setup["azure"][name].as_array().cloned().unwrap_or_default();
         let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let assignments = listed("roleAssignments");
+        let conditions: Vec<_> = assignments
+            .iter()
+            .filter_map(|entry| entry["condition"].as_str())
+            .collect();
+        assert!(matches!(conditions[..], [only] if only.contains("StringStartsWith 'trial/job-outputs/'")));
         self.vault.add_key("kek", Some(setup["azure"]["releasePolicy"].clone()));
         for entry in listed("federatedCredentials") {
             let credential = &entry["credential"];
@@ -137,7 +145,11 @@ async fn azure_owner_keeps_control_of_its_key_and_data() -> Result<()> {
     tenant.cgs(&service, "cedar", &["data", "keygen", "data.key"])?;
     tenant.cgs(&service, "cedar", &["data", "encrypt", "claims.csv"])?;
     tenant.cgs(&service, "cedar", &["data", "upload", "claims.csv.age"])?;
-    tenant.cgs_with_kek(&service, "cedar", &["data", "grant", CONTRACT, "claims"])?;
+    tenant.cgs_with_kek(
+        &service,
+        "cedar",
+        &["data", "grant", CONTRACT, "claims", "--job-outputs"],
+    )?;
     let skr = Skr::start(&tenant.vault, &host_data);
     let data_dir = service.directory.join("host-files");
     fs::create_dir_all(&data_dir)?;
@@ -151,6 +163,14 @@ async fn azure_owner_keeps_control_of_its_key_and_data() -> Result<()> {
     assert_eq!(read(&room, "cedar/claims").await?, DATA);
     assert_eq!(service.charged().await?, 1, "the refused attempt was charged");
     assert_eq!(service.releases().await?[0]["access"], "wrapped-key kek data");
+
+    let location = format!("{}/records/{CONTRACT}/job-outputs", tenant.azurite.url);
+    let encrypted = fs::read(service.home("cedar").join("claims.csv.age"))?;
+    let stored = store_output(&room, "cedar/claims", &location, &encrypted).await?;
+    let name = stored["file"].as_str().ok_or_else(|| stored.to_string())?;
+    // The sidecar can read the object back, because it is a copy of the granted file.
+    let copy = format!("cedar/claims?version=granted&file=job-outputs/{name}");
+    assert_eq!(read(&room, &copy).await?, DATA);
 
     // Ada's grants name Cedar's application, file and KEK. The mock vault lets her wrap a key, which Azure would not.
     let file = "claims.csv.age";

@@ -140,3 +140,37 @@ pub async fn setup_keeps_another_source_of_signing_keys(scene: &Scene) -> Result
     assert_eq!(config["data"]["jwks_url"], format!("{}/keys", service.issuer()));
     Ok(())
 }
+
+/// Cedar has no store and no key service, so its grants are replaced by comparing their texts.
+pub async fn every_grant_of_a_file_reports_its_version(scene: &Scene) -> Result<()> {
+    let service = &scene.service;
+    let home = service.home("cedar");
+    let cgs = |line: &str| service.cgs("cedar", &line.split(' ').collect::<Vec<_>>());
+    let granted = async |options: &str| -> Result<serde_json::Value> {
+        cgs(&format!("data grant {CONTRACT} beds{options}"))?;
+        let inputs = service.inputs().await?.into_iter();
+        let mut beds = inputs.filter(|input| input["data"] == "beds");
+        Ok(beds.next().ok_or("the grant is not listed")?)
+    };
+    fs::write(home.join("export.CSV.gz"), "rows")?;
+    cgs("data encrypt export.CSV.gz --to beds.age")?;
+    let first = granted("").await?;
+    assert_eq!(first["format"], "csv.gz");
+    assert_eq!(first["size"], fs::metadata(home.join("beds.age"))?.len());
+    assert!(first["version"].is_string() && first["store"].is_null(), "{first}");
+    assert_eq!(granted("").await?, first);
+
+    fs::rename(home.join("beds.age"), home.join("first.age"))?;
+    cgs("data encrypt export.CSV.gz --to beds.age")?;
+    let second = granted("").await?;
+    assert_ne!(second["version"], first["version"]);
+    assert_eq!(granted(" --since first.age").await?, first);
+    assert!(granted(" --any").await?["version"].is_null());
+
+    // Without the record, as on another machine, the version comes from the file and is then remembered.
+    fs::remove_file(home.join("data.key.versions"))?;
+    assert_eq!(granted(" --since beds.age").await?, second);
+    assert_eq!(granted("").await?, second);
+    assert_eq!(granted(" --only first.age").await?, first);
+    Ok(())
+}

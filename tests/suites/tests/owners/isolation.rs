@@ -18,13 +18,13 @@ pub async fn token_captured_by_ada_is_refused_by_birch(scene: &Scene) -> Result<
     // Ada's own servers accept the tokens again, so Birch's servers refuse them only because they are Ada's.
     let (status, response) = ada.sign_in_to_vault(&vault_token).await?;
     assert_eq!((status, response["auth"]["lease_duration"].as_u64()), (200, Some(300)));
-    assert_eq!(download_status(ada, &sign_in, &[]).await?, "200");
+    assert_eq!(request_status(ada, &sign_in, &[]).await?, "200");
     for token in [&vault_token, &store_token] {
         assert_eq!(birch.sign_in_to_vault(token).await?.0, 400);
     }
-    assert_eq!(download_status(birch, &sign_in, &[]).await?, "403");
+    assert_eq!(request_status(birch, &sign_in, &[]).await?, "403");
     let claimed = format!("Sub: urn:cgs:owner:{}:{CONTRACT}", scene.service.member_id("birch"));
-    assert_eq!(download_status(birch, &sign_in, &["--header", &claimed]).await?, "403");
+    assert_eq!(request_status(birch, &sign_in, &["--header", &claimed]).await?, "403");
 
     let [key, secret, token] = start_session(ada, &sign_in).await?;
     let as_session = ada.minio.url.replacen("://", &format!("://{key}:{secret}:{token}@"), 1);
@@ -37,7 +37,7 @@ pub async fn token_captured_by_ada_is_refused_by_birch(scene: &Scene) -> Result<
 }
 
 /// Returns the ID token and the request of the most recent sign-in.
-fn last_sign_in(proxy: &Proxy) -> Result<(String, Request)> {
+pub fn last_sign_in(proxy: &Proxy) -> Result<(String, Request)> {
     let mut requests = proxy.requests().into_iter().rev();
     let found = requests.find_map(|request| Some((request.id_token()?, request)));
     Ok(found.ok_or("there was no sign-in")?)
@@ -57,8 +57,8 @@ async fn start_session(owner: &Owner, sign_in: &Request) -> Result<[String; 3]> 
     Ok(["AccessKeyId", "SecretAccessKey", "SessionToken"].map(element))
 }
 
-/// Returns the status code of a download with a new session. `more` has further options for `curl`.
-async fn download_status(owner: &Owner, sign_in: &Request, more: &[&str]) -> Result<String> {
+/// Returns the status code of a request for the granted file with a new session. `more` has further options for `curl`.
+pub async fn request_status(owner: &Owner, sign_in: &Request, more: &[&str]) -> Result<String> {
     let [key, secret, token] = start_session(owner, sign_in).await?;
     let mut curl = Command::new("curl");
     curl.args(["--silent", "--noproxy", "*", "--cacert", text(&owner.minio.ca_file)])

@@ -5,6 +5,7 @@ mod example;
 mod faults;
 mod granting;
 mod isolation;
+mod outputs;
 mod owner;
 mod proxy;
 mod reading;
@@ -35,10 +36,12 @@ async fn owners_keep_control_of_their_keys_and_data() -> Result<()> {
     transit::clean_room_revokes_its_vault_token(&scene).await?;
     transit::mistyped_transit_key_is_never_created(&scene).await?;
     transit::wrong_mount_policy_and_deleted_key_are_explained(&scene).await?;
+    outputs::job_outputs_reach_only_the_allowed_folder(&scene).await?;
     records::recovery_shares_reveal_no_data_key(&scene)?;
     records::audits_accept_and_show_each_access(&scene).await?;
     granting::later_grants_keep_the_key_service_and_the_store(&scene).await?;
     granting::signed_url_is_not_saved_and_held_key_cannot_move(&scene).await?;
+    granting::every_grant_of_a_file_reports_its_version(&scene).await?;
     granting::setup_keeps_another_source_of_signing_keys(&scene).await?;
     records::logs_contain_no_token_or_key(&scene)
 }

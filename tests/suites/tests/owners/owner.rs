@@ -21,7 +21,8 @@ pub const ROW_BYTES: usize = 16;
 const ROWS: usize = 150_000;
 const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An owner that has granted the data `NAME/patients`. Its grants give the addresses of the proxies.
+/// An owner that has granted the data `NAME/patients`. Its grants give the addresses of the proxies. Only Ada's
+/// store lets clean rooms write job outputs.
 pub struct Owner {
     pub name: &'static str,
     pub vault: Vault,
@@ -49,7 +50,8 @@ impl Owner {
         };
         owner.minio.mc(&["mb", &format!("{}/{BUCKET}", Minio::ALIAS)])?;
         owner.use_store(service, name, &owner.store_proxy)?;
-        let script = owner.cgs(service, &owner.setup_arguments(&[]))?;
+        let permissions: &[&str] = if name == "ada" { &["--job-outputs"] } else { &[] };
+        let script = owner.cgs(service, &owner.setup_arguments(permissions))?;
         owner.run_script(&script)?;
         owner.wait_for_sts().await?;
         owner.cgs(service, &["data", "keygen", "data.key"])?;

@@ -144,6 +144,14 @@ impl Service {
         Ok(serde_json::from_value(listed["value"].take())?)
     }
 
+    /// Returns the data sets that the parties have granted.
+    pub async fn inputs(&self) -> Result<Vec<Value>> {
+        let listed = self.api()?.get(&format!("/app/contracts/{CONTRACT}/inputs")).await?;
+        Ok(serde_json::from_value(
+            listed.expect_status(200)?.json()?["value"].take(),
+        )?)
+    }
+
     /// Returns the number of releases that have been charged to the contract's limit on secrets.
     pub async fn charged(&self) -> Result<u64> {
         let terms = self.api()?.get(&format!("/app/contracts/{CONTRACT}/terms")).await?;

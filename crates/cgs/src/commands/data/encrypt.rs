@@ -4,12 +4,13 @@ use std::{
     fs::File,
     io::{self, IsTerminal, Read, Write},
     path::{Path, PathBuf},
+    sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
 
 use crypto::{
     age::{Encryptor, Identity, Recipient},
-    dataset::DataLabel,
+    dataset::{DataLabel, DataVersion, InputVersion, VersionHasher, format_of},
     shell_path,
 };
 use serde_json::json;
@@ -18,6 +19,7 @@ use tabular::{ConversionSummary, PUBLICATION_NOTICE, Table};
 use super::{
     IoLocation, KeyOption, Progress,
     folder::{self, Folder},
+    input_version::LabelledFile,
     record::{KeyRecord, file_time},
     signed_table, store,
     table::{self, Conversion},
@@ -68,11 +70,16 @@ enum Source {
 }
 
 pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
-    let recipients = if args.recipient.is_empty() {
-        args.key.read(context)?.iter().map(Identity::recipient).collect()
+    let keys: Arc<[Identity]> = if args.recipient.is_empty() {
+        args.key.read(context)?.into()
     } else {
-        args.recipient.clone()
+        Arc::default()
     };
+    let recipients: Vec<_> = keys
+        .iter()
+        .map(Identity::recipient)
+        .chain(args.recipient.clone())
+        .collect();
     let table = args.table.as_deref().map(table::read).transpose()?;
     let from = IoLocation::from_path(&args.source, "standard input");
     let source = match &from {
@@ -103,7 +110,7 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     let label = record.next_label(label);
     let marked = label.clone();
     let leaves_out = args.leave_out;
-    let encrypted = InterruptibleWork::run(move |work| {
+    let (encrypted, version) = InterruptibleWork::run(move |work| {
         let recipients = (recipients.as_slice(), &marked);
         let content = Content {
             source,
@@ -120,7 +127,7 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     })
     .await?;
     if args.recipient.is_empty() {
-        record_version(&label, &args.key, context);
+        record_version(&label, version, keys, &to, &args.key, context).await?;
     }
     if let EncryptionSummary::Table(converted) = &encrypted {
         table::print_report(converted, context);
@@ -230,18 +237,56 @@ fn build_label(to: &IoLocation, source_path: &Path, source: Option<&Source>, tab
     let name = name.unwrap_or_default();
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let number = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
-    DataLabel::new(name.strip_suffix(".age").unwrap_or(&name), number)
+    let mut label = DataLabel::new(name.strip_suffix(".age").unwrap_or(&name), number);
+    let format = match (table, source) {
+        (None, Some(Source::Folder(_))) => Some("tar".to_owned()),
+        (None, Some(Source::File(_))) => name_of(source_path).map(|name| format_of(&name)),
+        _ => None,
+    };
+    label.extension = format.filter(|format| !format.is_empty() && *format != label.format());
+    label
 }
 
 /// Notes the newly encrypted file version in the [`KeyRecord`] next to the key file, so that the next `cgs data grant`
-/// can select it.
-fn record_version(label: &DataLabel, key: &KeyOption, context: &Context) {
-    if let Err(why) = KeyRecord::update(&key.key, |record| record.add(label)) {
+/// can select it. `version` is absent if the file's length was too far from the estimate, and the file is then read again.
+async fn record_version(
+    label: &DataLabel,
+    version: Option<DataVersion>,
+    keys: Arc<[Identity]>,
+    to: &IoLocation,
+    key: &KeyOption,
+    context: &Context,
+) -> Result {
+    let input = match (version, to.clone()) {
+        (Some(version), _) => Ok(Some(InputVersion {
+            version: Arc::new(version),
+            format: label.format(),
+        })),
+        (None, IoLocation::File(path)) => {
+            let keys = keys.clone();
+            let label = label.clone();
+            InterruptibleWork::run(move |work| {
+                let file = LabelledFile::open(&keys, &path)?;
+                Ok(file.version_if_possible(work)?.filter(|_| file.label == Some(label)))
+            })
+            .await
+        }
+        (None, IoLocation::Stream(_)) => Ok(None),
+    };
+    // The file exists, so record it even if reading it again has failed or was interrupted.
+    let recorded = KeyRecord::update(&key.key, |record| {
+        record.add(label);
+        if let Ok(Some(input)) = &input {
+            record.add_input(label, &keys, input);
+        }
+    });
+    if let Err(why) = recorded {
         context.remark(&format!(
             "warning: could not record this version next to the key file, so pass --since FILE when you grant the \
              data: {why}"
         ));
     }
+    input.map(drop)
 }
 
 /// Returns the output path for the encrypted file, which must not exist yet.
@@ -296,13 +341,19 @@ enum EncryptionSummary {
     Table(ConversionSummary),
 }
 
-/// Encrypts the content to `output`, and returns a summary of what was encrypted.
+/// Encrypts the content to `output`, and returns a summary of what was encrypted and the encrypted file's version.
 fn encrypt(
     (recipients, label): (&[Recipient], &DataLabel),
     content: Content<'_>,
     (output, to): (impl Write, &IoLocation),
     work: &InterruptibleWork,
-) -> Result<EncryptionSummary> {
+) -> Result<(EncryptionSummary, Option<DataVersion>)> {
+    let source_length = match &content.source {
+        Some(Source::File(file)) => file.metadata().map_or(0, |metadata| metadata.len()),
+        _ => 0,
+    };
+    // age adds 16 bytes to every 64 KiB.
+    let output = VersionHasher::new(output, source_length.saturating_add(source_length >> 12));
     let mut output =
         Encryptor::labelled(recipients, &label.to_bytes(), output).map_err(|why| to.error_mapper()(why.into()))?;
     let Content { source, from, table } = content;
@@ -319,8 +370,8 @@ fn encrypt(
         }
         (Some(Source::File(file)), None) => EncryptionSummary::Bytes(whole_file(file, from, (&mut output, to), work)?),
     };
-    output.finish().map_err(to.error_mapper())?;
-    Ok(encrypted)
+    let version = output.finish().map_err(to.error_mapper())?.finish();
+    Ok((encrypted, version))
 }
 
 fn whole_file(

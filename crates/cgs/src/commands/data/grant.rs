@@ -1,18 +1,20 @@
 //! Grants a data key to a contract's clean rooms, restricted to the file versions that the data owner intends.
 
-use std::{fs::File, path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 
 use client::{ContractState, SecretOptions};
 use crypto::{
     Zeroizing,
-    age::{Decryptor, Identity},
-    dataset::{DataGrant, DataLabel, DataVersion, GrantedFiles, TableGrant, TableMismatch},
+    age::Identity,
+    dataset::{DataGrant, DataLabel, GrantedFiles, InputVersion, TableGrant, TableMismatch},
 };
+use owner_services::Grant;
 use serde_json::{Value, json};
 use tabular::Table;
 
 use super::{
     IoLocation, KeyOption,
+    input_version::LabelledFile,
     record::{DefaultFile, KeyRecord, file_time},
     services::{ChosenServices, GrantedData, ServiceOptions},
     signed_table,
@@ -67,6 +69,8 @@ pub(super) struct PreparedGrant {
     key_file: Zeroizing<String>,
     keys: Arc<[Identity]>,
     files: GrantedFiles,
+    /// The exact file that jobs read, if it is known.
+    input: Option<InputVersion>,
     record: KeyRecord,
 }
 
@@ -132,11 +136,24 @@ impl GrantArgs {
             contract: self.contract.clone(),
             description: signed_table::digest(table),
         });
-        let files = self.files.read(keys.clone(), self, table, &record).await?;
+        let (files, input) = if let Some(path) = self.files.only.clone().or_else(|| self.files.since.clone()) {
+            let is_only = self.files.only.is_some();
+            let keys = keys.clone();
+            let name = self.name.clone();
+            InterruptibleWork::run(move |work| {
+                read_file(&LabelledFile::open(&keys, &path)?, is_only, &name, table, work)
+            })
+            .await?
+        } else {
+            let files = self.default_files(table, &record)?;
+            let input = record.input_for(&files, &keys, record.granted_input(&self.contract, &self.name));
+            (files, input)
+        };
         Ok(PreparedGrant {
             key_file,
             keys,
             files,
+            input,
             record,
         })
     }
@@ -159,8 +176,16 @@ impl GrantArgs {
         session: &Session,
         context: &Context,
     ) -> Result<String> {
-        let data = self.data(grant);
-        let id = store(&data, services, session).await?;
+        let mut data = self.data(grant);
+        let text = services.grant.write(data.key_file, data.files)?;
+        let with_input = data.input.and_then(|input| Grant::with_input(&text, data.files, input));
+        if with_input.is_none() && data.input.take().is_some() {
+            context.note(
+                "warning: jobs cannot read this data, because the grant has no room for the file's version. Use CA \
+                 files that contain only the certificate that each server needs",
+            );
+        }
+        let id = store(&data, with_input.as_ref().unwrap_or(&text), services, session).await?;
         services.remember(&data, &id, session, context).await;
         Ok(id)
     }
@@ -173,6 +198,7 @@ impl GrantArgs {
             key_file: &grant.key_file,
             keys: &grant.keys,
             files: &grant.files,
+            input: grant.input.as_ref(),
             selected_file: self.files.only.as_deref().or(self.files.since.as_deref()),
             record: &grant.record,
             is_replacing: self.replace,
@@ -326,29 +352,19 @@ fn describe_files(files: &GrantedFiles) -> (Value, String) {
     }
 }
 
-impl FilesOption {
-    async fn read(
-        &self,
-        keys: Arc<[Identity]>,
-        args: &GrantArgs,
-        table: Option<TableGrant>,
-        record: &KeyRecord,
-    ) -> Result<GrantedFiles> {
-        let name = args.name.clone();
-        if let Some(path) = self.only.clone().or_else(|| self.since.clone()) {
-            let is_only = self.only.is_some();
-            return InterruptibleWork::run(move |work| read_file(&keys, &path, is_only.then_some(work), &name, table))
-                .await;
-        }
-        if self.any {
+impl GrantArgs {
+    /// Determines the granted files if the owner has selected none.
+    fn default_files(&self, table: Option<TableGrant>, record: &KeyRecord) -> Result<GrantedFiles> {
+        let name = self.name.clone();
+        if self.files.any {
             return Ok(GrantedFiles::Any);
         }
         if let Some(table) = table {
-            return default_table_file(table, record, args.is_signing).map(GrantedFiles::Table);
+            return default_table_file(table, record, self.is_signing).map(GrantedFiles::Table);
         }
-        let previous = record.granted(&args.contract, &name);
+        let previous = record.granted(&self.contract, &name);
         let Some(newest) = record.newest(&name) else {
-            if let Some(first) = args.services.object_stem().and_then(|stem| record.newest(stem)) {
+            if let Some(first) = self.services.object_stem().and_then(|stem| record.newest(stem)) {
                 return Ok(GrantedFiles::Since { first, is_asked: true });
             }
             // `--since` can select a file that has another name or was encrypted on another machine.
@@ -406,81 +422,79 @@ fn check_table_file(table: &TableGrant, label: &DataLabel, place: &IoLocation) -
     ))
 }
 
-/// Identifies the version of an encrypted file by its digests or, otherwise, by its label. One of `keys` must decrypt
-/// the file.
+/// Returns the files that `--only` or `--since` grants for `file`, and the file's version.
 fn read_file(
-    keys: &[Identity],
-    path: &std::path::Path,
-    whole: Option<&InterruptibleWork>,
+    file: &LabelledFile<'_>,
+    is_only: bool,
     name: &str,
     table: Option<TableGrant>,
-) -> Result<GrantedFiles> {
-    let place = IoLocation::from_path(path, "standard input");
-    let open = || File::open(path).map_err(place.error_mapper());
-    let opened = Decryptor::new(keys, open()?).map_err(|why| place.error_mapper()(why.into()))?;
-    let label = opened.label().and_then(DataLabel::from_bytes);
+    work: &InterruptibleWork,
+) -> Result<(GrantedFiles, Option<InputVersion>)> {
+    let LabelledFile { place, label, .. } = file;
     if let Some((table, label)) = table.as_ref().zip(label.as_ref()) {
-        check_table_file(table, label, &place)?;
+        check_table_file(table, label, place)?;
     }
-    if let Some(work) = whole {
-        let length = path.metadata().map_err(place.error_mapper())?.len();
-        let version =
-            DataVersion::of(super::InterruptibleReader::new(open()?, work), length).map_err(place.error_mapper())?;
-        work.check()?;
-        return Ok(GrantedFiles::Only(Arc::new(version)));
+    if is_only {
+        let input = file.version(work)?;
+        return Ok((GrantedFiles::Only(input.version.clone()), Some(input)));
     }
-    let label = label.ok_or_else(|| {
+    let label = label.as_ref().ok_or_else(|| {
         usage!(
             "{place} has no version label, because it was encrypted by another tool or an older version of cgs. \
              Encrypt it again, or use --only to grant just this file"
         )
     })?;
     let name = if label.is_of(name) { name } else { &label.name };
-    if let Some(table) = table {
-        return Ok(GrantedFiles::Table(TableGrant {
+    let files = match table {
+        Some(table) => GrantedFiles::Table(TableGrant {
             name: name.to_owned(),
             since: label.number,
             ..table
-        }));
-    }
-    Ok(GrantedFiles::Since {
-        first: DataLabel::new(name, label.number),
-        is_asked: true,
-    })
+        }),
+        None => GrantedFiles::Since {
+            first: DataLabel::new(name, label.number),
+            is_asked: true,
+        },
+    };
+    Ok((files, file.version_if_possible(work)?))
 }
 
-/// Stores the data key together with the files it is granted for. An existing grant of the same key is replaced,
-/// whereas a grant of a different key is replaced only with `--replace`.
-async fn store(data: &GrantedData<'_>, services: &ChosenServices, session: &Session) -> Result<String> {
+/// Stores the grant `text`. An existing grant of the same key is replaced, whereas a grant of a different key is
+/// replaced only with `--replace`.
+async fn store(data: &GrantedData<'_>, text: &str, services: &ChosenServices, session: &Session) -> Result<String> {
     let GrantedData {
         contract,
         name,
         key_file,
         ..
     } = data;
-    let text = services.grant.write(key_file, data.files)?;
     let options = SecretOptions::default().allow_trusted_host(services.allows_trusted_host);
     let put = async |value: &str, is_replacing| {
         secret::store_with(contract, name, value, options.replace(is_replacing), session).await
     };
-    let refused = match put(&text, data.is_replacing || services.replaces_own_grant).await {
+    let refused = match put(text, data.is_replacing || services.replaces_own_grant).await {
         // The comparison below sends the key to the service, which must never see a key that a key service holds.
         Err(why @ CliError::Conflict(_)) if services.grant.key.is_none() => why,
         settled => return settled,
     };
     // The service never reveals a secret, but it does report whether a value equals the stored value. Use that to
     // detect a grant of this key for other files.
-    for earlier in data
-        .record
-        .granted(contract, name)
-        .into_iter()
-        .chain(data.record.inherited().iter().cloned())
-        .chain([GrantedFiles::Any])
-    {
-        match put(&DataGrant::write(key_file, &earlier), false).await {
+    let previous = data.record.granted(contract, name);
+    let previous = previous.map(|files| (files, data.record.granted_input(contract, name)));
+    let mut candidates = Vec::new();
+    for (files, input) in previous.iter().chain(data.record.inherited()) {
+        let plain = DataGrant::write(key_file, files);
+        candidates.extend(input.as_ref().and_then(|input| Grant::with_input(&plain, files, input)));
+        candidates.push(plain);
+    }
+    candidates.push(DataGrant::write(key_file, &GrantedFiles::Any));
+    // An older cgs version may have made the same grant, without the file's version.
+    candidates.push(services.grant.write(key_file, data.files)?);
+    for earlier in candidates {
+        match put(&earlier, false).await {
             Err(CliError::Conflict(_)) => {}
             Err(why) => return Err(why),
-            Ok(_) => return put(&text, true).await,
+            Ok(_) => return put(text, true).await,
         }
     }
     Err(refused)

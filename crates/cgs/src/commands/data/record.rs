@@ -4,6 +4,8 @@
 //! The record is a small file next to the key and contains no secrets. Without it, the owner must specify a table's
 //! file, and a grant for other data is not restricted to a version.
 
+mod inputs;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
@@ -12,7 +14,7 @@ use std::{
 
 use crypto::{
     age::Identity,
-    dataset::{DataLabel, GrantedFiles, TableGrant},
+    dataset::{DataLabel, GrantedFiles, InputVersion, TableGrant},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -22,6 +24,7 @@ use crate::{
     error::{CliError, Result},
     support::new_file,
 };
+use inputs::RecordedInput;
 
 /// Maximum number of file names in a record. Beyond this, the least recently encrypted name is dropped.
 const MAX_NAMES: usize = 10_000;
@@ -38,6 +41,9 @@ pub(super) struct KeyRecord {
     /// The newest file for each combination of table name, description and contract, ordered oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     tables: Vec<TableFile>,
+    /// The exact versions of recently encrypted or granted files, ordered oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    inputs: Vec<RecordedInput>,
     /// The fingerprints of the keys that were stored in the service. A key file can be replaced while its record stays.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     in_service: BTreeSet<String>,
@@ -50,7 +56,7 @@ pub(super) struct KeyRecord {
     services: BTreeMap<String, Value>,
     /// The grants that [`Self::inherit`] has set aside.
     #[serde(skip)]
-    inherited: Vec<GrantedFiles>,
+    inherited: Vec<(GrantedFiles, Option<InputVersion>)>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -85,6 +91,9 @@ struct RecordedGrant {
     /// The digest of the table description, if the grant is for a table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     description: Option<String>,
+    /// The root digest of the file that the grant offers to jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    input: Option<String>,
 }
 
 impl KeyRecord {
@@ -139,13 +148,15 @@ impl KeyRecord {
     /// Sets aside the grants of `name` to replaced contracts, which have ended and so do not compete for its files.
     pub(super) fn inherit(&mut self, replaced: &[String], name: &str) {
         for contract in replaced {
-            self.inherited.extend(self.granted(contract, name));
+            let input = self.granted_input(contract, name);
+            self.inherited
+                .extend(self.granted(contract, name).map(|files| (files, input)));
             self.granted.remove(&grant_id(contract, name));
         }
     }
 
     /// Returns the grants that the contract may have inherited from the contracts that it replaced.
-    pub(super) fn inherited(&self) -> &[GrantedFiles] {
+    pub(super) fn inherited(&self) -> &[(GrantedFiles, Option<InputVersion>)] {
         &self.inherited
     }
 
@@ -302,6 +313,7 @@ impl KeyRecord {
                     since: first.number,
                     is_asked: *is_asked,
                     description: None,
+                    input: None,
                 };
                 self.granted.insert(id, granted);
             }
@@ -311,6 +323,7 @@ impl KeyRecord {
                     since: table.since,
                     is_asked: true,
                     description: Some(table.description.clone()),
+                    input: None,
                 };
                 self.granted.insert(id, granted);
             }

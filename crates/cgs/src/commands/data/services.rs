@@ -10,7 +10,7 @@ use client::{ChangeKind, ClientError};
 use crypto::{
     Zeroizing,
     age::Identity,
-    dataset::{GrantedFiles, TableGrant},
+    dataset::{GrantedFiles, InputVersion, TableGrant},
 };
 use owner_services::{Grant, Kek, KeyService, Network};
 use protocol::{owner_access::OwnGrant, terms::Terms};
@@ -71,6 +71,8 @@ pub(super) struct GrantedData<'a> {
     pub(super) key_file: &'a Zeroizing<String>,
     pub(super) keys: &'a [Identity],
     pub(super) files: &'a GrantedFiles,
+    /// The exact file that jobs read, if it is known.
+    pub(super) input: Option<&'a InputVersion>,
     /// The encrypted file that the owner selected with `--only` or `--since`.
     pub(super) selected_file: Option<&'a std::path::Path>,
     pub(super) record: &'a KeyRecord,
@@ -141,10 +143,7 @@ impl ServiceOptions {
         } else if self.no_trusted_host {
             secret::warn_if_replaced(data.contract, session, context).await?;
         }
-        let stored = match store {
-            Some(store) => Some(self.location.find(store, data, previous, context).await?),
-            None => None,
-        };
+        let stored = self.location.stored_file(store, data, previous, context).await?;
         let replaces_own_grant = match same_key {
             Some(previous) if previous.transaction.is_some() && !previous.is_widened_unknowingly(data) => {
                 last_change(data.contract, &previous.secret_id, session).await? == previous.transaction
@@ -304,6 +303,9 @@ impl ChosenServices {
         let in_record = KeyRecord::update(data.key_path, |record| {
             record.set_custody(data.keys, is_wrapped);
             record.set_granted(data.contract, data.name, data.files);
+            if let Some(input) = data.input {
+                record.set_granted_input(data.contract, data.name, data.keys, input);
+            }
             if let Some(grant) = &grant {
                 record.set_services(data.contract, data.name, serde_json::json!(grant));
             }
@@ -328,6 +330,7 @@ impl ChosenServices {
         if let Some(stored) = &self.grant.stored {
             fields.insert("store".into(), stored.store.to_string().into());
             fields.insert("object".into(), stored.file.clone().into());
+            protocol::add_some(&mut fields, "jobOutputs", stored.job_outputs.as_deref());
         }
         if self.allows_trusted_host {
             fields.insert("allowsTrustedHost".into(), true.into());
@@ -340,6 +343,12 @@ impl ChosenServices {
         let mut lines = Vec::new();
         if let Some(stored) = &self.grant.stored {
             lines.push(format!("clean rooms read {} from {}", stored.file, stored.store));
+            lines.extend(stored.job_outputs.iter().map(|location| {
+                format!(
+                    "jobs can store their outputs in {location}, once you have applied the permissions that `cgs data \
+                     setup CONTRACT --job-outputs` prints"
+                )
+            }));
         }
         match self.grant.key.as_ref().map(KeyService::kek) {
             Some(kek @ Kek::Vault(_)) => lines.push(format!(

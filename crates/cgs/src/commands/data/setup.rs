@@ -37,6 +37,9 @@ pub(crate) struct SetupArgs {
     /// Omit the configuration of your profile's store
     #[arg(long)]
     no_store: bool,
+    /// Also let clean rooms write to the folder job-outputs of your store, as `cgs data grant --job-outputs` requires
+    #[arg(long, conflicts_with = "no_store")]
+    job_outputs: bool,
     /// The name under which `mc` knows your MinIO server
     #[arg(long, value_name = "ALIAS", default_value = "minio")]
     minio_alias: String,
@@ -68,6 +71,11 @@ pub(super) async fn run(args: &SetupArgs, session: &Session, context: &Context) 
         Some(ProfileStore::Remote(store)) if !args.no_store => Some(store),
         _ => None,
     };
+    if args.job_outputs && store.is_none() {
+        return Err(argument!(
+            "--job-outputs needs an S3 or Azure Blob store. Set one with `cgs data store`"
+        ));
+    }
     if kek.is_none() && store.is_none() {
         return Err(argument!(
             "there is nothing to set up. Select a key service with --vault or --key-vault, or set an S3 or Azure Blob \
@@ -99,8 +107,13 @@ pub(super) async fn run(args: &SetupArgs, session: &Session, context: &Context) 
         None => {}
     }
     match &store {
-        Some(Store::S3(bucket)) => sections.push(s3::section(bucket, &args.minio_alias, &tokens)?),
-        Some(Store::AzureBlob(container)) => azure.add_store(container),
+        Some(Store::S3(bucket)) => sections.push(s3::section(bucket, &args.minio_alias, args.job_outputs, &tokens)?),
+        Some(Store::AzureBlob(container)) => {
+            azure.add_store(container);
+            if args.job_outputs {
+                azure.add_output_folder(container)?;
+            }
+        }
         _ => {}
     }
     sections.extend(azure.finish());

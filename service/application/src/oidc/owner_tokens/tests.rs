@@ -67,6 +67,24 @@ fn received(grant: &Value) -> String {
 }
 
 #[test]
+fn access_for_outputs_needs_permission_and_releases_no_key() {
+    let mut tx = service();
+    let line = BUCKET.replace("{},", r#"{},"jobOutputs":"https://store.example/job-outputs","#);
+    store(&mut tx, "ada_open", &format!("{KEY_FILE}{VAULT}{line}"));
+    assert_eq!(
+        refused(access(&mut tx, "ada_both", "purpose=output")),
+        (403, "OutputsNotAllowed")
+    );
+    assert_eq!(last_record(&mut tx), None);
+    let response = access(&mut tx, "ada_open", "purpose=output").unwrap();
+    assert_eq!(response["grant"], line.trim_end());
+    assert_eq!(claims(&response["storeToken"])["sub"], "urn:cgs:owner:ada:c");
+    assert!(response.get("keyToken").is_none());
+    let record = last_record(&mut tx).unwrap();
+    assert_eq!([&record["kind"], &record["access"]], ["owner-token", "outputs"]);
+}
+
+#[test]
 fn the_service_sets_every_claim() {
     let mut tx = service();
     let response = access(&mut tx, "ada_both", "sub=other&aud=other&iss=other&exp=9999999999").unwrap();

@@ -197,6 +197,8 @@ pub(super) static TEXT_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .query(&["purpose", "received"])
         .errors(&[405, 409])
         .summary("Releases a data grant to a clean room, with the ID tokens for its owner's key service and storage."),
+        get("/contracts/{contractId}/inputs", secrets::list_inputs)
+            .summary("Lists the data sets that the parties have granted, with the versions that jobs can read."),
         get("/contracts/{contractId}/ownerIdentity", oidc::get_owner_identity)
             .summary("Returns the issuer and subjects that the caller's key service and storage must trust."),
     ]

@@ -10,7 +10,7 @@ use crypto::{
     age::Decryptor,
     dataset::{DataLabel, GrantedFiles},
 };
-use owner_services::{Endpoint, Store, StoredFile};
+use owner_services::{Endpoint, OUTPUT_FOLDER, Store, StoredFile};
 use workflows::owner_store::ProfileStore;
 
 use super::{
@@ -46,6 +46,13 @@ pub(super) struct LocationOptions {
     /// Name no storage in the grant, so that the clean room's host must supply the file
     #[arg(long, conflicts_with_all = ["object", "url"])]
     pub(super) no_store: bool,
+    /// Let jobs that you approve store their encrypted outputs in the folder job-outputs of your store. The contract's
+    /// parties will see the folder's address
+    #[arg(long, conflicts_with_all = ["url", "no_store", "no_job_outputs"])]
+    job_outputs: bool,
+    /// Withdraw a previous --job-outputs
+    #[arg(long)]
+    no_job_outputs: bool,
 }
 
 impl LocationOptions {
@@ -81,27 +88,61 @@ impl LocationOptions {
         }
     }
 
-    /// Returns the object in `store` that is the granted file.
-    pub(super) async fn find(
+    /// Returns what the grant says about the owner's storage, which is the result of [`Self::store`].
+    pub(super) async fn stored_file(
         &self,
-        store: Store,
+        store: Option<Store>,
         data: &GrantedData<'_>,
         previous: Option<&PreviousGrant>,
         context: &Context,
-    ) -> Result<StoredFile> {
+    ) -> Result<Option<StoredFile>> {
+        let is_writable = store.as_ref().is_some_and(Store::can_upload);
+        if self.job_outputs && !is_writable {
+            return Err(argument!(
+                "--job-outputs needs a grant that names an S3 or Azure Blob store. Set one with `cgs data store`, and \
+                 select the granted file in it with --object NAME"
+            ));
+        }
+        let Some(store) = store else { return Ok(None) };
+        let file = self.find(&store, data, previous, context).await?;
+        let was_allowed = previous.is_some_and(
+            |previous| matches!(&previous.location, Location::Stored(stored) if stored.job_outputs.is_some()),
+        );
+        let is_allowed = is_writable && (self.job_outputs || (was_allowed && !self.no_job_outputs));
+        if is_allowed && file.split('/').next() == Some(OUTPUT_FOLDER) {
+            return Err(usage!(
+                "nothing was granted, because {file} is in the folder to which clean rooms can write. Upload the file \
+                 outside {OUTPUT_FOLDER}"
+            ));
+        }
+        Ok(Some(StoredFile {
+            job_outputs: is_allowed.then(|| store.output_location()).transpose()?,
+            store,
+            file,
+        }))
+    }
+
+    /// Returns the name of the object in `store` that is the granted file.
+    async fn find(
+        &self,
+        store: &Store,
+        data: &GrantedData<'_>,
+        previous: Option<&PreviousGrant>,
+        context: &Context,
+    ) -> Result<String> {
         let names = self.candidates(data, previous)?;
         let mut mismatch = None;
         for file in names.iter().cloned() {
             let found = store.read_start(&file, START_BYTES).await?;
             // A table can be published before its first file is encrypted.
             if data.lacks_file() {
-                return Ok(StoredFile { store, file });
+                return Ok(file);
             }
             let Some((size, start)) = found else {
                 continue;
             };
             match find_mismatch(data, size, &start)? {
-                None => return Ok(StoredFile { store, file }),
+                None => return Ok(file),
                 Some(why) => mismatch = mismatch.or(Some(format!("{file} in {store} {why}"))),
             }
         }

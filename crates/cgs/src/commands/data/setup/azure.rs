@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use owner_services::{BlobStore, Endpoint, EntraApplication, ReleasableKey};
+use owner_services::{BlobStore, Endpoint, EntraApplication, OUTPUT_FOLDER, ReleasableKey};
 use protocol::owner_access::AZURE_AUDIENCE;
 use serde_json::{Value, json};
 
@@ -10,7 +10,10 @@ use super::{
     AcceptedTokens,
     script::{Section, words},
 };
-use crate::error::Result;
+use crate::error::{Result, usage};
+
+/// The resource type of blobs, which is the prefix of their actions and attributes.
+const BLOBS: &str = "Microsoft.Storage/storageAccounts/blobServices/containers/blobs";
 
 /// Collects the configuration of a key vault and a storage account, which can share an application.
 pub(super) struct AzureSetup<'a> {
@@ -89,6 +92,55 @@ impl<'a> AzureSetup<'a> {
             ("storage account", store.account()),
             &format!("/blobServices/default/containers/{}", store.container()),
         );
+    }
+
+    /// Lets the application write blobs in the folder for job outputs. This needs a custom role, because Storage Blob
+    /// Data Contributor can also delete the container, which no condition prevents.
+    pub(super) fn add_output_folder(&mut self, store: &BlobStore) -> Result {
+        let prefix = store.prefix();
+        if prefix.contains(['\'', '\\']) {
+            return Err(usage!(
+                "a role assignment cannot be limited to the prefix {prefix:?}. Set a store whose prefix has no ' or \\"
+            ));
+        }
+        let slash = if prefix.is_empty() { "" } else { "/" };
+        let condition = format!(
+            "((!(ActionMatches{{'{BLOBS}/write'}})) OR (@Resource[{BLOBS}:path] StringStartsWith \
+             '{prefix}{slash}{OUTPUT_FOLDER}/'))"
+        );
+        let account = store.account();
+        let client_id = &store.application.client_id;
+        let role = format!("cgs job output writer for {account}");
+        let scope = format!("/blobServices/default/containers/{}", store.container());
+        self.section.comment(
+            "Let the application write blobs, but only in the folder for job outputs.\n\
+             A new role can take a few minutes to appear. If the assignment fails, repeat it.",
+        );
+        self.section.command(format!(
+            "resource=$(az storage account show --name {} --query id --output tsv)",
+            words(&[account])
+        ));
+        // The shell inserts the account's resource ID between the two halves of the definition.
+        let definition_start = format!(
+            r#"{{"Name": {}, "Description": "Writes blobs", "Actions": [], "DataActions": ["{BLOBS}/write"], "#,
+            json!(role)
+        ) + r#""AssignableScopes": [""#;
+        self.section.command(format!(
+            "[ -n \"$(az role definition list --name {} --scope \"${{resource:?}}\" --query '[].id' --output tsv)\" ] \
+             ||\n    az role definition create --role-definition {}\"${{resource:?}}\"'\"]}}'",
+            words(&[&role]),
+            words(&[&definition_start])
+        ));
+        self.section.command(format!(
+            "az role assignment create {} \\\n    --scope \"${{resource:?}}\"{} \\\n    {}",
+            words(&["--assignee", client_id, "--role", &role]),
+            words(&[&scope]),
+            words(&["--condition-version", "2.0", "--condition", &condition])
+        ));
+        self.assignments.push(json!({
+            "clientId": client_id, "role": role, "resource": account, "scope": scope, "condition": condition,
+        }));
+        Ok(())
     }
 
     /// Returns `None` if the owner uses no Azure service.

@@ -1,6 +1,6 @@
 //! The configuration of an S3 store: an identity provider and a role in AWS IAM, or their equivalents in MinIO.
 
-use owner_services::S3Store;
+use owner_services::{OUTPUT_FOLDER, S3Store};
 use protocol::owner_access::AWS_AUDIENCE;
 use serde_json::{Map, Value, json};
 
@@ -11,6 +11,8 @@ use super::{
 use crate::error::{Result, usage};
 
 const POLICY_VERSION: &str = "2012-10-17";
+
+const OUTPUTS_COMMENT: &str = "The policy also allows writing, but only to the folder for job outputs.";
 
 /// MinIO names an OpenID provider's role after the base64url SHA-1 digest of its client ID, which is [`AWS_AUDIENCE`].
 const MINIO_ROLE_ID: &str = "oxnUw3DAuQF1uggjXGxI2AmW8IA";
@@ -24,7 +26,12 @@ pub(in crate::commands::data) fn minio_role(region: &str) -> String {
     format!("arn:minio:iam:{region}::role/{MINIO_ROLE_ID}")
 }
 
-pub(super) fn section(store: &S3Store, minio_alias: &str, tokens: &AcceptedTokens) -> Result<Section> {
+pub(super) fn section(
+    store: &S3Store,
+    minio_alias: &str,
+    allows_outputs: bool,
+    tokens: &AcceptedTokens,
+) -> Result<Section> {
     // Policies treat these characters as wildcards or variables.
     if store.key("").contains(['*', '?', '$']) {
         return Err(usage!(
@@ -33,23 +40,33 @@ pub(super) fn section(store: &S3Store, minio_alias: &str, tokens: &AcceptedToken
         ));
     }
     if store.role.starts_with("arn:minio:") {
-        Ok(minio(store, minio_alias, tokens))
+        Ok(minio(store, minio_alias, allows_outputs, tokens))
     } else {
-        aws(store, tokens)
+        aws(store, allows_outputs, tokens)
     }
 }
 
-/// Returns the statement that lets a session read the store's objects.
-fn read_statement(store: &S3Store, partition: &str) -> Map<String, Value> {
-    let objects = format!("arn:{partition}:s3:::{}/{}", store.bucket, store.key("*"));
-    Map::from_iter([
-        ("Effect".to_owned(), json!("Allow")),
-        ("Action".to_owned(), json!(["s3:GetObject"])),
-        ("Resource".to_owned(), json!([objects])),
-    ])
+/// Returns the statements that let a session read the store's objects, and write job outputs if that is allowed.
+fn access_statements(store: &S3Store, partition: &str, allows_outputs: bool) -> Vec<Map<String, Value>> {
+    let allow = |actions: &[&str], pattern: &str| {
+        let objects = format!("arn:{partition}:s3:::{}/{}", store.bucket, store.key(pattern));
+        Map::from_iter([
+            ("Effect".to_owned(), json!("Allow")),
+            ("Action".to_owned(), json!(actions)),
+            ("Resource".to_owned(), json!([objects])),
+        ])
+    };
+    let mut statements = vec![allow(&["s3:GetObject"], "*")];
+    if allows_outputs {
+        statements.push(allow(
+            &["s3:PutObject", "s3:AbortMultipartUpload"],
+            &format!("{OUTPUT_FOLDER}/*"),
+        ));
+    }
+    statements
 }
 
-fn minio(store: &S3Store, alias: &str, tokens: &AcceptedTokens) -> Section {
+fn minio(store: &S3Store, alias: &str, allows_outputs: bool, tokens: &AcceptedTokens) -> Section {
     let name = &tokens.name;
     let mut section = Section::new("minio");
     section.ignores_pins = Some("MinIO");
@@ -58,15 +75,20 @@ fn minio(store: &S3Store, alias: &str, tokens: &AcceptedTokens) -> Section {
          MinIO gives its role to every token from the issuer, so the policy must test the subject.\n\
          Keep both conditions, because a request header can satisfy the plain test on its own.",
     );
-    let mut statement = read_statement(store, "aws");
+    if allows_outputs {
+        section.comment(OUTPUTS_COMMENT);
+    }
     // A request header or query parameter named `Sub` overrides the condition key `jwt:sub`, but not the variable of
     // the same name. The second condition therefore ties the key to the token.
     let condition = json!({
         "StringEquals": { "jwt:sub": tokens.subjects },
         "ForAllValues:StringEquals": { "jwt:sub": ["${jwt:sub}"] },
     });
-    statement.insert("Condition".into(), condition);
-    let mut statements = vec![Value::from(statement)];
+    let mut statements = Vec::new();
+    for mut statement in access_statements(store, "aws", allows_outputs) {
+        statement.insert("Condition".into(), condition.clone());
+        statements.push(Value::from(statement));
+    }
     if tokens.allows_trusted_host {
         section.comment("Limit sessions to an hour. MinIO applies this limit to every token from the issuer.");
         statements.push(json!({
@@ -116,7 +138,7 @@ fn minio(store: &S3Store, alias: &str, tokens: &AcceptedTokens) -> Section {
     section
 }
 
-fn aws(store: &S3Store, tokens: &AcceptedTokens) -> Result<Section> {
+fn aws(store: &S3Store, allows_outputs: bool, tokens: &AcceptedTokens) -> Result<Section> {
     let invalid = || {
         usage!(
             "the store's role {:?} does not have the form arn:aws:iam::ACCOUNT:role/NAME. Correct it with `cgs data \
@@ -148,7 +170,8 @@ fn aws(store: &S3Store, tokens: &AcceptedTokens) -> Result<Section> {
         "Action": ["sts:AssumeRoleWithWebIdentity", "sts:TagSession"],
         "Condition": { "StringEquals": required },
     }]});
-    let permissions = json!({ "Version": POLICY_VERSION, "Statement": [read_statement(store, partition)] });
+    let statements = access_statements(store, partition, allows_outputs);
+    let permissions = json!({ "Version": POLICY_VERSION, "Statement": statements });
 
     let mut section = Section::new("aws");
     section.comment("AWS: trust the issuer. Publish the output of cgs oidc export at the issuer URL first.");
@@ -168,6 +191,9 @@ fn aws(store: &S3Store, tokens: &AcceptedTokens) -> Result<Section> {
         words(&[&format!("{trust:#}")])
     ));
     section.comment("Let the role read your encrypted files.");
+    if allows_outputs {
+        section.comment(OUTPUTS_COMMENT);
+    }
     section.command(format!(
         "aws iam put-role-policy {} --policy-document {}",
         words(&["--role-name", role, "--policy-name", &tokens.name]),

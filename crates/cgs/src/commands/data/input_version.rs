@@ -1,0 +1,73 @@
+//! Computes the version by which jobs identify an encrypted file.
+
+use std::{fs::File, io::Seek as _, path::Path, sync::Arc};
+
+use crypto::{
+    Zeroizing,
+    age::{Decryptor, Identity},
+    dataset::{DataLabel, DataVersion, GrantedFiles, InputVersion, format_of},
+};
+use owner_services::Grant;
+
+use super::{InterruptibleReader, IoLocation};
+use crate::{error::Result, support::new_file::InterruptibleWork};
+
+/// An encrypted file whose header has been decrypted. The file stays open, so that its label and its version belong
+/// together even if the path is replaced.
+pub(super) struct LabelledFile<'a> {
+    path: &'a Path,
+    file: File,
+    pub(super) place: IoLocation,
+    pub(super) label: Option<DataLabel>,
+}
+
+impl<'a> LabelledFile<'a> {
+    /// Opens a file, which one of `keys` must decrypt.
+    pub(super) fn open(keys: &[Identity], path: &'a Path) -> Result<Self> {
+        let place = IoLocation::from_path(path, "standard input");
+        let file = File::open(path).map_err(place.error_mapper())?;
+        let opened = Decryptor::new(keys, &file).map_err(|why| place.error_mapper()(why.into()))?;
+        let label = opened.label().and_then(DataLabel::from_bytes);
+        drop(opened);
+        Ok(Self {
+            path,
+            file,
+            place,
+            label,
+        })
+    }
+
+    /// Reads the whole file and returns its version.
+    pub(super) fn version(&self, work: &InterruptibleWork) -> Result<InputVersion> {
+        let mut file = self.file.try_clone().map_err(self.place.error_mapper())?;
+        file.rewind().map_err(self.place.error_mapper())?;
+        let length = file.metadata().map_err(self.place.error_mapper())?.len();
+        let version = DataVersion::of(InterruptibleReader::new(file, work), length);
+        work.check()?;
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        let format = match &self.label {
+            Some(label) => label.format(),
+            None => format_of(name.strip_suffix(".age").unwrap_or(&name)),
+        };
+        Ok(InputVersion {
+            version: Arc::new(version.map_err(self.place.error_mapper())?),
+            format,
+        })
+    }
+
+    /// Returns the file's version, or `None` if the file is a pipe or is too large to have one.
+    pub(super) fn version_if_possible(&self, work: &InterruptibleWork) -> Result<Option<InputVersion>> {
+        let metadata = self.file.metadata().map_err(self.place.error_mapper())?;
+        let is_possible = metadata.is_file() && DataVersion::supports(metadata.len());
+        is_possible.then(|| self.version(work)).transpose()
+    }
+}
+
+/// Returns a grant of `key` that covers any file, and offers the file at `path` to jobs.
+pub(crate) fn grant_of_file(key: &Identity, path: &Path) -> Result<Zeroizing<String>> {
+    let file = LabelledFile::open(std::slice::from_ref(key), path)?;
+    let input = file.version_if_possible(&InterruptibleWork::default())?;
+    let text = key.to_key_file()?;
+    let with_input = input.and_then(|input| Grant::with_input(&text, &GrantedFiles::Any, &input));
+    Ok(with_input.unwrap_or(text))
+}

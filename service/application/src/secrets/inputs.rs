@@ -1,0 +1,152 @@
+//! Describes data grants to a contract's parties, who need each grant's version to propose and approve jobs.
+
+use std::collections::BTreeSet;
+
+use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Result};
+use kv::Tx;
+use protocol::{
+    jobs::GrantedInput,
+    owner_access::{INPUT_LINE, grant_line},
+};
+use serde::Deserialize;
+
+use super::{
+    CLEAN_ROOM,
+    grants::{is_data_grant, output_location, owner_of},
+    ids, is_withheld, locate,
+};
+use crate::{
+    authorisation::authorise,
+    records::{ACCEPTED_CONTRACTS, JsonFields},
+    terms,
+};
+
+/// Maximum length of a file extension, in bytes.
+const MAX_FORMAT_BYTES: usize = 32;
+
+/// The public fields of a grant's [`INPUT_LINE`]. The sidecar checks that the root belongs to the chunk digests.
+#[derive(Deserialize)]
+struct StatedVersion {
+    root: String,
+    length: u64,
+    format: String,
+}
+
+impl StatedVersion {
+    fn read(grant: &str) -> Option<Self> {
+        let stated: Self = serde_json::from_str(grant_line(grant, INPUT_LINE)?).ok()?;
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'.';
+        let is_format = stated.format.len() <= MAX_FORMAT_BYTES && stated.format.bytes().all(is_allowed);
+        (is_format && crypto::is_sha256(&stated.root)).then_some(stated)
+    }
+}
+
+/// `GET /app/contracts/{contractId}/inputs`: lists the data sets that the parties have granted to a contract, including
+/// the grants that it inherits.
+///
+/// # Errors
+/// Any error from [`authorise`]; 404 `ContractNotFound`; 403 `NotParty`.
+pub fn list_inputs(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<GrantedInput>>> {
+    authorise(tx, caller)?;
+    let contract = input.param("contractId");
+    // Only the vote settles who the parties are.
+    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+        let message = format!("Contract '{contract}' does not exist or has not been accepted yet.");
+        return Err(ApiError::not_found("ContractNotFound", message));
+    }
+    let in_force = terms::read_terms(tx, contract)?;
+    let parties = terms::effective_parties(tx, &in_force)?;
+    if caller.policy != CallerPolicy::MemberCert || !parties.contains(&caller.id) {
+        return Err(terms::not_party(&caller.id, contract, "list the granted data"));
+    }
+    let mut secrets = BTreeSet::new();
+    for holder in terms::lineage(tx, contract)? {
+        secrets.extend(ids(tx, &holder));
+    }
+    secrets.retain(|id| parties.iter().any(|party| party == owner_of(id)));
+    let mut value = Vec::new();
+    for id in secrets {
+        value.extend(granted_input(tx, contract, &id)?);
+    }
+    Output::from_body(&List { value })
+}
+
+/// Describes the grant `secret_id` without any key or credential. Returns `None` if the secret does not exist, is not a
+/// data grant, or is withheld from the contract's clean rooms.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub fn granted_input(tx: &mut Tx, contract: &str, secret_id: &str) -> Result<Option<GrantedInput>> {
+    let Some((owner, data)) = secret_id.split_once('_').filter(|(owner, _)| *owner != CLEAN_ROOM) else {
+        return Ok(None);
+    };
+    let Some((_, record)) = locate(tx, contract, secret_id)? else {
+        return Ok(None);
+    };
+    let grant = record.text("value").unwrap_or_default();
+    if !is_data_grant(secret_id, grant) || is_withheld(tx, contract, secret_id) {
+        return Ok(None);
+    }
+    let stated = StatedVersion::read(grant);
+    Ok(Some(GrantedInput {
+        owner: owner.to_owned(),
+        data: data.to_owned(),
+        format: stated.as_ref().map(|stated| stated.format.clone()).unwrap_or_default(),
+        size: stated.as_ref().map(|stated| stated.length),
+        version: stated.map(|stated| stated.root),
+        store: output_location(grant),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{body, input, member, refused, user, with_contract};
+
+    const KEY: &str = "AGE-SECRET-KEY-1HUNTER2\n";
+
+    fn store(tx: &mut Tx, contract: &str, id: &str, value: &str) {
+        let table = crate::secrets::table(contract);
+        tx.put(&table, id.to_owned(), json!({ "value": value }).to_string());
+    }
+
+    #[test]
+    fn parties_see_versions_of_data_grants_and_nothing_else() {
+        let mut tx = with_contract();
+        let in_force = json!({ "terms": { "parties": ["active"], "replaces": "old" } });
+        tx.put(terms::CONTRACT_TERMS, "c", in_force.to_string());
+        let root = "a".repeat(64);
+        let line = |root: &str| format!(r#"{INPUT_LINE}{{"root":"{root}","length":7,"format":"csv","digests":"AA"}}"#);
+        let outputs = |url: &str| format!("# cgs-store: {}\n", json!({ "jobOutputs": url, "file": "a.age" }));
+        let wrapped = "cgs-key: {\"audience\":\"vault\"}\n";
+        let folder = "https://store.example/job-outputs";
+        store(
+            &mut tx,
+            "old",
+            "active_a_b",
+            &format!("{wrapped}{}{}", outputs(folder), line(&root)),
+        );
+        store(&mut tx, "old", "active_b", &format!("{KEY}{}", line(&root)));
+        let signed = outputs("https://store.example/?sig=hunter2");
+        store(&mut tx, "c", "active_b", &format!("{KEY}{signed}{}", line("hunter2")));
+        store(&mut tx, "c", "active_password", &format!("hunter2\n{}", line(&root)));
+        store(&mut tx, "c", "accepted_visits", KEY);
+        store(&mut tx, "c", "cleanroom_state", KEY);
+
+        let request = input("contractId", "c", "", b"");
+        let listed = body(&list_inputs(&mut tx, &member("active"), &request).unwrap());
+        let expected = json!([
+            { "owner": "active", "data": "a_b", "format": "csv", "version": root, "size": 7, "store": folder },
+            { "owner": "active", "data": "b", "format": "" },
+        ]);
+        assert_eq!(listed["value"], expected);
+        assert_eq!(granted_input(&mut tx, "c", "cleanroom_state").unwrap(), None);
+        for outsider in [member("accepted"), user("u1")] {
+            assert_eq!(refused(list_inputs(&mut tx, &outsider, &request)), (403, "NotParty"));
+        }
+        let draft = input("contractId", "draft", "", b"");
+        assert_eq!(refused(list_inputs(&mut tx, &member("active"), &draft)).0, 404);
+    }
+}
