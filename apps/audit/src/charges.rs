@@ -8,6 +8,7 @@ use crate::{
     attested_records::{check_digest, date_of_evidence},
     decision::ReplayBase,
     formatting::{quoted, readable},
+    jobs,
     records::{json, text},
     report::{Detail, Kind},
     timeline::Description,
@@ -27,10 +28,12 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, 
     } else {
         format!(" for the approved analysis {}", quoted(analysis))
     };
-    let title = format!(
-        "A clean room under contract {} charged {amounts}{by}.",
-        quoted(contract)
-    );
+    let did = if jobs::is_job(base.state, analysis) {
+        format!("used one approved run of job {}", quoted(analysis))
+    } else {
+        format!("charged {amounts}{by}")
+    };
+    let title = format!("A clean room under contract {} {did}.", quoted(contract));
     let mut description = Description::new(Kind::Charge, title);
     let fields = [
         ("Purpose", "purpose"),

@@ -10,6 +10,7 @@ use serde_json::Value;
 use crate::{
     decision::ReplayBase,
     formatting::quoted,
+    jobs,
     narrative::Members,
     records::{ANALYSES, AuditScope, json, proposed_contract, table_writes, text, utf8},
     report::Kind,
@@ -42,7 +43,8 @@ pub(crate) fn describe(
     for (id, record) in table_writes(entry, ANALYSES) {
         let record = record.as_ref().map(|record| json(record)).unwrap_or_default();
         if scope.has(text(&record, "contractId")) {
-            descriptions.extend(check_acceptance(base, entry, id, &record));
+            let failure = check_acceptance(base, entry, id, &record);
+            descriptions.extend(failure.or_else(|| jobs::describe_acceptance(&utf8(id), &record, members)));
         }
     }
     descriptions

@@ -25,6 +25,7 @@ use crate::{
         pluralise,
     },
     formatting::{display_time, quoted, utc},
+    jobs,
     narrative::{ActionSummary, Members, proposal_text},
     people::SignerAttribution,
     protection::AttestationFindings,
@@ -69,6 +70,8 @@ pub(crate) struct FactCollector<'a> {
     answered: TransactionTally,
     /// Questions that a clean room started without charging any budget.
     uncharged: TransactionTally,
+    /// Runs of jobs that a clean room started.
+    runs: TransactionTally,
     /// Timestamps of the first and last valid signatures.
     kept: Option<[String; 2]>,
 }
@@ -116,7 +119,7 @@ impl<'a> FactCollector<'a> {
         }
         for (contract, record) in table_writes(entry, CHARGES) {
             if let Some(record) = record.as_ref().filter(|_| scope.has(&utf8(contract))) {
-                self.record_charge(at, &json(record));
+                self.record_charge(base.state, at, &json(record));
             }
         }
         for (contract, record) in table_writes(entry, EXECUTION_CONSENT) {
@@ -216,9 +219,11 @@ impl<'a> FactCollector<'a> {
             .add(TableFinding::new(answer, text, USER_DOCUMENTS_TABLE_ARG, at));
     }
 
-    fn record_charge(&mut self, at: TxId, record: &Value) {
+    fn record_charge(&mut self, state: &State, at: TxId, record: &Value) {
         let amounts = record.get("amounts").and_then(Value::as_object);
-        if !text(record, "question").is_empty() && amounts.is_none_or(serde_json::Map::is_empty) {
+        if jobs::is_job(state, text(record, "analysis")) {
+            self.runs.note(at);
+        } else if !text(record, "question").is_empty() && amounts.is_none_or(serde_json::Map::is_empty) {
             self.uncharged.note(at);
         }
     }
@@ -271,7 +276,7 @@ impl<'a> FactCollector<'a> {
     ) -> ChecklistEvidence {
         let released = release_findings(&self.released, members);
         let reported = event_findings(&self.admitted, &self.reported);
-        let questions = question_findings(self.answered, self.uncharged);
+        let questions = question_findings(self.answered, self.uncharged, self.runs);
         let mut found = BTreeMap::new();
         let protection = self.protection;
         for (fact, findings) in [
@@ -377,8 +382,21 @@ fn share_holders(state: &State, members: &Members) -> Vec<ShareHolder> {
 
 /// Summarises the answered questions. The ledger orders a charge and an answer, but a workload that already holds the
 /// data key can read the data at any time.
-fn question_findings(answered: TransactionTally, uncharged: TransactionTally) -> FindingList {
+fn question_findings(answered: TransactionTally, uncharged: TransactionTally, runs: TransactionTally) -> FindingList {
     let mut findings = FindingList::default();
+    if runs.count > 0 {
+        let text = format!(
+            "{} started. Jobs read raw rows and charge no privacy budget, so only the owners' approval of the script \
+             and their review of the output protect the data",
+            pluralise(runs.count, "run of a job was", "runs of jobs were")
+        );
+        findings.add(TableFinding::for_tally(
+            ChecklistAnswer::NotShown,
+            text,
+            CHARGES_TABLE_ARG,
+            runs,
+        ));
+    }
     if uncharged.count > 0 {
         let text = format!(
             "{} started at no cost to any budget, because the analysis specifies no amounts",
@@ -392,7 +410,7 @@ fn question_findings(answered: TransactionTally, uncharged: TransactionTally) ->
         ));
     }
     if answered.count > 0 {
-        let budgets = match uncharged.count {
+        let budgets = match uncharged.count + runs.count {
             0 => " Each answer was recorded after a charge to a budget.",
             _ => "",
         };

@@ -37,6 +37,7 @@ mod findings;
 mod first_page;
 mod formatting;
 mod genesis;
+mod jobs;
 mod narrative;
 mod node_protection;
 mod page;
@@ -85,9 +86,9 @@ pub use findings::{ChecklistAnswer, ChecklistFinding, CommandPaths};
 pub use page::{TimeZone, UnknownTimeZone, page};
 pub use people::{PortalAuditLog, PortalSigner};
 pub use report::{
-    Budget, ContractSummary, ContractVote, Contradiction, Detail, EvidenceCounts, Fact, Kind, LedgerCoverage, Member,
-    Remark, ReplayCounts, Report, Service, Signature, Signatures, Spender, TimelineEntry, TrustedHost, Verdict,
-    VoteChoice, Witness,
+    Budget, ContractSummary, ContractVote, Contradiction, Detail, EvidenceCounts, Fact, JobSummary, Kind,
+    LedgerCoverage, Member, Remark, ReplayCounts, Report, Service, Signature, Signatures, Spender, TimelineEntry,
+    TrustedHost, Verdict, VoteChoice, Witness,
 };
 pub use vouched::AcknowledgedHistory;
 

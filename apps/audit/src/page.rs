@@ -318,6 +318,7 @@ mod tests {
             contradictions: Vec::new(),
             more_contradictions: 0,
             contract: Some(contract),
+            jobs: Vec::new(),
             trusted_hosts: Vec::new(),
             evidence: Some(EvidenceCounts {
                 verified: 1,

@@ -31,14 +31,22 @@ pub(crate) fn describe(
     let id = key_text(key);
     let record = written.map(|written| json(written)).unwrap_or_default();
     let name = format!("{} under contract {}", quoted(&id), quoted(contract));
-    let title = match text(&record, "state") {
-        "Asked" => {
+    let job = record.get("job").map(|_| quoted(text(&record, "analysis")));
+    let title = match (text(&record, "state"), &job) {
+        ("Asked", Some(job)) => {
+            let who = members.display_name(text(&record, "by"));
+            format!("{who} requested run {name}: job {job}.")
+        }
+        ("Begun", Some(job)) => format!("A clean room started run {name}: job {job}."),
+        ("Answered", Some(job)) => format!("A clean room submitted the output of run {name}: job {job}."),
+        ("Failed", Some(job)) => format!("A clean room could not start run {name}: job {job}."),
+        ("Asked", None) => {
             let who = members.display_name(text(&record, "by"));
             format!("{who} asked question {name}: {}.", quoted(text(&record, "analysis")))
         }
-        "Begun" => format!("A clean room started processing question {name}."),
-        "Answered" => format!("A clean room answered question {name}."),
-        "Failed" => format!("A clean room could not start processing question {name}."),
+        ("Begun", None) => format!("A clean room started processing question {name}."),
+        ("Answered", None) => format!("A clean room answered question {name}."),
+        ("Failed", None) => format!("A clean room could not start processing question {name}."),
         _ => format!("Question {name} was changed."),
     };
     let mut description = Description::new(Kind::Question, title);
@@ -71,6 +79,9 @@ pub(crate) fn describe(
         description.confirm(
             "The requester signed the question, and the analysis, charge and state at that time allowed this step.",
         );
+        if job.is_some() && text(&record, "state") == "Begun" {
+            description.confirm("Every input's owner had signed the job, and its approved runs were not used up.");
+        }
     }
     description
 }

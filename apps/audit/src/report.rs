@@ -20,6 +20,9 @@ pub struct Report {
     /// The budgets of the audited contract, or of all contracts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub budgets: Vec<Budget>,
+    /// The approved jobs of the audited contract, or of all contracts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub jobs: Vec<JobSummary>,
     /// Statistics on the clean room attestation evidence, if any was supplied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evidence: Option<EvidenceCounts>,
@@ -201,6 +204,36 @@ pub struct Spender {
     pub program: String,
     pub spent: String,
     pub charges: u64,
+}
+
+/// An approved job, and how many of its runs have been used.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct JobSummary {
+    pub contract: String,
+    /// ID of the job's document.
+    pub id: String,
+    /// The transaction that accepted the job.
+    pub transaction: String,
+    /// Display names of the members whose signed approvals the ledger records.
+    pub signed_by: Vec<String>,
+    /// A description of each input, with its owner and version.
+    pub inputs: Vec<String>,
+    pub approved_runs: u64,
+    pub started_runs: u64,
+    /// Number of runs whose output was submitted for review.
+    pub answered_runs: u64,
+}
+
+impl JobSummary {
+    /// Describes the job and its runs in one line.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        format!(
+            "{:?} (runs approved: {}, started: {}, answered: {})",
+            self.id, self.approved_runs, self.started_runs, self.answered_runs
+        )
+    }
 }
 
 /// The identity of the audited service.

@@ -212,6 +212,7 @@ impl ReportBuilder {
             contract,
             budgets: Vec::new(),
             evidence: None,
+            jobs: Vec::new(),
             trusted_hosts: Vec::new(),
             checklists: Vec::new(),
             service,

@@ -29,7 +29,7 @@ use crate::{
     evidence::EvidenceChecker,
     facts::FactCollector,
     formatting::utc,
-    genesis,
+    genesis, jobs,
     narrative::{self, ActionSummary, Members},
     node_protection::{self, NodeHistory},
     records::{AuditScope, utf8},
@@ -411,6 +411,7 @@ impl<'a> AuditState<'a> {
         let shown = self.facts.into_evidence(state, protected, &members, input.names);
         let application = self.application;
         let budgets = self.spending.into_budgets(state, self.scope);
+        let jobs = jobs::summarise(state, self.scope, &members);
         let trusted_hosts = self.trusted_hosts.into_report(state, self.scope);
         let evidence = self.evidence.map(EvidenceChecker::into_checked);
         let mut report =
@@ -428,6 +429,7 @@ impl<'a> AuditState<'a> {
         let report = Report {
             protection,
             budgets,
+            jobs,
             evidence,
             trusted_hosts,
             ..report

@@ -33,6 +33,7 @@ fn verbatim(text: &str) -> Cow<'_, str> {
 fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
     let text = entry.text.as_deref().unwrap_or_default();
     let subject = entry.subject.as_deref().unwrap_or_default();
+    let is_run = entry.job.is_some();
     match (entry.kind.as_str(), text, subject) {
         ("proposal", ..) => ("proposed {actions}", "made a proposal"),
         ("ballot", "accept", _) => ("voted yes on {actions}", "voted yes on a proposal"),
@@ -71,6 +72,17 @@ fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
         ("consent", _, "") => ("gave consent to run {contract}", "restored consent"),
         ("consent", ..) => ("gave consent to use {draft}", "restored consent to use {subject}"),
         ("release", ..) => ("received {text}{ subject}{ of}", ""),
+        ("charge", ..) if is_run => (
+            "used one approved run of job {job}",
+            "used one approved run of the job {job}",
+        ),
+        ("question", "asked", _) if is_run => (
+            "requested run {subject} of job {job}",
+            "requested a run of the job {job}",
+        ),
+        ("question", "begun", _) if is_run => ("started run {subject} of job {job}", ""),
+        ("question", "failed", _) if is_run => ("could not start run {subject} of job {job}", ""),
+        ("question", "answered", _) if is_run => ("submitted the output of run {subject} of job {job}", ""),
         ("charge", _, "") => ("charged {text}{ of}", "charged {text}"),
         ("charge", ..) => ("charged {text}{ of}, for {subject}", "charged {text}, for {subject}"),
         ("question", "asked", _) => ("asked question {subject}{ of}", "asked the question {subject}"),
@@ -123,6 +135,7 @@ fn field(name: &str, entry: &LogEntry) -> String {
     match name {
         "kind" => entry.kind.clone(),
         "text" => text(&entry.text),
+        "job" => text(&entry.job),
         "contract" => contract,
         "of" if contract.is_empty() => contract,
         "of" => format!("of {contract}"),
@@ -159,6 +172,7 @@ mod tests {
         let contract = json!({"contract": "trial"});
         let release = json!({"contract": "trial", "text": "secret", "subject": "key"});
         let question = json!({"contract": "trial", "subject": "age", "text": "failed", "reason": "DataMissing"});
+        let run = json!({"contract": "trial", "subject": "r1", "text": "begun", "job": "trial.train.job-1"});
         let renewed = json!({"subject": "certificate", "text": "spare"});
         let document = json!({"contract": "trial", "subject": "annex", "text": "withdrawn"});
         for (kind, members, expected) in [
@@ -186,6 +200,7 @@ mod tests {
                 question,
                 "could not start on question age of trial: \"DataMissing\"",
             ),
+            ("question", run, "started run r1 of job trial.train.job-1"),
             ("keys", renewed, "renewed its certificate, signed with its spare key"),
             (
                 "of tomorrow",

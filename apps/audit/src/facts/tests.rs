@@ -126,8 +126,12 @@ fn questions_fact_requires_a_charge_to_a_budget() {
         (json!({"privacy": 500}), ChecklistAnswer::Shown),
         (json!({}), ChecklistAnswer::NotShown),
     ] {
-        let found = answers(&json!({}), |facts, _| {
-            facts.record_charge(TxId::new(2, 3), &json!({"question": "q", "amounts": amounts}));
+        let found = answers(&json!({}), |facts, base| {
+            facts.record_charge(
+                base.state,
+                TxId::new(2, 3),
+                &json!({"question": "q", "amounts": amounts}),
+            );
             facts.answered.note(TxId::new(2, 4));
         });
         assert_eq!(found["questions"], expected);

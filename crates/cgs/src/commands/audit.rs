@@ -294,7 +294,7 @@ fn summary(report: &Report, args: &ReportArgs) -> serde_json::Value {
         "recomputed": report.recomputed, "ledger": report.ledger, "budgets": report.budgets,
         "vouched": report.vouched(), "file": args.files.first(), "files": args.files,
         "checklists": report.checklists, "protection": report.protection.level, "nodes": report.protection.nodes,
-        "protectionLimits": report.protection.limits, "trustedHosts": report.trusted_hosts,
+        "protectionLimits": report.protection.limits, "trustedHosts": report.trusted_hosts, "jobs": report.jobs,
     })
 }
 
@@ -324,6 +324,9 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
     }
     for budget in &report.budgets {
         table.pair("budget", describe_budget(budget, report.contract.is_none()));
+    }
+    for job in &report.jobs {
+        table.pair("job", job.describe());
     }
     if let Some(evidence) = &report.evidence {
         let text = format!(
