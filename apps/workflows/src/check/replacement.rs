@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 
 use client::{Action, CleanRoomResult, Question, QuestionState, ResultState, Service};
+use protocol::jobs::parse_document_id;
 use serde_json::Value;
 
 use super::{ProposalFinding, arguments_of, unless_refused};
+use crate::jobs::is_run;
 
 /// Maximum number of answers that get a warning of their own.
 const MAX_LISTED: usize = 20;
@@ -53,12 +55,18 @@ fn warnings(contract: &str, questions: &[Question], results: &[CleanRoomResult])
             (QuestionState::Answered, _) => (2, "It is approved. Save it"),
             _ => continue,
         };
-        let text = format!(
-            "the paid answer to question {} (analysis {}) will be lost when {contract} is replaced, and its budget \
-             charge is not refunded. {advice} before the parties sign",
-            question.id, question.analysis
-        );
-        lost.push((urgency, text));
+        let loss = match parse_document_id(contract, &question.analysis) {
+            Some((job, _)) => format!(
+                "the output of run {} (job {job}) will be lost when {contract} is replaced",
+                question.id
+            ),
+            None => format!(
+                "the paid answer to question {} (analysis {}) will be lost when {contract} is replaced, and its budget \
+                 charge is not refunded",
+                question.id, question.analysis
+            ),
+        };
+        lost.push((urgency, format!("{loss}. {advice} before the parties sign")));
     }
     lost.sort_by_key(|(urgency, _)| *urgency);
     let mut findings: Vec<ProposalFinding> = lost
@@ -67,8 +75,11 @@ fn warnings(contract: &str, questions: &[Question], results: &[CleanRoomResult])
         .map(|(_, text)| ProposalFinding::warning(text))
         .collect();
     if lost.len() > MAX_LISTED {
+        let has_runs = questions.iter().any(|question| is_run(contract, question));
+        let outputs = if has_runs { " and job outputs" } else { "" };
         findings.push(ProposalFinding::warning(format!(
-            "{} paid answers of {contract} will be lost in total. To list them all, run `cgs result list {contract}`",
+            "{} paid answers{outputs} of {contract} will be lost in total. To list them all, run `cgs result list \
+             {contract}`",
             lost.len()
         )));
     }
@@ -102,6 +113,11 @@ mod tests {
         for (finding, id) in found.iter().zip(["Begun", "Pending", "Approved"]) {
             assert!(finding.text.contains(&format!("question {id} ")), "{finding}");
         }
+
+        let mut run = question("r", "Begun");
+        run.analysis = "study.train.job-1".into();
+        let [warning] = warnings("study", &[run], &[]).try_into().unwrap();
+        assert!(warning.text.contains("run r (job train)") && !warning.text.contains("budget"));
 
         let many = warnings("study", &vec![question("q", "Begun"); 25], &[]);
         assert_eq!(many.len(), MAX_LISTED + 1);

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{facts::list_members, refusal::refusal, version::JobVersion};
+use crate::tables::read_terms;
 
 /// How far a run has progressed. Only reviewers can tell whether the script succeeded, so no stage says so.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -91,12 +92,11 @@ pub fn explain_start_failure(code: &str) -> String {
              grant access to the file that is there."
         }
         "ConsentMissing" => {
-            "A party has withdrawn its consent to the contract, the job or an input. If the runner is on a trusted \
-             host, an input's owner may instead not have allowed trusted hosts."
+            "The owners' approval does not currently cover the run. A party has withdrawn its consent to the contract, \
+             the job or an input, the contract's reviewers have changed, no runs are left, or the runner is on a \
+             trusted host that an input's owner has not allowed."
         }
-        "AnalysisNotUnderstood" => {
-            "The runner could not verify the job or its owners' signed approvals. Propose and approve the job again."
-        }
+        "AnalysisNotUnderstood" => "The runner could not verify the job's document. Propose and approve the job again.",
         _ => return format!("The runner could not start the run: {code}."),
     };
     why.to_owned()
@@ -155,6 +155,7 @@ impl Run {
         let answered = questions.iter().filter(|question| has_result(question));
         let ids: Vec<&str> = answered.map(|question| question.id.as_str()).collect();
         let results = service.results_with_ids(contract, &ids).await?;
+        let reviewers = current_reviewers(service, contract, &results).await?;
         let mut results: BTreeMap<_, _> = results.into_iter().map(|result| (result.id.clone(), result)).collect();
         let mut versions = BTreeMap::new();
         let mut runs = Vec::new();
@@ -165,7 +166,7 @@ impl Run {
             }
             if let Some(Some(version)) = versions.get(&question.analysis) {
                 let result = results.remove(&question.id);
-                runs.push(Self::new(version, question, result));
+                runs.push(Self::new(version, question, result, &reviewers));
             }
         }
         Ok(runs)
@@ -178,10 +179,16 @@ impl Run {
         } else {
             None
         };
-        Ok(Self::new(version, question, result))
+        let reviewers = current_reviewers(service, &version.contract, result.as_slice()).await?;
+        Ok(Self::new(version, question, result, &reviewers))
     }
 
-    pub(super) fn new(version: &JobVersion, question: Question, result: Option<CleanRoomResult>) -> Self {
+    pub(super) fn new(
+        version: &JobVersion,
+        question: Question,
+        result: Option<CleanRoomResult>,
+        reviewers: &[String],
+    ) -> Self {
         let stage = match (question.state, result.as_ref().map(|result| result.state)) {
             (_, Some(ResultState::Approved)) => RunStage::Released,
             (_, Some(ResultState::Rejected)) => RunStage::Rejected,
@@ -193,7 +200,7 @@ impl Run {
             (_, None) => RunStage::Waiting,
         };
         let pending = result.as_ref().filter(|_| stage == RunStage::InReview);
-        let mut awaited = version.definition.job.results.reviewers.clone();
+        let mut awaited = reviewers.to_vec();
         awaited.retain(|reviewer| pending.is_some_and(|result| !result.approvals.contains(reviewer)));
         Self {
             contract: version.contract.clone(),
@@ -249,6 +256,20 @@ impl Run {
             "rejectedBy": result.and_then(|result| result.rejected_by.as_deref()),
         })
     }
+}
+
+/// Returns the contract's reviewers if any of `results` awaits them. The job's own list would be out of date after a
+/// reviewer's member ID has changed.
+async fn current_reviewers(
+    service: &Service,
+    contract: &str,
+    results: &[CleanRoomResult],
+) -> client::Result<Vec<String>> {
+    if results.iter().all(|result| result.state != ResultState::Pending) {
+        return Ok(Vec::new());
+    }
+    let terms = read_terms(service, contract).await?.results;
+    Ok(terms.map(|terms| terms.reviewers).unwrap_or_default())
 }
 
 fn has_result(question: &Question) -> bool {

@@ -274,6 +274,7 @@ fn approval_says_who_reads_first_and_what_changed() {
 #[test]
 fn run_stage_follows_the_question_and_then_the_review() {
     let version = JobVersion::parse(document("study.train.job-1", "a1", &definition().to_document())).unwrap();
+    let reviewers = ["a1", "b2"].map(str::to_owned);
     for (asked, reviewed, stage, awaited) in [
         ("Asked", None, RunStage::Waiting, ""),
         ("Begun", None, RunStage::Running, ""),
@@ -290,7 +291,7 @@ fn run_stage_follows_the_question_and_then_the_review() {
         let result =
             reviewed.map(|state| json!({"id": "r", "state": state, "commitment": "", "needs": 2, "approvals": ["a1"]}));
         let result = result.map(|result| serde_json::from_value(result).unwrap());
-        let run = Run::new(&version, serde_json::from_value(question).unwrap(), result);
+        let run = Run::new(&version, serde_json::from_value(question).unwrap(), result, &reviewers);
         assert_eq!((run.stage, run.awaited.concat().as_str()), (stage, awaited));
     }
 }

@@ -157,8 +157,8 @@ impl ApprovalFacts {
             approval.warn_about_input(identifier, input, surroundings, names);
         }
         if !surroundings.has_same_result_terms {
-            let text = "The contract's reviewers or recipients differ from those in this job, so the job cannot run. \
-                        Propose it again.";
+            let text = "The contract's reviewers or recipients differ from those in this job. Unless only a party's \
+                        member ID has changed, the job cannot run and must be proposed again.";
             approval.warn(WarningKind::TermsChanged, text.to_owned());
         }
         for (kind, text) in GENERAL_WARNINGS {

@@ -154,6 +154,11 @@ async fn withdrawn_documents(contract: &str, session: &Session) -> Result<Vec<St
         let kind = kinds
             .find(|kind| document.data.get(kind).is_some())
             .unwrap_or("document");
+        let kind = if workflows::jobs::is_job(&document.data) {
+            "job"
+        } else {
+            kind
+        };
         let names: Vec<&str> = consent.disabled_by.iter().map(|id| people.name(id)).collect();
         let line = format!(
             "clean rooms are not allowed to use the {kind} {}: consent was withdrawn by {}",
