@@ -22,7 +22,9 @@ mod announcement;
 pub mod audit;
 mod content;
 mod list;
+mod proof;
 mod review;
+mod runner;
 
 use std::collections::BTreeMap;
 
@@ -50,7 +52,9 @@ pub use content::{ResultContent, delete_lost_answers, get_content, has_lost_answ
 pub(crate) use content::{announce_answer, check_answerable, is_announced, is_answer};
 pub(crate) use list::awaiting;
 pub use list::{Results, list_results};
+pub use proof::{RunRecords, get_proof};
 pub use review::{ResultApproval, ResultKeyRequest, ResultRejection, SealedShare, approve, open, reject, review};
+pub(crate) use runner::RunDigests;
 
 impl ResultRecord {
     /// Adds a reviewer's decision and updates the result's state. A single rejection is final.

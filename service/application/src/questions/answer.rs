@@ -58,12 +58,17 @@ pub fn answer(
         over => return Err(question_closed_error(id, over).into()),
     }
     let manifest = question.is_job.then(|| manifest_digest(&content)).transpose()?;
-    results::announce_answer(tx, context, (&request, id), &content, manifest)?;
     let answered = QuestionRecord {
         state: QuestionState::Answered,
         ..question
     };
-    settle(tx, context, &request, id, answered, &now)
+    let settled = settle(tx, context, &request, id, answered, &now)?;
+    let run = manifest.map(|manifest| results::RunDigests {
+        manifest,
+        question: settled.output().claims_digest,
+    });
+    results::announce_answer(tx, context, (&request, id), &content, run)?;
+    Ok(settled)
 }
 
 /// Returns the SHA-256 of the manifest in a job's answer.

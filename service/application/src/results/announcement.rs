@@ -12,7 +12,10 @@ use protocol::ResultTerms;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::access::{require_result_terms, reviewer_missing};
+use super::{
+    access::{require_result_terms, reviewer_missing},
+    runner::RunDigests,
+};
 use crate::{
     attested::{
         AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithSignedData,
@@ -341,11 +344,11 @@ pub(super) struct Description(pub(super) String);
 impl Description {
     /// Parses `{name, digest, size, summary, location?}` and adds the contract and result IDs. For a trusted host, it
     /// also adds the operator's name, so that reviewers and recipients know that no attested software made the result.
-    /// `manifest` is not part of `data`, so that no other result can pass for the output of a job.
+    /// `run` is not part of `data`, so that no other result can pass for the output of a job.
     ///
     /// # Errors
     /// 400 `InvalidInput`, identifying the field.
-    pub(super) fn read(data: &Value, request: &AdmittedRequest, id: &str, manifest: Option<Digest>) -> Result<Self> {
+    pub(super) fn read(data: &Value, request: &AdmittedRequest, id: &str, run: Option<RunDigests>) -> Result<Self> {
         let data = data.as_object().ok_or_else(|| invalid("data must be a JSON object."))?;
         let known = ["name", "digest", "size", "summary", "location"];
         if let Some(unknown) = data.keys().find(|name| !known.contains(&name.as_str())) {
@@ -383,7 +386,9 @@ impl Description {
         let size = data.number("size").filter(|size| *size <= MAX_SIZE);
         let size = size.ok_or_else(|| invalid("size must be an integer that gives the file size in bytes."))?;
         all.insert("size".into(), size.into());
-        records::add_some(&mut all, "manifest", manifest.map(hex::encode));
+        if let Some(run) = run {
+            run.add_to_description(&mut all, request);
+        }
         records::add_some(&mut all, "trustedHost", request.trusted_host_operator());
         Ok(Self(to_js_text(&all.into())))
     }

@@ -4,7 +4,7 @@
 use std::io;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{Digest, sha256, streaming_aead};
+use crypto::{sha256, streaming_aead};
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::{State, Tx};
 use schemars::JsonSchema;
@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::{
     access::{check_reader, not_approved, require_result_terms, reviewer_missing},
     announcement::{Description, NewResult, PrivateRecord},
+    runner::RunDigests,
 };
 use crate::{
     attested::{AdmittedRequest, AttestedContext},
@@ -62,8 +63,8 @@ pub(crate) fn is_announced(tx: &mut Tx, contract: &str, id: &str) -> bool {
     tx.has(&super::table(contract), id.as_bytes())
 }
 
-/// Announces a question's answer as a result with the question's ID, and stores the encrypted content. `manifest` is
-/// the digest of the manifest in a job's answer.
+/// Announces a question's answer as a result with the question's ID, and stores the encrypted content. `run` is set for
+/// the answer to a job.
 ///
 /// # Errors
 /// The same as [`check_answerable`].
@@ -72,7 +73,7 @@ pub(crate) fn announce_answer(
     context: &AttestedContext,
     (request, id): (&AdmittedRequest, &str),
     content: &[u8],
-    manifest: Option<Digest>,
+    run: Option<RunDigests>,
 ) -> Result {
     let contract = request.contract();
     let terms = require_result_terms(tx, contract)?;
@@ -80,9 +81,9 @@ pub(crate) fn announce_answer(
         "name": format!("{id}.json"),
         "digest": hex::encode(sha256(content)),
         "size": content.len(),
-        "summary": if manifest.is_some() { JOB_SUMMARY } else { SUMMARY },
+        "summary": if run.is_some() { JOB_SUMMARY } else { SUMMARY },
     });
-    let description = Description::read(&about, request, id, manifest)?;
+    let description = Description::read(&about, request, id, run)?;
     let new = NewResult::record(tx, context, &terms, (contract, id), description)?;
     let salt = context.random("salt of the content of a result");
     let failed = |why: io::Error| ApiError::internal(format!("failed to encrypt the result: {why}"));

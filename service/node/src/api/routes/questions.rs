@@ -6,8 +6,8 @@ use application::{questions, results};
 
 use super::{
     ApiRoute,
-    RouteMethod::{Post, Put},
-    app::{MEMBERS, attested_body, get},
+    RouteMethod::{Get, Post, Put},
+    app::{AUTHENTICATED, MEMBERS, attested, attested_body, get},
 };
 
 pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
@@ -64,5 +64,11 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             results::get_content,
         )
         .summary("Returns the encrypted answer to a question."),
+        attested(Get, "/contracts/{contractId}/results/{resultId}/proof", results::get_proof)
+            .auth(AUTHENTICATED)
+            .summary(
+                "Returns the records from which a recipient or reviewer assembles a statement about an approved run \
+                 of a job.",
+            ),
     ]
     });

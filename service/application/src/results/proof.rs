@@ -1,0 +1,122 @@
+//! The records from which a recipient assembles a statement about the output of a job's run.
+
+use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
+use kv::{Tx, TxId};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::{
+    access::{check_reader, not_approved, require_result_terms},
+    announcement::PrivateRecord,
+};
+use crate::{
+    attested::{AttestedContext, AttestedResult},
+    authorisation::authorise_write,
+    drafts::USER_DOCUMENT,
+    option_status::require_consent,
+    question_consent::require_data_consent,
+    question_record::{self, QuestionRecord},
+    records::{self, JsonFields},
+    result_record::{self, ResultRecord, ResultState},
+    signed_message::member_certificate,
+    user_proposals::PROPOSALS_INFO,
+};
+
+/// The records that link an approved run to its job, its review and the ledger.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RunRecords {
+    /// The data of the job's document, as the exact text that the ballots' digest covers.
+    document: String,
+    /// The signed ballots on the job's document.
+    ballots: Vec<MemberMessage>,
+    /// The exact text of the question's record. Its SHA-256 is the claims digest of `questionTransactionId`.
+    question: String,
+    /// The transaction that answered the question.
+    question_transaction_id: String,
+    /// The transaction of the last approval. `resultsteps` lists its step, whose SHA-256 is the claims digest.
+    approval_transaction_id: String,
+    /// The reviewers' signed decisions.
+    decisions: Vec<MemberMessage>,
+    /// The result's description, as the exact text that the commitment covers.
+    description: String,
+    /// The commitment's hex-encoded key.
+    salt: String,
+}
+
+/// A message that a member signed.
+#[derive(Debug, Serialize, JsonSchema)]
+struct MemberMessage {
+    /// The member's current PEM certificate, which is empty if the member has left.
+    certificate: String,
+    /// The COSE_Sign1 message.
+    #[schemars(extend("format" = "byte"))]
+    message: String,
+}
+
+/// `GET /app/contracts/{contractId}/results/{resultId}/proof`: returns the records of an approved run to a recipient or
+/// reviewer, under the conditions for opening the result. It releases no key, so nothing is written to the ledger.
+///
+/// # Errors
+/// The 403 and 404 errors of [`super::open`]; 404 `RunNotFound` if the result is not the output of a job.
+pub fn get_proof(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    context: &mut AttestedContext,
+) -> AttestedResult<RunRecords> {
+    authorise_write(tx, caller)?;
+    let contract = input.param("contractId");
+    let id = input.param("resultId");
+    let terms = require_result_terms(tx, contract)?;
+    let reader = caller.principal();
+    check_reader(contract, &terms, &reader)?;
+    let result = ResultRecord::require(tx, contract, id)?;
+    if result.state != ResultState::Approved {
+        return Err(not_approved(contract, id, &result, &terms, &reader).into());
+    }
+    require_data_consent(tx, contract, id)?;
+    require_consent(tx, contract, context.now())?;
+    Ok(Output::from_body(&RunRecords::read(tx, contract, id, &result)?)?.into())
+}
+
+impl RunRecords {
+    fn read(tx: &mut Tx, contract: &str, id: &str, result: &ResultRecord) -> Result<Self> {
+        let run = QuestionRecord::find(tx, contract, id)?.filter(|question| question.is_job);
+        let run = run.ok_or_else(|| {
+            let message = format!("Result {id} is not the output of a job, so it has no statement.");
+            ApiError::not_found("RunNotFound", message)
+        })?;
+        let document = records::get(tx, USER_DOCUMENT.accepted, run.analysis.as_bytes())?.unwrap_or_default();
+        let proposal = document.text("proposalId").unwrap_or_default();
+        let proposal = records::get(tx, PROPOSALS_INFO, proposal.as_bytes())?.unwrap_or_default();
+        let mut signed = |member: &str, message: &str| MemberMessage {
+            certificate: member_certificate(tx, member),
+            message: message.to_owned(),
+        };
+        let ballots = proposal.list("ballots").iter();
+        let ballots = ballots.filter_map(|ballot| Some(signed(ballot.text("approverId")?, ballot.text("request")?)));
+        let ballots = ballots.collect();
+        let decisions = result.decisions.iter();
+        let decisions = decisions.map(|decision| signed(&decision.member_id, &decision.request));
+        let decisions = decisions.collect();
+        let questions = question_record::table(contract);
+        let private = PrivateRecord::read(tx, contract, id)?;
+        // An answered question and an approved result never change again, so their last writes are the two steps.
+        let mut last_write = |table: &str| {
+            let written = tx.written(table, id.as_bytes());
+            written.as_ref().map(TxId::to_string).unwrap_or_default()
+        };
+        Ok(Self {
+            document: to_js_text(document.get("data").unwrap_or(&Value::Null)),
+            ballots,
+            question_transaction_id: last_write(&questions),
+            approval_transaction_id: last_write(&result_record::table(contract)),
+            question: records::lossy(&tx.get(&questions, id.as_bytes()).unwrap_or_default()),
+            decisions,
+            description: private.description,
+            salt: private.salt,
+        })
+    }
+}
