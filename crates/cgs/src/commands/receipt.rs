@@ -1,5 +1,7 @@
 //! `cgs receipt`: fetches and verifies receipts.
 
+pub(crate) mod job_statement;
+
 use std::{
     fs::File,
     io::{self, IsTerminal as _, Read, Write as _},
@@ -9,7 +11,9 @@ use std::{
 use client::receipts::{Content, Fact, Proof, Proven, ProvenStatement, VerifyError, fetch};
 use client::{ClientError, ContractState, TxId};
 use crypto::{Certificate, shell_path};
+use ledger::receipt::ReceiptError;
 use serde_json::json;
+use workflows::jobs::statement::{StatementError, VerifiedStatement, is_statement};
 
 use crate::{
     commands::statement,
@@ -82,14 +86,22 @@ enum Form {
 ///   cgs receipt verify receipt.json --service-cert service_cert.pem
 ///   cgs receipt verify receipt.cose --service-cert service_cert.pem
 ///   cgs receipt verify trial.cose --service-cert service_cert.pem     # a transparent statement
+///
+/// The command also verifies a statement from `cgs job statement`, and shows which script, parameters
+/// and inputs produced a job's output. It can compare your copies of the output and the script:
+///
+///   cgs receipt verify statement.json --service-cert service_cert.pem \
+///     --output-file model.json --script train.py
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct VerifyArgs {
-    /// The receipt or transparent statement, in any supported format
+    /// The receipt, transparent statement or job statement, in any supported format
     file: PathBuf,
     /// The service certificate (PEM) [default: the certificate in your profile]
     #[arg(long, value_name = "PEM")]
     service_cert: Option<PathBuf>,
+    #[command(flatten)]
+    compared: job_statement::ComparedFiles,
 }
 
 pub(crate) async fn run(verb: &ReceiptCommand, context: &Context) -> Result {
@@ -212,7 +224,19 @@ fn verify_file(args: &VerifyArgs, context: &Context) -> Result {
         || "the certificate in your profile".into(),
         |file| file.display().to_string(),
     );
-    let proven = verify(&args.file, &service, &whose)?;
+    let path = &args.file;
+    let file = read(path)?;
+    if is_statement(&file) {
+        let statement = verify_job_statement(&file, path, &service, &whose)?;
+        return job_statement::compare_and_print(&statement, &args.compared, &service, context);
+    }
+    let proven = client::receipts::verify(file, &service).map_err(|why| explain(why, path, &whose))?;
+    if !args.compared.is_empty() {
+        return Err(CliError::Argument(format!(
+            "--output-file and --script require a statement from `cgs job statement`, but {} is a receipt",
+            path.display()
+        )));
+    }
     print(&proven, &service, context)
 }
 
@@ -301,9 +325,20 @@ fn describe(facts: &[Fact], table: &mut Table) {
 /// twice.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// Verifies a receipt file in either supported format. `whose` describes the certificate's source in error messages.
-fn verify(path: &Path, service: &Certificate, whose: &str) -> Result<Proven> {
-    client::receipts::verify(read(path)?, service).map_err(|why| match why {
+fn verify_job_statement(file: &[u8], path: &Path, service: &Certificate, whose: &str) -> Result<VerifiedStatement> {
+    workflows::jobs::statement::verify(file, service).map_err(|why| match why {
+        StatementError::Receipt(why) => explain(why, path, whose),
+        StatementError::UnknownFormat(_) => usage!("{}: {why}", path.display()),
+        other => CliError::Receipt {
+            path: path.to_path_buf(),
+            source: ReceiptError::Content(other.to_string()),
+        },
+    })
+}
+
+/// Explains why the receipt in `path` failed verification. `whose` describes the certificate's source.
+fn explain(why: VerifyError, path: &Path, whose: &str) -> CliError {
+    match why {
         VerifyError::Receipt(source) if source.is_of_other_service() => CliError::OtherService(format!(
             "{}: the receipt is internally consistent, but its signer does not match {whose}. Either the receipt is \
              from a different service, or the certificate belongs to a member or is from before or after a recovery. \
@@ -325,7 +360,7 @@ fn verify(path: &Path, service: &Certificate, whose: &str) -> Result<Proven> {
         ),
         VerifyError::Other(why) => usage!("{} is not a receipt: {why}", path.display()),
         other => usage!("{}: {other}", path.display()),
-    })
+    }
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {

@@ -1,6 +1,8 @@
 //! Tests contract terms that restrict disclosure. Results leave a clean room only after approval, and the text of a
 //! sealed contract is never exposed.
 
+mod job;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -211,6 +213,7 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
 
     assert_steps_are_listed(&stage).await?;
     d44_check_first_reviewer(&stage, &room)?;
+    job::run_job_and_verify_statement(&stage, &room).await?;
     assert_nothing_leaks(&stage).await?;
     assert_audits_verify_steps(&mut stage).await
 }
@@ -298,6 +301,8 @@ async fn assert_nothing_leaks(stage: &ResultsFixture) -> Result<()> {
     ] {
         canaries.add(name, text);
     }
+    canaries.add("the digest of a job's output", crypto::sha256(job::OUTPUT.as_bytes()));
+    canaries.add("the hex digest of a job's output", job::digest(job::OUTPUT));
     let mut places = BTreeMap::from([("public answers".to_owned(), stage.non_party_responses().await?)]);
     read_files(stage.node.directory(), &mut places)?;
     let found = canaries.find(&places)?;
@@ -328,7 +333,8 @@ async fn assert_audits_verify_steps(stage: &mut ResultsFixture) -> Result<()> {
     ] {
         assert!(titles.contains(step), "{step}");
     }
-    recompute(&ledger, &[])?.expect_success("recompute.mjs")?;
+    let recomputed = recompute(&ledger, &["--json"])?.expect_success("recompute.mjs")?;
+    job::assert_run_is_listed(&serde_json::from_str(&recomputed)?, stage);
     forger::rewrite(&ledger, &forged, Some(&keys), &forge_approval)?;
     let (code, report) = audit(stage, &forged)?;
     let first = &report["contradictions"][0];

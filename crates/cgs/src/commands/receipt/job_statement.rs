@@ -1,0 +1,112 @@
+//! `cgs receipt verify` for a statement about a job's output.
+
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+};
+
+use crypto::Certificate;
+use serde_json::json;
+use workflows::jobs::{Script, statement::VerifiedStatement};
+
+use crate::{
+    context::Context,
+    error::{CliError, Result},
+    output::Table,
+    support::files,
+};
+
+/// The local files to compare with a statement.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ComparedFiles {
+    /// For a job's statement: check that this is the output file that the statement describes
+    #[arg(long, value_name = "FILE")]
+    output_file: Option<PathBuf>,
+    /// For a job's statement: check that this is the script that ran
+    #[arg(long, value_name = "FILE")]
+    script: Option<PathBuf>,
+}
+
+impl ComparedFiles {
+    pub(super) fn is_empty(&self) -> bool {
+        self.output_file.is_none() && self.script.is_none()
+    }
+}
+
+/// Returns a table of what a statement proves.
+pub(crate) fn describe(statement: &VerifiedStatement) -> Table {
+    let mut table = Table::pairs();
+    for (label, text) in statement.facts() {
+        table.pair(label, text);
+    }
+    table
+}
+
+/// Compares the files with a verified statement, and prints the statement only if they match.
+pub(super) fn compare_and_print(
+    statement: &VerifiedStatement,
+    compared: &ComparedFiles,
+    service: &Certificate,
+    context: &Context,
+) -> Result {
+    if let Some(path) = &compared.output_file {
+        compare_output(path, statement)?;
+    }
+    if let Some(path) = &compared.script {
+        compare_script(path, statement)?;
+    }
+    let value = json!({
+        "verified": true,
+        "service": service.id(),
+        "jobStatement": statement,
+        "outputFileCompared": compared.output_file.is_some(),
+        "scriptCompared": compared.script.is_some(),
+    });
+    context.show(&value, || {
+        let comparison = |path: &Option<PathBuf>, option: &str| match path {
+            Some(path) => format!("{} matches", path.display()),
+            None => format!("NOT compared. To compare your copy, pass {option} FILE"),
+        };
+        let mut table = Table::pairs();
+        table.pair(
+            "verified",
+            "this service recorded the following run and released its output",
+        );
+        table.pair("service", service.id());
+        table.append(&describe(statement));
+        table.pair("your output", comparison(&compared.output_file, "--output-file"));
+        table.pair("your script", comparison(&compared.script, "--script"));
+        table.to_string()
+    })
+}
+
+fn compare_output(path: &Path, statement: &VerifiedStatement) -> Result {
+    let digest = File::open(path).and_then(crypto::sha256_of);
+    let digest = hex::encode(digest.map_err(CliError::file(path))?);
+    let stated = &statement.output;
+    if digest == stated.sha256 {
+        return Ok(());
+    }
+    Err(CliError::NotAsExpected(format!(
+        "{} is not the output that the statement describes. Its SHA-256 digest is {digest}, but the digest of {:?} \
+         is {}",
+        path.display(),
+        stated.name,
+        stated.sha256
+    )))
+}
+
+fn compare_script(path: &Path, statement: &VerifiedStatement) -> Result {
+    let stated = &statement.job;
+    // `cgs job propose` converts a file's encoding and line endings, so the file that was proposed must match too.
+    let is_same = files::bytes(path)? == stated.script.as_bytes()
+        || Script::read(path).is_ok_and(|script| script.text == stated.script);
+    if is_same {
+        return Ok(());
+    }
+    Err(CliError::NotAsExpected(format!(
+        "{} is not the script that ran. With --output json and without --script, the field jobStatement.job.script \
+         contains the script",
+        path.display()
+    )))
+}
