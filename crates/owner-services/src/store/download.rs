@@ -41,7 +41,7 @@ pub async fn download_output(
         (None, Some(region)) => (folder.clone(), own_aws_credential(region)?),
         (None, None) => {
             let detail = format!("{name} is in {folder}, and your profile has no store on that server");
-            let fix = "Ask the store's owner for a copy of the encrypted file, which you can then pass as FILE.";
+            let fix = "Ask the store's owner for a copy of the encrypted file.";
             return Err(OwnerError::new(Step::StoreSignIn, Cause::Refused, detail, fix));
         }
     };

@@ -103,8 +103,7 @@ impl Refusal {
     }
 }
 
-pub(super) const READER_FIX: &str =
-    "Ask the store's owner for read access or for a copy of the encrypted file, which you can then pass as FILE.";
+pub(super) const READER_FIX: &str = "Ask the store's owner for read access, or for a copy of the encrypted file.";
 
 const URL_FIX: &str =
     "Check that the file exists, and that the URL is public or contains a token that has not expired.";

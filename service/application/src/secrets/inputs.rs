@@ -115,6 +115,7 @@ mod tests {
     #[test]
     fn parties_see_versions_of_data_grants_and_nothing_else() {
         let mut tx = with_contract();
+        tx.put(ACCEPTED_CONTRACTS, "c", r#"{"data":1}"#);
         let in_force = json!({ "terms": { "parties": ["active"], "replaces": "old" } });
         tx.put(terms::CONTRACT_TERMS, "c", in_force.to_string());
         let root = "a".repeat(64);

@@ -111,6 +111,18 @@ fn setup_binds_cloud_roles_to_the_owner_and_the_software() {
         azure["roleAssignments"][0]["scope"],
         "/blobServices/default/containers/tables"
     );
+    let setup = person.run_json("data setup trial --job-outputs");
+    let lines: Vec<&str> = setup["script"].as_str().unwrap().lines().collect();
+    // The shell assembles the role's definition, so run the commands with a function in place of `az`.
+    let az =
+        r#"az() { case "$2 $3" in "account show") echo /ada;; "definition create") echo "$5" > role.json;; esac; }"#;
+    let script = [&[az], &lines[2..lines.len() - 1]].concat().join("\n");
+    fs::write(person.directory.join("setup.sh"), script).unwrap();
+    person.paste("sh -e setup.sh").expect_exit(0);
+    let role: serde_json::Value =
+        serde_json::from_slice(&fs::read(person.directory.join("role.json")).unwrap()).unwrap();
+    assert_eq!(role["Name"], setup["azure"]["roleAssignments"][1]["role"]);
+    assert_eq!(role["AssignableScopes"], json!(["/ada"]));
 
     person.run_json("data store s3://ada-data/cgs --endpoint https://minio.example:9000 --minio");
     let minio = person.run_json("data setup trial --allow-trusted-host")["minio"].take();
