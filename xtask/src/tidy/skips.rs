@@ -12,7 +12,7 @@ const EXEMPTION: &str = "// Not a skip: ";
 const SKIP_MESSAGE: &str = concat!("skipped", ":");
 /// Source files that may print a skip message, because they implement xtask steps that are optional and are not tests.
 const MAY_PRINT_SKIPS: [&str; 3] = [
-    "xtask/src/dist/image/answers.rs",
+    "xtask/src/dist/image/python.rs",
     "xtask/src/docs.rs",
     "xtask/src/packages.rs",
 ];
