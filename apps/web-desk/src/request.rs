@@ -271,11 +271,11 @@ impl<'a> UserContext<'a> {
     ///
     /// A page that supplies no approval view yields an empty view, from which nothing can be approved.
     async fn render_form_page(&self, form: &str, fields: &[Field]) -> (StatusCode, ApprovalView) {
-        // The proposal form and the `/describe` form carry the content to be signed in their own fields, so render
+        // The forms for proposals, tables and new jobs carry the content to be signed in their own fields, so render
         // their pages by posting those fields. Other pages are fetched by path.
         let request = if form == PROPOSE_FORM_PATH {
             form_request("/ui/propose/shown", &self.with_token(fields))
-        } else if let Some(page) = form.strip_suffix("/describe") {
+        } else if let Some(page) = form.strip_suffix("/describe").or(form.strip_suffix("/propose-job")) {
             form_request(&format!("{page}/look"), &self.with_token(fields))
         } else {
             let mut request = Request::new(Body::empty());

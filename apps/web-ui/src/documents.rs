@@ -8,7 +8,7 @@ use client::{Approver, ApproverKind, ContractState, EarlierDraft, Names, Service
 use futures_util::future::join_all;
 use http::StatusCode;
 use serde::Deserialize;
-use workflows::{CurrentText, TextKind};
+use workflows::{CurrentText, TextKind, jobs::is_job};
 
 use crate::{
     FormPermission,
@@ -19,6 +19,7 @@ use crate::{
     drafts::{self, DraftChanges, TextPage as _, TextPages as _, UnsuccessfulProposal},
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen},
+    jobs,
     page::{PageLayout, Section, page, redirect_to},
     questions::{self, AnalysisSections},
     rich_text::RichText,
@@ -128,6 +129,12 @@ impl DocumentPage<'_> {
         }
     }
 
+    /// Returns whether the document claims to be a job, although the job's own page cannot display it. It cannot be
+    /// approved here, because this page lacks the warnings.
+    fn is_unreadable_job(&self) -> bool {
+        self.now.kind == TextKind::UserDocument && is_job(&self.now.data)
+    }
+
     fn approval_consequence(&self) -> String {
         let noun = self.noun();
         format!("The {noun} is approved once all its approvers have signed. You cannot undo your signature.")
@@ -155,7 +162,9 @@ impl ApprovalPage for DocumentPage<'_> {
                 .with_digest(digest)
                 .with_consequence(consequence)
             };
-            actions.push(vote("approve", "yes", &self.approval_consequence()));
+            if !self.is_unreadable_job() {
+                actions.push(vote("approve", "yes", &self.approval_consequence()));
+            }
             actions.push(vote("reject", "no", &self.rejection_consequence()));
         }
         actions
@@ -168,6 +177,9 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
         Err(why) => return drafts::show_removed(kind, &visit, &id, why).await,
         Ok(now) => now,
     };
+    if let Some(version) = jobs::approval::version_in(service, &now).await? {
+        return jobs::approval::show(&visit, &now, &version).await;
+    }
     let (signers, draft, log, proposal) = tokio::join!(
         drafts::signers(&now, &visit),
         drafts::draft_authorship(&now, service),
@@ -287,9 +299,13 @@ async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<S
             ));
         }
     };
-    if let Some(document) = &now.user_document {
-        let vote = |service: Arc<Service>| async move { service.decide_user_document(document, ballot).await };
-        visit.session.signed(vote).await?;
+    match &now.user_document {
+        Some(document) if is_job(&document.data) => jobs::approval::decide(&visit, document, ballot).await?,
+        Some(document) => {
+            let vote = |service: Arc<Service>| async move { service.decide_user_document(document, ballot).await };
+            visit.session.signed(vote).await?;
+        }
+        None => {}
     }
     Ok(redirect_to(&now.address()))
 }

@@ -17,6 +17,9 @@ use crate::{
 /// Name of the form field that carries the CSRF token.
 const TOKEN_FIELD: &str = "form_token";
 
+/// Prefix of the fields with a question's or run's parameter values, which prevents collisions with other fields.
+pub(crate) const PARAMETER_PREFIX: &str = "place.";
+
 /// Extracts a form's fields, normalising line breaks to `\n`.
 #[derive(Debug)]
 pub(crate) struct Form<T>(pub(crate) T);

@@ -379,17 +379,15 @@ fn last_date_in(summary: &str) -> Option<String> {
     Some(day.strftime("%-d %B %Y").to_string())
 }
 
-/// Builds the row for a pending item. `request` describes the proposal or analysis. Placeholders in braces are replaced
-/// with HTML.
+/// Builds the row for a pending item. `request` describes a proposal, analysis, job or answer. Placeholders in braces
+/// are replaced with HTML.
 fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> InboxRow {
     let contract = item.contract.as_deref().unwrap_or_default();
     let by = item.by.as_deref().map(|by| name(names.of(by)));
     let template = match item.kind {
         InboxKind::Membership => "Verify the service and accept your invitation to become a member",
         InboxKind::Invitation => "You have been invited as a user: {id}",
-        InboxKind::UserDocument if request.is_some() => "An analysis needs your approval: {request}",
-        InboxKind::Review if request.is_some() => "An answer needs your review: {request}",
-        InboxKind::Result if request.is_some() => "An answer is ready: {request}",
+        InboxKind::UserDocument | InboxKind::Review | InboxKind::Result if request.is_some() => "{request}",
         InboxKind::UserDocument => "The document {id} needs your approval",
         InboxKind::Review => "A result from {contract} needs your review: {result}",
         InboxKind::Result => "A result from {contract} is ready: {result}",

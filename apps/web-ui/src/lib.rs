@@ -34,6 +34,7 @@ mod form;
 mod founder;
 mod host_permission;
 mod inbox;
+mod jobs;
 mod members;
 mod names;
 mod opened_answers;
@@ -175,6 +176,7 @@ fn routes() -> Routes {
         documents::routes(),
         drafts::routes(),
         inbox::routes(),
+        jobs::routes(),
         members::routes(),
         proposals::routes(),
         proposals::create::routes(),

@@ -1,53 +1,105 @@
-//! An in-memory cache of decrypted answers, kept separately for each user.
+//! In-memory caches of decrypted answers and job outputs, kept separately for each user.
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 
+use axum::body::Bytes;
 use client::{CleanRoomResult, ResultState};
 use supervisor::Mutex;
-use workflows::answers::Answer;
+use workflows::jobs::output::{Entry, RunAnswer, RunOutput};
 
 use crate::user;
 
-/// Maximum number of decrypted answers held in memory. Each is at most 512 KiB before it is parsed.
+/// Maximum number of results in one cache. An answer is at most 512 KiB before it is parsed.
 const MAX_OPENED: usize = 64;
 
-/// Decrypted answers, held only in memory. Users can see only the answers that they opened themselves.
-#[derive(Debug, Default)]
-pub(crate) struct OpenedAnswers(Mutex<VecDeque<OpenedAnswer>>);
+/// Maximum total size of the job outputs in memory. It is enough for the largest archive that the web UI opens.
+const MAX_OUTPUT_BYTES: usize = 320 << 20;
 
-struct OpenedAnswer {
-    /// ID of the portal user who opened the answer. Empty in a single-user web UI.
+/// Decrypted results, held only in memory. Users can see only the results that they opened themselves.
+pub(crate) struct OpenedResults<T>(Mutex<VecDeque<OpenedResult<T>>>);
+
+struct OpenedResult<T> {
+    /// ID of the portal user who opened the result. Empty in a single-user web UI.
     person: String,
     /// The commitment to the result's announcement, which uniquely identifies the result.
     commitment: String,
-    answer: Arc<Answer>,
+    /// The size that counts towards [`MAX_OUTPUT_BYTES`].
+    bytes: usize,
+    content: Arc<T>,
 }
 
-impl fmt::Debug for OpenedAnswer {
-    /// Formats the cache entry for debugging without revealing the decrypted answer.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("OpenedAnswer")
+/// The verified output of a job's run.
+pub(crate) struct OpenedOutput {
+    pub(crate) answer: RunAnswer,
+    pub(crate) output: RunOutput,
+    /// The uploaded archive, still encrypted. It is kept only if a download needs more than an entry's preview.
+    pub(crate) encrypted: Option<Bytes>,
+}
+
+impl OpenedOutput {
+    pub(crate) fn new(answer: RunAnswer, output: RunOutput, encrypted: Option<Bytes>) -> Self {
+        let mut opened = Self {
+            answer,
+            output,
+            encrypted,
+        };
+        if !opened.entries().any(Entry::is_cut) {
+            opened.encrypted = None;
+        }
+        opened
+    }
+
+    /// Returns the two logs, followed by the files.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        let logs = [&self.output.stdout, &self.output.stderr];
+        logs.into_iter().chain(&self.output.files)
+    }
+
+    /// Returns the size of the previews and the encrypted archive.
+    pub(crate) fn bytes(&self) -> usize {
+        let previews: usize = self.entries().map(|entry| entry.preview.len()).sum();
+        previews + self.encrypted.as_ref().map_or(0, Bytes::len)
     }
 }
 
-impl OpenedAnswers {
-    pub(crate) fn insert(&self, result: &CleanRoomResult, answer: Answer) {
-        let opened = OpenedAnswer {
+impl<T> Default for OpenedResults<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T> fmt::Debug for OpenedResults<T> {
+    /// Formats the cache for debugging without revealing the decrypted results.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("OpenedResults")
+    }
+}
+
+impl<T> OpenedResults<T> {
+    pub(crate) fn insert(&self, result: &CleanRoomResult, content: T) {
+        self.insert_sized(result, content, 0);
+    }
+
+    /// Stores content that occupies `bytes`, and evicts the oldest results to make room.
+    pub(crate) fn insert_sized(&self, result: &CleanRoomResult, content: T, bytes: usize) {
+        let opened = OpenedResult {
             person: current_user_id(),
             commitment: result.commitment.clone(),
-            answer: Arc::new(answer),
+            bytes,
+            content: Arc::new(content),
         };
         let mut all = self.0.lock();
         all.retain(|entry| entry.person != opened.person || entry.commitment != opened.commitment);
-        if all.len() >= MAX_OPENED {
-            all.pop_front();
-        }
+        let is_full = |all: &VecDeque<OpenedResult<T>>| {
+            all.len() >= MAX_OPENED || all.iter().map(|entry| entry.bytes).sum::<usize>() + bytes > MAX_OUTPUT_BYTES
+        };
+        while is_full(&all) && all.pop_front().is_some() {}
         all.push_back(opened);
     }
 
-    /// Returns the answer if the viewer has opened it and is still allowed to. The service omits a result's description
-    /// while consent to its analysis or to any of its tables is withdrawn.
-    pub(crate) fn get(&self, result: &CleanRoomResult) -> Option<Arc<Answer>> {
+    /// Returns the content if the viewer has opened it and is still allowed to. The service omits a result's
+    /// description while consent to its analysis, or to any of its tables or inputs, is withdrawn.
+    pub(crate) fn get(&self, result: &CleanRoomResult) -> Option<Arc<T>> {
         if result.state == ResultState::Rejected
             || result.description.is_none()
             || !user::has_permission(crate::FormPermission::Prepare)
@@ -59,10 +111,33 @@ impl OpenedAnswers {
         let found = all
             .iter()
             .find(|entry| entry.person == person && entry.commitment == result.commitment);
-        found.map(|entry| Arc::clone(&entry.answer))
+        found.map(|entry| Arc::clone(&entry.content))
     }
 }
 
 fn current_user_id() -> String {
     user::current_user().map(|person| person.id.clone()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn large_output_evicts_the_oldest_outputs() {
+        let results = ["a", "b", "c"].map(|commitment| {
+            let description = json!({"name": "run", "digest": "", "size": 1, "summary": ""});
+            let result = json!({"id": "r", "state": "Pending", "commitment": commitment, "needs": 1, "approvals": []});
+            let mut result: CleanRoomResult = serde_json::from_value(result).unwrap();
+            result.description = Some(serde_json::from_value(description).unwrap());
+            result
+        });
+        let cache = OpenedResults::default();
+        for result in &results {
+            cache.insert_sized(result, (), MAX_OUTPUT_BYTES / 2);
+        }
+        assert_eq!(results.map(|result| cache.get(&result).is_some()), [false, true, true]);
+    }
 }

@@ -30,12 +30,14 @@ use axum::extract::{Path, Query};
 use client::{ClientError, Events, ListPage, Range, Service, Switch};
 use futures_util::future::try_join_all;
 use serde::Deserialize;
+use workflows::jobs::is_run;
 
 use crate::{
     FormPermission,
     context::{ContractContext, MAX_CONCURRENT_FETCHES, PageContext, PartContext},
     drafts::TextPages as _,
     error_page::Result,
+    jobs::summary::VersionRow,
     page::{PageLayout, Section, page, render},
     polling::{self, PollQuery},
     routes::Routes,
@@ -124,6 +126,7 @@ struct QuestionsSection {
     /// URL of the form for drafting a new analysis.
     new: String,
     budgets: Safe<String>,
+    bypasses: Vec<BudgetBypass>,
     /// When a clean room last reported that it was ready to answer questions.
     ready: Option<i64>,
     /// Whether a question is waiting for a clean room that is no longer running.
@@ -138,6 +141,13 @@ struct AnalysisRow {
     answers_left: Option<u64>,
     /// Whether the analysis is enabled, meaning that none of its approvers has paused it.
     is_allowed: bool,
+}
+
+/// The jobs that read a table's raw rows, outside the table's privacy budget.
+struct BudgetBypass {
+    table: String,
+    budget: String,
+    versions: Vec<VersionRow>,
 }
 
 struct OpenRow {
@@ -167,12 +177,13 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
         return Ok(Safe(String::new()));
     }
     let view = ContractContext::new(visit, contract);
-    let (loaded, unanswered, open, budgets, ready) = tokio::join!(
+    let (loaded, unanswered, open, budgets, ready, readers) = tokio::join!(
         QuestionListData::load(view, MAX_ROWS, None),
         service.open_questions(contract),
         catalog::open_analyses(service, contract),
         Budgets::load(visit, contract, &tables),
-        ready_since(service, contract)
+        ready_since(service, contract),
+        catalog::job_readers(service, contract)
     );
     let budgets = budgets?;
     let loaded = loaded?;
@@ -183,9 +194,17 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
             .map(|analysis| AnalysisRow::new(service, contract, analysis, &budgets));
         analyses.extend(try_join_all(rows.collect::<Vec<_>>()).await?);
     }
+    let bypasses = readers?.into_iter().map(|(table, versions)| BudgetBypass {
+        table: table.name,
+        budget: table.table.budget,
+        versions: versions.iter().map(|version| VersionRow::new(visit, version)).collect(),
+    });
     let section = QuestionsSection {
+        bypasses: bypasses.collect(),
         rows: polling::part(&view.part_url("latest-questions"), &loaded.recent_rows(view))?,
-        is_late: default_if_missing(unanswered)?.iter().any(is_late),
+        is_late: default_if_missing(unanswered)?
+            .iter()
+            .any(|question| is_late(question) && !is_run(contract, question)),
         analyses,
         open: open?.iter().map(OpenRow::new).collect(),
         new: new_analysis_url(contract),

@@ -3,6 +3,7 @@
 mod content;
 mod decide;
 mod open;
+mod run;
 
 use std::{borrow::Borrow, cmp::Reverse, collections::BTreeMap};
 
@@ -23,10 +24,11 @@ use crate::{
     polling::{self, PollQuery},
     questions::catalog::has_tables,
     routes::Routes,
-    text::first_names,
+    text::{first_names, segment},
 };
 use decide::{ReviewPanel, load_result};
 use open::MAX_FILE_BYTES;
+use run::RunDetails;
 
 pub(crate) fn routes() -> Routes {
     let one = "/ui/contracts/{id}/results/{result}";
@@ -45,6 +47,18 @@ pub(crate) fn routes() -> Routes {
             open::MAX_UPLOAD_BYTES,
             open::open,
         )
+        .upload(
+            &format!("{one}/output"),
+            FormPermission::Prepare,
+            open::MAX_UPLOAD_BYTES,
+            run::open,
+        )
+        .page(&format!("{one}/files/{{index}}"), run::download_entry)
+        .page(&format!("{one}/files/{{index}}/statement"), run::download_statement)
+}
+
+fn result_url(contract: &str, id: &str) -> String {
+    format!("/ui/contracts/{}/results/{}", segment(contract), segment(id))
 }
 
 // A contract's results. The result awaiting the member's review is shown in full, and the others as live-updating rows.
@@ -95,7 +109,7 @@ pub(crate) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     };
     let files = RecentFiles::load(view, &terms).await?;
     if files.total == 0 && expects_answers(view).await? {
-        // A contract for questions shows its answers in the questions section instead.
+        // Answers and job outputs are shown in the sections for questions and jobs instead.
         return Ok(Safe(String::new()));
     }
     let first = first_awaiting_review(view, &terms).await?;
@@ -120,7 +134,9 @@ pub(crate) fn is_for_questions(status: &TermsStatus) -> bool {
 
 async fn expects_answers(view: ContractContext<'_>) -> client::Result<bool> {
     let service = view.service();
-    Ok(is_for_questions(&service.contract_terms(view.contract).await?) || has_tables(service, view.contract).await?)
+    Ok(is_for_questions(&service.contract_terms(view.contract).await?)
+        || has_tables(service, view.contract).await?
+        || service.newest_results(view.contract, 1, None).await?.total > 0)
 }
 
 /// Returns the ID of the most recently changed file that awaits the member's review. Answers are listed with their
@@ -133,10 +149,7 @@ async fn first_awaiting_review(view: ContractContext<'_>, terms: &ResultTerms) -
 }
 
 fn poll_url(view: ContractContext<'_>, but: Option<&str>) -> String {
-    view.part_url(&format!(
-        "results/live?but={}",
-        crate::text::segment(but.unwrap_or_default())
-    ))
+    view.part_url(&format!("results/live?but={}", segment(but.unwrap_or_default())))
 }
 
 /// The most recently changed results that are not answers to questions.
@@ -280,6 +293,8 @@ struct ResultView {
     may_reject: bool,
     /// ID of the transaction that last changed the result, used to link to its receipt.
     transaction: Option<String>,
+    /// The job run that produced the result. Only the result's own page loads it.
+    run: Option<RunDetails>,
 }
 
 impl ResultView {
@@ -309,6 +324,7 @@ impl ResultView {
             awaits_me: !mine.is_empty() && result.name.is_some(),
             may_reject: !mine.is_empty(),
             transaction: None,
+            run: None,
             result,
         }
     }
@@ -318,9 +334,11 @@ impl ResultView {
         first_names(&self.recipients, "/ui/members")
     }
 
-    /// Returns how to refer to the result in a sentence: its name, or "the answer".
+    /// Returns how to refer to the result in a sentence: its name, "the answer" or "the output".
     fn noun(&self) -> &str {
-        if self.result.has_content {
+        if self.run.is_some() {
+            "the output"
+        } else if self.result.has_content {
             "the answer"
         } else {
             &self.name

@@ -11,10 +11,11 @@ use agent::{Agent, Failure, Session};
 use client::{ClientError, Service, SpareKey, assessment::assess_protection, protection::Protection};
 use crypto::{Zeroizing, random_bytes};
 use supervisor::Mutex;
+use workflows::answers::Answer;
 
 use crate::{
     AnalysisDryRun, Auditor, AuthorLookup, Founder, Simulation, Tools,
-    opened_answers::OpenedAnswers,
+    opened_answers::{OpenedOutput, OpenedResults},
     read_marks::ReadTracker,
     user::{self, DenyAllGuard},
 };
@@ -66,7 +67,9 @@ struct SiteState {
     /// Proposals created by recently submitted forms, keyed by form ID.
     sent: Mutex<VecDeque<(String, SubmittedProposal)>>,
     /// Answers to data questions that users have opened.
-    answers: OpenedAnswers,
+    answers: OpenedResults<Answer>,
+    /// Job outputs that users have opened.
+    outputs: OpenedResults<OpenedOutput>,
     /// The new spare key whose file the member is downloading.
     spare_key: Mutex<Option<Arc<PendingSpareKey>>>,
 }
@@ -106,7 +109,8 @@ impl Site {
             simulation: tools.simulation,
             actions: Mutex::default(),
             sent: Mutex::default(),
-            answers: OpenedAnswers::default(),
+            answers: OpenedResults::default(),
+            outputs: OpenedResults::default(),
             spare_key: Mutex::default(),
         };
         Ok(Self(Arc::new(shared)))
@@ -235,8 +239,12 @@ impl Site {
         sent
     }
 
-    pub(crate) fn opened_answers(&self) -> &OpenedAnswers {
+    pub(crate) fn opened_answers(&self) -> &OpenedResults<Answer> {
         &self.0.answers
+    }
+
+    pub(crate) fn opened_outputs(&self) -> &OpenedResults<OpenedOutput> {
+        &self.0.outputs
     }
 
     /// Returns the pending spare key, storing `new` if there is none. The key is retained until it is registered or the

@@ -140,6 +140,16 @@ pub(crate) fn first_names(names: &[String], all: &str) -> Safe<String> {
     Safe(list(&parts))
 }
 
+/// Renders the steps of a task as a list. Each step has its name, and whether it is the current step.
+pub(crate) fn steps(steps: &[(&str, bool)]) -> Safe<String> {
+    let items = steps.iter().map(|(name, is_current)| {
+        let current = if *is_current { r#" aria-current="step""# } else { "" };
+        format!("<li{current}>{}</li>", escape(name))
+    });
+    let items: String = items.collect();
+    Safe(format!(r#"<ol class="stages" aria-label="Steps">{items}</ol>"#))
+}
+
 /// Formats a number with thousands separators, such as `10,412`.
 pub(crate) fn count(number: usize) -> String {
     match (number / 1000, number % 1000) {

@@ -118,6 +118,9 @@ fn event(data: &Value) -> LogPhrase {
         (ready, _) if ready.get("ready").is_some_and(|ready| ready == "answers") => {
             return LogPhrase::Fact("reported that it is ready for questions".into());
         }
+        (ready, _) if ready.get("ready").is_some_and(|ready| ready == "jobs") => {
+            return LogPhrase::Fact("reported that it is ready for jobs".into());
+        }
         (other, _) => other.to_string(),
     };
     LogPhrase::Quoted(shortened(&text))

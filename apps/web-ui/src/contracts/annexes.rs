@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use client::{Change, ChangeKind, Service};
 use futures_util::future::join_all;
 use supervisor::Mutex;
-use workflows::{TextKind, title};
+use workflows::{TextKind, jobs::is_job, title};
 
 use crate::{context::MAX_CONCURRENT_FETCHES, questions::catalog::is_for_questions};
 
@@ -18,7 +18,7 @@ pub(super) struct Annex {
     /// When the document was accepted, in Unix seconds.
     pub(super) time: Option<i64>,
     contract: String,
-    /// Whether the document is a table description or an analysis, which the contract page shows in a separate section.
+    /// Whether the document is a table description, an analysis or a job, which have their own sections.
     has_own_part: bool,
 }
 
@@ -69,7 +69,7 @@ impl AnnexCache {
             for ((kind, change), document) in some.iter().zip(join_all(read.collect::<Vec<_>>()).await) {
                 let document = document?;
                 let annex = Annex {
-                    has_own_part: is_for_questions(&document.data),
+                    has_own_part: is_for_questions(&document.data) || is_job(&document.data),
                     kind: *kind,
                     id: change.id.clone(),
                     title: title(&document.data).map(str::to_owned),

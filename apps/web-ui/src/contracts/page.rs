@@ -88,6 +88,7 @@ struct ContractPage<'a> {
     software: Safe<String>,
     /// The tables that can be queried.
     tables: FormSection,
+    jobs: Safe<String>,
     whole: DocumentView,
     annexes: Vec<Annex>,
     /// The draft's most recent proposal, if it was not accepted.
@@ -235,6 +236,7 @@ pub(super) async fn show(
         spending: spending?,
         software: software?,
         tables: tables?,
+        jobs: crate::jobs::section(&visit, &id, status.as_ref()).await?,
         whole: read.render_text(&now, &discussions.beside, &signatures),
         annexes: annexes?,
         ended: read.ended,

@@ -26,7 +26,7 @@ use crate::{
     context::PageContext,
     drafts::TextPages as _,
     error_page::Result,
-    form::{Form, check_seen, seen},
+    form::{Form, PARAMETER_PREFIX, check_seen, seen},
     page::{PageLayout, Section, page, page_with, redirect_to},
     proposals::member_names,
     rich_text::RichText,
@@ -38,9 +38,6 @@ use crate::{
 
 /// Maximum number of characters of the analysis name used in a question's ID.
 const MAX_NAME_CHARS: usize = 40;
-
-/// Prefix for parameter field names, which prevents collisions with the form's other fields.
-const PARAMETER_PREFIX: &str = "place.";
 
 #[derive(Template)]
 #[template(path = "questions/ask.html")]

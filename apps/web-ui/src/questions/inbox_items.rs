@@ -1,17 +1,19 @@
-//! Describes the analyses and answers in a user's inbox by their titles instead of their IDs.
+//! Describes the analyses, jobs and their results in a user's inbox by their titles instead of their IDs.
 
 use std::collections::BTreeMap;
 
 use agent::Agent;
 use client::{InboxItem, InboxKind, Question, Service};
 use futures_util::future::join_all;
+use protocol::jobs::parse_document_id;
+use workflows::jobs::is_job;
 
 use super::{
     analysis::Analysis,
     ask_url,
     catalog::{self, ApprovedAnalysis},
 };
-use crate::{read_marks::shown, rich_text::RichText};
+use crate::{jobs, read_marks::shown, rich_text::RichText};
 
 /// Maximum number of documents fetched concurrently. Other members control how many documents are pending and how large
 /// they are.
@@ -20,8 +22,8 @@ const MAX_CONCURRENT_DOCUMENTS: usize = 8;
 /// The questions that a contract's inbox items answer, and the contract's approved analyses.
 type ContractQuestions = (Vec<Question>, Vec<ApprovedAnalysis>);
 
-/// Returns a heading for each inbox item about an analysis or answer. Other items, and items that fail to load,
-/// get `None` so that the inbox still renders.
+/// Returns a sentence for each inbox item about an analysis, a job or their results. Other items, and items that fail
+/// to load, get `None` so that the inbox still renders.
 pub(crate) async fn sentences(service: &Service, items: &[&InboxItem]) -> Vec<Option<RichText>> {
     let mut results: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for item in items.iter().filter(|item| is_result(item)) {
@@ -44,15 +46,34 @@ pub(crate) async fn sentences(service: &Service, items: &[&InboxItem]) -> Vec<Op
 async fn summary(service: &Service, item: &InboxItem, asked: &BTreeMap<&str, ContractQuestions>) -> Option<RichText> {
     if item.kind == InboxKind::UserDocument {
         let document = service.user_document(&item.id).await.ok()?;
-        return Some(RichText::from_name(
-            Analysis::from_document(&document.data)?.title_or(&item.id),
-        ));
+        if is_job(&document.data) {
+            let (name, number) = parse_document_id(&document.contract_id, &document.id)?;
+            return Some(
+                RichText::from_text("A job needs your approval: ").append(&jobs::summary::label(name, number)),
+            );
+        }
+        let analysis = Analysis::from_document(&document.data)?;
+        return Some(RichText::from_text("An analysis needs your approval: ").add_name(analysis.title_or(&item.id)));
     }
     let contract = item.contract.as_deref().filter(|_| is_result(item))?;
     let (questions, approved) = asked.get(contract)?;
     let question = questions.iter().find(|question| question.id == item.id)?;
-    let approved = approved.iter().find(|entry| entry.document == question.analysis)?;
-    Some(approved.analysis.heading(&approved.document, &question.parameters))
+    let (noun, heading) = match jobs::runs::headline_of(contract, question) {
+        Some(heading) => ("A job's output", heading),
+        None => {
+            let approved = approved.iter().find(|entry| entry.document == question.analysis)?;
+            (
+                "An answer",
+                approved.analysis.heading(&approved.document, &question.parameters),
+            )
+        }
+    };
+    let state = if item.kind == InboxKind::Review {
+        "needs your review"
+    } else {
+        "is ready"
+    };
+    Some(RichText::from_text(&format!("{noun} {state}: ")).append(&heading))
 }
 
 fn is_result(item: &InboxItem) -> bool {

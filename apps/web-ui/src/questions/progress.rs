@@ -7,7 +7,7 @@ use axum::{
 };
 use client::{CleanRoomResult, Question, QuestionState, ResultState, ResultTerms, Service};
 use http::{HeaderName, HeaderValue, StatusCode};
-use workflows::{TextKind, answers::explain_start_failure};
+use workflows::{TextKind, answers::explain_start_failure, jobs::Run};
 
 use super::{
     analysis::{Analysis, plain},
@@ -20,6 +20,7 @@ use crate::{
     context::{ContractContext, PageContext, PartContext},
     drafts::TextPages as _,
     error_page::{Refusal, Result},
+    jobs::runs,
     page::{PageLayout, Section, page, redirect_to},
     polling::{self, PollQuery},
     rich_text::RichText,
@@ -77,8 +78,11 @@ impl QuestionRow {
     ) -> Self {
         let analysis = approved.iter().find(|entry| entry.document == question.analysis);
         let result = results.iter().find(|result| result.id == question.id);
+        let run = runs::headline_of(view.contract, question);
         let state = match (question.state, result) {
             (QuestionState::Answered, _) if is_replaced => "Deleted with the contract".into(),
+            // The jobs section has the status of runs, to which neither budgets nor the query engine's deadlines apply.
+            _ if run.is_some() => "Job run".into(),
             (QuestionState::Answered, Some(result)) => review_status(view, result, terms),
             (QuestionState::Answered, None) => "Answered".into(),
             (QuestionState::Asked | QuestionState::Begun, _) if is_replaced => "Ended with the contract".into(),
@@ -89,7 +93,9 @@ impl QuestionRow {
             _ => r#"<b class="no">Timed out</b>"#.into(),
         };
         Self {
-            heading: heading(question, analysis.map(|entry| &entry.analysis)).html(),
+            heading: run
+                .unwrap_or_else(|| heading(question, analysis.map(|entry| &entry.analysis)))
+                .html(),
             address: question_url(view.contract, &question.id),
             state: Safe(state),
             time: parse(&question.time),
@@ -194,6 +200,9 @@ pub(super) fn is_late(question: &Question) -> bool {
 
 /// Shows a question's page, or redirects to its result if it has been answered.
 pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String, String)>) -> Result {
+    if let Some(run) = Run::read(visit.service(), &contract, &id).await? {
+        return runs::show(&visit, &run).await;
+    }
     let question = find(&visit, &contract, &id).await?;
     if question.state == QuestionState::Answered {
         return Ok(redirect_to(&result_url(&contract, &id)));
@@ -223,6 +232,9 @@ pub(super) async fn poll(
     Path((contract, id)): Path<(String, String)>,
     Query(known): Query<PollQuery>,
 ) -> Result {
+    if let Some(run) = Run::read(context.service(), &contract, &id).await? {
+        return runs::poll(&context, &run, &known).await;
+    }
     let question = find(&context, &contract, &id).await?;
     if question.state == QuestionState::Answered {
         let address = HeaderValue::from_str(&result_url(&contract, &id));

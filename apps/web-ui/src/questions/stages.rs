@@ -22,13 +22,6 @@ const STAGES: [(Stage, &str); 5] = [
 impl Stage {
     /// Renders all stages as a list in which this stage is marked.
     pub(super) fn html(self) -> Safe<String> {
-        let items = STAGES.map(|(stage, name)| {
-            let current = if stage == self { r#" aria-current="step""# } else { "" };
-            format!("<li{current}>{name}</li>")
-        });
-        Safe(format!(
-            r#"<ol class="stages" aria-label="Steps">{}</ol>"#,
-            items.concat()
-        ))
+        crate::text::steps(&STAGES.map(|(stage, name)| (name, stage == self)))
     }
 }

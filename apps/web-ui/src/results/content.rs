@@ -5,8 +5,8 @@ use crypto::streaming_aead;
 use workflows::{answers::Answer, results::record_review};
 
 use super::{
-    decide::result_url,
     open::{BoundedBuffer, fetch_key_and_description, wrong_file_error},
+    result_url,
 };
 use crate::{
     context::PartContext,

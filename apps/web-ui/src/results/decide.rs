@@ -7,14 +7,21 @@ use axum::{
 };
 use client::{ChangeKind, CleanRoomResult, ResultState};
 use http::StatusCode;
+use protocol::jobs::OutputStore;
 use serde::Deserialize;
 use workflows::results::ResultVerdict;
 
-use super::{ResultView, open::MAX_FILE_BYTES};
+use super::{
+    ResultView,
+    open::MAX_FILE_BYTES,
+    result_url,
+    run::{OutputView, RunDetails},
+};
 use crate::{
     context::{ContractContext, PageContext, PartContext},
     error_page::{Refusal, Result},
     form::Form,
+    jobs::summary::JobStep,
     page::{PageLayout, Section, page_with, redirect_to, render},
     polling::{self, PollQuery},
     questions::{
@@ -44,7 +51,7 @@ pub(super) struct ReviewPanel<'a> {
     form_token: &'a str,
     /// The other reviewers' decisions, as a live fragment.
     decided: Safe<String>,
-    /// The decrypted answer, if the result answers a question and the viewer has opened it.
+    /// The decrypted answer or job output, if the viewer has opened it.
     answer: Option<Safe<String>>,
     attempt: Option<FailedDecision>,
 }
@@ -85,11 +92,17 @@ impl<'a> ReviewPanel<'a> {
             &poll_url(&address, &shown.choices()),
             &DecidedResult { shown, changed: None },
         )?;
-        let answer = view.context.site.opened_answers().get(&shown.result);
-        Ok(Self {
-            answer: answer
+        let site = &view.context.site;
+        let answer = match site.opened_outputs().get(&shown.result) {
+            Some(opened) => Some(Safe(render(&OutputView::new(&view, &shown.result, &opened, &address))?)),
+            None => site
+                .opened_answers()
+                .get(&shown.result)
                 .map(|answer| interactive_html(&answer, &address, options))
                 .transpose()?,
+        };
+        Ok(Self {
+            answer,
             shown,
             address,
             form_token: view.context.site.form_token(),
@@ -104,7 +117,9 @@ impl<'a> ReviewPanel<'a> {
 
     /// Returns the URL of the form that opens the result, or `None` if it is already shown or cannot be opened here.
     fn open_form(&self) -> Option<String> {
-        let (step, is_offered) = if self.shown.result.has_content {
+        let (step, is_offered) = if let Some(run) = &self.shown.run {
+            ("output", self.answer.is_none() && !run.is_too_large())
+        } else if self.shown.result.has_content {
             ("content", self.answer.is_none())
         } else {
             ("file", !self.shown.is_too_large())
@@ -113,10 +128,15 @@ impl<'a> ReviewPanel<'a> {
     }
 
     fn actions(&self) -> Vec<FormAction> {
+        let of_run = self
+            .shown
+            .run
+            .as_ref()
+            .map(|run| format!(" of the run {}", run.heading.id));
         let action = |step: &str, verb: &str, consequence: &str| {
             FormAction::new(
                 format!("{}/{step}", self.address),
-                &format!("{verb} {}", self.shown.noun()),
+                &format!("{verb} {}{}", self.shown.noun(), of_run.as_deref().unwrap_or_default()),
             )
             .with_digest(&self.shown.result.commitment)
             .with_consequence(consequence)
@@ -132,7 +152,9 @@ impl<'a> ReviewPanel<'a> {
     }
 
     fn approval_consequence(&self) -> RichText {
-        let access = if self.shown.result.has_content {
+        let access = if self.shown.run.is_some() {
+            "read all files and the log"
+        } else if self.shown.result.has_content {
             "read the answer"
         } else {
             "open the file"
@@ -147,7 +169,9 @@ impl<'a> ReviewPanel<'a> {
     }
 
     fn rejection_consequence(&self) -> String {
-        let noun = if self.shown.result.has_content {
+        let noun = if self.shown.run.is_some() {
+            "output"
+        } else if self.shown.result.has_content {
             "answer"
         } else {
             "file"
@@ -170,10 +194,6 @@ impl<'a> ReviewPanel<'a> {
     }
 }
 
-pub(super) fn result_url(contract: &str, id: &str) -> String {
-    format!("/ui/contracts/{}/results/{}", segment(contract), segment(id))
-}
-
 fn poll_url(address: &str, choices: &str) -> String {
     format!("{address}/live?choices={}", segment(choices))
 }
@@ -191,9 +211,14 @@ pub(super) async fn load_result(view: ContractContext<'_>, id: &str) -> Result<R
     let terms = workflows::terms::in_force(&terms?).results.unwrap_or_default();
     let change = changes?.pop();
     let time = change.as_ref().and_then(|change| change.time);
+    let result = result?;
     Ok(ResultView {
         transaction: change.map(|change| change.transaction_id),
-        ..ResultView::new(view, result?, &terms, time)
+        run: match result.has_content {
+            true => RunDetails::load(view, id).await?,
+            false => None,
+        },
+        ..ResultView::new(view, result, &terms, time)
     })
 }
 
@@ -207,12 +232,12 @@ pub(super) async fn show(
     if shown.result.has_content
         && let Some(next) = visit.service().contract_terms(&contract).await?.replaced_by
     {
-        let why = format!("It was deleted when {next} replaced the contract. Ask the question again there.");
-        return Err(Refusal::new(
-            StatusCode::GONE,
-            "This answer is no longer available.",
-            why,
-        ));
+        let (headline, advice) = match shown.run {
+            Some(_) => ("This output is no longer available.", "Propose the job"),
+            None => ("This answer is no longer available.", "Ask the question"),
+        };
+        let why = format!("It was deleted when {next} replaced the contract. {advice} again there.");
+        return Err(Refusal::new(StatusCode::GONE, headline, why));
     }
     let answers = ReviewPanel::with_options(view, &shown, options)?;
     let page = OneResultPage::new(&visit, view, &shown, answers).await?;
@@ -226,7 +251,7 @@ impl<'a> OneResultPage<'a> {
         shown: &'a ResultView,
         answers: ReviewPanel<'_>,
     ) -> Result<Self> {
-        let question = if shown.result.has_content {
+        let question = if shown.result.has_content && shown.run.is_none() {
             question_for_result(visit, view.contract, &shown.result.id).await?
         } else {
             None
@@ -244,6 +269,9 @@ impl<'a> OneResultPage<'a> {
     }
 
     fn headline(&self) -> RichText {
+        if let Some(run) = &self.shown.run {
+            return run.heading.headline.clone();
+        }
         if let Some(question) = &self.question {
             return question.headline.clone();
         }
@@ -419,6 +447,7 @@ mod tests {
             awaits_me: true,
             may_reject: true,
             transaction: None,
+            run: None,
         };
         let answers = ReviewPanel {
             shown: &shown,

@@ -13,8 +13,8 @@ use crypto::{
     streaming_aead::{self, Plaintext},
 };
 use http::StatusCode;
-use tokio::sync::{Semaphore, mpsc};
-use workflows::results::record_review;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use workflows::{jobs::output::is_run, results::record_review};
 
 use super::size;
 use crate::{
@@ -55,11 +55,7 @@ pub(super) async fn open(
         file.filter(|field| field.name() == Some("file") && field.file_name().is_some_and(|name| !name.is_empty()));
     let file =
         file.ok_or_else(|| Refusal::invalid("The result could not be opened.", "Choose the encrypted file first."))?;
-    let busy = || {
-        let why = "Too many files are being opened right now. Try again in a moment.";
-        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The result could not be opened.", why)
-    };
-    let _slot = DECRYPTION_PERMITS.try_acquire().map_err(|_| busy())?;
+    let _slot = decryption_permit()?;
     let session = site.session().await?;
     let (result, key) = fetch_key_and_description(&session, &contract, &id).await?;
     let (read, content) = decrypt(file, key, &result).await?;
@@ -68,6 +64,14 @@ pub(super) async fn open(
     }
     let name = result.name.as_deref().unwrap_or(&id);
     Ok(download("application/octet-stream", attachment(name), content))
+}
+
+/// Reserves the memory for decrypting one file.
+pub(super) fn decryption_permit() -> Result<SemaphorePermit<'static>> {
+    DECRYPTION_PERMITS.try_acquire().map_err(|_| {
+        let why = "Too many files are being opened right now. Try again in a moment.";
+        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The result could not be opened.", why)
+    })
 }
 
 /// Fetches a result's key, and the description that the decrypted content must match.
@@ -100,6 +104,11 @@ pub(super) async fn fetch_key_and_description(
         let why = "The file cannot be verified, because the service did not provide the result's description.";
         return Err(Refusal::invalid("The result could not be opened.", why));
     };
+    // Decrypting a run's answer shows none of its files, so it must not count as a review.
+    if is_run(&result) {
+        let why = "This result is the output of a job. Open it on the run's page.";
+        return Err(Refusal::invalid("The result could not be opened.", why));
+    }
     if description.size > MAX_FILE_BYTES {
         let has = size(description.size);
         let most = size(MAX_FILE_BYTES);

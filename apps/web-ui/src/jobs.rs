@@ -1,0 +1,96 @@
+//! Jobs: scripts that read raw rows, and that the owners of their inputs approve.
+//!
+//! A party proposes a version of a job (`propose`), and each owner reads and signs it on the document's page
+//! (`approval`). An approved version is started (`start`), and the run is tracked (`runs`) until it has an output. The
+//! output is a result, which `results` displays.
+
+pub(crate) mod approval;
+mod listing;
+mod propose;
+pub(crate) mod runs;
+mod start;
+pub(crate) mod summary;
+pub(crate) mod urls;
+
+use askama::{Template, filters::Safe};
+use client::TermsStatus;
+use workflows::jobs::{Catalogue, JobSummary, JobVersion, VersionState};
+
+use crate::{
+    FormPermission,
+    context::{ContractContext, PageContext},
+    error_page::Result,
+    page::render,
+    routes::Routes,
+};
+use summary::VersionRow;
+
+pub(crate) fn routes() -> Routes {
+    let new = "/ui/contracts/{id}/new-job";
+    let job = "/ui/contracts/{id}/jobs/{document}";
+    Routes::new()
+        .page(new, propose::show)
+        .form(&format!("{new}/check-job"), FormPermission::Prepare, propose::check)
+        .form(&format!("{new}/look"), FormPermission::Look, propose::show_signed)
+        .form(&format!("{new}/propose-job"), FormPermission::Proposals, propose::sign)
+        .page(job, start::show)
+        .page(&format!("{job}/status"), approval::poll)
+        .form(&format!("{job}/ask"), FormPermission::Ask, start::run)
+        .form(&format!("{job}/consent"), FormPermission::Consent, start::consent)
+        .page("/ui/contracts/{id}/runs", runs::show_all)
+        .page("/ui/contracts/{id}/latest-runs", runs::poll_rows)
+}
+
+#[derive(Template)]
+#[template(path = "jobs/section.html")]
+struct JobsSection {
+    /// For each job, its newest approved version and any newer version.
+    versions: Vec<VersionRow>,
+    /// The most recent runs, as a live fragment.
+    runs: Safe<String>,
+    /// URL of the form for proposing a job, if the viewer can propose one.
+    new: Option<String>,
+}
+
+/// Renders a contract's jobs section. It is empty if the contract has no jobs and the viewer cannot propose any.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<Safe<String>> {
+    // The service refuses jobs in a contract without result terms, so such a contract needs no further requests.
+    let Some(status) = status.filter(|status| workflows::terms::in_force(status).results.is_some()) else {
+        return Ok(Safe(String::new()));
+    };
+    let view = ContractContext::new(visit, contract);
+    let jobs = Catalogue::read(visit.service(), contract).await?.jobs().await?;
+    let can_propose = can_propose(visit, status);
+    // Jobs are outside the privacy guarantee, so a contract for private queries does not suggest them.
+    if jobs.is_empty() && (!can_propose || !status.budgets.is_empty()) {
+        return Ok(Safe(String::new()));
+    }
+    let runs = match jobs.is_empty() {
+        true => Safe(String::new()),
+        false => runs::recent(view, None).await?,
+    };
+    let versions = jobs.iter().flat_map(current_versions);
+    Ok(Safe(render(&JobsSection {
+        versions: versions.map(|version| VersionRow::new(visit, version)).collect(),
+        runs,
+        new: can_propose.then(|| urls::new_job(contract)),
+    })?))
+}
+
+fn current_versions(job: &JobSummary) -> impl Iterator<Item = &JobVersion> {
+    let newer = Some(&job.newest).filter(|newest| newest.state != VersionState::Approved);
+    newer.into_iter().chain(&job.approved)
+}
+
+/// Returns whether the viewer is a party to a current contract in which every reviewer must approve each result.
+fn can_propose(visit: &PageContext, status: &TermsStatus) -> bool {
+    let terms = workflows::terms::in_force(status);
+    let me = visit.session.member_id();
+    let results = terms.results.as_ref();
+    status.replaced_by.is_none()
+        && me.is_some_and(|me| terms.has_party(me) != Some(false))
+        && results.is_some_and(|results| results.needed() >= results.reviewers.len())
+}

@@ -1,0 +1,233 @@
+//! The page on which the owners of a job's inputs read one version of the job, and approve or reject it.
+
+use askama::{Template, filters::Safe};
+use axum::extract::{Path, Query};
+use client::{Service, UserBallot, UserDocument};
+use http::StatusCode;
+use workflows::{
+    CurrentText,
+    jobs::{ApprovalFacts, Baseline, Catalogue, Fact, JobVersion, VersionState, changed_facts},
+};
+
+use super::{
+    listing,
+    summary::{JobDetails, JobStep, label, member_names, with_title},
+    urls,
+};
+use crate::{
+    context::{PageContext, PartContext},
+    drafts::{self, TextPage as _},
+    error_page::{Refusal, Result},
+    form::seen,
+    page::{PageLayout, Section, render},
+    polling::{self, PollQuery},
+    rich_text::RichText,
+    signatures::{self, Signature},
+    user::{ApprovalPage, FormAction, FormSection, approval_page},
+};
+
+const APPROVAL_CONSEQUENCE: &str =
+    "Once every owner has signed, this script can read all rows of its inputs. You can pause the job at any time.";
+
+const REJECTION_CONSEQUENCE: &str = "This ends the vote. The version cannot run unless it is proposed again.";
+
+#[derive(Template)]
+#[template(path = "jobs/approval.html")]
+struct JobApprovalPage<'a> {
+    frame: PageLayout,
+    now: &'a CurrentText,
+    version: &'a JobVersion,
+    proposer: Option<&'a str>,
+    /// Who has yet to approve, as a live fragment.
+    status: Safe<String>,
+    details: Safe<String>,
+    signatures: Vec<Signature>,
+    /// The document's digest, present if the viewer can vote on it.
+    decides: Option<String>,
+    next: FormSection,
+}
+
+#[derive(Template)]
+#[template(path = "jobs/status.html")]
+struct ApprovalStatus<'a> {
+    version: &'a JobVersion,
+    awaits_me: bool,
+    /// Names of the owners that have not signed, as HTML.
+    awaited: Safe<String>,
+}
+
+#[derive(Template)]
+#[template(path = "jobs/changes.html")]
+struct ChangesSection<'a> {
+    baseline: &'a Baseline,
+    /// The changed lines, or `None` if the script is the same.
+    script: Option<Safe<String>>,
+    removed: Vec<Fact>,
+    added: Vec<Fact>,
+}
+
+/// Returns the job version in a document, or `None` if the document is not a job that this version of cgs can read.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn version_in(service: &Service, now: &CurrentText) -> client::Result<Option<JobVersion>> {
+    match &now.user_document {
+        Some(document) => JobVersion::from_document(service, document.clone()).await,
+        None => Ok(None),
+    }
+}
+
+/// Shows the approval page for `version`, which is the job in the document `now`.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn show(visit: &PageContext, now: &CurrentText, version: &JobVersion) -> Result {
+    let (facts, changes, next) = tokio::join!(
+        ApprovalFacts::read(visit.service(), version, &visit.names),
+        changes(visit, version),
+        drafts::render_next_steps(now, visit, None)
+    );
+    let status = ApprovalStatus::new(visit, version);
+    let proposer = Some(&version.document.proposer_id).filter(|id| !id.is_empty());
+    let page = JobApprovalPage {
+        frame: visit.frame(Section::Contracts),
+        now,
+        version,
+        proposer: proposer.map(|id| visit.names.of(id)),
+        status: polling::part(&status_url(version), &status)?,
+        details: Safe(render(&JobDetails {
+            definition: &version.definition,
+            facts: &facts?,
+            changes: changes?,
+        })?),
+        signatures: owner_signatures(visit, version),
+        decides: status.awaits_me.then(|| seen(&now.signed())),
+        next: next?,
+    };
+    Ok(approval_page(StatusCode::OK, &page))
+}
+
+/// Signs a ballot on a job. The caller must have checked that `document` is the document that the page showed.
+///
+/// # Errors
+/// Refuses to approve a job that the approval page cannot display.
+pub(crate) async fn decide(context: &PartContext, document: &UserDocument, ballot: UserBallot) -> Result<()> {
+    let version = JobVersion::from_document(context.service(), document.clone()).await?;
+    if version.is_none() && ballot == UserBallot::Accepted {
+        let why = "This job is in a format that this version of cgs cannot display. Upgrade cgs before you approve it.";
+        return Err(Refusal::invalid("Nothing was signed.", why));
+    }
+    let signing = context.session.signed(|service| async move {
+        match &version {
+            Some(version) => version.decide(&service, &version.digest, ballot).await,
+            None => service.decide_user_document(document, ballot).await,
+        }
+    });
+    signing.await?;
+    Ok(())
+}
+
+/// Responds to a poll with the approval status if it has changed.
+pub(super) async fn poll(
+    context: PartContext,
+    Path((contract, document)): Path<(String, String)>,
+    Query(known): Query<PollQuery>,
+) -> Result {
+    let version = find_version(&context, &contract, &document).await?;
+    polling::respond_to_poll(&status_url(&version), &known, &ApprovalStatus::new(&context, &version))
+}
+
+/// Looks up a version of one of a contract's jobs.
+pub(super) async fn find_version(context: &PartContext, contract: &str, document: &str) -> Result<JobVersion> {
+    JobVersion::read(context.service(), contract, document)
+        .await?
+        .ok_or_else(|| {
+            let why = "The link may be incomplete, or the job may belong to a different contract.";
+            Refusal::new(StatusCode::NOT_FOUND, "Job not found.", why)
+        })
+}
+
+/// Compares a version with the last approved version, if there is one.
+async fn changes(context: &PartContext, version: &JobVersion) -> Result<Option<Safe<String>>> {
+    let catalogue = Catalogue::read(context.service(), &version.contract).await?;
+    let Some(baseline) = catalogue.baseline(version, context.session.member_id()).await? else {
+        return Ok(None);
+    };
+    let old = &baseline.version.definition;
+    let (removed, added) = changed_facts(old, &version.definition, &context.names);
+    Ok(Some(Safe(render(&ChangesSection {
+        baseline: &baseline,
+        script: listing::difference(&old.script, &version.definition.script),
+        removed,
+        added,
+    })?)))
+}
+
+fn owner_signatures(context: &PartContext, version: &JobVersion) -> Vec<Signature> {
+    if version.state == VersionState::Draft {
+        return Vec::new();
+    }
+    let signature = |owner: &str| Signature {
+        name: context.names.of(owner).to_owned(),
+        is_me: context.session.member_id() == Some(owner),
+        vote: version.is_signed_by(owner).then_some(true),
+        ..Signature::default()
+    };
+    let mut signatures: Vec<Signature> = version.definition.job.owners().into_iter().map(signature).collect();
+    signatures.sort_by(|first, other| first.name.cmp(&other.name));
+    signatures
+}
+
+fn status_url(version: &JobVersion) -> String {
+    format!("{}/status", urls::start(&version.contract, &version.document.id))
+}
+
+impl<'a> ApprovalStatus<'a> {
+    fn new(context: &PartContext, version: &'a JobVersion) -> Self {
+        Self {
+            version,
+            awaits_me: context.session.member_id().is_some_and(|me| version.awaits(me)),
+            awaited: member_names(context, &version.awaited),
+        }
+    }
+}
+
+impl JobApprovalPage<'_> {
+    fn label(&self) -> RichText {
+        label(&self.version.name, self.version.number)
+    }
+
+    fn headline(&self) -> RichText {
+        with_title(self.label(), &self.version.definition)
+    }
+
+    fn step(&self) -> JobStep {
+        match self.version.state {
+            VersionState::Draft => JobStep::Propose,
+            VersionState::Proposed => JobStep::Approve,
+            VersionState::Approved => JobStep::Run,
+        }
+    }
+}
+
+impl ApprovalPage for JobApprovalPage<'_> {
+    fn plain_headline(&self) -> String {
+        self.headline().plain().to_owned()
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        let mut actions = self.next.actions.clone();
+        if let Some(digest) = &self.decides {
+            let vote = |verb: &str, value, consequence| {
+                let wants = format!("{verb} the job {}", self.label().plain());
+                FormAction::new(format!("{}/vote", self.now.address()), &wants)
+                    .with_button("vote", value)
+                    .with_digest(digest)
+                    .with_consequence(consequence)
+            };
+            actions.push(vote("approve", "yes", APPROVAL_CONSEQUENCE));
+            actions.push(vote("reject", "no", REJECTION_CONSEQUENCE));
+        }
+        actions
+    }
+}

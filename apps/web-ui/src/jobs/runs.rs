@@ -1,0 +1,292 @@
+//! Shows a run's status, on its own page until it has an output and as a row in lists.
+
+use askama::{Template, filters::Safe};
+use axum::{
+    extract::{Path, Query},
+    response::IntoResponse as _,
+};
+use client::Question;
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::Value;
+use workflows::jobs::{Run, RunStage, explain_start_failure};
+
+use super::{
+    summary::{JobStep, label, member_names},
+    urls,
+};
+use crate::{
+    context::{ContractContext, PageContext, PartContext},
+    error_page::Result,
+    page::{PageLayout, Section, page, redirect_to},
+    polling::{self, PollQuery},
+    rich_text::RichText,
+    text::{list, parse, segment},
+};
+
+/// Maximum number of runs shown on the page of a contract or job.
+const MAX_ROWS: usize = 8;
+
+/// Number of runs on each page of the full list.
+const ROWS_PER_PAGE: usize = 50;
+
+/// What was run, by whom and when.
+#[derive(Debug)]
+pub(crate) struct RunHeading {
+    pub(crate) id: String,
+    /// The job's name and version, followed by the run's parameter values.
+    pub(crate) headline: RichText,
+    pub(crate) asker: String,
+    pub(crate) time: Option<i64>,
+    /// URL of the page with the script.
+    pub(crate) script: String,
+    /// URL of the form that starts another run with the same values.
+    pub(crate) again: String,
+}
+
+impl RunHeading {
+    pub(crate) fn new(context: &PartContext, run: &Run) -> Self {
+        let question = &run.question;
+        let start = urls::start(&run.contract, &question.analysis);
+        Self {
+            id: question.id.clone(),
+            headline: headline(&run.name, run.number, question),
+            asker: context.names.of(&question.by).to_owned(),
+            time: parse(&question.time),
+            script: urls::approval(&question.analysis),
+            again: match serde_urlencoded::to_string(values(question))
+                .unwrap_or_default()
+                .as_str()
+            {
+                "" => start,
+                query => format!("{start}?{query}"),
+            },
+        }
+    }
+}
+
+/// Returns the headline of the run that a question stands for, or `None` if the question is not a run.
+pub(crate) fn headline_of(contract: &str, question: &Question) -> Option<RichText> {
+    let (name, number) = protocol::jobs::parse_document_id(contract, &question.analysis)?;
+    Some(headline(name, number, question))
+}
+
+fn headline(name: &str, number: u32, question: &Question) -> RichText {
+    let values = values(question).into_iter();
+    let values: Vec<String> = values.map(|(name, value)| format!("{name} = {value}")).collect();
+    match values.is_empty() {
+        true => label(name, number),
+        false => label(name, number)
+            .add_text(" ")
+            .add_name(&format!("({})", list(&values))),
+    }
+}
+
+fn values(question: &Question) -> Vec<(&str, String)> {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let parameters = question.parameters.iter();
+    parameters.map(|(name, value)| (name.as_str(), text(value))).collect()
+}
+
+// The progress page.
+
+#[derive(Template)]
+#[template(path = "jobs/run.html")]
+struct RunPage<'a> {
+    frame: PageLayout,
+    run: &'a Run,
+    heading: RunHeading,
+    progress: Safe<String>,
+}
+
+#[derive(Template)]
+#[template(path = "jobs/progress.html")]
+struct RunProgress<'a> {
+    run: &'a Run,
+    /// Names of the members whose withdrawn consent holds up the run, as HTML. Empty if there are none.
+    blockers: Safe<String>,
+    /// Whether the contract has been replaced, so that the run will not finish.
+    has_ended: bool,
+    begun: Option<i64>,
+    again: String,
+}
+
+impl<'a> RunProgress<'a> {
+    async fn read(context: &PartContext, run: &'a Run) -> Result<Self> {
+        let service = context.service();
+        let (to_contract, to_job, terms) = tokio::try_join!(
+            service.contract_consent(&run.contract),
+            service.document_consent(&run.contract, &run.question.analysis),
+            service.contract_terms(&run.contract)
+        )?;
+        let mut blockers = [to_contract.disabled_by, to_job.disabled_by].concat();
+        blockers.sort();
+        blockers.dedup();
+        Ok(Self {
+            run,
+            blockers: member_names(context, &blockers),
+            has_ended: terms.replaced_by.is_some(),
+            begun: run.question.begun.as_deref().and_then(parse),
+            again: RunHeading::new(context, run).again,
+        })
+    }
+
+    fn failure(&self) -> String {
+        let code = self.run.question.failure.as_deref().unwrap_or_default();
+        explain_start_failure(code)
+    }
+}
+
+fn has_output(run: &Run) -> bool {
+    matches!(run.stage, RunStage::InReview | RunStage::Released | RunStage::Rejected)
+}
+
+fn poll_url(run: &Run) -> String {
+    format!("{}/live", urls::progress(run))
+}
+
+/// Shows a run's progress, or redirects to its output.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn show(visit: &PageContext, run: &Run) -> Result {
+    if has_output(run) {
+        return Ok(redirect_to(&urls::output(run)));
+    }
+    Ok(page(&RunPage {
+        frame: visit.frame(Section::Contracts),
+        run,
+        heading: RunHeading::new(visit, run),
+        progress: polling::part(&poll_url(run), &RunProgress::read(visit, run).await?)?,
+    }))
+}
+
+/// Responds to a poll with the run's progress if it has changed. Once the run has an output, redirects the page to it.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn poll(context: &PartContext, run: &Run, known: &PollQuery) -> Result {
+    if has_output(run) {
+        return Ok((StatusCode::OK, [("hx-redirect", urls::output(run))]).into_response());
+    }
+    polling::respond_to_poll(&poll_url(run), known, &RunProgress::read(context, run).await?)
+}
+
+// Lists of runs.
+
+#[derive(Template)]
+#[template(path = "jobs/runs.html")]
+struct RunRows {
+    heading: Option<&'static str>,
+    rows: Vec<RunRow>,
+    /// The URL and text of a link to further runs.
+    more: Option<(String, String)>,
+}
+
+struct RunRow {
+    address: String,
+    heading: RunHeading,
+    state: Safe<String>,
+}
+
+#[derive(Template)]
+#[template(path = "jobs/all_runs.html")]
+struct AllRunsPage<'a> {
+    frame: PageLayout,
+    contract: &'a str,
+    total: usize,
+    rows: RunRows,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct RunsQuery {
+    /// The job whose runs are listed, or `None` for all jobs.
+    job: Option<String>,
+    /// Number of newer runs to skip.
+    #[serde(default)]
+    skip: usize,
+}
+
+impl RunRow {
+    fn new(context: &PartContext, run: &Run) -> Self {
+        let is_me = |id: &String| context.session.member_id() == Some(id);
+        let state = match run.stage {
+            RunStage::Waiting => "Waiting for the runner".into(),
+            RunStage::Running => "Running".into(),
+            RunStage::InReview if run.awaited.iter().any(is_me) => "<b>Awaiting your review</b>".into(),
+            RunStage::InReview => format!("Awaiting review by {}", member_names(context, &run.awaited).0),
+            RunStage::Released => "Released".into(),
+            RunStage::Rejected => r#"<b class="no">Rejected</b>"#.into(),
+            RunStage::NotStarted => r#"<b class="no">Failed to start</b>"#.into(),
+            RunStage::Expired => r#"<b class="no">Expired</b>"#.into(),
+        };
+        Self {
+            address: if has_output(run) {
+                urls::output(run)
+            } else {
+                urls::progress(run)
+            },
+            heading: RunHeading::new(context, run),
+            state: Safe(state),
+        }
+    }
+}
+
+/// Renders the most recent runs of one job, or of all jobs, as a live fragment.
+pub(super) async fn recent(view: ContractContext<'_>, job: Option<&str>) -> Result<Safe<String>> {
+    polling::part(&list_url(view, "latest-runs", job, 0), &recent_rows(view, job).await?)
+}
+
+/// Responds to a poll with the most recent runs if they have changed.
+pub(super) async fn poll_rows(
+    context: PartContext,
+    Path(contract): Path<String>,
+    Query(query): Query<RunsQuery>,
+    Query(known): Query<PollQuery>,
+) -> Result {
+    let view = ContractContext::new(&context, &contract);
+    let job = query.job.as_deref();
+    polling::respond_to_poll(
+        &list_url(view, "latest-runs", job, 0),
+        &known,
+        &recent_rows(view, job).await?,
+    )
+}
+
+/// Shows one page of runs, newest first.
+pub(super) async fn show_all(
+    visit: PageContext,
+    Path(contract): Path<String>,
+    Query(query): Query<RunsQuery>,
+) -> Result {
+    let view = ContractContext::new(&visit, &contract);
+    let job = query.job.as_deref();
+    let runs = Run::list(visit.service(), &contract, job).await?;
+    let shown = runs.iter().skip(query.skip).take(ROWS_PER_PAGE);
+    let next = query.skip.saturating_add(ROWS_PER_PAGE);
+    Ok(page(&AllRunsPage {
+        frame: visit.frame(Section::Contracts),
+        contract: &contract,
+        total: runs.len(),
+        rows: RunRows {
+            heading: None,
+            rows: shown.map(|run| RunRow::new(&visit, run)).collect(),
+            more: (next < runs.len()).then(|| (list_url(view, "runs", job, next), "Older runs".into())),
+        },
+    }))
+}
+
+async fn recent_rows(view: ContractContext<'_>, job: Option<&str>) -> Result<RunRows> {
+    let runs = Run::list(view.service(), view.contract, job).await?;
+    let all = || (list_url(view, "runs", job, 0), format!("View all {} runs", runs.len()));
+    Ok(RunRows {
+        heading: Some("Recent runs"),
+        rows: runs.iter().take(MAX_ROWS).map(|run| RunRow::new(&view, run)).collect(),
+        more: (runs.len() > MAX_ROWS).then(all),
+    })
+}
+
+fn list_url(view: ContractContext<'_>, list: &str, job: Option<&str>, skip: usize) -> String {
+    let job = job.map(|job| format!("&job={}", segment(job))).unwrap_or_default();
+    view.part_url(&format!("{list}?skip={skip}{job}"))
+}

@@ -1,0 +1,128 @@
+//! Describes a job for its headline, for a list row and in full.
+
+use askama::{Template, filters::Safe};
+use workflows::jobs::{ApprovalFacts, JobDefinition, JobVersion, VersionState, Warning};
+
+use super::{listing, urls};
+use crate::{
+    context::PartContext,
+    rich_text::RichText,
+    text::{count, first_names},
+};
+
+/// The steps from a script to a reviewed output.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JobStep {
+    Propose,
+    Approve,
+    Run,
+    Review,
+}
+
+impl JobStep {
+    /// Renders all steps as a list in which this step is marked.
+    pub(crate) fn html(self) -> Safe<String> {
+        let steps = [
+            (Self::Propose, "Propose"),
+            (Self::Approve, "Approve"),
+            (Self::Run, "Run"),
+            (Self::Review, "Review"),
+        ];
+        crate::text::steps(&steps.map(|(step, name)| (name, step == self)))
+    }
+}
+
+/// Returns a job's name and version, such as `train, version 2`.
+pub(crate) fn label(name: &str, number: u32) -> RichText {
+    RichText::from_name(name).add_text(&format!(", version {number}"))
+}
+
+/// Appends a job's title to a headline. The proposer chooses the title freely, so it never replaces the name.
+pub(super) fn with_title(headline: RichText, definition: &JobDefinition) -> RichText {
+    match &definition.title {
+        Some(title) => {
+            let title = RichText::from_text(title).enclose(r#"<span class="titled" dir="auto">"#, "</span>");
+            headline.add_text(" ").append(&title)
+        }
+        None => headline,
+    }
+}
+
+/// Lists members by name, as HTML.
+pub(super) fn member_names(context: &PartContext, ids: &[String]) -> Safe<String> {
+    let names: Vec<String> = ids.iter().map(|id| context.names.of(id).to_owned()).collect();
+    first_names(&names, "/ui/members")
+}
+
+/// Formats a number of runs, such as `1 run`.
+pub(super) fn runs(number: u64) -> String {
+    match number {
+        1 => "1 run".into(),
+        _ => format!("{} runs", count(usize::try_from(number).unwrap_or(usize::MAX))),
+    }
+}
+
+/// A version of a job as shown in a list.
+pub(crate) struct VersionRow {
+    pub(crate) address: String,
+    pub(crate) label: RichText,
+    pub(crate) title: Option<String>,
+    pub(crate) state: Safe<String>,
+}
+
+impl VersionRow {
+    pub(crate) fn new(context: &PartContext, version: &JobVersion) -> Self {
+        let awaits_me = context.session.member_id().is_some_and(|me| version.awaits(me));
+        let state = match version.state {
+            VersionState::Draft => "Rejected, or not proposed".into(),
+            VersionState::Proposed if awaits_me => "<b>Awaiting your approval</b>".into(),
+            VersionState::Proposed => format!("Awaiting approval by {}", member_names(context, &version.awaited).0),
+            VersionState::Approved if !version.paused_by.is_empty() => {
+                format!("<b>Paused</b> by {}", member_names(context, &version.paused_by).0)
+            }
+            VersionState::Approved => format!("Approved, {} left", runs(version.runs_left())),
+        };
+        Self {
+            address: match version.state {
+                VersionState::Approved => urls::start(&version.contract, &version.document.id),
+                _ => urls::approval(&version.document.id),
+            },
+            label: label(&version.name, version.number),
+            title: version.definition.title.clone(),
+            state: Safe(state),
+        }
+    }
+}
+
+/// Everything that a signature on a job covers, with the warnings. The proposer and the owners see the same sections.
+#[derive(Template)]
+#[template(path = "jobs/details.html")]
+pub(super) struct JobDetails<'a> {
+    pub(super) definition: &'a JobDefinition,
+    pub(super) facts: &'a ApprovalFacts,
+    /// The section that compares the job with an approved version.
+    pub(super) changes: Option<Safe<String>>,
+}
+
+impl JobDetails<'_> {
+    fn warnings(&self, is_general: bool) -> Vec<&Warning> {
+        let all = self.facts.warnings.iter();
+        all.filter(|warning| warning.kind.is_general() == is_general).collect()
+    }
+
+    fn script(&self) -> Safe<String> {
+        listing::whole(&self.definition.script)
+    }
+
+    /// Describes the script's language and length.
+    fn script_summary(&self) -> String {
+        let language = match self.definition.job.kind {
+            protocol::jobs::ScriptKind::Python => "Python",
+            protocol::jobs::ScriptKind::Sql => "SQL",
+        };
+        match self.definition.script.lines().count() {
+            1 => format!("{language}, 1 line"),
+            lines => format!("{language}, {} lines", count(lines)),
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The URLs of the pages about jobs.
+
+use workflows::{
+    TextKind,
+    jobs::{JobVersion, Run},
+};
+
+use crate::{drafts::TextPages as _, text::segment};
+
+pub(crate) fn contract(contract: &str) -> String {
+    TextKind::Contract.address(contract)
+}
+
+pub(crate) fn new_job(contract: &str) -> String {
+    format!("{}/new-job", self::contract(contract))
+}
+
+/// Returns the URL of the form for a new version, filled in from `version`.
+pub(crate) fn next_version(version: &JobVersion) -> String {
+    format!("{}?after={}", new_job(&version.contract), segment(&version.document.id))
+}
+
+/// Returns the URL of the page with a version's script, on which its owners approve it.
+pub(crate) fn approval(document: &str) -> String {
+    TextKind::UserDocument.address(document)
+}
+
+/// Returns the URL of the page on which an approved version is run.
+pub(crate) fn start(contract: &str, document: &str) -> String {
+    format!("{}/jobs/{}", self::contract(contract), segment(document))
+}
+
+/// Returns the URL of a run's progress page. A run is a question, so it shares that page's route.
+pub(crate) fn progress(run: &Run) -> String {
+    format!("{}/questions/{}", contract(&run.contract), segment(&run.question.id))
+}
+
+pub(crate) fn output(run: &Run) -> String {
+    format!("{}/results/{}", contract(&run.contract), segment(&run.question.id))
+}
