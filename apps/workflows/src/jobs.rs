@@ -9,6 +9,7 @@
 mod catalogue;
 mod definition;
 mod facts;
+mod inbox;
 mod inputs;
 pub mod output;
 mod parameters;
@@ -25,6 +26,7 @@ mod warnings;
 pub use catalogue::{Baseline, Catalogue, JobSummary};
 pub use definition::{JobDefinition, is_job};
 pub use facts::{Fact, FactKind, changed_facts, list_members};
+pub use inbox::describe_runs;
 pub use inputs::{InputName, StoreChoice, format_of, identifiers};
 pub use parameters::{Parameter, guess_value, parse_parameters, split_assignment};
 pub use proposal::{JobOptions, NewJob, ProposedJob};

@@ -1,6 +1,9 @@
 use client::{Inbox, InboxItem, InboxKind};
 use serde_json::{Value, json};
-use workflows::check::{Severity, check_actions};
+use workflows::{
+    check::{Severity, check_actions},
+    jobs::describe_runs,
+};
 
 use crate::{
     context::{Context, Session},
@@ -23,7 +26,8 @@ pub(crate) struct InboxArgs {}
 pub(crate) async fn run(_: &InboxArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            let inbox = session.inbox().await?;
+            let mut inbox = session.inbox().await?;
+            describe_runs(session, &mut inbox.items).await;
             let value: Vec<Value> = inbox.items.iter().map(|item| item_json(item, context)).collect();
             context.show(&value, || match inbox.items.as_slice() {
                 [] => "your inbox is empty".into(),

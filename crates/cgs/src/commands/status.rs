@@ -35,12 +35,13 @@ pub(crate) async fn run(_: &StatusArgs, context: &Context) -> Result {
                 service.inbox(),
                 service.resume_status()
             );
-            let inbox = match inbox {
+            let mut inbox = match inbox {
                 // Show an empty inbox instead of failing if the caller has no member key, because an anonymous caller
                 // has no inbox.
                 Err(_) if session.me().is_none() => Inbox::default(),
                 inbox => inbox?,
             };
+            workflows::jobs::describe_runs(service, &mut inbox.items).await;
             let network = network?;
             let people = MemberDirectory::new(members?);
             let resume = resume?;

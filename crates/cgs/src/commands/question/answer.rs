@@ -75,6 +75,12 @@ impl AskedAnalysis {
             ))
         })?;
         let document = session.user_document(&question.analysis).await?;
+        // The raw answer of a run hides its files, so reading it must never count as a review.
+        if workflows::jobs::is_job(&document.data) {
+            return Err(CliError::NotAsExpected(format!(
+                "{id} is the output of a job that this version of cgs cannot verify. Upgrade cgs"
+            )));
+        }
         let text = document.data.pointer("/analysis/text").and_then(Value::as_str);
         let text = text.unwrap_or_default().trim_end().to_owned();
         let title = workflows::title(&document.data).map(str::to_owned);

@@ -1,0 +1,35 @@
+//! Tells the outputs of runs from other results in an inbox.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::{InboxItem, InboxKind, Service};
+use protocol::jobs::parse_document_id;
+
+/// Rewrites the summary of each item that is a run's output, so that it gives the run and its job instead of a file
+/// name. If a request fails, the original summaries remain, because they still identify the results.
+pub async fn describe_runs(service: &Service, items: &mut [InboxItem]) {
+    let mut answers: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for item in items.iter().filter(|item| is_readable_result(item)) {
+        let contract = item.contract.clone().unwrap_or_default();
+        answers.entry(contract).or_default().insert(item.id.clone());
+    }
+    for (contract, ids) in answers {
+        let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
+        for question in service.questions_with_ids(&contract, &ids).await.unwrap_or_default() {
+            let Some((name, _)) = parse_document_id(&contract, &question.analysis) else {
+                continue;
+            };
+            let is_output = |item: &&mut InboxItem| {
+                is_readable_result(item) && item.id == question.id && item.contract.as_ref() == Some(&contract)
+            };
+            for item in items.iter_mut().filter(is_output) {
+                item.summary = format!("run {} of the job {name}", question.id);
+            }
+        }
+    }
+}
+
+/// [`InboxItem::awaits_others`] depends on the summary, so such an item must keep it.
+fn is_readable_result(item: &InboxItem) -> bool {
+    matches!(item.kind, InboxKind::Review | InboxKind::Result) && !item.awaits_others()
+}
