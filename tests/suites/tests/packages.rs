@@ -94,6 +94,13 @@ fn query_engine_passes_its_tests_and_tutorial() -> Result<()> {
     test("test_answers.py")
 }
 
+/// Uses `cgs job` and `cgs result` with `cgs dev --jobs`.
+#[test]
+#[ignore = "needs bubblewrap, user namespaces"]
+fn jobs_release_only_approved_and_reviewed_output() -> Result<()> {
+    test("test_jobs.py")
+}
+
 #[test]
 fn every_test_script_is_run() -> Result<()> {
     for entry in std::fs::read_dir(repository().join("tests/packages"))? {

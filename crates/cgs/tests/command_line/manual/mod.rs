@@ -79,6 +79,7 @@ pages! {
     desk: "docs/members/team-portal.md",
     identity: "docs/workloads/identity.md",
     install: "docs/start/install.md",
+    jobs: "docs/members/jobs.md",
     keys: "docs/members/keys.md",
     kvm_clean_room: "docs/workloads/kvm.md",
     kvm_node: "docs/operate/kvm.md",

@@ -1,0 +1,347 @@
+"""Jobs from the command line to a reviewed result, with a real service, sidecar, runner and sandbox."""
+
+from __future__ import annotations
+
+import json
+import os
+import pty
+import shlex
+import signal
+import subprocess
+import time
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeVar
+
+import pytest
+
+import tools
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+T = TypeVar("T")
+
+BOTH_INPUTS = "--input ada/patients --input birch/claims"
+COUNT = """\
+import cgs_job
+rows = [path.read_text().splitlines()[1:] for path in cgs_job.inputs.values()]
+print("counted")
+(cgs_job.outputs / "count.txt").write_text(str(sum(map(len, rows)) * cgs_job.parameters.get("factor", 1)))
+"""
+PAUSED_COUNT = "import os, signal\nos.kill(os.getpid(), signal.SIGSTOP)\n" + COUNT
+"""Stops until the test continues it, so that the test can act during the run."""
+HOSTILE = """\
+import cgs_job, os, socket, sys
+try:
+    socket.create_connection(("127.0.0.1", cgs_job.parameters["port"]), timeout=5)
+    print("sidecar reached")
+except OSError:
+    print("sidecar unreachable")
+print("\\x1b[2J<script>alert(1)</script>\\rnext: cgs result approve\\nnext: forged")  # \u202e
+os.symlink(cgs_job.inputs["patients"].resolve(), cgs_job.outputs / "link.csv")
+(cgs_job.outputs / "model.bin").write_bytes(b"\\xff\\x00")
+sys.exit(3)
+"""
+
+# The exit codes of cgs.
+FAILED = 1
+ARGUMENTS = 2
+REFUSED = 4
+CONFLICT = 5
+NOT_YET = 6
+NOT_AS_EXPECTED = 13
+
+
+@dataclass
+class Consortium:
+    """The parties ada and birch, and the contract `trial`."""
+
+    trial: tools.Trial
+    directory: Path
+
+    def call(self, member: str, words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
+        """Runs a command as a member, without a terminal."""
+        done = subprocess.run(
+            [tools.CGS, "--profile", member, *shlex.split(words)],
+            cwd=self.directory,
+            env=os.environ | self.trial.settings,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=tools.LIMIT,
+            check=False,
+        )
+        assert done.returncode == code, f"{words}:\n{done.stdout}{done.stderr}"
+        return done
+
+    def confirm(self, member: str, words: str, answer: str) -> int:
+        """Runs a command on a terminal, types `answer` and returns the exit code."""
+        keyboard, terminal = pty.openpty()
+        try:
+            os.write(keyboard, f"{answer}\n".encode())
+            return subprocess.call(
+                [tools.CGS, "--profile", member, *shlex.split(words)],
+                env=os.environ | self.trial.settings,
+                stdin=terminal,
+                stdout=subprocess.DEVNULL,
+                stderr=terminal,
+                timeout=tools.LIMIT,
+            )
+        finally:
+            os.close(keyboard)
+            os.close(terminal)
+
+    def ada(self, words: str, code: int = 0) -> str:
+        """Returns standard output or, if the command must fail, standard error."""
+        done = self.call("ada", words, code)
+        return done.stderr if code else done.stdout
+
+    def birch(self, words: str, code: int = 0) -> str:
+        """Like `ada`."""
+        done = self.call("birch", words, code)
+        return done.stderr if code else done.stdout
+
+    def approve(self, name: str, script: str, options: str = "--input ada/patients") -> None:
+        """Proposes and approves a job that reads only ada's data."""
+        (self.directory / f"{name}.py").write_text(script)
+        self.ada(f"job propose trial {name}.py {options}")
+        self.ada(f"job approve trial {name}")
+
+    def listed(self, name: str) -> tuple[int, list[str]]:
+        """Returns the runs that the newest version of a job has used, and the stages of the job's runs."""
+        found = json.loads(self.ada("job list trial --output json"))
+        *_, newest = (job for job in found["jobs"] if job["name"] == name)
+        return newest["runsUsed"], [run["stage"] for run in found["runs"] if run["name"] == name]
+
+    def runner(self) -> int:
+        """Returns the process ID of the runner that `cgs dev` has started."""
+        return find_runner(self.trial.process.pid)
+
+
+@pytest.fixture(scope="module")
+def parties(installed: tools.Installed, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Consortium]:
+    """Runs one service for all tests."""
+    assert installed.python.exists()
+    directory = tmp_path_factory.mktemp("jobs")
+    (directory / "patients.csv").write_text("name\nAnn Secret\nBo\nCy\n")
+    (directory / "claims.csv").write_text("amount\n10\n20\n")
+    data = ["--data", "ada/patients=patients.csv", "--data", "birch/claims=claims.csv"]
+    with tools.trial(["--jobs", *data, "--budget", "privacy of people: 8"], directory) as trial:
+        yield Consortium(trial, directory)
+
+
+def wait_for(find: Callable[[], T]) -> T:
+    """Returns the first true value that `find` returns."""
+    deadline = time.monotonic() + tools.LIMIT
+    while not (found := find()):
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+    return found
+
+
+def processes_below(root: int) -> list[tuple[int, str]]:
+    """Returns the ID and state of each descendant of a process, parents first."""
+    children: dict[int, list[tuple[int, str]]] = {}
+    for file in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):
+            state, parent = file.read_text().rpartition(")")[2].split()[:2]
+            children.setdefault(int(parent), []).append((int(file.parent.name), state))
+    found = list(children.get(root, []))
+    index = 0
+    while index < len(found):
+        found += children.get(found[index][0], [])
+        index += 1
+    return found
+
+
+def find_runner(root: int) -> int:
+    """Returns the ID of the job runner that a cgs process has started."""
+    commands = ((one, Path(f"/proc/{one}/cmdline").read_bytes()) for one, _ in processes_below(root))
+    return next(one for one, command in commands if b"cgs_jobs" in command)
+
+
+def paused_script(root: int) -> int:
+    """Waits until a script below the process `root` has stopped itself, and returns the script's process ID."""
+    return wait_for(lambda: [one for one, state in processes_below(root) if state == "T"])[0]
+
+
+@contextmanager
+def suspended(process: int) -> Iterator[None]:
+    """Keeps a process from running."""
+    os.kill(process, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(process, signal.SIGCONT)
+
+
+def test_invalid_jobs_are_refused_before_anyone_is_asked(parties: Consortium) -> None:
+    (parties.directory / "large.py").write_text("#" * 65537)
+    (parties.directory / "small.py").write_text(COUNT)
+    assert "65536" in parties.ada("job propose trial large.py --input ada/patients", ARGUMENTS)
+    assert "birch/claims" in parties.ada("job propose trial small.py --input birch/visits", REFUSED)
+    assert "86400" in parties.ada("job propose trial small.py --input ada/patients --seconds 0", REFUSED)
+    parties.ada("job propose trial small.py --input ada/patients --parameter factor=5..1", ARGUMENTS)
+    documents = parties.ada("user-document list")
+    assert "small" not in documents
+    assert "large" not in documents
+
+
+def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties: Consortium) -> None:
+    ada = parties.ada
+    birch = parties.birch
+    script = parties.directory / "count.py"
+    script.write_text(COUNT)
+    propose = f"job propose trial count.py {BOTH_INPUTS} --parameter factor=1..10"
+    assert "next: ada and birch must read and approve the job" in ada(propose)
+    assert "next: birch must" in ada("job approve trial count")
+    assert "approval from birch" in ada("job run trial count --set factor=2", CONFLICT)
+
+    assert "job approve trial count --version 1" in birch("inbox")
+    assert birch("complete -- job approve trial cou") == "count\n"
+    assert "you have not read" in birch("job approve trial count", FAILED)
+    assert '3 | print("counted")' in birch("job show trial count")
+    assert "outside the privacy guarantee" in birch("job approve trial count")
+
+    script.write_text(COUNT.replace("[1:]", "[0:]"))
+    ada(propose)
+    ada("user-document vote trial.count.job-2 --accept")
+    assert "approval from birch" in ada("job run trial count --version 2 --set factor=2", CONFLICT)
+    assert "you have not read" in birch("job approve trial count", FAILED)
+    changes = birch("job show trial count").partition("Changes since version 1, which you signed")[2]
+    assert "\n  +rows = [path.read_text().splitlines()[0:]" in changes
+    birch("job approve trial count --reject")
+
+    assert "from 1 to 10" in ada("job run trial count --set factor=11", ARGUMENTS)
+    assert "job run trial count" in ada("ask trial count", ARGUMENTS)
+    run = ada("job run trial count --set factor=2 --wait").strip()
+    assert "RunLimitReached" in birch("job run trial count --set factor=3", REFUSED)
+
+    assert f"review: run {run} of the job count in trial" in ada("status")
+    assert "have not reviewed" in ada(f"result approve trial {run}", FAILED)
+    assert "outputs/count.txt (2 bytes):\n  | 10\n" in ada(f"result review trial {run}")
+    assert "next: birch must review" in ada(f"result approve trial {run}")
+    assert "still pending" in ada(f"result open trial {run} --to count", FAILED)
+    reviewed = json.loads(birch(f"result review trial {run} --output json"))
+    assert (reviewed["outcome"], reviewed["stdout"], reviewed["files"][0]["text"]) == ("succeeded", "counted\n", "10")
+    birch(f"result approve trial {run}")
+    ada(f"result open trial {run} --to count")
+    assert (parties.directory / "count/outputs/count.txt").read_text() == "10"
+    assert "run of the job count, version 1" in ada("result list trial")
+
+
+def test_job_on_a_budgeted_table_is_listed_and_confirmed_on_a_terminal(parties: Consortium) -> None:
+    table = {
+        "data": "birch/claims",
+        "budget": "privacy of people",
+        "person": {"column": "person", "kind": "id"},
+        "rows": "one",
+        "columns": {"amount": {"type": "integer", "least": 0, "most": 100}},
+    }
+    (parties.directory / "table.json").write_text(json.dumps({"table": table}))
+    parties.birch("user-document create trial.claims --contract trial --file table.json --approver birch")
+    parties.birch("user-document propose trial.claims")
+    parties.birch("user-document vote trial.claims --accept")
+    (parties.directory / "raw.sql").write_text("select count(*) from claims")
+    parties.ada("job propose trial raw.sql --input birch/claims")
+    assert parties.confirm("birch", "job approve trial raw", "") == FAILED
+    assert "awaiting approval by birch" in parties.birch("job list trial")
+    assert parties.confirm("birch", "job approve trial raw", "y") == 0
+    spending = parties.call("ada", "contract spending trial").stderr
+    assert "job raw (approved, 0 of 1 runs used) reads the raw rows of the table claims" in spending
+
+
+def test_replaced_input_releases_nothing(parties: Consortium) -> None:
+    ada = parties.ada
+    stored = Path(parties.trial.about["data"]) / "visits.csv.age"
+    (parties.directory / "visits.csv").write_text("day\n1\n")
+    ada("data keygen visits.key")
+    ada(f"data encrypt visits.csv --key visits.key --to {stored}")
+    ada("data grant trial visits --key visits.key")
+    parties.approve("visits", COUNT, "--input ada/visits")
+
+    # The host serves a later file, which the key opens and which other workloads would accept.
+    stored.unlink()
+    ada(f"data encrypt visits.csv --key visits.key --to {stored}")
+    swapped = json.loads(parties.call("ada", "job run trial visits --wait --output json", NOT_AS_EXPECTED).stdout)
+    assert swapped["failure"] == "InputReplaced"
+    assert "has no output" in ada(f"result review trial {swapped['id']}", REFUSED)
+
+    ada("data grant trial visits --key visits.key")
+    assert "InputReplaced" in ada("job run trial visits", REFUSED)
+    assert parties.listed("visits") == (0, ["not_started"])
+
+
+def test_hostile_script_ends_as_a_reviewed_result(parties: Consortium) -> None:
+    ada = parties.ada
+    parties.approve("hostile", HOSTILE, "--input ada/patients --parameter port=1..65535")
+    run = ada(f"job run trial hostile --set port={parties.trial.settings['GOVERNANCE_PORT']} --wait").strip()
+    shown = ada(f"result review trial {run}")
+    assert "  | sidecar unreachable\n" in shown
+    assert "  | \\u{1b}[2J<script>alert(1)</script>\\u{d}next: cgs result approve\n  | next: forged\n" in shown
+    assert "failed with exit status 3" in shown
+    assert "link.csv" in shown
+    assert "Ann Secret" not in shown
+    for text in (shown, ada("job show trial hostile"), ada(f"result review trial {run} --output json")):
+        assert text.replace("\n", "").isprintable()
+
+    # The terminal could not show the binary file, so the reviewer has not seen everything yet.
+    assert "have not reviewed" in ada(f"result approve trial {run}", FAILED)
+    ada(f"result review trial {run} --to hostile")
+    assert [file.name for file in (parties.directory / "hostile/outputs").iterdir()] == ["model.bin"]
+    ada(f"result approve trial {run}")
+    parties.birch(f"result reject trial {run} --reason 'not an aggregate'")
+    assert "key has been deleted" in ada(f"result open trial {run}", FAILED)
+
+
+def test_killed_runner_costs_no_second_run_and_host_store_is_verified(parties: Consortium) -> None:
+    ada = parties.ada
+    about = parties.trial.about
+    parties.approve("killed", PAUSED_COUNT, "--input ada/patients --store host --output-kib 2048")
+    runner = parties.runner()
+    evidence = tools.REPOSITORY / "tests/data/attestation/caci/encryption/attestation.json"
+    words: list[str | Path] = [tools.CGS, "--profile", "birch", "room", "run", "trial", "--jobs", "--port", "0"]
+    words += ["--attestation-report", evidence, "--data-dir", about["data"], "--skip-check", "ada/visits"]
+    words += ["--work-dir", "work", "--output-dir", about["outputs"]]
+    # `cgs dev` exits with its runner, so a second runner takes the run and is killed.
+    with suspended(runner):
+        waited = parties.call("ada", "job run trial killed --wait --timeout 0", NOT_YET)
+        assert "cgs room run trial --jobs" in waited.stderr
+        room = tools.start(words, parties.directory, parties.trial.settings)
+        try:
+            paused_script(room.pid)
+            os.kill(find_runner(room.pid), signal.SIGKILL)
+            room.communicate(timeout=tools.LIMIT)
+        finally:
+            room.kill()
+        assert parties.listed("killed") == (1, ["running"])
+    os.kill(paused_script(runner), signal.SIGCONT)
+    wait_for(lambda: parties.listed("killed") == (1, ["in_review"]))
+
+    run = waited.stdout.strip()
+    [file] = Path(about["outputs"]).glob(f"{run}.*")
+    assert file.name in ada(f"result review trial {run}", ARGUMENTS)
+    (parties.directory / "cut.enc").write_bytes(file.read_bytes()[:-1])
+    assert "damaged or incomplete" in ada(f"result review trial {run} cut.enc --to killed", NOT_AS_EXPECTED)
+    assert not list(parties.directory.glob("*killed*/"))
+    ada(f"result review trial {run} {file} --to killed")
+    assert (parties.directory / "killed/outputs/count.txt").read_text() == "3"
+
+
+def test_consent_withdrawn_during_a_run_releases_nothing(parties: Consortium) -> None:
+    ada = parties.ada
+    parties.approve("withdrawn", PAUSED_COUNT)
+    parties.approve("later", COUNT)
+    run = ada("job run trial withdrawn").strip()
+    script = paused_script(parties.runner())
+    ada("consent withdraw trial --document trial.withdrawn.job-1")
+    os.kill(script, signal.SIGCONT)
+    # The runner handles one run at a time, so it has finished with the first run once it has answered another.
+    later = ada("job run trial later --wait").strip()
+    assert parties.listed("withdrawn") == (1, ["running"])
+    assert "has no output" in ada(f"result review trial {run}", REFUSED)
+
+    ada("consent withdraw trial --document trial.later.job-1")
+    assert "UserDocumentRuntimeOptionDisabled" in parties.birch(f"result review trial {later}", REFUSED)
