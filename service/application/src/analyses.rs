@@ -87,7 +87,8 @@ impl Analysis {
         Ok(Some(parsed))
     }
 
-    /// Like [`Self::from_document_data`], but also rejects an analysis that has the language of jobs and no `job` field.
+    /// Like [`Self::from_document_data`], but also rejects an analysis that has the language of jobs and no `job`
+    /// field.
     fn from_stored_data(tx: &mut Tx, data: &Value) -> Result<Option<Self>> {
         let analysis = Self::from_document_data(data)?;
         if analysis.as_ref().is_some_and(|analysis| analysis.job.is_none()) && jobs::is_job(tx, data) {
@@ -424,7 +425,8 @@ impl ApprovedAnalysis {
     /// Reads an accepted analysis of a contract.
     ///
     /// # Errors
-    /// 403 `UserDocumentNotAccepted`, `UserDocumentRuntimeOptionDisabled` or `NotAnAnalysis`; 400 `ContractIdMismatch`; 503 `ServiceResuming`.
+    /// 403 `UserDocumentNotAccepted`, `UserDocumentRuntimeOptionDisabled` or `NotAnAnalysis`; 400 `ContractIdMismatch`;
+    /// 503 `ServiceResuming`.
     pub(crate) fn read(tx: &mut Tx, contract: &str, document: &str) -> Result<Self> {
         let accepted = runtime_options::require_document_consent(tx, contract, document)?;
         let data = accepted.get("data").unwrap_or(&Value::Null);

@@ -31,8 +31,8 @@ use crate::{
 /// be any result ID. A result that does not answer a question always passes.
 ///
 /// # Errors
-/// 403 `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`, and for a job `PartyMissing`; 503 while an approver has
-/// not confirmed a restart or recovery.
+/// 403 `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`, and for a job `PartyMissing`; 503 while an approver
+/// has not confirmed a restart or recovery.
 pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Result {
     let Some(question) = QuestionRecord::find(tx, contract, id)? else {
         return Ok(());
@@ -48,8 +48,8 @@ pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Res
 }
 
 /// Returns whether a clean room may start and answer a question. A trusted host may do so only if the owners of the
-/// question's tables or inputs allow it to receive the keys. It could otherwise spend their budget, and invent an answer
-/// about data that it has never seen. `clock` is the node's clock, in milliseconds since the Unix epoch.
+/// question's tables or inputs allow it to receive the keys. It could otherwise spend their budget, and invent an
+/// answer about data that it has never seen. `clock` is the node's clock, in milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// 500 if a record is invalid.

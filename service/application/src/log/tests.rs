@@ -301,3 +301,26 @@ fn invalid_query_error_identifies_parameter() {
         assert_eq!((error.status, error.message.as_str()), (400, text), "{query}");
     }
 }
+
+#[test]
+fn only_the_steps_of_a_run_identify_a_job() {
+    for (question, job) in [
+        (
+            r#"{"state":"Begun","analysis":"c.train.job-1","job":true}"#,
+            json!("c.train.job-1"),
+        ),
+        (r#"{"state":"Begun","analysis":"c.train.job-1"}"#, Value::Null),
+    ] {
+        let mut ledger = MockLedger::default();
+        let mut tx = world();
+        tx.put(&format!("{QUESTIONS}c"), "r", question);
+        tx.put(
+            CHARGES,
+            "c",
+            r#"{"analysis":"c.train.job-1","question":"r","amounts":{}}"#,
+        );
+        let mut tx = ledger.commit(tx);
+        let listed = entries(&mut tx, "", &ledger);
+        assert_eq!(Vec::from_iter(listed.iter().map(|entry| &entry["job"])), [&job, &job]);
+    }
+}

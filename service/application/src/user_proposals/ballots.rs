@@ -32,8 +32,8 @@ pub struct UserBallot {
     #[schemars(extend("enum" = [ACCEPTED, REJECTED]))]
     ballot: UncheckedField<String>,
     /// A base64-encoded COSE_Sign1 message of type `document_ballot` over `{contractId, documentId, proposalId, digest,
-    /// ballot}`, signed by the member who votes. It is ignored if the caller is a user, or while a node does not support
-    /// signed ballots.
+    /// ballot}`, signed by the member who votes. It is ignored if the caller is a user, or while a node does not
+    /// support signed ballots.
     request: Option<UncheckedField<String>>,
 }
 
@@ -222,8 +222,8 @@ fn add_ballot(info: &mut Value, voter: &Principal, ballot: &str, signed: Option<
     }
 }
 
-/// Returns the proposal state that results from the ballots of the `approvers` that remain. A proposal with no approvers
-/// is never accepted (D7).
+/// Returns the proposal state that results from the ballots of the `approvers` that remain. A proposal with no
+/// approvers is never accepted (D7).
 fn decide(tx: &mut Tx, proposal: &Proposal, approvers: &[Principal]) -> Result<&'static str> {
     let has_accepted = |approver: &Principal| {
         proposal
@@ -241,8 +241,8 @@ fn decide(tx: &mut Tx, proposal: &Proposal, approvers: &[Principal]) -> Result<&
     })
 }
 
-/// Returns whether each of the proposal's approvers has signed its ballot, or is among the `remaining` approvers and has
-/// yet to vote.
+/// Returns whether each of the proposal's approvers has signed its ballot, or is among the `remaining` approvers and
+/// has yet to vote.
 fn can_all_sign(proposal: &Proposal, remaining: &[Principal]) -> Result<bool> {
     let signers = proposal.signed_by().unwrap_or_default();
     let can_sign = |approver: &Principal| {

@@ -3,7 +3,7 @@
 use protocol::{
     DocumentBallot,
     owner_access::{INPUT_LINE, OUTPUTS_FIELD, STORE_LINE},
-    tables::FORMAT,
+    tables::{ACCEPTED_ROLLBACKS, FORMAT},
 };
 
 use super::*;
@@ -158,7 +158,8 @@ impl World {
     }
 
     fn request_run(&mut self, id: &str) -> Result<Value> {
-        let payload = json!({"contractId": "c", "questionId": id, "analysis": JOB, "digest": self.job_digest(), "parameters": {}});
+        let digest = self.job_digest();
+        let payload = json!({"contractId": "c", "questionId": id, "analysis": JOB, "digest": digest, "parameters": {}});
         let (caller, signed) = self.sign(|world| &world.birch, MESSAGE_TYPE, &payload);
         let output = self.call(ask, &caller, id, &json!({"request": signed}))?;
         Ok(body(output.output()))
@@ -509,6 +510,8 @@ fn withdrawal_from_a_job_or_an_input_blocks_every_step() {
         world.tx = consenting.clone();
     }
     world.open_as_recipient("approved").unwrap();
+    world.tx.put(ACCEPTED_ROLLBACKS, birch.clone(), "{}");
+    assert_eq!(refused(world.get_content(&ada, "pending")).1, "RecoveryNotConfirmed");
     world.tx.remove(MEMBERS_INFO, birch);
     assert_eq!(refused(world.get_content(&ada, "pending")), (403, "PartyMissing"));
 }
