@@ -109,4 +109,4 @@ def test_job_goes_from_trial_to_statement_as_the_manual_shows(installed: tools.I
     assert "   2  FROM patients JOIN claims" in said
     assert "Warning: The script reads raw rows" in said
     assert "Its output awaits review by ada and birch." in said
-    assert verified["output"]["name"] == "result.csv"
+    assert verified["jobStatement"]["output"]["name"] == "result.csv"
