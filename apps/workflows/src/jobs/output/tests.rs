@@ -249,7 +249,7 @@ fn no_byte_of_a_header_or_of_the_padding_can_carry_data() {
     let padding = 1536 + b"done\n".len()..2048;
     for offset in header.clone().chain(padding).chain([2560, 4095]) {
         let mut archive = honest[..4096].to_vec();
-        archive[offset] = if header.contains(&offset) { b'x' } else { 1 };
+        archive[offset] = if header.contains(&offset) { b'z' } else { 1 };
         if !(2048 + 148..2048 + 156).contains(&offset) {
             set_checksum(&mut archive[2048..]);
         }
