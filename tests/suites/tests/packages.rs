@@ -101,6 +101,13 @@ fn jobs_release_only_approved_and_reviewed_output() -> Result<()> {
     test("test_jobs.py")
 }
 
+/// Runs the job runner's own tests, the commands in `docs/tutorials/first-job.md`, and `examples/jobs`.
+#[test]
+#[ignore = "needs bubblewrap, user namespaces"]
+fn job_runner_passes_its_tests_tutorial_and_examples() -> Result<()> {
+    test("test_job_examples.py")
+}
+
 #[test]
 fn every_test_script_is_run() -> Result<()> {
     for entry in std::fs::read_dir(repository().join("tests/packages"))? {

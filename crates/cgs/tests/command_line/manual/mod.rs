@@ -37,8 +37,10 @@ const MEMBERS: [&str; 4] = ["ada", "birch", "cedar", "helio"];
 /// Pages that are tested elsewhere: by `tests/cluster/guide.py`, which has a machine for each node, and by
 /// `tests/packages/test_guide.py`. The commands for tables and questions are in `tests/packages/answers.sh`, which runs
 /// a query engine. The `owners` suite has the servers for the tutorial on owners' keys, and for the commands in the
-/// owners' guide. `tests/browser/test_answers.py` follows the guide to a first answer.
-const TESTED_ELSEWHERE: [&str; 9] = [
+/// owners' guide. `tests/browser/test_answers.py` follows the guide to a first answer, and
+/// `tests/packages/test_job_examples.py` runs the tutorial on jobs.
+const TESTED_ELSEWHERE: [&str; 10] = [
+    "docs/tutorials/first-job.md",
     "docs/members/first-answer.md",
     "docs/members/own-services.md",
     "docs/tutorials/owner-keys.md",

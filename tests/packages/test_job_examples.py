@@ -1,0 +1,99 @@
+"""The job runner's own tests, the tutorial on jobs, and the examples in `examples/jobs`."""
+
+from __future__ import annotations
+
+import csv
+import json
+import re
+import shlex
+import shutil
+from typing import TYPE_CHECKING
+
+import pytest
+
+import tools
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+EXAMPLES = tools.REPOSITORY / "examples/jobs"
+TUTORIAL = (tools.REPOSITORY / "docs/tutorials/first-job.md").read_text()
+PLAIN_RESULTS = """
+import json, pandas as pd, statsmodels.api as sm
+people = pd.read_csv("patients.csv").merge(pd.read_csv("claims.csv")).query("age >= 50")
+features = people[["age", "stays", "refills", "visits"]].assign(Intercept=1)
+print(json.dumps(sm.Logit(people["readmitted"], features).fit(disp=False).params.to_dict()))
+"""
+
+
+def blocks(fence: str) -> list[str]:
+    """Returns the tutorial's code blocks whose fence starts with this text."""
+    return re.findall(rf"^```{fence}[^\n]*\n(.*?)^```$", TUTORIAL, re.MULTILINE | re.DOTALL)
+
+
+def read_rows(file: Path) -> list[dict[str, str]]:
+    """Returns the rows of a CSV file."""
+    return list(csv.DictReader(file.read_text().splitlines()))
+
+
+def run_example(name: str, directory: Path) -> tuple[Path, str]:
+    """Runs an example, and returns its working directory and its output."""
+    output = tools.run([EXAMPLES / name / "run.sh"], directory, {"TMPDIR": str(directory)})
+    [result] = directory.glob("*/result")
+    return result.parent, output
+
+
+def test_runner_and_sandbox(installed: tools.Installed, tmp_path: Path) -> None:
+    package = tools.REPOSITORY / "packages/jobs"
+    tools.run([installed.python, "-m", "pytest", "-q", "-p", "no:cacheprovider", package], tmp_path)
+
+
+@pytest.mark.usefixtures("installed")
+def test_tutorial_works_as_written(tmp_path: Path) -> None:
+    [script] = blocks("python reader")
+    assert script == (EXAMPLES / "regression/train.py").read_text()
+    (tmp_path / "train.py").write_text(script)
+    shutil.copy(EXAMPLES / "tables.py", tmp_path)
+    # The second block opens the shell in which the remaining blocks are typed.
+    generate, start, *steps = blocks("sh reader")
+    (tmp_path / "tutorial.sh").write_text("".join(steps))
+    tools.run([*shlex.split(generate)], tmp_path)
+    output = tools.run([*shlex.split(start), "-eu", "tutorial.sh"], tmp_path)
+    for line in "".join(blocks("text")).splitlines():
+        assert line.removesuffix("…") in output, output
+
+
+def test_regression_equals_statsmodels_on_the_plain_files(installed: tools.Installed, tmp_path: Path) -> None:
+    directory, _ = run_example("regression", tmp_path)
+    rows = read_rows(directory / "result/outputs/coefficients.csv")
+    expected = json.loads(tools.run([installed.python, "-c", PLAIN_RESULTS], directory))
+    assert {row["term"]: float(row["coefficient"]) for row in rows} == pytest.approx(expected, rel=1e-9)
+
+
+@pytest.mark.usefixtures("installed")
+def test_blind_evaluation_releases_only_one_score(tmp_path: Path) -> None:
+    directory, output = run_example("evaluation", tmp_path)
+    weights = json.loads((directory / "model.json").read_text())["weights"]
+    scores: dict[str, list[float]] = {"0": [], "1": []}
+    for row in read_rows(directory / "holdout.csv"):
+        scores[row["readmitted"]].append(sum(weight * float(row[name]) for name, weight in weights.items()))
+    area = sum(high > low for high in scores["1"] for low in scores["0"]) / len(scores["1"]) / len(scores["0"])
+    result = directory / "result"
+    assert [file.name for file in (result / "outputs").iterdir()] == ["score.json"]
+    assert json.loads((result / "outputs/score.json").read_text()) == {"auc": round(area, 2)}
+    assert (result / "stdout.txt").read_text() == (result / "stderr.txt").read_text() == ""
+    assert "the second run was refused" in output
+
+
+@pytest.mark.usefixtures("installed")
+def test_overlap_report_leaves_out_small_groups(tmp_path: Path) -> None:
+    directory, output = run_example("overlap", tmp_path)
+    plans = {row["person"]: row["plan"] for row in read_rows(directory / "claims.csv")}
+    patients = read_rows(directory / "patients.csv")
+    people = [(row["ward"], plans[row["person"]]) for row in patients if row["person"] in plans]
+    counts = {group: people.count(group) for group in set(people)}
+    assert min(counts.values()) < 20
+    rows = read_rows(directory / "result/outputs/result.csv")
+    reported = {(row["ward"], row["plan"]): int(row["people"]) for row in rows}
+    assert reported == {group: count for group, count in counts.items() if count >= 20}
+    assert "a minimum group size of 1 was refused" in output
