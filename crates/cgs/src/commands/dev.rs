@@ -83,9 +83,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 ///
 ///   cgs dev --answers
 ///
-/// To try jobs, use --jobs. It starts the job runner for the contract `trial`, in which every party then
-/// reviews and receives each result. This requires Python 3.11 or later and bubblewrap. The libraries
-/// for scripts are installed automatically if they are missing.
+/// To try jobs, use --jobs. It starts the job runner for the contract `trial`, in which every party
+/// then reviews and receives each result. This requires Python 3.11 or later and bubblewrap. The
+/// libraries for scripts are installed automatically if they are missing.
 ///
 ///   cgs dev --jobs --data ada/patients=patients.csv --data birch/claims=claims.csv
 #[derive(Debug, clap::Args)]

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     context::Context,
-    error::{Result, usage},
+    error::{Result, bail},
 };
 
 pub(crate) static JOB_RUNNER: EmbeddedPackage = EmbeddedPackage {
@@ -19,7 +19,7 @@ pub(crate) static JOB_RUNNER: EmbeddedPackage = EmbeddedPackage {
         requirements: include_str!("../../../../packages/jobs/requirements.txt"),
         names: &["duckdb", "pandas", "pyarrow", "scikit-learn", "statsmodels"],
         oldest_python: 11,
-        download_mb: 160,
+        download_mb: 180,
         // Scripts cannot see the user's home directory.
         allows_user_site: false,
     },
@@ -28,12 +28,13 @@ pub(crate) static JOB_RUNNER: EmbeddedPackage = EmbeddedPackage {
 
 /// Installs the runner for a clean room. A missing bubblewrap is reported before the libraries are downloaded.
 pub(crate) async fn install(folder: &Path, context: &Context) -> Result<PythonWorkload> {
-    program::require_runnable(&["bwrap".into()]).map_err(|_| {
-        usage!(
-            "the job runner needs bubblewrap for its sandbox, but bwrap is not on the PATH. Install the package \
+    let is_runnable = |name: &str| program::require_runnable(&[name.into()]).is_ok();
+    if !is_runnable("/usr/bin/bwrap") && !is_runnable("bwrap") {
+        bail!(
+            "the job runner needs bubblewrap for its sandbox, but bwrap was not found. Install the package \
              bubblewrap (on Debian and Ubuntu: apt install bubblewrap)"
-        )
-    })?;
+        );
+    }
     JOB_RUNNER.install(folder, context).await
 }
 

@@ -27,7 +27,8 @@ def main(argv: Sequence[str]) -> int:
         limits = Limits.from_json(_read_object("--limits", arguments.limits))
         _clear_directory(arguments.to)
     except (OSError, ValueError) as error:
-        parser.error(make_printable(str(error)))
+        # The usage text would confuse users of `cgs job try`, which has other options.
+        parser.exit(2, f"error: {make_printable(str(error))}\n")
 
     sandbox = _sandbox_if_available()
     try:

@@ -20,13 +20,14 @@ use crate::{
 
 /// Run a script on sample files on this machine
 ///
-/// Runs a Python or SQL script with the same libraries, sandbox and limits as a job, and needs no service.
-/// Give each input the name that you will use for `cgs job propose`, and a sample file in the same format.
-/// The command prints the script's log, and writes the files that a reviewer would get. It exits with
-/// code 1 if the script does not succeed.
+/// Runs a Python or SQL script with the same libraries, sandbox and limits as a job, and needs no
+/// service. Give each input the name that you will use for `cgs job propose`, and a sample file in the
+/// same format. The command prints the script's log, and writes the files that a reviewer would get.
+/// It exits with code 1 if the script does not succeed.
 ///
-/// This requires Python 3.11 or later. The libraries are installed automatically if they are missing. If
-/// the sandbox is unavailable, for example without bubblewrap, cgs warns and runs the script without it.
+/// This requires Python 3.11 or later. The libraries are installed automatically if they are missing.
+/// If the sandbox is unavailable, for example without bubblewrap, cgs warns and runs the script
+/// without it.
 ///
 ///   cgs job try train.py --input ada/patients=sample.csv
 ///   cgs job try overlap.sql --input ada/patients=a.csv --input birch/claims=b.csv --set youngest=60
@@ -59,7 +60,7 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     let mut command = runner.command();
     command.arg("try").arg(&copy).args(options).stdin(Stdio::null());
     command.args(context.output.is_json().then_some("--json"));
-    let mut program = Program::spawn(format!("the try of {}", args.script.display()), command)?;
+    let mut program = Program::spawn(JOB_RUNNER.title.to_owned(), command)?;
     let status = tokio::select! {
         status = program.wait() => Some(status?),
         stopped = stop_requested() => stopped.map(|()| None)?,
@@ -68,7 +69,13 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
         program.stop().await;
         return Err(CliError::Interrupted);
     };
-    program.outcome(status)
+    // The runner has already said why.
+    let (text, code) = match status.code() {
+        Some(1) => ("the script did not succeed".to_owned(), 1),
+        Some(2) => ("the script was not run".to_owned(), 2),
+        _ => return program.outcome(status),
+    };
+    Err(CliError::Program { text, code })
 }
 
 impl TryArgs {

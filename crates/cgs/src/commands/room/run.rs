@@ -34,9 +34,9 @@ const LOG_FILTER: &str = "warn";
 
 /// Run a clean room for an accepted contract on this machine
 ///
-/// Starts the sidecar, and then the built-in query engine, the built-in job runner or your own command.
-/// The command finds the sidecar's port in GOVERNANCE_PORT, and cgs returns the command's exit code. The
-/// profile specifies the service and keeps the pinned receipt between runs.
+/// Starts the sidecar, and then the built-in query engine, the built-in job runner or your own
+/// command. The command finds the sidecar's port in GOVERNANCE_PORT, and cgs returns the command's
+/// exit code. The profile specifies the service and keeps the pinned receipt between runs.
 ///
 /// Before it starts the workload, cgs checks that this machine's evidence meets the attestation policy,
 /// that all parties consent, and that every granted data set can be opened. It lists everything that is

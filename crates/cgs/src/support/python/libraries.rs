@@ -181,7 +181,7 @@ impl Libraries {
         let mut reported = 0;
         run(install, folder, advice, || {
             let log = fs::read_to_string(folder.join(LOG)).unwrap_or_default();
-            for step in self.steps(&log).skip(reported) {
+            for step in self.steps(&log).into_iter().skip(reported) {
                 reported += 1;
                 // The receiver is gone only after an interruption.
                 let _ = progress.send(step);
@@ -194,18 +194,20 @@ impl Libraries {
         run(publish, folder, "check the directory's permissions", || work.check())
     }
 
-    /// Returns a progress message for each slow step that pip's log reports.
-    fn steps<'a>(&'a self, log: &'a str) -> impl Iterator<Item = String> + 'a {
-        log.lines().filter_map(|line| {
-            if line.starts_with("Installing collected packages") {
-                return Some("  unpacking".to_owned());
+    /// Returns the progress messages up to the last requirement in pip's log. pip takes the requirements in order.
+    fn steps(&self, log: &str) -> Vec<String> {
+        let total = self.pins().count();
+        let is_reached = |(name, version): &(&str, &str)| log.contains(&format!("{name}=={version}"));
+        let mut steps = Vec::new();
+        for ((name, _), number) in self.pins().take_while(is_reached).zip(1..) {
+            if self.names.contains(&name) {
+                steps.push(format!("  downloading {name} (package {number} of {total})"));
             }
-            let (name, _) = line.strip_prefix("Collecting ")?.split_once("==")?;
-            let number = self.pins().position(|(pinned, _)| pinned == name)? + 1;
-            let total = self.pins().count();
-            let is_shown = self.names.contains(&name);
-            is_shown.then(|| format!("  downloading {name} (package {number} of {total})"))
-        })
+            if number == total {
+                steps.push("  unpacking, which can take a minute".to_owned());
+            }
+        }
+        steps
     }
 }
 
@@ -268,9 +270,15 @@ mod tests {
             allows_user_site: false,
         };
         assert_eq!(libraries.pinned_versions(), ["3.1"]);
-        let log = "Collecting numpy==2.0\n  Downloading numpy-2.0.whl\nCollecting pandas==3.1 (from -r r.txt (line 4))\n\
-                   Installing collected packages: numpy, pandas\n";
-        let steps: Vec<String> = libraries.steps(log).collect();
-        assert_eq!(steps, ["  downloading pandas (package 2 of 2)", "  unpacking"]);
+        let mut log = "Collecting numpy==2.0\n  Downloading numpy-2.0.whl\n".to_owned();
+        assert!(libraries.steps(&log).is_empty());
+        log += "Collecting pandas==3.1 (from -r requirements.txt (line 4))\n";
+        assert_eq!(
+            libraries.steps(&log),
+            [
+                "  downloading pandas (package 2 of 2)",
+                "  unpacking, which can take a minute"
+            ]
+        );
     }
 }
