@@ -9,6 +9,10 @@ use crate::policy_lint::{self, HOST_DATA};
 /// The evidence kind of pods without a TEE, which anyone can forge.
 const SAMPLE_PLATFORM: &str = "sample";
 
+/// The debug status in a verifier's token. Hardware evidence from a debuggable machine is never accepted, but a policy
+/// can accept such a token.
+const DEBUG_STATUS: &str = "dbgstat";
+
 /// What the runner's evidence proves about the software that produced an output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -72,6 +76,8 @@ impl RunnerRecord {
             Some("it does not come from a TEE")
         } else if self.claims.get(HOST_DATA).is_some_and(policy_lint::allows_everything) {
             Some("its container policy allows any program, as does that of the published sample evidence")
+        } else if self.claims.get(DEBUG_STATUS).is_some_and(allows_debugging) {
+            Some("the host could debug the machine")
         } else if self.simulated {
             Some("the service accepted evidence from simulated hardware, which anyone can forge")
         } else if self.claims.is_empty() {
@@ -97,6 +103,11 @@ impl RunnerRecord {
         sentences.extend(third_parties.as_deref().map(text_diff::sentence));
         sentences
     }
+}
+
+/// Every status without debugging starts with `disabled`, such as `disabled-since-boot`.
+fn allows_debugging(status: &Value) -> bool {
+    !status.as_str().is_some_and(|status| status.starts_with("disabled"))
 }
 
 fn explain_trusted_host(operator: &str) -> Vec<String> {

@@ -445,7 +445,8 @@ fn later_service_certificate_needs_the_endorsement() {
 fn runner_is_attested_only_if_its_evidence_identifies_software() {
     let consortium = Consortium::new();
     let runner_after = |change: fn(&mut Run)| consortium.verify_run(change).unwrap().runner;
-    let changes: [fn(&mut Run); 4] = [
+    let changes: [fn(&mut Run); 5] = [
+        |run| run.runner["claims"]["dbgstat"] = "enabled".into(),
         |run| run.runner["simulated"] = true.into(),
         |run| run.runner["platform"] = "sample".into(),
         |run| run.runner["claims"] = json!({}),
@@ -453,7 +454,7 @@ fn runner_is_attested_only_if_its_evidence_identifies_software() {
     ];
     assert_eq!(
         changes.map(|change| runner_after(change).assurance),
-        [Assurance::None; 4]
+        [Assurance::None; 5]
     );
     let hosted = runner_after(|run| run.operator = Some("Ada's IT"));
     assert_eq!(hosted.assurance, Assurance::TrustedHost);

@@ -93,8 +93,8 @@ impl VerifiedStatement {
             ScriptKind::Python => "Python",
             ScriptKind::Sql => "SQL",
         };
-        let script = format!("{language}, {} bytes, SHA-256 {}", job.script.len(), job.script_sha256);
-        let file = format!("{} bytes, SHA-256 {}", output.size, output.sha256);
+        let script = format!("{language}, SHA-256 {}", job.script_sha256);
+        let file = format!("SHA-256 {}, size {}", output.sha256, output.size);
         let at = |time: &str, transaction: TxId| vec![format!("{time}, in transaction {transaction}")];
         let mut facts = vec![
             ("contract", vec![self.contract_id.clone()]),
