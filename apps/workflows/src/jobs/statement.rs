@@ -1,6 +1,6 @@
 //! Statements about a job's output: this code, with these parameters, on these versions of the data, gave this file.
 //!
-//! A recipient exports a statement ([`export`]), and anyone can verify it offline with the service certificate
+//! A recipient exports a statement ([`assemble`]), and anyone can verify it offline with the service certificate
 //! ([`verify`]). `docs/reference/jobs.md` specifies the format and the checks.
 //!
 //! **Invariant:** every field of a [`VerifiedStatement`] comes from a text that a receipt covers, directly or through a
@@ -14,7 +14,7 @@ mod signatures;
 mod tests;
 mod verified;
 
-use std::{fs::File, io::Read, path::Path};
+use std::{fs::File, io::Read};
 
 use client::{ResultState, Service};
 
@@ -40,23 +40,6 @@ pub struct ExportedStatement {
     pub verified: VerifiedStatement,
 }
 
-/// Opens an approved run, and returns the statement for its output file `output`. `archive_file` is the encrypted
-/// archive, which is required unless the service stores the output.
-///
-/// # Errors
-/// [`StatementError::NoSuchFile`], and the errors of [`open_approved_run`] and [`assemble`].
-pub async fn export(
-    service: &Service,
-    contract: &str,
-    run: &str,
-    output: &str,
-    archive_file: Option<&Path>,
-) -> Result<ExportedStatement, StatementError> {
-    let archive = archive_file.map(File::open).transpose().map_err(OutputError::Io)?;
-    let answer = open_approved_run(service, contract, run).await?;
-    export_answer(service, contract, answer, output, archive).await
-}
-
 /// Opens a run's answer, unless the run still awaits its review or was rejected.
 ///
 /// # Errors
@@ -70,10 +53,11 @@ pub async fn open_approved_run(service: &Service, contract: &str, run: &str) -> 
     Ok(RunAnswer::fetch(service, contract, &result).await?)
 }
 
-/// Like [`export`], for a caller that needs the answer in order to obtain the encrypted archive.
+/// Reads an approved run's archive, and returns the statement for its output file `output`. `archive` is the encrypted
+/// archive, which is required unless the service stores the output.
 ///
 /// # Errors
-/// See [`export`].
+/// [`StatementError::NoSuchFile`], [`StatementError::Output`], and the errors of [`assemble`].
 pub async fn export_answer(
     service: &Service,
     contract: &str,

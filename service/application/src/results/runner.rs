@@ -16,8 +16,8 @@ const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RunDigests {
     pub(crate) manifest: Digest,
-    /// The digest of the answered question's record. The run's ID would not be enough, because it can be used again with
-    /// other parameters after a recovery has lost the run.
+    /// The digest of the answered question's record. The run's ID would not be enough, because it can be used again
+    /// with other parameters after a recovery has lost the run.
     pub(crate) question: Digest,
 }
 

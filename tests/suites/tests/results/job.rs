@@ -178,9 +178,10 @@ fn answer(job: &Value) -> Value {
         "salt": salt_of("the manifest"), "job": job["digest"], "outcome": "succeeded", "files": leaves,
         "inputs": {"vitals": job["job"]["inputs"]["vitals"]["version"]},
     });
-    let listed = files.map(
-        |(name, content)| json!({"name": name, "size": content.len(), "sha256": digest(content), "salt": salt_of(name)}),
-    );
+    let listed = files.map(|(name, content)| {
+        let salt = salt_of(name);
+        json!({"name": name, "size": content.len(), "sha256": digest(content), "salt": salt})
+    });
     let record =
         json!({"outcome": "succeeded", "exitStatus": 0, "signal": null, "seconds": 0.1, "files": listed, "notes": []});
     let mut archive = Vec::new();
