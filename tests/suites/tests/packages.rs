@@ -101,6 +101,13 @@ fn jobs_release_only_approved_and_reviewed_output() -> Result<()> {
     test("test_jobs.py")
 }
 
+/// Proposes, approves, runs and reviews jobs from the Python package.
+#[test]
+#[ignore = "needs bubblewrap, user namespaces"]
+fn members_use_jobs_from_python() -> Result<()> {
+    test("test_member_jobs.py")
+}
+
 /// Runs the job runner's own tests, the commands in `docs/tutorials/first-job.md`, and `examples/jobs`.
 #[test]
 #[ignore = "needs bubblewrap, user namespaces"]
