@@ -13,8 +13,8 @@
 //! itself immediately, so an attacker who steals the signing key cannot lock the member out.
 //!
 //! If the spare key is lost, the signing key can nominate a successor, which becomes the spare key after
-//! [`SPARE_KEY_WAIT_DAYS`]. Any use of the current spare key in the meantime cancels the replacement. Time is taken from
-//! members' signed requests, which the node accepts only if they are consistent with its clock.
+//! [`SPARE_KEY_WAIT_DAYS`]. Any use of the current spare key in the meantime cancels the replacement. The wait is
+//! measured in the service's running time, so no signed date can shorten it.
 
 mod records;
 

@@ -24,8 +24,8 @@ use crate::{
 /// | 2 | The same formats, with the additional records and rules below |
 ///
 /// At level 2, token subjects that start with `urn:cgs:` are reserved for owner tokens and trusted hosts. Budgets can
-/// have a unit, analyses can use `title`, `tables` and the language `people_2`, and ballots on user documents can be
-/// signed.
+/// have a unit, analyses can use `title`, `tables` and the language `people_2`, ballots on user documents can be
+/// signed, and an analysis can be a job.
 pub const FORMAT_LEVEL: u64 = 2;
 
 /// The fields of a [`tables::NODES_INFO`] record that are needed to choose the format level.
