@@ -150,7 +150,11 @@ def review(ada: Page, birch: Page) -> None:
         expect(reviewer.locator("main :is(img, i)")).to_have_count(0)
         reviewer.locator("summary", has_text="Approve").click()
         press(reviewer, "Sign: release the output")
+    follow_inbox(birch, "A job's output is ready: count, version 1 (age = 60).")
+    press(birch, "Open the output")
+    expect(birch.get_by_role("link", name="Inbox", exact=True)).to_be_visible()
     assert download(birch, "<i>.html", "Download").read_text() == MARKUP
+    assert not faults(ada)
 
 
 def pause_and_resume(ada: Page, birch: Page) -> None:
@@ -196,4 +200,3 @@ def open_stored_output(ada: Page, directory: Path) -> None:
     press(ada, "Open the output")
     expect(ada.get_by_text("This page does not show the whole output.")).to_be_visible()
     assert download(ada, "long.txt", "Download").read_text() == "x" * 70_000 + "end"
-    assert not faults(ada)

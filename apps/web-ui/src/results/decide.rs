@@ -93,7 +93,10 @@ impl<'a> ReviewPanel<'a> {
             &DecidedResult { shown, changed: None },
         )?;
         let site = &view.context.site;
-        let answer = match site.opened_outputs().get(&shown.result) {
+        // A reviewer must open a released output again. Only then does the service record that the recipient has it,
+        // which removes the output from the inbox.
+        let output = site.opened_outputs().get(&shown.result);
+        let answer = match output.filter(|opened| opened.answer.result.state == shown.result.state) {
             Some(opened) => Some(Safe(render(&OutputView::new(&view, &shown.result, &opened, &address))?)),
             None => site
                 .opened_answers()

@@ -233,7 +233,11 @@ mod tests {
     #[test]
     fn next_version_starts_with_the_options_of_the_previous_version() {
         let version = "ab".repeat(32);
-        let input = |data: &str, flag: &str| json!({"owner": "ada", "data": data, "format": "", "version": version, flag: true});
+        let input = |data: &str, flag: &str| {
+            let mut input = json!({"owner": "ada", "data": data, "format": "", "version": version});
+            input[flag] = true.into();
+            input
+        };
         let limits = json!({"seconds": 5, "memoryMiB": 64, "processes": 9, "scratchMiB": 2, "outputKiB": 33});
         let job = json!({
             "kind": "sql", "limits": limits, "runs": 7,
