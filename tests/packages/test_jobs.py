@@ -212,6 +212,8 @@ def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties
     assert "you have not read" in birch("job approve trial count", FAILED)
     changes = birch("job show trial count").partition("Changes since version 1, which you signed")[2]
     assert "\n  +rows = [path.read_text().splitlines()[0:]" in changes
+    birch("job show trial count --version 1")
+    assert "you last read version 1" in birch("job approve trial count", CONFLICT)
     birch("job approve trial count --reject")
 
     assert "from 1 to 10" in ada("job run trial count --set factor=11", ARGUMENTS)

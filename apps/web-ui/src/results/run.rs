@@ -105,6 +105,10 @@ impl<'a> OutputView<'a> {
         self.opened.output.record.describe(&self.opened.answer.job.limits)
     }
 
+    fn notes(&self) -> Vec<String> {
+        self.opened.answer.notes(&self.opened.output)
+    }
+
     fn has_succeeded(&self) -> bool {
         self.opened.output.record.outcome == Outcome::Succeeded
     }

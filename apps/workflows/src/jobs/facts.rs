@@ -3,7 +3,7 @@
 use client::{Names, Principal, ResultTerms};
 use protocol::{
     PrincipalKind,
-    jobs::{JobInput, JobLimits, OutputStore},
+    jobs::{JobInput, JobLimits, OutputStore, ScriptKind},
 };
 use serde::Serialize;
 
@@ -23,6 +23,7 @@ pub struct Fact {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FactKind {
+    Language,
     Input,
     CodeInput,
     Parameter,
@@ -39,6 +40,7 @@ pub enum FactKind {
 impl Fact {
     fn new(kind: FactKind, text: String) -> Self {
         let label = match kind {
+            FactKind::Language => "Language",
             FactKind::Input => "Input",
             FactKind::CodeInput => "Code input",
             FactKind::Parameter => "Parameter",
@@ -68,8 +70,12 @@ pub fn changed_facts(old: &JobDefinition, new: &JobDefinition, names: &Names) ->
 
 pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
     let job = &definition.job;
-    let inputs = job.inputs.iter();
-    let mut facts: Vec<Fact> = inputs.map(|(name, input)| input_fact(name, input, names)).collect();
+    let language = match job.kind {
+        ScriptKind::Python => "The script runs as Python.",
+        ScriptKind::Sql => "The script runs as SQL, in DuckDB.",
+    };
+    let mut facts = vec![Fact::new(FactKind::Language, language.to_owned())];
+    facts.extend(job.inputs.iter().map(|(name, input)| input_fact(name, input, names)));
     let mut add = |kind, text: String| facts.push(Fact::new(kind, text));
     for (name, parameter) in &definition.parameters {
         add(FactKind::Parameter, format!("{name} is {parameter}."));

@@ -172,6 +172,29 @@ impl RunAnswer {
         }
     }
 
+    /// Returns the runner's notes, followed by notes on what a reader could not tell from the logs and files.
+    #[must_use]
+    pub fn notes(&self, output: &RunOutput) -> Vec<String> {
+        let mut notes = output.record.notes.clone();
+        for ((name, version), input) in self.manifest.inputs.iter().zip(self.job.inputs.values()) {
+            if *version != input.version {
+                notes.push(format!(
+                    "The owner of the input {name} replaced it after the job was proposed, as the job allows. This \
+                     run read version {version}."
+                ));
+            }
+        }
+        let entries = [&output.stdout, &output.stderr].into_iter().chain(&output.files);
+        notes.extend(entries.filter(|entry| entry.has_invisible_spacing()).map(|entry| {
+            format!(
+                "{} has spaces or tabs at the end of a line, or mixed line endings. They are invisible here, and can \
+                 encode data. Check that its size of {} bytes fits what you see.",
+                entry.path, entry.size
+            )
+        }));
+        notes
+    }
+
     /// Verifies the archive in one pass, with bounded memory. `encrypted` is the content of [`Self::stored_archive`].
     ///
     /// # Errors

@@ -135,6 +135,16 @@ fn is_hidden(character: char) -> bool {
     character.is_whitespace() || visible(&alone) != alone
 }
 
+/// Returns the visible characters outside ASCII, each with its line number. Many of them look like ASCII characters.
+pub(super) fn non_ascii_characters(script: &str) -> Vec<(usize, char)> {
+    let mut found = Vec::new();
+    for (text, line) in script.lines().zip(1..) {
+        let characters = text.chars().filter(|c| !c.is_ascii() && !is_hidden(*c));
+        found.extend(characters.map(|character| (line, character)));
+    }
+    found
+}
+
 /// Returns the numbers of the lines with right-to-left letters, around which a viewer reorders the code.
 pub(super) fn right_to_left_lines(script: &str) -> Vec<usize> {
     let is_reversed = |c: char| !c.is_ascii() && is_right_to_left(&c.to_string()) == Some(true);

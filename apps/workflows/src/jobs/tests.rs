@@ -232,6 +232,7 @@ fn approval_warns_about_disguised_code_replaced_inputs_and_budgets() {
     let shown = approval(&job, PublishedTable::all_in("study", &Terms::default(), &documents));
     let expected = [
         WarningKind::HiddenCharacters,
+        WarningKind::NonAsciiCharacters,
         WarningKind::SourceEncoding,
         WarningKind::InputReplaced,
         WarningKind::BudgetBypassed,
@@ -247,14 +248,23 @@ fn approval_warns_about_disguised_code_replaced_inputs_and_budgets() {
     job.script = "# coding=UTF-8\nx = 'א' * 100\n".into();
     assert_eq!(
         specific_warnings(&approval(&job, Vec::new())),
-        [WarningKind::HiddenCharacters]
+        [WarningKind::HiddenCharacters, WarningKind::NonAsciiCharacters]
     );
+
+    job.script = "# \u{e9}\u{e8}\nshown = rows\nsh\u{43e}wn = 'redacted'\n".into();
+    let shown = approval(&job, Vec::new());
+    assert_eq!(specific_warnings(&shown), [WarningKind::NonAsciiCharacters]);
+    assert!(shown.warnings[0].text.ends_with("these lines: 1, 3."));
 }
 
 #[test]
 fn approval_says_who_reads_first_and_what_changed() {
     let names = Names::new(&members());
     let old = definition();
+    let mut as_sql = old.clone();
+    as_sql.job.kind = ScriptKind::Sql;
+    let (_, added) = changed_facts(&old, &as_sql, &names);
+    assert_eq!(Vec::from_iter(added.iter().map(|fact| fact.kind)), [FactKind::Language]);
     for (terms, expected) in [
         (result_terms(&["a1"], &[]), "birch can read each output first"),
         (result_terms(&["a1", "b2"], &["a1", "b2"]), "Every reviewer can read"),

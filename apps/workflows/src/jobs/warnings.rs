@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::{
     definition::JobDefinition,
     facts::{Fact, facts_of, input_name},
-    script::{HiddenCharacter, declared_encoding, hidden_characters, right_to_left_lines},
+    script::{HiddenCharacter, declared_encoding, hidden_characters, non_ascii_characters, right_to_left_lines},
     version::JobVersion,
 };
 use crate::tables::{PublishedTable, read_terms};
@@ -32,9 +32,9 @@ const GENERAL_WARNINGS: [(WarningKind, &str); 5] = [
     ),
     (
         WarningKind::SideChannels,
-        "A malicious script can signal rows to the clean room's host through its use of time and resources, and the \
-         host can repeat an execution. The number of runs limits only the results. Your defence is to read the whole \
-         script before you approve it.",
+        "A malicious script can signal rows without any review: to every party through how long it runs, and to the \
+         clean room's host through its use of resources. The host can also repeat an execution, because the number of \
+         runs limits only the results. Your defence is to read the whole script before you approve it.",
     ),
     (
         WarningKind::Sandbox,
@@ -65,6 +65,8 @@ pub struct Warning {
 pub enum WarningKind {
     /// The script may look different from what it does.
     HiddenCharacters,
+    /// The script has visible characters outside ASCII, which can imitate other characters.
+    NonAsciiCharacters,
     /// A Python script declares an encoding other than UTF-8.
     SourceEncoding,
     /// An input is code or a model.
@@ -183,6 +185,19 @@ impl ApprovalFacts {
                  runs: {places}."
             );
             self.warn(WarningKind::HiddenCharacters, text);
+        }
+        let characters = non_ascii_characters(&definition.script);
+        let mut lines: Vec<String> = characters.iter().map(|(line, _)| line.to_string()).collect();
+        lines.dedup();
+        // Every line is listed, because harmless accents in comments could otherwise crowd out the one that matters.
+        if let Some((_, example)) = characters.first() {
+            let text = format!(
+                "The script contains characters outside ASCII, such as U+{:04X}. They can make two different names \
+                 look the same, or imitate a quotation mark. Check these lines: {}.",
+                u32::from(*example),
+                lines.join(", ")
+            );
+            self.warn(WarningKind::NonAsciiCharacters, text);
         }
         let encoding = declared_encoding(&definition.script).filter(|_| definition.job.kind == ScriptKind::Python);
         if let Some(encoding) = encoding {

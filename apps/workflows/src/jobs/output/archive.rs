@@ -86,6 +86,15 @@ impl Entry {
         };
         (!text.contains('\0')).then_some(text)
     }
+
+    /// Returns whether the preview has blanks at the end of a line, or both kinds of line ending. Either can encode
+    /// data that nobody sees when the text is displayed.
+    pub(super) fn has_invisible_spacing(&self) -> bool {
+        let text = self.text().unwrap_or_default();
+        let crlf_count = text.matches("\r\n").count();
+        let has_mixed_endings = crlf_count > 0 && crlf_count < text.matches('\n').count();
+        has_mixed_endings || text.lines().any(|line| line.ends_with([' ', '\t']))
+    }
 }
 
 /// Receives the entries while the archive is read, which is before the whole archive has been verified.

@@ -10,6 +10,9 @@ use super::{OutputError, mismatch, parse_json};
 /// Maximum number of output files in an archive.
 const MAX_FILES: usize = 100;
 
+/// The signal with which the runner stops a script.
+const SIGKILL: i32 = 9;
+
 /// How a run's script ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -112,13 +115,22 @@ impl RunRecord {
     #[must_use]
     pub fn describe(&self, limits: &JobLimits) -> String {
         let after = format!("after {:.1} seconds", self.seconds);
-        let exceeded = |limit: String| format!("The script exceeded its {limit} {after}.");
+        // A script can choose these values even when it exceeds a limit, and the recipients get them in `run.json`.
+        let ending = match (self.signal, self.exit_status) {
+            (Some(signal), _) if signal != SIGKILL => format!(" It was ended by signal {signal}."),
+            (_, Some(status)) if status != 0 => format!(" Its exit status was {status}."),
+            _ => String::new(),
+        };
+        let exceeded = |limit: String| format!("The script exceeded its {limit} {after}.{ending}");
         match (self.outcome, self.signal, self.exit_status) {
             (Outcome::Succeeded, ..) => format!("The script succeeded {after}."),
             (Outcome::Failed, Some(signal), _) => format!("The script was ended by signal {signal} {after}."),
             (Outcome::Failed, None, Some(status)) => format!("The script failed with exit status {status} {after}."),
             (Outcome::Failed, None, None) => format!("The script failed {after}."),
-            (Outcome::TimeLimit, ..) => format!("The script exceeded its time limit of {} seconds.", limits.seconds),
+            (Outcome::TimeLimit, ..) => format!(
+                "The script exceeded its time limit of {} seconds.{ending}",
+                limits.seconds
+            ),
             (Outcome::MemoryLimit, ..) => exceeded(format!("memory limit of {} MiB", limits.memory_mib)),
             (Outcome::ProcessLimit, ..) => exceeded(format!("limit of {} processes and threads", limits.processes)),
             (Outcome::ScratchLimit, ..) => exceeded(format!("scratch space of {} MiB", limits.scratch_mib)),

@@ -131,6 +131,27 @@ fn assert_mismatch<T>(outcome: Result<T, OutputError>, says: &str) {
 }
 
 #[test]
+fn reader_is_told_what_the_text_does_not_show() {
+    let mut parts = Parts::new(&[
+        ("plain.csv", b"a b\r\n2\r\n"),
+        ("blanks.csv", b"a\r\n2 \t\r\n"),
+        ("endings.csv", b"a\r\n2\n"),
+    ]);
+    parts.job["inputs"]["patients"]["laterVersions"] = true.into();
+    parts.manifest["inputs"]["patients"] = "2".repeat(64).into();
+    parts.manifest["outcome"] = "memory_limit".into();
+    parts.record["outcome"] = "memory_limit".into();
+    parts.record["exitStatus"] = 71.into();
+    let answer = parts.inline(&parts.archive()).unwrap();
+    let output = answer.read(None).unwrap();
+    assert!(output.record.describe(&answer.job.limits).ends_with("status was 71."));
+    let notes = answer.notes(&output);
+    let expected = [&*"2".repeat(64), "outputs/blanks.csv", "outputs/endings.csv"].map(str::to_owned);
+    assert_eq!(notes.len(), expected.len(), "{notes:?}");
+    assert!(notes.iter().zip(expected).all(|(note, part)| note.contains(&part)));
+}
+
+#[test]
 fn archive_is_read_copied_and_unpacked() {
     let long = "n".repeat(100);
     let parts = Parts::new(&[("model.json", b"{}"), ("plots/a.bin", b"\0\xff"), (&long, b"")]);

@@ -62,6 +62,9 @@ pub(super) async fn approve(args: &ApproveArgs, context: &Context) -> Result {
             // In every other case, `decide` signs no approval: it refuses, or reports the earlier approval.
             let can_sign = |me| version.definition.job.owners().contains(me) && !version.is_signed_by(me);
             if !args.reject && version.state == VersionState::Proposed && session.me().is_some_and(can_sign) {
+                if args.job.version.is_none() && args.unread.is_required() {
+                    require_read_last(version, session, context)?;
+                }
                 review.show_before_signing(args.unread.is_required(), session, context)?;
             }
             let (ballot, done) = if args.reject {
@@ -83,7 +86,23 @@ pub(super) async fn approve(args: &ApproveArgs, context: &Context) -> Result {
 /// Records that the profile's user has been shown this version, or has written it.
 pub(super) fn record_read(version: &JobVersion, session: &Session, context: &Context) -> Result {
     let profiles = context.profiles()?;
+    profiles.remember(&session.profile, &last_read_file(version), &version.number)?;
     Ok(profiles.remember(&session.profile, &record_file(version), &version.digest)?)
+}
+
+/// Fails if the user has read this version and then another one, which is probably the one that they mean.
+fn require_read_last(version: &JobVersion, session: &Session, context: &Context) -> Result {
+    let profiles = context.profiles()?;
+    let read: Option<String> = profiles.recall(&session.profile, &record_file(version))?;
+    let last: Option<u32> = profiles.recall(&session.profile, &last_read_file(version))?;
+    match last {
+        Some(last) if last != version.number && read.is_some() => Err(CliError::Conflict(format!(
+            "nothing was signed: this command would approve {}, but you last read version {last}. Choose one with \
+             --version",
+            text::label(version)
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Fails unless the user has read this version before, or confirms it on the terminal.
@@ -113,8 +132,16 @@ fn require_read(version: &JobVersion, session: &Session, context: &Context) -> R
 }
 
 fn record_file(version: &JobVersion) -> String {
-    let digest = hex::encode(crypto::sha256(version.document.id.as_bytes()));
-    format!("read-job-{}.json", digest.get(..32).unwrap_or_default())
+    file_name("read-job", &version.document.id)
+}
+
+fn last_read_file(version: &JobVersion) -> String {
+    file_name("last-read-job", &format!("{}.{}", version.contract, version.name))
+}
+
+fn file_name(prefix: &str, id: &str) -> String {
+    let digest = hex::encode(crypto::sha256(id.as_bytes()));
+    format!("{prefix}-{}.json", digest.get(..32).unwrap_or_default())
 }
 
 impl JobReview {

@@ -139,7 +139,7 @@ impl OutputRequest<'_> {
             table.pair("parameters", format_values(&answer.question));
         }
         table.pair("outcome", output.record.describe(&answer.job.limits));
-        for note in &output.record.notes {
+        for note in &answer.notes(output) {
             table.pair("note", visible_script(&one_line(note)));
         }
         table.pair("output", pluralise(output.files.len() as u64, "file"));
