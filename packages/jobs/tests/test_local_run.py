@@ -44,6 +44,11 @@ def test_try_prints_a_harmless_log_and_replaces_only_an_earlier_run(capsys):
     assert len(list(Path("job-output").iterdir())) == 4
 
 
+def test_try_points_out_that_files_outside_the_output_directory_are_lost(capsys):
+    assert try_script("../model.txt") == 0
+    assert "wrote no output files. Only files in cgs_job.outputs are kept" in capsys.readouterr().err
+
+
 def test_try_without_a_sandbox_says_so_and_applies_the_limits(capsys, monkeypatch):
     def fail():
         raise SandboxError("bwrap was not found")

@@ -86,6 +86,21 @@ def test_sql_reads_each_format_and_binds_parameters(run_script, tmp_path):
     ]
 
 
+def test_sql_can_read_a_spreadsheets_file_that_has_no_view(run_script, tmp_path):
+    (tmp_path / "rows").write_bytes("town;bmi\r\nBern;20,5\r\nZürich;32,1\r\n".encode("cp1252"))
+    run = run_script(
+        """
+        CREATE VIEW clinic AS FROM read_csv('inputs/clinic.csv', encoding = 'latin-1', delim = ';',
+            decimal_separator = ',');
+        FROM clinic WHERE bmi > 30
+        """,
+        kind="sql",
+        inputs={"clinic.csv": tmp_path / "rows"},
+    )
+    assert run.files == {"result.csv": "town,bmi\nZürich,32.1\n".encode()}, run.stderr
+    assert "clinic has no view" in run.stderr and "Bern" not in run.stderr
+
+
 def test_sql_error_gives_the_statements_line(run_script):
     run = run_script("SELECT 1;\n\n-- comment\nSELECT $missing;", kind="sql")
     assert (run.record.outcome, run.files) == (Outcome.FAILED, {})

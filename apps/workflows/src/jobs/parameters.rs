@@ -78,7 +78,8 @@ impl Parameter {
     }
 
     /// Converts typed text to this parameter's type. Text of another type stays text, which the range does not admit.
-    pub(super) fn value_from_text(&self, text: &str) -> Value {
+    #[must_use]
+    pub fn value_from_text(&self, text: &str) -> Value {
         match self {
             Self::Integer { .. } => parse_integer(text.trim()).map_or_else(|| text.into(), Value::from),
             Self::Date { .. } => text.trim().into(),
@@ -86,7 +87,9 @@ impl Parameter {
         }
     }
 
-    pub(super) fn admits(&self, value: &Value) -> bool {
+    /// Returns whether `value` has this parameter's type and is within its range.
+    #[must_use]
+    pub fn admits(&self, value: &Value) -> bool {
         match self {
             Self::Integer { least, most } => value.as_i64().is_some_and(|number| (*least..=*most).contains(&number)),
             Self::Date { least, most } => value
@@ -97,7 +100,8 @@ impl Parameter {
     }
 
     /// Returns the value of a range that admits only one.
-    pub(super) fn only_value(&self) -> Option<Value> {
+    #[must_use]
+    pub fn only_value(&self) -> Option<Value> {
         match self {
             Self::Integer { least, most } => (least == most).then(|| (*least).into()),
             Self::Date { least, most } => (least == most).then(|| least.as_str().into()),

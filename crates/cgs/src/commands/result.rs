@@ -252,6 +252,13 @@ async fn approve(args: &ApproveArgs, session: &Session, context: &Context) -> Re
     let id = &result.id;
     if !args.unread && !session.has_reviewed(contract, &result)? {
         let review = context.command(&format!("result review {contract} {id}{}", file_arguments(&result)));
+        if let Ok(Some(_)) = Run::read(session, contract, id).await {
+            bail!(
+                "nothing was signed, because you have not reviewed the whole output of {id}. Review it first: \
+                 {review}\nIf part of the output cannot be shown, add --to DIR to unpack it.\n(programs that check \
+                 the output themselves can pass --unread)"
+            );
+        }
         bail!(
             "nothing was signed, because you have not reviewed {id} or the clean room has resubmitted it since your \
              review. Review it first: {review}\n(programs that check the file themselves can pass --unread)"

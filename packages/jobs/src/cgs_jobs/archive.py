@@ -66,9 +66,9 @@ def plan(record: RunRecord, stdout: Log, stderr: Log, outputs: Outputs, limits: 
     notes = list(record.notes)
     if omitted:
         notes.append(
-            f"The outputs have {sum(outputs.sizes.values())} bytes in {len(outputs.sizes)} files, but the archive "
-            f"holds {limits.output_kib} KiB, including the logs and headers, and at most {MAX_FILES} files. "
-            f'Files left out: {len(omitted)}, starting with "{omitted[0]}".'
+            f"The outputs have {sum(outputs.sizes.values())} bytes in total, but the archive holds {limits.output_kib} "
+            f"KiB, including the logs and headers, and at most {MAX_FILES} files. "
+            f'Files left out: {len(omitted)}, starting with "{omitted[0]}". For a larger archive, raise --output-kib.'
         )
         if record.outcome is Outcome.SUCCEEDED:
             record = replace(record, outcome=Outcome.OUTPUT_LIMIT)

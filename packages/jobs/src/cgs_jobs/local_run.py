@@ -162,6 +162,9 @@ def _print_run(script: Script, record: RunRecord, directory: Path) -> None:
         _report(f"note: {note}")
     for file in record.files:
         _report(f"Wrote {directory / 'outputs' / file.name} ({file.size} bytes)")
+    if record.outcome is Outcome.SUCCEEDED and not record.files:
+        place = "cgs_job.outputs" if script.kind == "python" else "outputs/"
+        _report(f"note: The script wrote no output files. Only files in {place} are kept.")
     _report(_summary(script, record))
 
 

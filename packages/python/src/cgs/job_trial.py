@@ -33,7 +33,11 @@ def try_script(
     if program is None:
         raise FileNotFoundError("trying a job needs the program cgs, which is not on the PATH")
     options = [f"--input={name}={os.fspath(file)}" for name, file in inputs.items()]
-    options += [f"--set={name}={value}" for name, value in json.loads(encoded(dict(parameters))).items()]
+    for name, value in json.loads(encoded(dict(parameters))).items():
+        options.append(f"--set={name}={value}")
+        # Without a list of choices, text such as "2024" would reach the script as a number.
+        if isinstance(value, str) and value.removeprefix("-").isdigit():
+            options.append(f"--parameter={name}={value}")
     options += [f"--{name.replace('_', '-')}={value}" for name, value in vars(limits).items() if value is not None]
     with tempfile.TemporaryDirectory(prefix="cgs-job-") as temporary:
         directory = Path(temporary, "output")

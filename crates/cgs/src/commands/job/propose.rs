@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use serde_json::json;
-use workflows::jobs::{ApprovalFacts, InputName, JobOptions, NewJob, Script, StoreChoice, parse_parameters};
+use workflows::jobs::{ApprovalFacts, InputName, JobOptions, NewJob, Parameter, Script, StoreChoice, parse_parameters};
 
 use super::{approval, options::LimitArgs, text};
 use crate::{
@@ -73,6 +73,14 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
         limits: args.limits.limits(),
         store: args.store.clone(),
     };
+    for (name, parameter) in &options.parameters {
+        if lists_numbers(parameter) {
+            context.note(format!(
+                "note: the parameter {name} is a list, so the script receives its value as text, not as a number. To \
+                 test this, pass the same --parameter to `cgs job try`"
+            ));
+        }
+    }
     context
         .online(async |session| {
             let people = MemberDirectory::new(session.members().await?);
@@ -99,4 +107,8 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
             })
         })
         .await
+}
+
+fn lists_numbers(parameter: &Parameter) -> bool {
+    matches!(parameter, Parameter::Text { choices } if choices.iter().all(|choice| choice.parse::<f64>().is_ok()))
 }

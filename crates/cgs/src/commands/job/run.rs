@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crypto::shell_word;
-use workflows::jobs::{Catalogue, Run, RunStage, split_assignment};
+use workflows::jobs::{Catalogue, Run, RunStage, VersionState, split_assignment};
 
 use super::{options::JobName, text};
 use crate::{
@@ -57,6 +57,16 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             let (catalogue, members) = tokio::try_join!(Catalogue::read(session, contract), session.members())?;
             let people = MemberDirectory::new(members);
             let version = catalogue.version_to_run(name, *version).await?;
+            if args.job.version.is_none() {
+                let newest = catalogue.version(name, None).await?;
+                if newest.state == VersionState::Proposed {
+                    context.note(format!(
+                        "note: {} still awaits approval, so this request is for version {}",
+                        text::label(&newest),
+                        version.number
+                    ));
+                }
+            }
             let values = version.definition.values_from_text(&args.values);
             let values = values.map_err(CliError::Argument)?;
             let mut run = version.run(session, None, &values).await?;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use serde_json::{Map, Value, json};
-use workflows::jobs::{InputName, Script, format_of, guess_value, identifiers, split_assignment};
+use workflows::jobs::{InputName, Script, format_of, guess_value, identifiers, parse_parameters, split_assignment};
 
 use super::options::LimitArgs;
 use crate::{
@@ -39,7 +39,10 @@ pub(crate) struct TryArgs {
     /// Input, and the file that stands in for it; can be repeated
     #[arg(long = "input", value_name = "OWNER/NAME=FILE", value_parser = parse_input)]
     inputs: Vec<(InputName, PathBuf)>,
-    /// Parameter value, which is text unless it is a whole number; can be repeated
+    /// Range that you will propose for a parameter, so that its value has the same type as in a run; can be repeated
+    #[arg(long, value_name = "NAME=RANGE")]
+    parameter: Vec<String>,
+    /// Parameter value; can be repeated. Without --parameter, the value is text unless it is a whole number
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = split_assignment)]
     values: Vec<(String, String)>,
     /// Directory for the output files and logs. The files of a previous try are replaced
@@ -83,12 +86,7 @@ impl TryArgs {
     fn runner_options(&self) -> Result<Vec<OsString>> {
         let limits = self.limits.limits();
         limits.check().map_err(CliError::Argument)?;
-        let mut values = Map::new();
-        for (name, value) in &self.values {
-            if values.insert(name.clone(), guess_value(value)).is_some() {
-                return Err(argument!("--set: the parameter {name} is given more than once"));
-            }
-        }
+        let values = self.typed_values()?;
         let mut options = vec![
             format!("--limits={}", json!(limits)).into(),
             format!("--parameters={}", Value::Object(values)).into(),
@@ -105,6 +103,27 @@ impl TryArgs {
             options.push(with_path(&format!("--input={identifier}{dot}{format}="), file));
         }
         Ok(options)
+    }
+
+    fn typed_values(&self) -> Result<Map<String, Value>> {
+        let ranges = parse_parameters(&self.parameter).map_err(CliError::Argument)?;
+        let mut values = Map::new();
+        for (name, text) in &self.values {
+            let range = ranges.get(name);
+            let value = range.map_or_else(|| guess_value(text), |range| range.value_from_text(text));
+            if let Some(range) = range.filter(|range| !range.admits(&value)) {
+                return Err(argument!("--set: the parameter {name} must be {range}, but is {value}"));
+            }
+            if values.insert(name.clone(), value).is_some() {
+                return Err(argument!("--set: the parameter {name} is given more than once"));
+            }
+        }
+        for (name, range) in ranges {
+            let value = values.remove(&name).or_else(|| range.only_value());
+            let value = value.ok_or_else(|| argument!("the parameter {name} is missing. Set it to {range}"))?;
+            values.insert(name, value);
+        }
+        Ok(values)
     }
 }
 
@@ -151,9 +170,21 @@ mod tests {
     }
 
     #[test]
+    fn range_gives_a_value_the_type_that_it_has_in_a_run() {
+        let found = options("try a.py --parameter age=1..90 --parameter year=2023,2024 --set age=07 --set year=2024");
+        assert_eq!(found.unwrap()[1], r#"--parameters={"age":7,"year":"2024"}"#);
+        assert_eq!(
+            options("try a.py --parameter k=5").unwrap()[1],
+            r#"--parameters={"k":"5"}"#
+        );
+    }
+
+    #[test]
     fn invalid_arguments_are_refused_before_the_installation() {
         for (line, expected) in [
             ("try a.py --set a=1 --set a=2", "more than once"),
+            ("try a.py --parameter a=1..3 --set a=4", "from 1 to 3, but is 4"),
+            ("try a.py --parameter a=1..3", "a is missing"),
             ("try a.py --memory-mib 1", "memory limit"),
             ("try a.py --input ada/patients=src", "src is not a file"),
         ] {

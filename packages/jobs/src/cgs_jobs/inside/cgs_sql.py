@@ -2,6 +2,7 @@
 
 import os
 import re
+import sys
 from pathlib import Path
 
 import cgs_job
@@ -60,11 +61,20 @@ def run(file_name: str, text: str) -> None:
 
 
 def _create_view(connection: duckdb.DuckDBPyConnection, name: str, path: Path) -> None:
-    """Creates the view for an input, unless its format is not a table's."""
+    """Creates the view for an input, unless its format is not a table's or DuckDB cannot detect its layout."""
     reader = _READERS.get(path.name.lower().removesuffix(".gz").removesuffix(".zst").partition(".")[2].split(".")[-1])
-    if reader is not None:
-        literal = "'" + str(path).replace("'", "''") + "'"
+    if reader is None:
+        return
+    literal = "'" + str(path).replace("'", "''") + "'"
+    try:
         connection.execute(f'CREATE VIEW "{name}" AS FROM {reader.format(literal)}')
+    except duckdb.InvalidInputException:
+        # The script may read the file with its own options. DuckDB's message is omitted because it can quote a row.
+        print(
+            f"The input {name} has no view, because DuckDB cannot read it with the default options. It may not be "
+            f"UTF-8 text. Read 'inputs/{path.name}' directly, with options such as encoding = 'latin-1'.",
+            file=sys.stderr,
+        )
 
 
 def _without_terminator(query: str) -> str:
