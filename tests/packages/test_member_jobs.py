@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import re
+import subprocess
 from typing import TYPE_CHECKING
 
 import tools
@@ -51,12 +53,13 @@ assert refusal(birch.propose_job, "trial", "overlap.sql", ["ada/visits"]) == "Un
 # Birch alone approves a version that reads only its own data. Ada must not see it as her baseline.
 script = Path("overlap.py")
 script.write_text("import cgs_job\nprint(cgs_job.parameters)\n")
+assert birch.try_job(script, {}, {"age": 60, "year": "2024"}).stdout == b"{'age': 60, 'year': '2024'}\n"
 own = birch.propose_job("trial", script, ["birch/claims"])
 assert birch.propose_job("trial", script, ["birch/claims"]) == own
 assert refusal(ada.approve_job, own) == "NotProposalApprover"
 assert birch.approve_job(own).state == birch.approve_job(own).state == "approved"
 
-script.write_text("import cgs_job\nprint(cgs_job.parameters)\nraise SystemExit(3)  # \u202e\n", encoding="utf-8")
+script.write_text("import cgs_job\nprint(cgs_job.parameters, '')\nraise SystemExit(3)  # \u202e\n", encoding="utf-8")
 options = {"parameters": {"mode": ["a,b"], "depth": range(1, 4)}, "limits": JobLimits(output_kib=512), "store": "host"}
 birch.propose_job("trial", script, ["ada/patients"], **options)
 third = ada.job("trial", "overlap")
@@ -88,10 +91,26 @@ ada.read_answer(result)
 assert refusal(ada.approve, result) == "ResultNotReviewed"
 output = ada.job_output(failed, archive)
 assert (output.outcome, output.exit_status, output.files) == ("failed", 3, {}), output
-assert output.stdout == b"{'depth': 3, 'mode': 'a,b'}\n", output.stdout
+assert output.stdout == b"{'depth': 3, 'mode': 'a,b'} \n", output.stdout
+assert "stdout.txt has spaces or tabs at the end of a line" in output.notes[0], output.notes
 ada.reject(output.result, "it failed")
 assert {run.id: run.stage for run in birch.job_runs("trial", "overlap")} == {run.id: "released", failed.id: "rejected"}
 """
+
+
+def assert_command_line_gives_notes(directory: Path, settings: dict[str, str]) -> None:
+    def cgs(line: str) -> subprocess.CompletedProcess[str]:
+        command: list[str | Path] = [tools.CGS, "--profile", "birch", *line.split()]
+        environment = os.environ | settings
+        return subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
+
+    notes = cgs("job propose trial overlap.py --input ada/patients --parameter year=2023,2024 --parameter a=b,1").stderr
+    assert "year is a list, so the script receives its value as text" in notes and "parameter a " not in notes
+    assert "note:" not in cgs("job run trial overlap --version 3 --set depth=1").stderr
+    notes = cgs("job run trial overlap --set depth=1").stderr
+    assert "version 4 of the job overlap still awaits approval, so this request is for version 3" in notes
+    run = cgs("job run trial overlap --version 2 --wait").stdout
+    assert "add --to DIR to unpack it" in cgs(f"result approve trial {run}").stderr
 
 
 def test_job_goes_from_trial_to_statement_as_the_manual_shows(installed: tools.Installed, tmp_path: Path) -> None:
@@ -106,6 +125,7 @@ def test_job_goes_from_trial_to_statement_as_the_manual_shows(installed: tools.I
         said = installed.run(SETUP + example + CHECKS, "python", tmp_path, {}, *agents, trial.about["outputs"])
         verify: list[str | Path] = [tools.CGS, "--profile", "ada", "receipt", "verify", "statement.json"]
         verified = json.loads(tools.run([*verify, "--output", "json"], tmp_path, trial.settings))
+        assert_command_line_gives_notes(tmp_path, trial.settings)
     assert "   2  FROM patients JOIN claims" in said
     assert "Warning: The script reads raw rows" in said
     assert "Its output awaits review by ada and birch." in said

@@ -143,7 +143,7 @@ async fn output(call: Call) -> EndpointResult {
     let files = output.files.iter();
     let files = files.map(|file| json!({ "name": file.name(), "content": content(&file.path) }));
     Ok(Reply::value(&json!({
-        "result": result_json(&answer.result, &names), "record": output.record,
+        "result": result_json(&answer.result, &names), "record": output.record, "notes": answer.notes(&output),
         "summary": output.record.describe(&answer.job.limits), "inputs": answer.manifest.inputs,
         "stdout": content(&output.stdout.path), "stderr": content(&output.stderr.path),
         "files": files.collect::<Vec<_>>(),

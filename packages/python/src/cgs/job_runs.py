@@ -65,7 +65,7 @@ class ScriptOutput:
     signal: int | None
     seconds: float
     notes: list[str]
-    """The runner's remarks, such as which files it skipped."""
+    """Remarks for reviewers, such as which files the runner skipped."""
     files: dict[str, bytes] = field(repr=False)
     """The content of each output file, by its path below `outputs/`."""
     stdout: bytes = field(repr=False)
@@ -178,7 +178,8 @@ def parse_output(contract: str, found: Any) -> JobOutput:
     """Parses an output in the agent's response."""
     files = get(found, "files", list)
     return JobOutput(
-        **record_fields(get(found, "record", dict)),
+        # The agent adds its own notes for reviewers to the runner's.
+        **record_fields(get(found, "record", dict) | {"notes": found.get("notes")}),
         files={get(file, "name", str): base64.b64decode(get(file, "content", str)) for file in files},
         stdout=base64.b64decode(get(found, "stdout", str)),
         stderr=base64.b64decode(get(found, "stderr", str)),

@@ -122,7 +122,8 @@ impl OutputRequest<'_> {
             "stdout": whole_text(&output.stdout), "stderr": whole_text(&output.stderr), "directory": self.to,
         });
         files::extend(&mut value, "", json!(record));
-        files::extend(&mut value, "", json!({ "files": files.collect::<Vec<_>>() }));
+        let replaced = json!({ "files": files.collect::<Vec<_>>(), "notes": answer.notes(output) });
+        files::extend(&mut value, "", replaced);
         value
     }
 
