@@ -7,7 +7,18 @@ import { exactly, spent } from "./amounts.js";
 import type { Contract } from "./contract.js";
 import { type Fields, Refusal } from "./server.js";
 
-const FIELDS = ["title", "language", "text", "tables", "parameters", "smallestGroup", "amounts", "askers", "until"];
+const FIELDS = [
+  "title",
+  "language",
+  "text",
+  "tables",
+  "parameters",
+  "smallestGroup",
+  "amounts",
+  "askers",
+  "until",
+  "job",
+];
 export const NAME = /^[A-Za-z_][A-Za-z0-9_]{0,63}$/;
 const DIGEST = /^[0-9a-f]{64}$/;
 const TITLE = /^[^\p{Cc}\u2028\u2029]{1,100}$/u;
@@ -199,6 +210,9 @@ function faultOf(analysis: Fields): string | undefined {
   }
   if (text.trim() === "") {
     return "text must not be empty";
+  }
+  if ((analysis["job"] ?? undefined) !== undefined || language === "job_1") {
+    return "FakeCleanRoom does not support jobs. To test a job, use `cgs dev --jobs`";
   }
   if ((title ?? undefined) !== undefined && !(typeof title === "string" && title.trim() !== "" && TITLE.test(title))) {
     return "title must be a single line of 1 to 100 characters";

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from .contract import Contract
 
-FIELDS = ("title", "language", "text", "tables", "parameters", "smallestGroup", "amounts", "askers", "until")
+FIELDS = ("title", "language", "text", "tables", "parameters", "smallestGroup", "amounts", "askers", "until", "job")
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}")
 DAY = "%Y-%m-%d"
 MOMENT = "%Y-%m-%dT%H:%M:%SZ"
@@ -171,6 +171,8 @@ def faults(analysis: Mapping[str, Any]) -> Iterator[str]:
         yield "language must be an identifier, such as sql"
     if not analysis["text"].strip():
         yield "text must not be empty"
+    if analysis.get("job") is not None or analysis["language"] == "job_1":
+        yield "FakeCleanRoom does not support jobs. To test a job, use `cgs dev --jobs`"
     yield from faults_of_title_and_tables(analysis.get("title"), analysis.get("tables") or {})
     if analysis.get("smallestGroup") == 0:
         yield "smallestGroup must be at least 1"
