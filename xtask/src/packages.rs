@@ -34,7 +34,7 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 10] = [
     ("examples/jobs", &["--ignore-missing-imports", "."], ""),
     (
         "bench",
-        &["--ignore-missing-imports", "answers.py"],
+        &["--ignore-missing-imports", "answers.py", "jobs.py"],
         "packages/answers/src",
     ),
     ("packages", &["build_packages.py", "reference.py"], ""),
@@ -72,7 +72,13 @@ pub(crate) fn build(directory: &Path, version: &str) -> Result<Vec<PathBuf>> {
 
 /// Runs format, lint and type checks on the packages, the examples and their tests.
 pub(crate) fn check(report: &mut Report, python: &Path) -> Result<()> {
-    let folders = ["packages", "examples", "tests/packages", "bench/answers.py"];
+    let folders = [
+        "packages",
+        "examples",
+        "tests/packages",
+        "bench/answers.py",
+        "bench/jobs.py",
+    ];
     let tool = |words: &[&str]| crate::python::tool(python, &repository(), words);
     let format = format!("ruff format {}", folders.join(" "));
     report.check(&format, &format, tool(&["ruff", "format", "--check"]).args(folders))?;

@@ -66,6 +66,11 @@ fn workloads_read_data_in_any_order_despite_interruptions() -> Result<()> {
 }
 
 #[test]
+fn workloads_open_exact_versions_and_upload_outputs() -> Result<()> {
+    test("test_data_versions.py")
+}
+
+#[test]
 #[ignore = "needs JavaScript runtimes"]
 fn secrets_and_tokens_never_reach_proxy_or_other_server() -> Result<()> {
     test("test_destinations.py")
