@@ -43,15 +43,15 @@ pub(super) enum HistoryError {
     #[error(transparent)]
     Invalid(#[from] VerifyError),
     /// The ledger may be older than the stored member list, so it could reinstate a removed member or a stolen key.
-    #[error("it does not contain transaction {0}, which this client has seen")]
+    #[error("the ledger does not contain transaction {0}, which this client has seen")]
     LacksPin(String),
-    #[error("the previous service did not sign it up to transaction {0}")]
+    #[error("the previous service did not sign the ledger up to transaction {0}")]
     Unsigned(String),
     #[error("the node has no usable ledger chunk that starts at seqno {0}")]
     MissingChunk(u64),
-    #[error("more than {} MiB of it lack a signature from the previous service", MAX_UNSIGNED_BYTES >> 20)]
+    #[error("more than {} MiB of the ledger were not signed by the previous service", MAX_UNSIGNED_BYTES >> 20)]
     TooLarge,
-    #[error("it could not be downloaded within {READ_MINUTES} minutes")]
+    #[error("the ledger could not be downloaded within {READ_MINUTES} minutes")]
     TooSlow,
 }
 
