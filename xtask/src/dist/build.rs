@@ -174,7 +174,9 @@ fn check_rejects_simulated_reports(binary: &Path) -> Result<()> {
         .arg(sample.join("report.bin"));
     let output = command.arg("--chain").arg(sample.join("chain.pem")).output()?;
     let verdict = String::from_utf8_lossy(&output.stdout);
-    if output.status.code() == Some(NOT_VERIFIED) && verdict.contains("one of AMD's roots") {
+    // Only the failed check of the root certificate reports the root key's digest as the value that it found.
+    let untrusted_root = format!("\"found\": \"{}\"", simulated_root()?);
+    if output.status.code() == Some(NOT_VERIFIED) && verdict.contains(&untrusted_root) {
         return Ok(());
     }
     Err(format!(
@@ -248,6 +250,14 @@ mod tests {
         let refused = check_omits_simulated_root(&node).unwrap_err().to_string();
         assert!(refused.contains(&simulated_root().unwrap()), "{refused}");
         check_omits_simulated_root(Path::new("/bin/true")).unwrap();
+    }
+
+    #[test]
+    #[ignore = "needs CGS_BIN"]
+    fn test_build_is_recognised_by_accepting_a_simulated_report() {
+        let cgs = PathBuf::from(std::env::var_os("CGS_BIN").expect("CGS_BIN"));
+        let refused = check_rejects_simulated_reports(&cgs).unwrap_err().to_string();
+        assert!(refused.contains("does not reject"), "{refused}");
     }
 
     #[test]
