@@ -14,6 +14,7 @@ mod docs;
 mod install_test;
 mod lanes;
 mod lint;
+mod long_trials;
 mod packages;
 mod pages;
 mod places;
@@ -48,8 +49,8 @@ check         Run rustfmt, clippy, unit tests and the project's rules for the gi
               from the upstream branch (from HEAD if there is none). Needs no network and no Python
 test          Build the binary and run all tests: unit and property tests, then the end-to-end suites. --only selects
               one step; an unknown name lists them all
-seeds         Run the full-length simulations of power loss, failing disks and bad networks. Prints each failing seed
-              and how to reproduce it
+seeds         Run the full-length simulations of power loss, failing disks and bad networks, and the long end-to-end
+              trials (--only long). Prints each failing seed and how to reproduce it
 cluster       Inject machine and network faults into a cluster under load. --for 2h tries seeds for two hours, and
               --seed repeats one
 lint          Run rustfmt, clippy, rustdoc, the project's rules and the book's link check. Warnings are errors

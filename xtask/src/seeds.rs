@@ -1,5 +1,5 @@
-//! `cargo xtask seeds`: runs the simulations at full length, and boots the guest images under QEMU. `cargo xtask test`
-//! runs short versions of the simulations.
+//! `cargo xtask seeds`: runs the simulations at full length and the long end-to-end trials, and boots the guest images
+//! under QEMU. `cargo xtask test` runs short versions of the simulations.
 
 mod guest;
 
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::places::{cargo, repository};
 use crate::report::Report;
-use crate::{Result, python};
+use crate::{Result, long_trials, python, test};
 
 /// The suite name that selects the Python tests in `packages/PACKAGE`.
 const PYTHON: &str = "pytest";
@@ -262,13 +262,13 @@ impl Options {
 
 fn validate_name(name: &str) -> Result<String> {
     let is_named = |simulation: &Simulation| simulation.suite == name || simulation.test == name;
-    if name == guest::NAME || SIMULATIONS.iter().any(is_named) {
+    if [guest::NAME, long_trials::NAME].contains(&name) || SIMULATIONS.iter().any(is_named) {
         return Ok(name.to_owned());
     }
     let all: Vec<_> = SIMULATIONS
         .iter()
         .map(|simulation| format!("{} {}", simulation.suite, simulation.test))
-        .chain([guest::NAME.to_owned()])
+        .chain([long_trials::NAME, guest::NAME].map(str::to_owned))
         .collect();
     Err(format!(
         "there is no simulation `{name}`; there are (suite and test):\n{}",
@@ -316,7 +316,11 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
             report.tests(&title, &again, &mut command)?;
         }
     }
-    if options.only.is_none_or(|only| only == guest::NAME) {
+    let is_selected = |name: &str| options.only.as_ref().is_none_or(|only| only == name);
+    if is_selected(long_trials::NAME) {
+        test::run_long_trials(&mut report)?;
+    }
+    if is_selected(guest::NAME) {
         guest::run(&mut report)?;
     }
     Ok(report.finish())

@@ -11,7 +11,7 @@ use crate::report::Report;
 use crate::suites::{EXCLUSIVE, SUITES, Suite, WAITING};
 use crate::test_plan::TestPlan;
 use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
-use crate::{Result, chromium, python};
+use crate::{Result, chromium, long_trials, python};
 
 const UNIT: &str = "unit";
 /// Name of the command-line suite, which is the only suite that has its own test binary.
@@ -27,11 +27,16 @@ const INSTALLER_PANICKED: &str = "a thread that installs a program for the tests
 
 struct Options {
     only: Vec<String>,
+    /// Whether to run the long trials of the selected suites instead of their other tests.
+    is_long: bool,
 }
 
 impl Options {
     fn parse(words: &[&str]) -> Result<Self> {
-        let mut options = Self { only: Vec::new() };
+        let mut options = Self {
+            only: Vec::new(),
+            is_long: false,
+        };
         let mut rest = words.iter();
         while let Some(word) = rest.next() {
             match (*word, word.strip_prefix("--only=")) {
@@ -60,12 +65,26 @@ fn step(name: &str) -> Result<String> {
 }
 
 /// Runs the selected test steps. Returns `true` if all pass.
-///
+pub(crate) fn run(words: &[&str]) -> Result<bool> {
+    let mut report = Report::default();
+    run_selected(&Options::parse(words)?, &mut report)?;
+    Ok(report.finish())
+}
+
+/// Runs the tests that [`run`] leaves out because of their length.
+pub(crate) fn run_long_trials(report: &mut Report) -> Result<()> {
+    let suites = SUITES.iter().map(|suite| suite.name);
+    let suites = suites.filter(|suite| long_trials::in_suite(suite).next().is_some());
+    let options = Options {
+        only: suites.map(str::to_owned).collect(),
+        is_long: true,
+    };
+    run_selected(&options, report)
+}
+
 /// Every Cargo command selects the whole workspace, even for a single test. The package selection determines the
 /// features of dependencies, so a different selection would recompile many of them.
-pub(crate) fn run(words: &[&str]) -> Result<bool> {
-    let options = Options::parse(words)?;
-    let mut report = Report::default();
+fn run_selected(options: &Options, report: &mut Report) -> Result<()> {
     if let Some(lack) = low_disk_space_warning() {
         println!("{lack}");
     }
@@ -93,9 +112,9 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     )?;
     let build = "cargo xtask test --only unit";
     if options.only.is_empty() {
-        demo_without_web(&mut report)?;
+        demo_without_web(report)?;
     }
-    let is_built = build_tests(&options, build, &mut report)?;
+    let is_built = build_tests(options, build, report)?;
     let python = python
         .join()
         .map_err(|_| "the thread that installs Python's packages panicked")??;
@@ -117,9 +136,9 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         for (variable, binary) in BINARIES {
             settings.push((variable, copy_tested_binary(binary)?));
         }
-        run_steps(&options, &settings, &mut availability, &mut report)?;
+        run_steps(options, &settings, &mut availability, report)?;
     }
-    Ok(report.finish())
+    Ok(())
 }
 
 /// Installs the Python environments of the tests, and returns the interpreter of the main environment.
@@ -173,9 +192,9 @@ fn run_steps(
             };
             steps.extend(if suite.name == COMMAND_LINE {
                 let plan = TestPlan::from_command(tests(&["--test", COMMAND_LINE]), availability)?;
-                suite_tests(suite, &plan, report)?
+                suite_tests(suite, &plan, options, report)?
             } else {
-                suite_tests(suite, &plan, report)?
+                suite_tests(suite, &plan, options, report)?
             });
         }
     }
@@ -228,7 +247,8 @@ fn unit_tests(plan: &TestPlan, report: &mut Report) -> Step {
 
 /// Returns the step that runs a suite's tests, and reports the tests whose prerequisites are missing as skipped.
 /// Returns `None` if all of the suite's tests are skipped.
-fn suite_tests(Suite { name, about, threads }: &Suite, plan: &TestPlan, report: &mut Report) -> Result<Option<Step>> {
+fn suite_tests(suite: &Suite, plan: &TestPlan, options: &Options, report: &mut Report) -> Result<Option<Step>> {
+    let Suite { name, about, threads } = suite;
     let (package, prefix) = match *name {
         COMMAND_LINE => ("cgs", String::new()),
         _ => ("suites", format!("{name}::")),
@@ -237,9 +257,22 @@ fn suite_tests(Suite { name, about, threads }: &Suite, plan: &TestPlan, report: 
     if runnable.is_empty() && skipped.is_empty() {
         return Err(format!("no tests were found in the suite {name}").into());
     }
+    let exists = |trial: &&str| runnable.contains(trial) || skipped.iter().any(|(test, _)| test == trial);
+    if let Some(trial) = long_trials::in_suite(name).find(|trial| !exists(trial)) {
+        return Err(format!("the long trial {trial} does not exist. Update xtask/src/long_trials.rs").into());
+    }
     for (test, reason) in skipped {
         report.skip(test, reason);
     }
+    let (long, short): (Vec<&str>, Vec<&str>) = runnable.iter().partition(|test| long_trials::contains(test));
+    let (runnable, again) = if options.is_long {
+        (long, format!("cargo xtask seeds --only {}", long_trials::NAME))
+    } else {
+        for test in long {
+            report.skip(test, long_trials::SKIP_REASON);
+        }
+        (short, format!("cargo xtask test --only {name}"))
+    };
     // Start the program as Cargo would. Cargo itself would first check the whole workspace again, for each suite.
     let directory = package_directory(package).ok_or_else(|| format!("there is no package {package}"))?;
     let mut command = Command::new(plan.program()?);
@@ -248,7 +281,7 @@ fn suite_tests(Suite { name, about, threads }: &Suite, plan: &TestPlan, report: 
     command.args(["--include-ignored", "--exact"]).args(&runnable);
     Ok((!runnable.is_empty()).then(|| Step {
         title: format!("Suite {name}: {about}"),
-        again: format!("cargo xtask test --only {name}"),
+        again,
         command,
     }))
 }
