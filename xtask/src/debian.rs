@@ -50,9 +50,16 @@ pub(crate) fn provide(variable: &str, package: &str, file: &str) -> Result<PathB
 /// Unpacks a package and any dependencies missing from the system into `directory`. Does not require root.
 pub(crate) fn unpack(package: &str, directory: &Path) -> Result<()> {
     println!("unpacking {package} to {}", directory.display());
-    let state = directory.join("apt");
-    let archives = state.join("cache/archives");
-    for needed in [state.join("lists/partial"), archives.join("partial")] {
+    // Several threads unpack packages at the start of a test run. They share the package lists, and so must take turns.
+    static HAS_LISTS: Mutex<bool> = Mutex::new(false);
+    let mut has_lists = HAS_LISTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let state = target().join("apt");
+    let archives = directory.join("archives");
+    for needed in [
+        state.join("lists/partial"),
+        state.join("cache"),
+        archives.join("partial"),
+    ] {
         std::fs::create_dir_all(needed)?;
     }
     let place = |name: &str, path: &Path| format!("{name}={}", path.display());
@@ -60,13 +67,17 @@ pub(crate) fn unpack(package: &str, directory: &Path) -> Result<()> {
     let options = [
         place("Dir::State", &state),
         place("Dir::Cache", &state.join("cache")),
+        place("Dir::Cache::archives", &archives),
         "Dir::State::status=/var/lib/dpkg/status".into(),
         // When run as root, apt-get switches to a sandbox user that cannot write to this directory.
         "APT::Sandbox::User=".into(),
         "Debug::NoLocking=1".into(),
     ];
     let options: Vec<&str> = options.iter().flat_map(|option| ["-o", option]).collect();
-    succeed(apt().args(&options).arg("update"))?;
+    if !*has_lists {
+        succeed(apt().args(&options).arg("update"))?;
+        *has_lists = true;
+    }
     let download = [
         "install",
         "--download-only",
@@ -75,11 +86,12 @@ pub(crate) fn unpack(package: &str, directory: &Path) -> Result<()> {
         package,
     ];
     succeed(apt().args(&options).args(download))?;
+    drop(has_lists);
     let files = std::fs::read_dir(&archives)?.filter_map(|entry| Some(entry.ok()?.path()));
     for file in files.filter(|path| path.extension().is_some_and(|end| end == "deb")) {
         succeed(Command::new("dpkg-deb").arg("--extract").arg(file).arg(directory))?;
     }
-    std::fs::remove_dir_all(state)?;
+    std::fs::remove_dir_all(archives)?;
     Ok(())
 }
 
