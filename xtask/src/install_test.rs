@@ -11,9 +11,9 @@ use crate::{Result, debian};
 /// The oldest Debian release that has the required glibc version.
 const SUITE: &str = "bookworm";
 /// Packages to add to the minimal system: systemd with user sessions, CA certificates, and support for man pages and
-/// shell completions.
+/// shell completions. `dbus` must be listed, because debootstrap does not resolve dependencies on virtual packages.
 const PACKAGES: &str =
-    "--include=systemd-sysv,dbus-user-session,libpam-systemd,ca-certificates,man-db,bash-completion,libgcc-s1";
+    "--include=systemd-sysv,dbus,dbus-user-session,libpam-systemd,ca-certificates,man-db,bash-completion,libgcc-s1";
 /// Files that the test script needs, and their paths in the container.
 const FILES: [(&str, &str); 3] = [
     ("tests/packages/debian.sh", "root/debian.sh"),
