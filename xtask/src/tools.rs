@@ -3,7 +3,6 @@
 use std::env::consts::ARCH;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 
 use crate::places::{install_once, succeed, target};
 use crate::{Result, bubblewrap, chromium, debian, python};
@@ -212,12 +211,12 @@ fn npm_package(name: &str, package: &str) -> Result<PathBuf> {
 
 /// Installs conda-forge packages in `target/NAME`, and returns that directory, which contains `bin`.
 fn conda_packages(name: &str, packages: &[&str]) -> Result<PathBuf> {
-    // Concurrent micromamba processes would each download and parse the channel's index.
-    static MICROMAMBA: Mutex<()> = Mutex::new(());
-
     let directory = target().join(name);
     install_once(&directory, &packages.join("\n"), || {
-        let _turn = MICROMAMBA.lock().unwrap_or_else(PoisonError::into_inner);
+        // A micromamba process can fail if another one rewrites their cached copy of the channel's index. `.ci/run`
+        // locks the same file.
+        let turn = std::fs::File::create(target().join("micromamba.lock"))?;
+        turn.lock()?;
         let mut create = Command::new("micromamba");
         create.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
         succeed(create.arg(&directory).args(packages))
