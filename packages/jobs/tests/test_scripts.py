@@ -3,6 +3,7 @@
 import gzip
 
 import duckdb
+import pytest
 
 from cgs_jobs.model import Outcome
 
@@ -99,6 +100,138 @@ def test_sql_can_read_a_spreadsheets_file_that_has_no_view(run_script, tmp_path)
     )
     assert run.files == {"result.csv": "town,bmi\nZürich,32.1\n".encode()}, run.stderr
     assert "clinic has no view" in run.stderr and "Bern" not in run.stderr
+
+
+@pytest.fixture
+def query(run_script, tmp_path):
+    """Runs an SQL script on one input, `claims`, and returns the result's rows and the log."""
+
+    def run(text, content, file_format="csv"):
+        path = tmp_path / f"claims.{file_format}"
+        path.write_bytes(gzip.compress(content.encode()) if file_format.endswith(".gz") else content.encode())
+        run = run_script(text, kind="sql", inputs={path.name: path})
+        assert run.record.outcome is (Outcome.SUCCEEDED if run.files else Outcome.FAILED), run.stderr
+        return run.files["result.csv"].decode().splitlines()[1:] if run.files else None, run.stderr
+
+    return run
+
+
+# More rows than DuckDB samples by default.
+MANY = 30_000
+
+
+@pytest.mark.parametrize("file_format", ["csv", "csv.gz", "tsv", "json", "jsonl", "ndjson"])
+def test_sql_sums_decimals_that_first_appear_late(query, file_format):
+    amounts = ["0"] * MANY + ["0.40"] * MANY
+    objects = [f'{{"person": 1, "amount": {amount}}}' for amount in amounts]
+    table = "\n".join(["person,amount", *(f"1,{amount}" for amount in amounts)])
+    contents = {"csv": table, "csv.gz": table, "tsv": table.replace(",", "\t"), "json": f"[{','.join(objects)}]"}
+    content = contents.get(file_format, "\n".join(objects))
+    rows, _ = query("SELECT round(sum(amount), 2), sum(amount::DECIMAL(18, 2)) FROM claims", content, file_format)
+    assert rows == ["12000.0,12000.00"]
+
+
+@pytest.mark.parametrize(
+    ("early", "late", "expected", "note"),
+    [
+        ("1", "2", "BIGINT,2", None),
+        ("1", "0.5", "DOUBLE,0.5", None),
+        ("", "0.5", "DOUBLE,0.5", None),
+        ("0.5", "0.30000000000000004", "DOUBLE,0.30000000000000004", None),
+        ("1", "12345678901234567890123", "HUGEINT,12345678901234567890123", None),
+        ("x", '"y"', "VARCHAR,y", None),
+        ("x", '"y,""z"""', 'VARCHAR,"y,""z"""', None),
+        ("2024-01-01", "2024-01-01 10:00:00", "TIMESTAMP,2024-01-01 10:00:00", None),
+        ("2024-01-01 10:00:00", "2024-01-01 10:00:00+02", "TIMESTAMP WITH TIME ZONE,2024-01-01 08:00:00+00", None),
+        ("01/02/2024", "13/02/2024", "DATE,2024-02-13", None),
+        ("250.1", "250.10", "VARCHAR,250.10", "as text"),
+        ("1", "007", "VARCHAR,007", "as text"),
+        ("1", "-007", "VARCHAR,-007", "as text"),
+        ("1", "0x1F", "VARCHAR,0x1F", "as text"),
+        ("1", "N/A", "VARCHAR,N/A", "as text"),
+        ("0.5", "9007199254740993", "VARCHAR,9007199254740993", "as text"),
+        ("0.5", "12E345", "VARCHAR,12E345", "as text"),
+        ("01/02/2024", "01/13/2024", "VARCHAR,01/13/2024", "as text"),
+        ("401.9", "250.10", "DOUBLE,250.1", "trailing zeros"),
+        ("250", "250.0", "DOUBLE,250.0", "trailing zeros"),
+        ("0", "0.00", "DOUBLE,0.0", "trailing zeros"),
+        ("0.5", "0.1234567890123456789", "DOUBLE,0.12345678901234568", "trailing zeros"),
+        ("T", "F", "BOOLEAN,false", "true and false"),
+        ("01/02/2024", "03/04/2024", "DATE,2024-04-03", "another reading"),
+        ("2024-01-01 10:00:00", "2024-01-01 10:00:00.0000001", "TIMESTAMP,2024-01-01 10:00:00", "microsecond"),
+    ],
+)
+def test_sql_keeps_or_reports_a_late_csv_value(query, early, late, expected, note):
+    content = "person,code\n" + f"1,{early}\n" * MANY + f"2,{late}\n"
+    rows, log = query("SELECT typeof(code), code FROM claims WHERE person = 2", content)
+    assert rows == [expected]
+    assert (note in log and "column 2 (code)" in log) if note else log == ""
+    assert late not in log
+
+
+def test_sql_keeps_only_the_column_of_codes_as_text(query):
+    content = "amount,code,rate\n0.40,250.1,0.5\n0.60,250.10,0.250\n"
+    rows, _ = query("SELECT sum(amount), count(DISTINCT code), sum(rate) FROM claims", content)
+    assert rows == ["1.0,2,0.75"]
+
+
+@pytest.mark.parametrize(
+    ("early", "late", "expression", "expected", "note"),
+    [
+        ("1", '1, "extra": 5', "extra", "5", None),
+        ("null", "0.4", "code", "0.4", None),
+        ('"250.1"', '"250.10"', "code", "250.10", None),
+        ('"30-01-2024"', '"31-01-2024"', "code", "2024-01-31", None),
+        ('{"a": [1], "b": {}}', '{"a": [0.4]}', "code.a[1]", "0.4", None),
+        ('{"day": "2024-01-01"}', '{"day": "2024-01-02"}', "code.day + 1", "2024-01-03", None),
+        ("1", "12345678901234567890123", "code", "12345678901234567890123", "as text"),
+        ('[{"a": [0.5], "b": {}}]', '[{"a": [9007199254740993]}]', "code[1].a[1]", "9007199254740993", "as text"),
+        ("1", '"007"', "code ->> '$'", "007", "as JSON"),
+        ("1", '1, "CODE": 5', "CODE_1", "5", "renamed"),
+    ],
+)
+def test_sql_keeps_or_reports_a_late_json_value(query, *, early, late, expression, expected, note):
+    content = f'{{"person": 1, "code": {early}}}\n' * MANY + f'{{"person": 2, "code": {late}}}\n'
+    rows, log = query(f"SELECT {expression} FROM claims WHERE person = 2", content, "jsonl")
+    assert rows == [expected]
+    assert note in log if note else log == ""
+
+
+@pytest.mark.parametrize(
+    ("content", "count", "note"),
+    [
+        ("person,n\n#1,2\n3,4\n", 2, "column 1 is read as text"),
+        ("# Bern\n# 2024\nperson,n\nx,y\n# Bern\n", 1, "as a comment"),
+        ("Bern\nperson,n\n1,2\n", 1, "lines before it are skipped"),
+        ("1,2\n3,4\n", 2, "read as a row"),
+        ("Bern,x\nThun,y\n", 1, "could be a row"),
+        ("Bern,x\nThun,007\n", 1, "column 2 is read as text"),
+        ("person,n\n'Bern,1\nThun',2\n", 1, "apostrophe"),
+        ("person,n\nBern,2\n3,4,5\n6,7,8\n", None, "has no view"),
+        ("person,n\nBern,2\n3\n4,5\n", None, "has no view"),
+        pytest.param("person,n\n" + "1,2\n" * MANY + "Bern,2,3\n", None, "has no view", id="late extra field"),
+        pytest.param("person,n\n" + "1,2\n" * MANY + "Bern,n,m\n1,2,3\n", None, "has no view", id="second table"),
+    ],
+)
+def test_sql_reports_lines_that_are_not_read_as_rows(query, content, count, note):
+    rows, log = query("SELECT count(*) FROM claims", content)
+    assert rows == (None if count is None else [str(count)])
+    assert note in log and "Bern" not in log
+
+
+@pytest.mark.parametrize(
+    ("source", "warns"),
+    [
+        ("'inputs/claims.csv'", True),
+        ("read_csv('inputs/claims.csv') -- sample_size = -1", True),
+        ("read_csv('inputs/claims.csv', sample_size = -1)", False),
+        ("read_csv('inputs/claims.csv', all_varchar = true)", False),
+        ("claims -- read_csv('inputs/claims.csv')", False),
+    ],
+)
+def test_sql_warns_about_a_script_that_samples_a_file(query, source, warns):
+    rows, log = query(f"FROM {source}", "n\n1\n")
+    assert (rows, "can round later values" in log) == (["1"], warns)
 
 
 def test_sql_error_gives_the_statements_line(run_script):

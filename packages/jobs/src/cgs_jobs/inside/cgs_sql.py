@@ -6,18 +6,17 @@ import sys
 from pathlib import Path
 
 import cgs_job
+import cgs_views
 import duckdb
 
-_READERS = {
-    "csv": "read_csv({})",
-    "tsv": "read_csv({}, delim = '\t')",
-    "parquet": "read_parquet({})",
-    "json": "read_json({})",
-    "jsonl": "read_json({})",
-    "ndjson": "read_json({})",
-}
-
 _LEADING_COMMENTS = re.compile(r"(\s+|--.*)*")
+
+_STRING_OR_COMMENT = re.compile(r"('[^']*')|--[^\n]*|/\*.*?\*/", re.DOTALL)
+_DIRECT_READ = re.compile(
+    r"""\bread_(csv|json|ndjson)(_auto)?\s*\(|\b(FROM|JOIN)\s*['"][^'"]*\.([ct]sv|(nd)?jsonl?)(\.gz|\.zst)?['"]""",
+    re.IGNORECASE,
+)
+_WITHOUT_SAMPLING = re.compile(r"\bsample_size\s*:?=>?\s*-1|\b(all_varchar|columns)\s*:?=", re.IGNORECASE)
 
 # These return only a count, which must not replace a `result.csv` that the script wrote itself.
 _WITHOUT_ROWS = (duckdb.StatementType.COPY, duckdb.StatementType.EXPORT, duckdb.StatementType.CREATE)
@@ -41,7 +40,7 @@ def run(file_name: str, text: str) -> None:
         connection.execute("SET enable_progress_bar = false")
         for name, path in cgs_job.inputs.items():
             place = f"input {name}"
-            _create_view(connection, name, path)
+            cgs_views.create(connection, name, path, text)
 
         place = file_name
         statements = connection.extract_statements(text)
@@ -52,6 +51,7 @@ def run(file_name: str, text: str) -> None:
             offset += len(statement.query)
             place = f"{file_name}, statement {number} at line {line}"
             values = _values(statement.named_parameters, place)
+            _report_sampling(statement.query, place)
             if number < len(statements) or statement.type in _WITHOUT_ROWS:
                 connection.execute(statement, values)
             elif (rows := connection.sql(_without_terminator(statement.query), params=values)) is not None:
@@ -60,19 +60,13 @@ def run(file_name: str, text: str) -> None:
         raise SystemExit(f"{place}: {error}") from error
 
 
-def _create_view(connection: duckdb.DuckDBPyConnection, name: str, path: Path) -> None:
-    """Creates the view for an input, unless its format is not a table's or DuckDB cannot detect its layout."""
-    reader = _READERS.get(path.name.lower().removesuffix(".gz").removesuffix(".zst").partition(".")[2].split(".")[-1])
-    if reader is None:
-        return
-    literal = "'" + str(path).replace("'", "''") + "'"
-    try:
-        connection.execute(f'CREATE VIEW "{name}" AS FROM {reader.format(literal)}')
-    except duckdb.InvalidInputException:
-        # The script may read the file with its own options. DuckDB's message is omitted because it can quote a row.
+def _report_sampling(query: str, place: str) -> None:
+    """Warns about a statement that reads a text file itself, and lets DuckDB detect the types from a sample."""
+    code = _STRING_OR_COMMENT.sub(lambda match: match[1] or " ", query)
+    if _DIRECT_READ.search(code) and not _WITHOUT_SAMPLING.search(code):
         print(
-            f"The input {name} has no view, because DuckDB cannot read it with the default options. It may not be "
-            f"UTF-8 text. Read 'inputs/{path.name}' directly, with options such as encoding = 'latin-1'.",
+            f"{place}: DuckDB detects a file's types from its first rows, and can round later values. Use the input's "
+            "view, or read the file with sample_size = -1.",
             file=sys.stderr,
         )
 

@@ -1,0 +1,258 @@
+"""Creates the views through which an SQL script reads its inputs.
+
+By default, DuckDB detects a text file's layout and types from its first rows, again for each query. Here they are
+detected once from the whole file, checked, and written into the view.
+"""
+
+import re
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import cast
+
+import duckdb
+from cgs_columns import Column, Expression, check, conversions_for, identifier, literal
+from duckdb.sqltypes import DuckDBPyType
+
+#: DuckDB skips any number of lines to reach rows of equal length. More than this many are data, not a title.
+_MAX_TITLE_LINES = 20
+
+#: With DuckDB's default of 32 MB, detection needs more memory than a query. Lines are limited to 2 MB in either case.
+_SNIFF_BUFFER_BYTES = 8_000_000
+
+#: The types that DuckDB detects in JSON and whose conversion can lose information, with the formats that it detects
+#: besides ISO 8601.
+_JSON_FORMATS = {
+    "DOUBLE": [],
+    "DATE": ["%y-%m-%d", "%d-%m-%y", "%d-%m-%Y", "%m-%d-%y", "%m-%d-%Y"],
+    "TIME": [],
+    "TIMESTAMP": [
+        *(f"{day} %H:%M:%S" for day in ("%y-%m-%d", "%d-%m-%y", "%d-%m-%Y")),
+        *(f"{day} %I:%M:%S %p" for day in ("%m-%d-%y", "%m-%d-%Y")),
+    ],
+    "TIMESTAMP WITH TIME ZONE": [],
+}
+
+
+def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script: str) -> None:
+    """Creates the view for an input, unless its format is not a table's or the file cannot be read as one."""
+    file = literal(str(path))
+    try:
+        match path.name.lower().removesuffix(".gz").removesuffix(".zst").partition(".")[2].split(".")[-1]:
+            case "csv":
+                view = _csv_view(connection, file, None, script)
+            case "tsv":
+                view = _csv_view(connection, file, "\t", script)
+            case "json" | "jsonl" | "ndjson":
+                view = _json_view(connection, file)
+            case "parquet":
+                view = _View(f"FROM read_parquet({file})")
+            case _:
+                return
+        connection.execute(f"CREATE VIEW {identifier(name)} AS {view.query}")
+    except (duckdb.InvalidInputException, duckdb.ConversionException, duckdb.NotImplementedException, _LayoutError):
+        # The script may read the file with its own options. DuckDB's message is omitted because it can quote a row.
+        print(
+            f"The input {name} has no view, because DuckDB cannot read it with the default options. It may not be "
+            f"UTF-8 text, or its rows may differ in their number of fields. Read 'inputs/{path.name}' directly, with "
+            "sample_size = -1 and options such as encoding = 'latin-1'.",
+            file=sys.stderr,
+        )
+        return
+    for note in view.notes:
+        print(f"Input {name}: {note}", file=sys.stderr)
+    # A name can be a value from a row, if the file has no header. The log therefore repeats only the script's names.
+    subjects: dict[str, list[str]] = {}
+    for number, (column, notes) in enumerate(view.column_notes.items(), 1):
+        for note in dict.fromkeys(notes):
+            subjects.setdefault(note, []).append(f"{number} ({column})" if _mentions(script, column) else str(number))
+    for note, columns in subjects.items():
+        subject = "column" if len(columns) == 1 else "each of the columns"
+        print(f"Input {name}: {subject} {', '.join(columns)} {note}", file=sys.stderr)
+
+
+class _LayoutError(Exception):
+    """DuckDB can read the file only by dropping rows, or by reading each line as one value."""
+
+
+@dataclass
+class _View:
+    query: str
+    notes: list[str] = field(default_factory=list)
+    #: Has an entry for every column, in order.
+    column_notes: dict[str, list[str]] = field(default_factory=dict)
+
+
+@dataclass
+class _CsvLayout:
+    """A row of `sniff_csv`."""
+
+    delimiter: str
+    quote: str
+    escape: str
+    comment: str
+    skip: int
+    header: bool
+    columns: list[dict[str, str]]
+    date_format: str | None
+    timestamp_format: str | None
+
+    @property
+    def is_all_text(self) -> bool:
+        return all(column["type"] == "VARCHAR" for column in self.columns)
+
+    def formats(self, detected: str) -> list[str]:
+        found = {"DATE": self.date_format, "TIMESTAMP": self.timestamp_format}.get(detected)
+        return [found] if found and found != "%Y-%m-%d" else []
+
+
+def _mentions(script: str, name: str) -> bool:
+    return re.search(rf"(?<!\w){re.escape(name)}(?!\w)", script, re.IGNORECASE) is not None
+
+
+def _struct(types: dict[str, str]) -> str:
+    return "{" + ", ".join(f"{literal(name)}: {literal(kind)}" for name, kind in types.items()) + "}"
+
+
+def _sniff(connection: duckdb.DuckDBPyConnection, file: str, delimiter: str | None, comment: str) -> _CsvLayout:
+    options = f", comment = {literal(comment)}" + (f", delim = {literal(delimiter)}" if delimiter else "")
+    [row] = connection.execute(
+        "SELECT Delimiter, Quote, Escape, Comment, SkipRows, HasHeader, Columns, DateFormat, TimestampFormat "
+        f"FROM sniff_csv({file}, sample_size = -1, buffer_size = {_SNIFF_BUFFER_BYTES}{options})"
+    ).fetchall()
+    layout = _CsvLayout(*row)
+    for option in ("quote", "escape", "comment"):
+        setattr(layout, option, getattr(layout, option).replace("(empty)", ""))
+    # Only a column's type shows that the line after the skipped ones is a header, and not one more row.
+    if layout.skip > (0 if not layout.header else 1 if layout.is_all_text else _MAX_TITLE_LINES):
+        raise _LayoutError
+    # If rows differ in length, DuckDB chooses a delimiter that does not occur.
+    unused = set() if delimiter else set(",;|\t") - {layout.delimiter}
+    if len(layout.columns) == 1 and unused & set(layout.columns[0]["name"]):
+        raise _LayoutError
+    return layout
+
+
+def _csv_view(connection: duckdb.DuckDBPyConnection, file: str, delimiter: str | None, script: str) -> _View:
+    try:
+        # A row can start with `#`, so comments are allowed only if the file cannot be read otherwise.
+        layout = _sniff(connection, file, delimiter, "")
+    except (duckdb.InvalidInputException, _LayoutError):
+        layout = _sniff(connection, file, delimiter, "#")
+    if len(layout.columns) == 1 and layout.columns[0]["name"].startswith("#"):
+        # A leading comment can pass as the header of a single column.
+        with suppress(duckdb.InvalidInputException, _LayoutError):
+            commented = _sniff(connection, file, delimiter, "#")
+            layout = commented if len(commented.columns) > 1 else layout
+    columns = [
+        Column(column["name"], conversions_for(column["type"], layout.formats(column["type"])))
+        for column in layout.columns
+    ]
+    source = (
+        f"read_csv({file}, auto_detect = false, delim = {literal(layout.delimiter)}, quote = {literal(layout.quote)}, "
+        f"escape = {literal(layout.escape)}, comment = {literal(layout.comment)}, skip = {layout.skip}, "
+        f"header = {layout.header}, columns = {_struct({column.name: 'VARCHAR' for column in columns})})"
+    )
+    check(connection, source, columns)
+
+    values = ", ".join(f"{column.value()} AS {identifier(column.name)}" for column in columns)
+    view = _View(f"SELECT {values} FROM {source}", column_notes={column.name: column.notes for column in columns})
+    if layout.skip:
+        view.notes.append(f"the header is taken to be line {layout.skip + 1}, and the lines before it are skipped.")
+    if layout.comment:
+        view.notes.append("the text from # to the end of a line is skipped as a comment.")
+    if layout.quote == "'":
+        view.notes.append("an apostrophe at the start of a value is read as a quotation mark.")
+    if not layout.header:
+        view.notes.append("the first line is read as a row, because it does not look like a header.")
+    elif not any(_mentions(script, column.name) for column in columns) and (
+        layout.is_all_text or any(re.fullmatch(r"[-+.\d]+", column.name) for column in columns)
+    ):
+        view.notes.append("the first line is read as the header, but it could be a row.")
+    return view
+
+
+@dataclass
+class _JsonType:
+    """A detected type, with a column for each field that is not itself a list, a map or an object."""
+
+    detected: DuckDBPyType
+    children: dict[str, "_JsonType"]
+    column: Column | None = None
+
+    @classmethod
+    def new(cls, name: str, detected: DuckDBPyType, nesting: Callable[[Expression], str] | None = None) -> "_JsonType":
+        if detected.id not in ("struct", "list", "map"):
+            kind = str(detected)
+            conversions = conversions_for(kind) if kind in _JSON_FORMATS else []
+            # A nested value is converted by casting the whole column, which cannot apply a format.
+            if conversions and nesting is None:
+                conversions = conversions_for(kind, [None, *_JSON_FORMATS[kind]])
+            return cls(detected, {}, Column(name, conversions, declared=True, nesting=nesting))
+
+        def nested(key: str) -> Callable[[Expression], str]:
+            def in_row(condition: Expression) -> str:
+                def in_value(value: str) -> str:
+                    if detected.id == "struct":
+                        return str(condition(f"struct_extract({value}, {literal(key)})"))
+                    items = value if detected.id == "list" else f"map_{key}s({value})"
+                    return f"list_bool_or(list_transform({items}, lambda item: {condition('item')}))"
+
+                return nesting(in_value) if nesting else in_value(identifier(name))
+
+            return in_row
+
+        children = cast("list[tuple[str, DuckDBPyType]]", detected.children)
+        return cls(detected, {key: cls.new(name, child, nested(key)) for key, child in children})
+
+    def fields(self) -> list[tuple[str, Column]]:
+        """Returns each field's detected type and column."""
+        if self.column:
+            return [(str(self.detected), self.column)]
+        return [entry for child in self.children.values() for entry in child.fields()]
+
+    def sql(self, *, converted: bool) -> str:
+        """Returns the type as which the values are read, or the type to which they are converted."""
+        if self.column:
+            if converted and self.column.conversions:
+                return str(self.column.conversions[0].type)
+            return "VARCHAR" if str(self.detected) in _JSON_FORMATS else str(self.detected)
+        children = {key: child.sql(converted=converted) for key, child in self.children.items()}
+        if self.detected.id == "struct":
+            return f"STRUCT({', '.join(f'{identifier(key)} {kind}' for key, kind in children.items())})"
+        return f"{children['child']}[]" if self.detected.id == "list" else f"MAP({', '.join(children.values())})"
+
+
+def _json_view(connection: duckdb.DuckDBPyConnection, file: str) -> _View:
+    whole_file = f"FROM read_json({file}, sample_size = -1)"
+    described = connection.execute(f"DESCRIBE {whole_file}").fetchall()
+    types = {name: _JsonType.new(name, connection.sqltype(kind)) for name, kind, *_ in described}
+    fields = [entry for kind in types.values() for entry in kind.fields()]
+    read_as = _struct({name: kind.sql(converted=False) for name, kind in types.items()})
+    # If the values are not objects with common keys, DuckDB returns each whole value in a column named `json`.
+    records = list(types) != ["json"] or _has_only_key_json(connection, file)
+    source = f"read_json({file}, records = {records}, columns = {read_as})"
+    keys = [Column(name, [], declared=True) for name, kind, *_ in described if records and kind != '"NULL"']
+    check(connection, source, [*keys, *(column for _, column in fields)])
+    if any(key.rows == 0 for key in keys):
+        # DuckDB renames keys that differ only in case, and a list of columns cannot refer to them.
+        return _View(whole_file, ["some keys are renamed, so numbers and dates are not checked for lost precision."])
+
+    for detected, column in fields:
+        if detected == "JSON" and column.rows and column.nesting is None:
+            column.notes.append("is read as JSON, because its values have no common type. Cast it to compare them.")
+    values = ", ".join(
+        (kind.column.value() if kind.column else f"CAST({identifier(name)} AS {kind.sql(converted=True)})")
+        + f" AS {identifier(name)}"
+        for name, kind in types.items()
+    )
+    notes = {name: [note for _, column in kind.fields() for note in column.notes] for name, kind in types.items()}
+    return _View(f"SELECT {values} FROM {source}", column_notes=notes)
+
+
+def _has_only_key_json(connection: duckdb.DuckDBPyConnection, file: str) -> bool:
+    """Returns whether the file consists of objects whose only key is `json`."""
+    condition = "json_type(json) = 'OBJECT' AND list_has_all(['json'], json_keys(json))"
+    return bool(connection.execute(f"SELECT bool_and({condition}) FROM read_json_objects({file})").fetchall()[0][0])
