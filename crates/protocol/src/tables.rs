@@ -93,3 +93,17 @@ pub const UNCONFIRMED_RECOVERY: &str = "public:ccf.gov.members.unconfirmed_recov
 /// service itself updates this table, regardless of the constitution, when a member signs that it accepts a rollback or
 /// that it confirms its consents.
 pub const ACCEPTED_ROLLBACKS: &str = "public:ccf.gov.members.accepted_rollbacks";
+
+/// The custody chain. Maps an entry's number, counted from 0, to a [`CustodyRecord`](crate::custody::CustodyRecord).
+/// Entries are permanent, and constitutions cannot write them.
+pub const CUSTODY: &str = "public:cgs.custody";
+
+/// The end of the custody chain, a single [`CustodyTip`](crate::custody::CustodyTip).
+pub const CUSTODY_TIP: &str = "public:cgs.custody_tip";
+
+/// Maps a member ID to its [`MemberConfirmation`](crate::custody::MemberConfirmation).
+pub const MEMBER_CONFIRMATIONS: &str = "public:cgs.member_confirmations";
+
+/// Members that were removed or lost their vote at format level 3 or later. Maps a member ID to `{}`. The record is
+/// permanent, and its version is the transaction of the member's latest departure.
+pub const DEPARTURES: &str = "public:cgs.departures";

@@ -1,0 +1,141 @@
+//! Reads and extends the custody chain in a transaction.
+
+use std::collections::BTreeMap;
+
+use kv::{Tx, TxId, UNIT_KEY};
+use serde::{Deserialize, Serialize};
+
+use super::{CustodyChain, CustodyError, CustodyEvent, CustodyHead, CustodyPage, CustodyRecord, LEVEL, PageEntry};
+use crate::tables::{CUSTODY, CUSTODY_TIP, DEPARTURES, FORMAT};
+
+/// Maximum number of entries in a [`CustodyPage`].
+const PAGE_ENTRIES: usize = 256;
+
+/// The end of the chain. Only the transactions that extend the chain or complete a recovery write this record.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CustodyTip {
+    pub head: CustodyHead,
+    /// The number of the latest epoch's entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<u64>,
+    /// Whether a recovery has issued shares to keys other than the latest epoch's, so that a rekey must follow.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rekey_due: bool,
+}
+
+impl CustodyTip {
+    /// Returns whether the latest epoch describes the ledger secret in use. At format level 3, this is false only until
+    /// the service opens, and for a moment after an upgrade or a recovery.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        self.epoch.is_some() && !self.rekey_due
+    }
+
+    /// Writes the record.
+    pub fn put(&self, tx: &mut Tx) {
+        tx.put(CUSTODY_TIP, UNIT_KEY.to_vec(), serde_json::json!(self).to_string());
+    }
+}
+
+/// Returns whether the service is at the format [level](LEVEL) of the custody chain.
+pub fn has_level(tx: &mut Tx) -> bool {
+    let level = tx.get(FORMAT, &UNIT_KEY);
+    level.and_then(|level| std::str::from_utf8(&level).ok()?.parse().ok()) >= Some(LEVEL)
+}
+
+/// Returns the end of the chain, which is the default value while the chain is empty.
+///
+/// # Errors
+/// [`CustodyError::InvalidTip`]
+pub fn tip(tx: &mut Tx) -> Result<CustodyTip, CustodyError> {
+    match tx.get(CUSTODY_TIP, &UNIT_KEY) {
+        Some(stored) => serde_json::from_slice(&stored).map_err(|_| CustodyError::InvalidTip),
+        None => Ok(CustodyTip::default()),
+    }
+}
+
+/// Returns the event of the entry `number`.
+///
+/// # Errors
+/// [`CustodyError::InvalidEntry`]
+pub fn entry(tx: &mut Tx, number: u64) -> Result<CustodyEvent, CustodyError> {
+    let stored = tx.get(CUSTODY, number.to_string().as_bytes());
+    let record = stored.and_then(|stored| serde_json::from_slice::<CustodyRecord>(&stored).ok());
+    Ok(record.ok_or(CustodyError::InvalidEntry(number))?.event)
+}
+
+/// Returns whether the service was created as a strict service (D63).
+///
+/// # Errors
+/// Fails if a record of the chain is invalid.
+pub fn is_strict(tx: &mut Tx) -> Result<bool, CustodyError> {
+    // Reading the tip would make the transaction conflict with every new entry.
+    Ok(tx.has(CUSTODY, b"0") && matches!(entry(tx, 0)?, CustodyEvent::Start { strict: true, .. }))
+}
+
+/// Returns the transaction in which a member was last removed or lost its vote, if that happened at format level 3.
+pub fn departure(tx: &mut Tx, member: &str) -> Option<TxId> {
+    tx.written(DEPARTURES, member.as_bytes())
+}
+
+/// Appends an entry.
+///
+/// # Errors
+/// [`CustodyError::InvalidTip`]
+pub fn append(tx: &mut Tx, record: &CustodyRecord) -> Result<(), CustodyError> {
+    let mut tip = tip(tx)?;
+    let number = tip.head.length;
+    let text = serde_json::json!(record).to_string();
+    tip.head = tip.head.extended(&crypto::sha256(text.as_bytes()));
+    if matches!(record.event, CustodyEvent::Epoch(_)) {
+        tip.epoch = Some(number);
+        tip.rekey_due = false;
+    }
+    tx.put(CUSTODY, number.to_string(), text);
+    tip.put(tx);
+    Ok(())
+}
+
+/// Returns the page that starts at the entry `from`, without the members' confirmations. `tx` must not have extended the
+/// chain.
+///
+/// # Errors
+/// Fails if a record of the chain is invalid.
+pub fn page(tx: &mut Tx, from: u64) -> Result<CustodyPage, CustodyError> {
+    let head = tip(tx)?.head;
+    let entries = (from..head.length).take(PAGE_ENTRIES);
+    Ok(CustodyPage {
+        head,
+        entries: entries.map(|number| page_entry(tx, number)).collect::<Result<_, _>>()?,
+        confirmations: BTreeMap::new(),
+        threshold_follows: false,
+    })
+}
+
+fn page_entry(tx: &mut Tx, number: u64) -> Result<PageEntry, CustodyError> {
+    let key = number.to_string();
+    let record = tx.get(CUSTODY, key.as_bytes());
+    let record = record.and_then(|record| String::from_utf8(record.to_vec()).ok());
+    let written = tx.written(CUSTODY, key.as_bytes());
+    let (record, written) = record.zip(written).ok_or(CustodyError::InvalidEntry(number))?;
+    Ok(PageEntry {
+        digest: hex::encode(crypto::sha256(record.as_bytes())),
+        seqno: written.seqno,
+        record: Some(record),
+    })
+}
+
+impl CustodyChain {
+    /// Reads the whole chain from the state. `tx` must not have extended the chain.
+    ///
+    /// # Errors
+    /// Fails if a record of the chain is invalid.
+    pub fn load(tx: &mut Tx) -> Result<Self, CustodyError> {
+        let mut chain = Self::default();
+        for number in 0..tip(tx)?.head.length {
+            chain.push(&page_entry(tx, number)?)?;
+        }
+        Ok(chain)
+    }
+}
