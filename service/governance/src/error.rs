@@ -1,5 +1,6 @@
 use handler::ApiError;
 use ledger::LedgerError;
+use protocol::custody::CustodyError;
 
 pub type Result<T = (), E = GovernanceError> = std::result::Result<T, E>;
 
@@ -79,6 +80,21 @@ pub enum GovernanceError {
     /// Recovery shares cannot be issued.
     #[error("Failed to issue recovery shares: {0}")]
     Shares(String),
+    /// A strict service would remove a member without its vote, although the others are not a recovery quorum (D64).
+    #[error(
+        "a strict service cannot remove member m[{member}] without its vote, because the members who agree do not hold \
+         enough recovery shares to decrypt the ledger today"
+    )]
+    RemovalWithoutQuorum { member: String },
+
+    /// Two members of a strict service would have the same recovery key.
+    #[error("member m[{member}] would have the same recovery key as another member, which a strict service refuses")]
+    DuplicateRecoveryKey { member: String },
+
+    /// A strict service would disable members-only governance.
+    #[error("a strict service cannot disable members-only governance")]
+    StrictMembersOnly,
+
     /// The service would have no trusted node left.
     #[error("no trusted node would be left, and the service could not go on: its only node cannot be removed")]
     NoTrustedNode,
@@ -112,6 +128,12 @@ impl From<GovernanceError> for ApiError {
     /// not recorded as a proposal failure.
     fn from(error: GovernanceError) -> Self {
         Self::internal(error.to_string())
+    }
+}
+
+impl From<CustodyError> for GovernanceError {
+    fn from(error: CustodyError) -> Self {
+        Self::stored(protocol::tables::CUSTODY, error)
     }
 }
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use crypto::Certificate;
-use kv::{TxId, UNIT_KEY, WriteSet};
+use kv::{State, Tx, TxId, UNIT_KEY, WriteSet};
 use ledger::tables;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::{
-    APPLICATION, GovernanceError, MEMBERS_ONLY, OPTIONS_OF_SERVICE, RESUME_MODE, Result,
+    APPLICATION, GovernanceError, MEMBERS_ONLY, OPTIONS_OF_SERVICE, RESUME_MODE, Result, custody,
     members::{RecoveryRole, Status},
     service::{ServiceConfiguration, ServiceInfo, ServiceStatus, THRESHOLD_FOLLOWS},
     stored::sorted_text,
@@ -84,6 +84,8 @@ pub struct GenesisInput {
     pub resume: ResumeMode,
     /// Whether unauthenticated callers can read only the information that they need to assess and verify the service.
     pub is_for_members_only: bool,
+    /// Whether the service is strict (D63), which implies members-only governance and can never be changed.
+    pub is_strict: bool,
     pub application: Application,
 }
 
@@ -119,11 +121,15 @@ pub fn genesis(input: &GenesisInput) -> Result<WriteSet> {
     put_single(&mut writes, tables::SERVICE_INFO, &json!(info));
     put_single(&mut writes, RESUME_MODE, &json!(input.resume));
     put_single(&mut writes, APPLICATION, &json!(input.application));
-    if input.is_for_members_only {
+    if input.is_for_members_only || input.is_strict {
         let status = sorted_text(&json!({ "status": "enabled" }));
         writes.put(OPTIONS_OF_SERVICE, MEMBERS_ONLY.as_bytes().to_vec(), status);
     }
-    Ok(writes)
+    let mut tx = Tx::new(State::default());
+    tx.restore_writes(writes);
+    custody::start_new_service(&mut tx, input.is_strict, &input.service_certificate)
+        .map_err(|why| GovernanceError::Genesis(why.to_string()))?;
+    Ok(tx.into_parts().1)
 }
 
 fn put_single(writes: &mut WriteSet, table: &str, value: &Value) {

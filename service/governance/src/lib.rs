@@ -10,6 +10,7 @@
 
 pub mod api_version;
 mod context;
+pub mod custody;
 pub mod effects;
 pub mod envelope;
 mod error;
@@ -53,8 +54,7 @@ pub const MEMBERS_ONLY: &str = "members-only-governance";
 #[must_use]
 pub fn is_for_members_only(state: &kv::State) -> bool {
     let option = state.get(OPTIONS_OF_SERVICE, MEMBERS_ONLY.as_bytes());
-    let option: Option<serde_json::Value> = option.and_then(|option| serde_json::from_slice(&option.value).ok());
-    option.is_some_and(|option| option.get("status").is_some_and(|status| status == "enabled"))
+    option.is_some_and(|option| service::is_enabled(&option.value))
 }
 /// Table that holds the application's identity (D2) as a single JSON object with the name, version, build digest and
 /// node measurement.

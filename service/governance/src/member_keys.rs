@@ -29,10 +29,10 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use crate::{
-    GovernanceError, ServiceContext,
+    GovernanceError, ServiceContext, custody,
     envelope::SignedRequest,
     members::{self, RecoveryRole, Status},
-    proposals::note_request,
+    proposals::{DecidedRequest, note_request},
     recovery_shares,
     service::{self, ServiceStatus},
     signed_times,
@@ -84,7 +84,7 @@ struct NewSpare {
 
 /// Handles `POST /gov/members/keys/{memberId}:renew`, in which a member replaces its certificate and, optionally, the
 /// encryption key for its recovery share. The replaced keys are invalid from this transaction onwards. A new recovery
-/// key causes new shares to be issued to all holders.
+/// key causes a rekey, and new shares are issued to all holders.
 ///
 /// # Errors
 /// - 400 `InvalidAuthenticationInfo` if the path specifies another member.
@@ -92,7 +92,12 @@ struct NewSpare {
 /// - 403 `NoRecoveryShare` if a member without a recovery key tries to set one.
 /// - 409 `KeyChangeMismatch` if the request is a replay or is for another service.
 /// - 409 `CertificateInUse`.
-pub fn renew(tx: &mut Tx, signed: &SignedRequest, member_id: &str, context: &ServiceContext<'_>) -> Result<Output> {
+pub fn renew(
+    tx: &mut Tx,
+    signed: &SignedRequest,
+    member_id: &str,
+    context: &ServiceContext<'_>,
+) -> Result<DecidedRequest> {
     signed.check_signer(member_id)?;
     let message = parse_inner_message(&signed.payload)?;
     let new: NewCertificate = read(&message)?;
@@ -134,8 +139,12 @@ pub fn renew(tx: &mut Tx, signed: &SignedRequest, member_id: &str, context: &Ser
     if holds_share && service::status(tx)? == ServiceStatus::Open {
         recovery_shares::issue(tx, context)?;
     }
+    let effects = custody::settle(tx, context)?;
     note_request(tx, signed)?;
-    Ok(json_response(&MemberKeys::from_last_change(member_id, Some(record))).untyped())
+    Ok(DecidedRequest {
+        output: json_response(&MemberKeys::from_last_change(member_id, Some(record))).untyped(),
+        effects,
+    })
 }
 
 /// Handles `POST /gov/members/keys/{memberId}:spare`, in which a member registers a spare key. If the member already
@@ -348,6 +357,8 @@ fn replace_encryption_key(tx: &mut Tx, member_id: &str, key: Option<&str>) -> Re
         return Err(ApiError::forbidden("NoRecoveryShare", message));
     }
     tx.put(table, member_id.to_owned(), key.to_owned());
+    custody::check_distinct_keys(tx).map_err(|why| invalid("encryptionKey", why))?;
+    custody::confirm_renewed_key(tx, member_id)?;
     let Some(info) = members::info(tx, member_id)? else {
         return Ok(false);
     };

@@ -25,7 +25,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::{
-    GovernanceError, Result,
+    GovernanceError, Result, custody,
     genesis::GenesisNode,
     member_keys,
     members::{self, RecoveryRole},
@@ -131,7 +131,7 @@ pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
     put_single(tx, tables::SERVICE_INFO, &info);
     replace_nodes(tx, &input.node);
     resume::clear(tx);
-    Ok(())
+    custody::record_recovery(tx, &input.service_certificate)
 }
 
 /// Checks that the recovered service has a new identity and that the members will be able to open it.
@@ -247,6 +247,7 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
     };
     tx.put(HISTORICAL, UNIT_KEY.to_vec(), chain.to_json()?);
     recovery_shares::issue_for(tx, latest.key(), input.share_seed)?;
+    custody::note_completed_recovery(tx)?;
     let endorsement = endorsement::endorse_previous_identity(tx, created, input)?;
     tx.put(
         tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,

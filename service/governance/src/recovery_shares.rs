@@ -9,6 +9,7 @@ use ledger::{
     shares::{RecoveryShares, expected_proof},
     tables,
 };
+use protocol::custody::{Epoch, Holder, recovery_key_digest};
 use serde_json::{Value, json};
 
 use crate::{
@@ -120,6 +121,22 @@ pub(crate) fn check(tx: &mut Tx) -> Result {
         .iter()
         .chain(&holders.owners)
         .try_for_each(|(id, key)| encrypt(id, key, &[]).map(drop))
+}
+
+/// Returns the holders and the threshold for which [`issue`] would issue shares.
+pub(crate) fn epoch(tx: &mut Tx) -> Result<Epoch> {
+    let active = ShareHolders::load(tx)?;
+    let threshold = u64::try_from(active.threshold(service::recovery_threshold(tx)?)).unwrap_or(u64::MAX);
+    let mut holders = Vec::new();
+    for (members, owner) in [(active.participants, false), (active.owners, true)] {
+        for (member, key) in members {
+            let key = recovery_key_digest(&key)
+                .ok_or_else(|| GovernanceError::Shares(format!("encryption key of member m[{member}] is invalid")))?;
+            holders.push(Holder { member, key, owner });
+        }
+    }
+    holders.sort_by(|one, other| one.member.cmp(&other.member));
+    Ok(Epoch { threshold, holders })
 }
 
 /// Derives a separate seed for each ledger secret. A transaction can issue shares twice, before and after a rekey, and

@@ -109,21 +109,39 @@ pub(crate) fn recovery_threshold(tx: &mut Tx) -> Result<u64> {
 /// a vote sets the threshold.
 pub const THRESHOLD_FOLLOWS: &str = "public:ccf.gov.recovery_threshold_follows";
 
-/// Raises the recovery threshold to a majority of `holders`, if the threshold tracks the number of share holders. Other
-/// fields of the configuration are preserved.
+/// Raises the recovery threshold to a majority of `holders`, if the threshold tracks the number of share holders.
 pub(crate) fn raise_threshold(tx: &mut Tx, holders: usize) -> Result {
-    let majority = u64::try_from(holders / 2 + 1).unwrap_or(u64::MAX);
-    if !tx.has(THRESHOLD_FOLLOWS, &UNIT_KEY) || majority <= recovery_threshold(tx)? {
+    if !tx.has(THRESHOLD_FOLLOWS, &UNIT_KEY) {
+        return Ok(());
+    }
+    raise_threshold_to(tx, holders / 2 + 1)
+}
+
+/// Raises the recovery threshold to at least `shares`. Other fields of the configuration are preserved.
+pub(crate) fn raise_threshold_to(tx: &mut Tx, shares: usize) -> Result {
+    let shares = u64::try_from(shares).unwrap_or(u64::MAX);
+    if shares <= recovery_threshold(tx)? {
         return Ok(());
     }
     let mut record: Map<String, Value> = stored::single(tx, tables::SERVICE_CONFIG)?.unwrap_or_default();
-    record.insert("recovery_threshold".into(), majority.into());
+    record.insert("recovery_threshold".into(), shares.into());
     tx.put(
         tables::SERVICE_CONFIG,
         UNIT_KEY.to_vec(),
         Value::Object(record).to_string(),
     );
     Ok(())
+}
+
+/// Returns whether members-only governance is enabled after the writes of `tx`.
+pub(crate) fn is_for_members_only(tx: &mut Tx) -> bool {
+    let option = tx.get(crate::OPTIONS_OF_SERVICE, crate::MEMBERS_ONLY.as_bytes());
+    option.is_some_and(|option| is_enabled(&option))
+}
+
+/// Returns whether the record of a service option enables the option.
+pub(crate) fn is_enabled(option: &[u8]) -> bool {
+    serde_json::from_slice::<Value>(option).is_ok_and(|option| option.get("status") == Some(&json!("enabled")))
 }
 
 /// Reads the constitution's source code.

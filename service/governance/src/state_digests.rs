@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::{
-    GovernanceError, ServiceContext,
+    GovernanceError, NodeEffect, ServiceContext, custody,
     envelope::SignedRequest,
     member_keys,
     members::{self, RecoveryRole, Status},
@@ -43,6 +43,8 @@ pub struct AckOutcome {
     /// own transaction (D20), as after any change to the voters. See [`crate::proposals::open_ids`] and
     /// [`crate::proposals::resolve_again`].
     pub activated: bool,
+    /// The rekey, if the member has become a share holder.
+    pub effects: Vec<NodeEffect>,
 }
 
 /// Handles `GET /gov/members/state-digests/{memberId}`.
@@ -72,12 +74,14 @@ pub fn update(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<Ou
 }
 
 /// Handles `POST /gov/members/state-digests/{memberId}:ack`, which acknowledges the state digest and activates the
-/// member. If the service is open and the member is a recovery share holder, new shares are issued to all holders. The
-/// payload can instead accept a rollback, or confirm the member's consents after a rollback ([`AckStatement`]).
+/// member. If the service is open and the member is a recovery share holder, the ledger is rekeyed and new shares are
+/// issued to all holders. The payload can instead accept a rollback, or confirm the member's consents after a rollback
+/// ([`AckStatement`]). It can also carry a [`Confirmation`](protocol::custody::Confirmation).
 ///
 /// # Errors
 /// - 400 `InvalidAuthenticationInfo`, `InvalidInput` or `StateDigestMismatch`.
 /// - 403 `AuthorizationFailed` if the member has no digest record, or if a non-voting member accepts a rollback.
+/// - 409 `RecoveryKeyMismatch`.
 pub fn acknowledge(
     tx: &mut Tx,
     signed: &SignedRequest,
@@ -92,6 +96,7 @@ pub fn acknowledge(
         return Ok(AckOutcome {
             output: Output::no_content(),
             activated: false,
+            effects: Vec::new(),
         });
     }
     let holder = is_share_holder(tx, member_id)?;
@@ -102,13 +107,17 @@ pub fn acknowledge(
     ack.cose_sign1_req = Some(BASE64_STANDARD.encode(&signed.raw));
     put(tx, member_id, &ack);
     let activated = activate(tx, member_id)?;
+    custody::record_confirmation(tx, signed, activated)?;
     if activated && holder && status == ServiceStatus::Open {
         recovery_shares::reissue_for_new_holder(tx, context)?;
     }
+    // At format level 3, this replaces those shares with shares of a new ledger secret.
+    let effects = custody::settle(tx, context)?;
     note_request(tx, signed)?;
     Ok(AckOutcome {
         output: Output::no_content(),
         activated,
+        effects,
     })
 }
 

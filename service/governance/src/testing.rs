@@ -247,6 +247,7 @@ pub(crate) fn genesis_input(count: usize) -> (GenesisInput, Vec<Member>) {
         service_data: None,
         resume: ResumeMode::Auto,
         is_for_members_only: false,
+        is_strict: false,
         application: Application {
             name: "cgs".into(),
             version: "0.1.0".into(),

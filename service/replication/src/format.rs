@@ -21,12 +21,15 @@ use crate::{
 /// | Level | Formats |
 /// |---|---|
 /// | 1 | Version 1 of batches, messages and the Raft log; ledger and snapshots as in CCF |
-/// | 2 | The same formats, with the additional records and rules below |
+/// | 2, 3 | The same formats, with the additional records and rules below |
 ///
 /// At level 2, token subjects that start with `urn:cgs:` are reserved for owner tokens and trusted hosts. Budgets can
 /// have a unit, analyses can use `title`, `tables` and the language `people_2`, ballots on user documents can be
 /// signed, and an analysis can be a job.
-pub const FORMAT_LEVEL: u64 = 2;
+///
+/// At level 3, nodes keep the [custody chain](protocol::custody), rekey whenever the share holders change, withhold the
+/// data of members that have left, and enforce signed consent and the conditions of deposits.
+pub const FORMAT_LEVEL: u64 = protocol::custody::LEVEL;
 
 /// The fields of a [`tables::NODES_INFO`] record that are needed to choose the format level.
 #[derive(Deserialize)]
@@ -103,12 +106,12 @@ mod tests {
 
     #[test]
     fn format_level_rises_once_all_trusted_nodes_support_it() {
-        let next = r#"{"status":"Trusted","format_level":3}"#;
+        let next = r#"{"status":"Trusted","format_level":4}"#;
         let old = r#"{"status":"Trusted"}"#;
         let retired = r#"{"status":"Retired"}"#;
         let mut tx = Tx::new(state(&[("a", next)]));
         assert!(raise_format(&mut tx));
-        assert_eq!(tx.get(FORMAT, &UNIT_KEY).unwrap(), "2", "this release supports no more");
+        assert_eq!(tx.get(FORMAT, &UNIT_KEY).unwrap(), "3", "this release supports no more");
         failpoints::enable(Failpoint::NextRelease);
         for (other, rises) in [(old, false), ("{", false), (retired, true), (next, true)] {
             let mut tx = Tx::new(state(&[("a", next), ("b", other)]));

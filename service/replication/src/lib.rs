@@ -121,6 +121,7 @@ pub use sealer::{Signer, SigningCertificate};
 pub use shared::{BATCH_SIZE_BUCKETS, CommitStats};
 pub use snapshots::{SnapshotOptions, SnapshotStatus};
 pub use transaction::{
-    CommittedState, ExclusiveSlot, MAX_SLOT_HOLD, PENDING, PENDING_GOVERNANCE, PendingTransaction, Status,
+    CommittedState, ExclusiveSlot, MAX_SLOT_HOLD, PENDING, PENDING_GOVERNANCE, PendingTransaction, PreparedSecret,
+    Status,
 };
 pub use transfer::{FetchProgress, fetch_ledger};

@@ -231,11 +231,16 @@ impl<'a> Sequencer<'a> {
         }
         let Some(record) = record else { return Ok(()) };
         let mut secrets = (*self.shared.secrets()).clone();
-        let followed = secrets.apply_record(seqno, &record, transaction.next_secret.as_slice());
+        let next = transaction.next_secret.as_ref();
+        let followed = secrets.apply_record(seqno, &record, next.map(|next| next.key().clone()).as_slice());
         followed.map_err(|_| SubmitError::InvalidRekey)?;
-        if rekeys {
-            self.shared.set_secrets(secrets);
+        let Some(next) = next else { return Ok(()) };
+        if next.is_spent() {
+            return Err(SubmitError::InvalidRekey);
         }
+        // Publish the secret first, so that the node stores it among the secrets in use when it prepares the next one.
+        self.shared.set_secrets(secrets);
+        next.spend();
         Ok(())
     }
 

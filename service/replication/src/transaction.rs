@@ -1,6 +1,12 @@
 //! Types for each stage of a transaction, from submission to commit.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
 use crypto::{AesKey, Digest};
 use kv::{ReadSet, State, Tx, TxId, WriteSet};
@@ -21,6 +27,43 @@ pub const PENDING: Limit = Limit::slots("pending transactions", 4096).and_bytes(
 /// enough for the largest possible transaction.
 pub const PENDING_GOVERNANCE: Limit = Limit::slots("pending governance transactions", 256).and_bytes(64 << 20);
 
+/// A ledger secret for the next rekey, which at most one transaction can use. Clones share that limit.
+///
+/// The host sees a transaction's recovery shares as soon as the transaction is ordered, and can then make the node
+/// discard it. If a later rekey used the same secret, those shares would decrypt a ledger that has other share holders.
+#[derive(Clone)]
+pub struct PreparedSecret {
+    key: AesKey,
+    is_spent: Arc<AtomicBool>,
+}
+
+impl PreparedSecret {
+    #[must_use]
+    pub fn key(&self) -> &AesKey {
+        &self.key
+    }
+
+    /// Returns whether a transaction with this secret has been ordered, even if it was never committed.
+    #[must_use]
+    pub fn is_spent(&self) -> bool {
+        self.is_spent.load(SeqCst)
+    }
+
+    /// Prevents any further transaction from using the secret.
+    pub fn spend(&self) {
+        self.is_spent.store(true, SeqCst);
+    }
+}
+
+impl From<AesKey> for PreparedSecret {
+    fn from(key: AesKey) -> Self {
+        Self {
+            key,
+            is_spent: Arc::default(),
+        }
+    }
+}
+
 /// A transaction that is ready to be submitted, consisting of its read set, its write set and the encoded writes.
 ///
 /// The writes are encoded on the caller's thread to take load off the commit thread.
@@ -33,7 +76,7 @@ pub struct PendingTransaction {
     pub(crate) snapshot: bool,
     /// Whether this transaction is snapshot evidence, which must not trigger another snapshot.
     pub(crate) is_evidence: bool,
-    pub(crate) next_secret: Option<AesKey>,
+    pub(crate) next_secret: Option<PreparedSecret>,
     precedence: bool,
 }
 
@@ -85,8 +128,8 @@ impl PendingTransaction {
     /// Makes `secret` the ledger secret after this transaction. The secret must be new and already stored durably, and
     /// the transaction must write the record that introduces it (a rekey).
     #[must_use]
-    pub fn with_next_secret(mut self, secret: AesKey) -> Self {
-        self.next_secret = Some(secret);
+    pub fn with_next_secret(mut self, secret: impl Into<PreparedSecret>) -> Self {
+        self.next_secret = Some(secret.into());
         self
     }
 

@@ -62,7 +62,7 @@ fn send(consortium: &mut Consortium, kind: MessageType, message: &Bytes) -> Resu
     let signed = envelope::authenticate(&mut tx, message, content_type, Policy::ANY, kind).map_err(text)?;
     let member = signed.member_id.clone();
     let done = match kind {
-        MessageType::Certificate => renew(&mut tx, &signed, &member, &context()),
+        MessageType::Certificate => renew(&mut tx, &signed, &member, &context()).map(|decided| decided.output),
         _ => set_spare_key(&mut tx, &signed, &member),
     };
     let answer = body(&done.map_err(text)?);

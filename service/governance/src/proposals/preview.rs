@@ -179,7 +179,7 @@ fn accept(info: &mut ProposalInfo, prediction: &Prediction) {
 fn apply(tx: &mut Tx, proposal: &mut UndecidedProposal<'_, '_>, context: &ServiceContext<'_>) -> Result<Changes> {
     let applied = proposal.run_apply(tx).and_then(|outcome| {
         let effects = outcome.effects.iter().map(effect_name).collect();
-        resolve::carry_out(tx, outcome, context)?;
+        resolve::carry_out(tx, outcome, &proposal.info, context)?;
         Ok(effects)
     });
     Ok(match applied {

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use handler::{ApiError, Result, is_truthy};
 use kv::Tx;
 use ledger::{ballots::constant_vote, tables};
-use protocol::JsonFields;
+use protocol::{
+    JsonFields,
+    consent::{AppliedProposal, record_policy_votes},
+};
 use sandbox::{ScriptOutcome, TableWrite};
 use serde_json::{Value, json};
 
@@ -15,7 +18,9 @@ use super::{
     waits,
 };
 use crate::{
-    GovernanceError, NodeEffect, ServiceContext, effects, members, nodes, proposals, recovery, recovery_shares,
+    GovernanceError, NodeEffect, ServiceContext,
+    custody::{self, Membership},
+    effects, members, nodes, proposals, recovery, recovery_shares,
     scripts::{self, ScriptFault, ScriptRequest, Scripts},
     service, signed_times, stored,
 };
@@ -239,6 +244,11 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
                 )));
             }
         };
+        // A wait that could only end in a failure must not start, because it blocks the data of the members concerned.
+        let wait = match wait {
+            Some(wait) if custody::may_remove_absent_member(tx, &votes.votes)? => Some(wait),
+            _ => None,
+        };
         Ok(ResolveOutcome { state, wait })
     }
 
@@ -248,9 +258,18 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         let before = tx.writes().clone();
         let applied = self
             .run_apply(tx)
-            .and_then(|outcome| carry_out(tx, outcome, self.context));
+            .and_then(|outcome| carry_out(tx, outcome, &self.info, self.context));
         let failure = match applied {
-            Ok(effects) => return Ok(effects),
+            Ok(effects) => {
+                let applied = AppliedProposal {
+                    id: &self.id,
+                    text: &self.text,
+                    votes: &self.info.final_votes.clone().unwrap_or_default(),
+                    time: self.request.created_at,
+                };
+                record_policy_votes(tx, &before, applied);
+                return Ok(effects);
+            }
             Err(fault) => fault.into_failure("the constitution")?,
         };
         tx.restore_writes(before);
@@ -315,12 +334,15 @@ fn resolve_error(fault: ScriptFault) -> ApiError {
     }
 }
 
-/// Adds the writes from the constitution's `apply` to the transaction and executes the requested effects.
+/// Adds the writes from the constitution's `apply` to the transaction, executes the requested effects and applies the
+/// [`custody`] rules. `accepted` is the proposal's record with its final votes.
 pub(super) fn carry_out(
     tx: &mut Tx,
     outcome: ScriptOutcome,
+    accepted: &ProposalInfo,
     context: &ServiceContext<'_>,
 ) -> Result<Vec<NodeEffect>, ScriptFault> {
+    let before = Membership::read(tx, context).map_err(as_exception)?;
     let proposals = written_proposals(&outcome.writes);
     let records = written_by(&outcome.writes);
     scripts::put_writes(tx, outcome.writes)?;
@@ -329,6 +351,10 @@ pub(super) fn carry_out(
     let mut node_effects = Vec::new();
     for effect in outcome.effects {
         node_effects.extend(effects::apply(tx, effect, context).map_err(as_exception)?);
+    }
+    if let Some(before) = before {
+        let votes = accepted.final_votes.clone().unwrap_or_default();
+        node_effects.extend(before.conclude(tx, &votes, context).map_err(as_exception)?);
     }
     Ok(node_effects)
 }

@@ -198,6 +198,7 @@ fn genesis_input() -> GenesisInput {
         service_data: None::<Value>,
         resume: ResumeMode::Auto,
         is_for_members_only: false,
+        is_strict: false,
         application: Application {
             name: "cgs".into(),
             version: "0.1.0".into(),

@@ -439,6 +439,7 @@ fn genesis_input(members: Vec<GenesisMember>, service_certificate: String) -> Ge
         service_data: None,
         resume: ResumeMode::Auto,
         is_for_members_only: false,
+        is_strict: false,
         application: Application {
             name: "cgs".into(),
             version: "0.1.0".into(),

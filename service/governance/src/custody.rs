@@ -1,0 +1,181 @@
+//! Keeps the [custody chain](protocol::custody) and the ledger secret in step with the membership (D64).
+//!
+//! The founder keeps every old disk and may have chosen the constitution, so these rules are enforced here rather than
+//! by the constitution. They apply from format level 3. Below that level, the functions in this module do nothing.
+
+mod confirmations;
+mod membership;
+
+use crypto::{Digest, hmac_sha256, sha256};
+use kv::{Tx, UNIT_KEY};
+use protocol::custody::{self, CustodyEvent, CustodyPage, CustodyRecord, CustodyTip, Epoch};
+
+use crate::{
+    GovernanceError, NodeEffect, Result, ServiceContext, recovery_shares,
+    rekey::rekey,
+    secret_chain::is_rekeyed,
+    service::{self, ServiceStatus},
+};
+pub(crate) use confirmations::{confirm_renewed_key, record_confirmation};
+pub(crate) use membership::{Membership, check_distinct_keys, may_remove_absent_member};
+
+/// Label used to derive an entry's nonce from the transaction's random seed.
+const NONCE_LABEL: &[u8] = b"custody nonce";
+
+/// Returns whether the primary must call [`settle`] without a member's request. This is the case once after an upgrade
+/// to format level 3, and after a recovery during which a member renewed its recovery key.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn is_due(tx: &mut Tx) -> Result<bool> {
+    if !custody::has_level(tx) {
+        return Ok(false);
+    }
+    let tip = custody::tip(tx)?;
+    Ok(match service::status(tx)? {
+        ServiceStatus::Open => !tip.is_settled(),
+        ServiceStatus::Opening => tip.head.length == 0,
+        ServiceStatus::Recovering | ServiceStatus::WaitingForRecoveryShares => false,
+    })
+}
+
+/// Rekeys the ledger and starts an epoch if the share holders, their recovery keys or the threshold differ from the
+/// latest epoch. Every transaction that can change them calls this function last.
+///
+/// The rekey is deferred while the service is not open. Opening always rekeys, because a copy of the unopened service
+/// has the same first secret, and could issue shares of it to other holders.
+///
+/// # Errors
+/// [`GovernanceError::Stored`] or [`GovernanceError::Shares`]
+pub fn settle(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Vec<NodeEffect>> {
+    let nonce = nonce(context);
+    if !start_if_upgraded(tx, &nonce)? || service::status(tx)? != ServiceStatus::Open {
+        return Ok(Vec::new());
+    }
+    let latest = latest_epoch(tx)?;
+    confirmations::apply_required_shares(tx, latest.as_ref())?;
+    let epoch = recovery_shares::epoch(tx)?;
+    if latest.as_ref() == Some(&epoch) && custody::tip(tx)?.is_settled() {
+        return Ok(Vec::new());
+    }
+    append(tx, CustodyEvent::Epoch(epoch), &nonce)?;
+    if is_rekeyed(tx) {
+        // The constitution has already asked for a rekey, but the threshold may have risen since.
+        return recovery_shares::issue(tx, context).map(|()| Vec::new());
+    }
+    rekey(tx, context)
+}
+
+/// Records a restart, so that the chain of a restarted copy differs from the original's. `nonce` must be random.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn record_restart(tx: &mut Tx, nonce: &Digest) -> Result {
+    record(tx, CustodyEvent::Restart, nonce)
+}
+
+/// Records the beginning of a recovery, whose new service certificate makes the entry unique.
+pub(crate) fn record_recovery(tx: &mut Tx, service_certificate: &str) -> Result {
+    record(tx, CustodyEvent::Recovery, &sha256(service_certificate.as_bytes()))
+}
+
+/// Notes that a rekey is due if a recovery has issued shares to keys other than the latest epoch's. The transaction that
+/// completes a recovery already records one ledger secret, and cannot record a second.
+pub(crate) fn note_completed_recovery(tx: &mut Tx) -> Result {
+    let Some(latest) = latest_epoch(tx)? else {
+        return Ok(());
+    };
+    if latest != recovery_shares::epoch(tx)? {
+        let tip = custody::tip(tx)?;
+        CustodyTip { rekey_due: true, ..tip }.put(tx);
+    }
+    Ok(())
+}
+
+/// Starts the chain in a service's first transaction.
+pub(crate) fn start_new_service(tx: &mut Tx, strict: bool, service_certificate: &str) -> Result {
+    if !custody::has_level(tx) {
+        return Ok(());
+    }
+    let start = CustodyEvent::Start {
+        strict,
+        upgraded: false,
+    };
+    start_chain(tx, start, &sha256(service_certificate.as_bytes()))?;
+    check_distinct_keys(tx)
+}
+
+/// Handles `GET /node/custody`, which returns the page that starts at the entry `from`.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn page(tx: &mut Tx, from: u64) -> Result<CustodyPage> {
+    Ok(CustodyPage {
+        confirmations: confirmations::all(tx)?,
+        threshold_follows: tx.has(service::THRESHOLD_FOLLOWS, &UNIT_KEY),
+        ..custody::page(tx, from)?
+    })
+}
+
+/// Like [`page`], but returns only the hash links, for unauthenticated callers under members-only governance.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn links(tx: &mut Tx, from: u64) -> Result<CustodyPage> {
+    let mut page = custody::page(tx, from)?;
+    for entry in &mut page.entries {
+        entry.record = None;
+    }
+    Ok(page)
+}
+
+fn record(tx: &mut Tx, event: CustodyEvent, nonce: &Digest) -> Result {
+    if start_if_upgraded(tx, nonce)? {
+        append(tx, event, nonce)?;
+    }
+    Ok(())
+}
+
+/// Starts the chain if the service has reached format level 3 without one. Returns whether the service has a chain.
+fn start_if_upgraded(tx: &mut Tx, nonce: &Digest) -> Result<bool> {
+    if !custody::has_level(tx) {
+        return Ok(false);
+    }
+    if custody::tip(tx)?.head.length == 0 {
+        let start = CustodyEvent::Start {
+            strict: false,
+            upgraded: true,
+        };
+        start_chain(tx, start, nonce)?;
+    }
+    Ok(true)
+}
+
+fn start_chain(tx: &mut Tx, start: CustodyEvent, nonce: &Digest) -> Result {
+    append(tx, start, nonce)?;
+    record_constitution(tx, nonce)
+}
+
+fn record_constitution(tx: &mut Tx, nonce: &Digest) -> Result {
+    let digest = hex::encode(sha256(service::constitution_text(tx)?.as_bytes()));
+    append(tx, CustodyEvent::Constitution { digest }, nonce)
+}
+
+fn append(tx: &mut Tx, event: CustodyEvent, nonce: &Digest) -> Result {
+    let nonce = hex::encode(nonce);
+    Ok(custody::append(tx, &CustodyRecord { event, nonce })?)
+}
+
+fn latest_epoch(tx: &mut Tx) -> Result<Option<Epoch>> {
+    let Some(number) = custody::tip(tx)?.epoch else {
+        return Ok(None);
+    };
+    match custody::entry(tx, number)? {
+        CustodyEvent::Epoch(epoch) => Ok(Some(epoch)),
+        _ => Err(GovernanceError::from(custody::CustodyError::InvalidEntry(number))),
+    }
+}
+
+fn nonce(context: &ServiceContext<'_>) -> Digest {
+    hmac_sha256(context.share_seed, NONCE_LABEL)
+}

@@ -1,0 +1,134 @@
+//! Records that a member holds its recovery key, which risks it accepts, and whether it requires all recovery shares.
+
+use std::collections::BTreeMap;
+
+use base64::prelude::*;
+use handler::ApiError;
+use kv::Tx;
+use ledger::tables;
+use protocol::{
+    custody::{self, Confirmation, Epoch, MemberConfirmation, recovery_key_digest},
+    tables::MEMBER_CONFIRMATIONS,
+};
+use serde_json::json;
+
+use crate::{
+    Result,
+    envelope::SignedRequest,
+    members::{self, RecoveryRole},
+    recovery_shares, service, stored,
+};
+
+/// Records the [`Confirmation`] in an acknowledgement, if it contains one. `is_activation` says whether the
+/// acknowledgement has activated the member.
+///
+/// # Errors
+/// 400 `InvalidInput` or 409 `RecoveryKeyMismatch`.
+pub(crate) fn record_confirmation(tx: &mut Tx, signed: &SignedRequest, is_activation: bool) -> Result<(), ApiError> {
+    if !custody::has_level(tx) {
+        return Ok(());
+    }
+    let confirmation: Confirmation = serde_json::from_value(stored::signed_json(&signed.payload)?)
+        .map_err(|why| ApiError::bad_request("InvalidInput", format!("The acknowledgement is invalid: {why}.")))?;
+    if confirmation == Confirmation::default() {
+        return Ok(());
+    }
+    let member = &signed.member_id;
+    let mut record = read(tx, member)?;
+    if let Some(confirmed) = confirmation.recovery_key {
+        if registered_key(tx, member).as_ref() != Some(&confirmed) {
+            let message = format!(
+                "The recovery key that is registered for member m[{member}] is not the key that the member holds. Ask \
+                 the other members to add the member again with its own public key."
+            );
+            return Err(ApiError::new(409, "RecoveryKeyMismatch", message));
+        }
+        record.recovery_key = Some(confirmed);
+    }
+    if confirmation.require_all_shares && !record.require_all_shares {
+        check_may_require_all_shares(tx, member, is_activation)?;
+        record.require_all_shares = true;
+    }
+    record.request = Some(BASE64_STANDARD.encode(&signed.raw));
+    put(tx, member, &record);
+    Ok(())
+}
+
+/// Confirms the recovery key that a member has just registered with its own signature.
+pub(crate) fn confirm_renewed_key(tx: &mut Tx, member: &str) -> Result {
+    if custody::has_level(tx) {
+        let record = MemberConfirmation {
+            recovery_key: registered_key(tx, member),
+            ..read(tx, member)?
+        };
+        put(tx, member, &record);
+    }
+    Ok(())
+}
+
+/// Raises the threshold to the number of participants if one has joined since the `latest` epoch, and any participant
+/// requires all shares.
+pub(super) fn apply_required_shares(tx: &mut Tx, latest: Option<&Epoch>) -> Result {
+    let current = recovery_shares::epoch(tx)?;
+    let participants = participants(&current);
+    let earlier = latest.map(self::participants).unwrap_or_default();
+    if participants.iter().all(|member| earlier.contains(member)) {
+        return Ok(());
+    }
+    for member in &participants {
+        if read(tx, member)?.require_all_shares {
+            return service::raise_threshold_to(tx, participants.len());
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn all(tx: &mut Tx) -> Result<BTreeMap<String, MemberConfirmation>> {
+    let records = tx.entries(MEMBER_CONFIRMATIONS).into_iter();
+    records
+        .map(|(id, record)| Ok((stored::lossy(&id), stored::parse(MEMBER_CONFIRMATIONS, &record)?)))
+        .collect()
+}
+
+/// Allows the requirement only as a condition of joining, or if it changes nothing today. Otherwise, any member could
+/// raise the threshold without a vote.
+fn check_may_require_all_shares(tx: &mut Tx, member: &str, is_activation: bool) -> Result<(), ApiError> {
+    let refuse = |why: &str| {
+        Err(ApiError::bad_request(
+            "InvalidInput",
+            format!("requireAllShares: {why}"),
+        ))
+    };
+    let is_voting_participant = members::info(tx, member)?.is_some_and(|info| {
+        info.is_counted() && members::recovery_role(tx, member, &info) == RecoveryRole::Participant
+    });
+    if !is_voting_participant {
+        return refuse("only a member with a vote and a recovery share can require all shares.");
+    }
+    let epoch = recovery_shares::epoch(tx)?;
+    if !is_activation && epoch.is_quorum(|holder| holder.member != member && !holder.owner) {
+        return refuse("the member is already active, so the members must first vote to raise the recovery threshold.");
+    }
+    Ok(())
+}
+
+fn participants(epoch: &Epoch) -> Vec<&str> {
+    let holders = epoch.holders.iter().filter(|holder| !holder.owner);
+    holders.map(|holder| holder.member.as_str()).collect()
+}
+
+fn registered_key(tx: &mut Tx, member: &str) -> Option<String> {
+    recovery_key_digest(&stored::text(
+        tx,
+        tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
+        member.as_bytes(),
+    )?)
+}
+
+fn read(tx: &mut Tx, member: &str) -> Result<MemberConfirmation> {
+    Ok(stored::json(tx, MEMBER_CONFIRMATIONS, member.as_bytes())?.unwrap_or_default())
+}
+
+fn put(tx: &mut Tx, member: &str, record: &MemberConfirmation) {
+    tx.put(MEMBER_CONFIRMATIONS, member.to_owned(), json!(record).to_string());
+}

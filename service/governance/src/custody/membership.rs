@@ -1,0 +1,116 @@
+//! Checks and records what an accepted proposal has changed about the members and the constitution.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kv::{Tx, UNIT_KEY};
+use ledger::tables;
+use protocol::{
+    custody::{self, Epoch, recovery_key_digest},
+    tables::{DEPARTURES, MEMBER_CONFIRMATIONS},
+};
+
+use super::{latest_epoch, nonce, record_constitution, settle, start_if_upgraded};
+use crate::{
+    GovernanceError, NodeEffect, Result, ServiceContext,
+    members::{self, MemberInfo},
+    recovery_shares,
+    service::{self, ServiceStatus},
+    stored,
+};
+
+/// The members, share holders and constitution before a proposal is applied.
+pub(crate) struct Membership {
+    members: Vec<(String, MemberInfo)>,
+    constitution: Option<Bytes>,
+    /// The status and the share holders, if a recovery is in progress.
+    recovery: Option<(ServiceStatus, Epoch)>,
+}
+
+impl Membership {
+    /// Reads the membership, or returns `None` below format level 3.
+    pub(crate) fn read(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Option<Self>> {
+        if !start_if_upgraded(tx, &nonce(context))? {
+            return Ok(None);
+        }
+        let status = service::status(tx)?;
+        let recovery = match status.is_recovering() {
+            true => Some((status, recovery_shares::epoch(tx)?)),
+            false => None,
+        };
+        Ok(Some(Self {
+            members: members::all(tx)?,
+            constitution: tx.get(tables::CONSTITUTION, &UNIT_KEY),
+            recovery,
+        }))
+    }
+
+    /// Compares this membership with the state after a proposal was accepted with `votes`. Records departures and a new
+    /// constitution, and [settles](settle) the epoch.
+    ///
+    /// # Errors
+    /// Fails if the change is not allowed. The error becomes the reason why the proposal failed.
+    pub(crate) fn conclude(
+        self,
+        tx: &mut Tx,
+        votes: &BTreeMap<String, bool>,
+        context: &ServiceContext<'_>,
+    ) -> Result<Vec<NodeEffect>> {
+        if let Some((status, holders)) = &self.recovery
+            && *holders != recovery_shares::epoch(tx)?
+        {
+            return Err(GovernanceError::Status {
+                status: format!("{status:?}"),
+                why: "the holders of recovery shares cannot be changed before the recovery is complete",
+            });
+        }
+        for (id, before) in &self.members {
+            let after = members::info(tx, id)?;
+            let loses_vote = before.is_voting_member() && !after.as_ref().is_some_and(MemberInfo::is_voting_member);
+            if loses_vote && votes.get(id) != Some(&true) && !may_remove_absent_member(tx, votes)? {
+                return Err(GovernanceError::RemovalWithoutQuorum { member: id.clone() });
+            }
+            if before.is_counted() && !after.as_ref().is_some_and(MemberInfo::is_counted) {
+                tx.put(DEPARTURES, id.clone(), "{}");
+            }
+            if after.is_none() && tx.has(MEMBER_CONFIRMATIONS, id.as_bytes()) {
+                tx.remove(MEMBER_CONFIRMATIONS, id.clone());
+            }
+        }
+        check_distinct_keys(tx)?;
+        if custody::is_strict(tx)? && !service::is_for_members_only(tx) {
+            return Err(GovernanceError::StrictMembersOnly);
+        }
+        if self.constitution != tx.get(tables::CONSTITUTION, &UNIT_KEY) {
+            record_constitution(tx, &nonce(context))?;
+        }
+        settle(tx, context)
+    }
+}
+
+/// Returns whether `votes` can remove a voting member that has not agreed.
+///
+/// The new ledger secret decrypts all earlier secrets, and a removal can mature on a copy of the service that the member
+/// never sees. A strict service therefore requires that the members who agree can already decrypt the ledger.
+pub(crate) fn may_remove_absent_member(tx: &mut Tx, votes: &BTreeMap<String, bool>) -> Result<bool> {
+    if !custody::is_strict(tx)? {
+        return Ok(true);
+    }
+    let latest = latest_epoch(tx)?;
+    Ok(latest.is_none_or(|epoch| epoch.is_quorum(|holder| votes.get(&holder.member) == Some(&true))))
+}
+
+/// Checks that no two members of a strict service have the same recovery key, including members that are not active yet.
+pub(crate) fn check_distinct_keys(tx: &mut Tx) -> Result {
+    if !custody::is_strict(tx)? {
+        return Ok(());
+    }
+    let mut digests = BTreeSet::new();
+    for (id, key) in tx.entries(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS) {
+        if recovery_key_digest(&stored::lossy(&key)).is_some_and(|digest| !digests.insert(digest)) {
+            let member = stored::lossy(&id);
+            return Err(GovernanceError::DuplicateRecoveryKey { member });
+        }
+    }
+    Ok(())
+}
