@@ -33,7 +33,7 @@ pub(crate) mod statements;
 use std::{fmt, sync::Arc};
 
 use attestation::{ParsedEvidence, Proven, Rejection};
-use crypto::{RsaKey, SigningKey, Zeroizing, hmac_sha256};
+use crypto::{AesKey, RsaKey, SigningKey, Zeroizing, hmac_sha256};
 use handler::{ApiError, Result};
 
 pub use caches::Caches;
@@ -54,8 +54,8 @@ use crate::{
 };
 use raw_evidence::Evidence;
 
-/// The inputs to an attested handler other than the stored state. Apart from the time, they stay the same across all
-/// runs of one request.
+/// The inputs to an attested handler other than the stored state. Apart from the time and the session key, they
+/// stay the same across all runs of one request.
 ///
 /// A handler is a plain function over a transaction and may be rerun against newer state. It requests a slow operation
 /// (evidence verification or key generation) by returning [`HandlerError::Needs`]. The node then resolves the
@@ -65,6 +65,7 @@ pub struct AttestedContext {
     now: u64,
     uptime: Option<Uptime>,
     seed: Zeroizing<[u8; 32]>,
+    session_key: Option<Zeroizing<[u8; 32]>>,
     evidence: Option<Result<VerifiedEvidence>>,
     /// The signed statements verified for this request. They are held here as well as in the shared cache, because
     /// other requests can evict them from the cache between two runs of the handler.
@@ -121,6 +122,7 @@ impl AttestedContext {
             now,
             uptime: None,
             seed: Zeroizing::new(seed),
+            session_key: None,
             evidence: None,
             statements: Vec::new(),
             rsa_key: None,
@@ -160,6 +162,19 @@ impl AttestedContext {
     /// Updates the time before the handler is rerun after a delay.
     pub fn set_now(&mut self, now: u64) {
         self.now = now;
+    }
+
+    /// Derives the key that authenticates pod sessions from the ledger secret that would encrypt the handler's
+    /// transaction. The ledger secret itself is not kept.
+    pub fn derive_session_key(&mut self, ledger_secret: &AesKey) {
+        let key = hmac_sha256(ledger_secret.as_bytes(), b"cgs pod session key");
+        self.session_key = Some(Zeroizing::new(key));
+    }
+
+    /// Returns the key from [`Self::derive_session_key`].
+    pub(crate) fn session_key(&self) -> Result<&[u8; 32]> {
+        let key = self.session_key.as_deref();
+        key.ok_or_else(|| ApiError::internal("the node has no ledger secret for this state"))
     }
 
     /// Stores a resolved dependency for the handler's next run.

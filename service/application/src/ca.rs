@@ -20,6 +20,7 @@ use crate::{
         matching::DelegateName, release,
     },
     authorisation::{authorise, require_active_member},
+    key_age::KeyInUse,
     proposals::proposals_for,
     records::{self, JsonFields, invalid},
     trusted_host::require_hardware,
@@ -198,6 +199,12 @@ pub fn endorse(
             to_js_text(&json!({ "cert": certificate.to_pem(), "caCert": bundle })).into_bytes(),
         ))
     })
+}
+
+/// Returns the keys of the CAs in a contract's bundle at `now`, in milliseconds since the Unix epoch.
+pub(crate) fn trusted_keys(tx: &mut Tx, contract: &str, now: u64) -> Result<Vec<KeyInUse>> {
+    let authority = Authority::read(tx, contract)?;
+    Ok(authority.map_or_else(Vec::new, |authority| authority.trusted_keys(to_seconds(now))))
 }
 
 /// Returns the ID of the CA key request that the members voted for, or `None` if the CA is not enabled.

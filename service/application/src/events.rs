@@ -3,7 +3,7 @@
 mod encrypted;
 mod page;
 
-use std::borrow::Cow;
+use std::{borrow::Cow, iter};
 
 use attestation::{Claims, policy::Kind};
 use crypto::{hmac_sha256, sha256};
@@ -26,7 +26,8 @@ use crate::{
     idempotency::{self, Effect},
     records, terms, trusted_host,
 };
-use encrypted::{EventReader, SealingKey, seal, sealing_key};
+use encrypted::{EventReader, SealingKeys, seal, sealing_keys};
+pub(crate) use encrypted::{keys_in_use, replace_stale_keys};
 
 /// Maximum accepted timestamp, in milliseconds since the Unix epoch. This is the largest 13-digit value, which falls in
 /// the year 2286.
@@ -190,17 +191,22 @@ fn record_event(
         }
     };
     let data = request.signed_data()?;
-    let sealing = sealing_key(tx, context, contract)?;
+    let sealing = sealing_keys(tx, context, contract)?;
     if let Some(id) = request.id()? {
         let now = context.instant(terms::moment_from_clock(context.now()));
-        let digest = request_digest([id.as_bytes(), table.as_bytes(), &key], &data, sealing.as_ref());
-        if let Some(earlier) = idempotency::find_earlier(tx, Effect::Event, contract, &digest, &now)? {
-            return Ok(Some(earlier));
+        let digest_with = |secret: &[u8]| request_digest([id.as_bytes(), table.as_bytes(), &key], &data, secret);
+        let digest = digest_with(sealing.as_ref().map(SealingKeys::current).unwrap_or_default());
+        // The first attempt may have preceded a replacement of the key.
+        let replaced = sealing.iter().flat_map(SealingKeys::replaced);
+        for digest in iter::once(digest.clone()).chain(replaced.map(digest_with)) {
+            if let Some(earlier) = idempotency::find_earlier(tx, Effect::Event, contract, &digest, &now)? {
+                return Ok(Some(earlier));
+            }
         }
         idempotency::remember(tx, Effect::Event, contract, &digest, &now);
     }
     let (field, data) = match sealing {
-        Some(key) => (SEALED, seal(context, contract, &key, &data)?),
+        Some(keys) => (SEALED, seal(context, contract, &keys, &data)?),
         None => ("data", data),
     };
     tx.put(
@@ -213,10 +219,9 @@ fn record_event(
 
 /// Returns the digest used to recognise a retried event. The digest appears in the ledger and a workload can choose a
 /// guessable request ID, so for encrypted events it is keyed with the sealing key to avoid revealing the data.
-fn request_digest(place: [&[u8]; 3], data: &Value, sealing: Option<&SealingKey>) -> String {
+fn request_digest(place: [&[u8]; 3], data: &Value, secret: &[u8]) -> String {
     let [id, table, key] = place.map(sha256);
     let data = sha256(to_js_text(data).as_bytes());
-    let secret = sealing.map(|key| key.as_slice()).unwrap_or_default();
     hex::encode(hmac_sha256(secret, &[id, table, key, data].concat()))
 }
 

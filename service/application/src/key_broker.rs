@@ -7,7 +7,7 @@
 //! 3. `GET /kbs/v0/resource/{contract}/{type}/{tag}` releases a resource, encrypted for the session key.
 //!
 //! Each step may reach a different node. The nonce and the token therefore carry everything that the next step needs,
-//! and are authenticated with a key from a private table (see `session`). The contract's policy, consent and terms are
+//! and are authenticated with a key that all nodes share (see `session`). The contract's policy, consent and terms are
 //! checked by [`crate::attested`] when a resource is released, as for any other clean room.
 //!
 //! Refusals use status 403 or 404, which the client logs immediately. A 401 makes the client restart the handshake, so
@@ -33,9 +33,11 @@ use crate::{
     authorisation::authorise_write,
     secrets::{self, SecretId},
 };
-pub use authority::{AUTHORITY, AuthorityOfPods, PodAuthority, create_authority, get_authority};
+pub use authority::{AUTHORITY, AuthorityOfPods, PodAuthority, create_authority, get_authority, prepare_authority};
+pub(crate) use authority::{adopt_voted_authority, trusted_keys};
 use evidence::{AttestationPayload, Tee, attestation_error};
 use resource::ResourceLocation;
+pub(crate) use session::remove_stored_session_key;
 use session::{Challenge, MAX_TOKEN_BYTES, SessionKeys};
 
 /// The only supported version of the KBS protocol.
@@ -59,7 +61,7 @@ pub fn begin_session(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attes
     }
     let tee = Tee::named(text(&request, "/tee")?).map_err(attestation_error)?;
     tee.check_service(tx).map_err(attestation_error)?;
-    let keys = SessionKeys::get_or_create(tx, context);
+    let keys = SessionKeys::get_or_create(tx, context)?;
     let challenge = keys.challenge(tee, context);
     let body = json!({ "nonce": challenge.nonce(), "extra-params": "" });
     Ok(Output::json(&body)
@@ -75,7 +77,7 @@ pub fn begin_session(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attes
 pub fn attest(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let request = parse_body(input)?;
     let nonce = text(&request, "/runtime-data/nonce")?;
-    let keys = SessionKeys::get(tx).ok_or_else(|| attestation_error("unknown session".into()))?;
+    let keys = SessionKeys::get(tx, context)?.ok_or_else(|| attestation_error("unknown session".into()))?;
     let challenge = keys.open(nonce, context.now()).map_err(attestation_error)?;
     let session = keys.session(&challenge);
     if session_id(input) != Some(session.as_str()) {
@@ -179,7 +181,7 @@ fn authenticate_session(tx: &mut Tx, input: &Input, context: &AttestedContext) -
             format!("The token was rejected: {why}. Attest again to get a new token."),
         )
     };
-    let keys = SessionKeys::get(tx);
+    let keys = SessionKeys::get(tx, context)?;
     let verify = |token: &String| match &keys {
         Some(keys) => keys.verify(token, context.now()).map_err(invalid),
         None => Err(invalid("it was not issued by this service")),

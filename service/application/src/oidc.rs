@@ -20,6 +20,7 @@ use crate::{
 };
 pub use owner_tokens::{access_grant, get_owner_identity};
 pub use rotation::generate_key;
+pub(crate) use rotation::{published_keys, replace_stale_key};
 pub use token::issue_token;
 pub(crate) use token::{FEDERATION, update_subject_index};
 
@@ -91,6 +92,8 @@ pub struct RsaJwk {
 /// # Errors
 /// 405 `SigningKeyNotAvailable`
 pub fn get_keys(tx: &mut Tx, _: &Caller, _: &Input, context: &mut AttestedContext) -> AttestedResult<KeySet> {
+    // Owners fetch the key set right after they join, possibly before the primary's own replacement is committed.
+    replace_stale_key(tx, context)?;
     let current = KEY.require_current(tx)?;
     let mut keys = vec![jwk(&current.kid, &current.public_pem)?];
     if let Some(next) = rotation::next_key(tx)? {

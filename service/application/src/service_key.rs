@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use crypto::{RsaKey, Zeroizing};
+use crypto::{RsaKey, Zeroizing, sha256};
 use handler::{ApiError, Caller, Output, Result, to_js_text};
 use kv::Tx;
 use schemars::JsonSchema;
@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::{
     attested::{AttestedContext, AttestedResult, HandlerError, SigningKeyCache},
     authorisation::require_active_member,
+    key_age::{self, KeyInUse, Written},
     records,
 };
 
@@ -34,6 +35,7 @@ pub(crate) struct KeyPair {
     pub(crate) public_pem: String,
     /// ID of the voted request for which the key pair was generated.
     pub(crate) request: String,
+    pub(crate) written: Written,
     table: &'static str,
     private_pem: Zeroizing<String>,
 }
@@ -62,13 +64,35 @@ impl ServiceKey {
         tx.get(self.settings, name).map(|text| records::lossy(&text))
     }
 
-    /// Returns the current key pair, or `None` if none has been generated or it is compromised.
+    /// Returns the current key pair, or `None` if none has been generated, or if it is compromised or withdrawn.
     ///
     /// # Errors
     /// 500 if the record is invalid.
     pub(crate) fn current(&self, tx: &mut Tx) -> Result<Option<KeyPair>> {
+        match self.stored(tx)? {
+            Some(pair) if !key_age::is_withdrawn(tx, pair.written)? => Ok(Some(pair)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the key pair that was current until it became stale on a strict service, if it has not been replaced yet.
+    ///
+    /// # Errors
+    /// 500 if a record is invalid.
+    pub(crate) fn withdrawn(&self, tx: &mut Tx) -> Result<Option<KeyPair>> {
+        match self.stored(tx)? {
+            Some(pair) if key_age::is_withdrawn(tx, pair.written)? => Ok(Some(pair)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the current or withdrawn key pair.
+    ///
+    /// # Errors
+    /// 500 if the record is invalid.
+    pub(crate) fn stored(&self, tx: &mut Tx) -> Result<Option<KeyPair>> {
         let record = records::get(tx, self.table, CURRENT)?;
-        let pair = record.map(|record| self.parse(record)).transpose()?;
+        let pair = record.map(|record| self.parse(tx, CURRENT, record)).transpose()?;
         Ok(pair.filter(|pair| !self.is_compromised(tx, &pair.request)))
     }
 
@@ -80,14 +104,16 @@ impl ServiceKey {
         since.is_some_and(|since| number(request) < number(&since))
     }
 
-    /// Parses a key pair's stored record.
+    /// Parses the key pair's record that is stored under `key`.
     ///
     /// # Errors
     /// 500 if the record is invalid.
-    pub(crate) fn parse(&self, mut record: Value) -> Result<KeyPair> {
+    pub(crate) fn parse(&self, tx: &mut Tx, key: &[u8], mut record: Value) -> Result<KeyPair> {
+        let written = key_age::of_record(tx, self.table, key, &record)?;
         let mut text = |name: &str| records::take_text(&mut record, self.table, name);
         Ok(KeyPair {
             table: self.table,
+            written,
             kid: text("kid")?,
             request: text("reqId")?,
             public_pem: text("publicKey")?,
@@ -98,10 +124,17 @@ impl ServiceKey {
     /// Returns the current key pair, which must exist.
     ///
     /// # Errors
-    /// 405 `SigningKeyNotAvailable`
+    /// 405 `SigningKeyNotAvailable`; 503 `KeyBeingReplaced` until the primary has replaced a withdrawn key.
     pub(crate) fn require_current(&self, tx: &mut Tx) -> Result<KeyPair> {
-        self.current(tx)?
-            .ok_or_else(|| ApiError::new(405, "SigningKeyNotAvailable", self.not_generated))
+        if let Some(pair) = self.current(tx)? {
+            return Ok(pair);
+        }
+        if self.withdrawn(tx)?.is_none() {
+            return Err(ApiError::new(405, "SigningKeyNotAvailable", self.not_generated));
+        }
+        let message =
+            "The service is replacing this key because the recovery quorum has changed. Try again in a second.";
+        Err(ApiError::new(503, "KeyBeingReplaced", message).with_header("retry-after", "1"))
     }
 
     /// Checks that the caller may trigger key generation, and returns the ID of the voted request.
@@ -149,12 +182,19 @@ impl ServiceKey {
         request: &str,
     ) -> Result<KeyPair, HandlerError> {
         let key = context.rsa_key()?;
-        let prefix = self.setting(tx, b"generateSigningKeyKid").unwrap_or_default();
+        let public_pem = key.public_pem().map_err(ApiError::internal)?;
+        let mut prefix = self.setting(tx, b"generateSigningKeyKid").unwrap_or_default();
+        // The successor of a withdrawn key can belong to the same request, but relying parties cache keys by their ID.
+        if self.withdrawn(tx)?.is_some() {
+            let [a, b, c, d, ..] = sha256(public_pem.as_bytes());
+            prefix = format!("{prefix}-{}", hex::encode([a, b, c, d]));
+        }
         Ok(KeyPair {
             table: self.table,
             kid: format!("{prefix}-{request}"),
             request: request.to_owned(),
-            public_pem: key.public_pem().map_err(ApiError::internal)?,
+            written: None,
+            public_pem,
             private_pem: key.to_pem().map_err(ApiError::internal)?,
         })
     }
@@ -176,14 +216,23 @@ impl KeyPair {
         }
     }
 
+    pub(crate) fn in_use(&self) -> KeyInUse {
+        KeyInUse {
+            name: Some(self.kid.clone()),
+            written: self.written,
+        }
+    }
+
     /// Returns the key pair's storage record, including the private key.
     pub(crate) fn record(&self) -> Value {
-        json!({
+        let mut record = json!({
             "kid": self.kid,
             "reqId": self.request,
             "publicKey": self.public_pem,
             "privateKey": *self.private_pem,
-        })
+        });
+        key_age::preserve(&mut record, self.written);
+        record
     }
 
     /// Returns the parsed private key, using the cache if possible.

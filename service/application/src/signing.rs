@@ -9,11 +9,12 @@ use serde::Serialize;
 
 use crate::{
     attested::{
-        AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithKey, matching::DelegateName,
-        release,
+        AttestedContext, AttestedRequest, AttestedResult, HandlerError, ReleasedItem, bodies::WithKey,
+        matching::DelegateName, release,
     },
     authorisation::authorise,
-    service_key::{GeneratedKey, ServiceKey},
+    key_age::KeyInUse,
+    service_key::{GeneratedKey, KeyPair, ServiceKey},
     terms,
     trusted_host::require_hardware,
 };
@@ -37,6 +38,23 @@ pub fn generate_key(
     context: &mut AttestedContext,
 ) -> AttestedResult<GeneratedKey> {
     KEY.generate(tx, caller, context)
+}
+
+/// Replaces the key if it is withdrawn, and returns whether it was.
+///
+/// # Errors
+/// [`HandlerError::Needs`] until the node has generated a key.
+pub(crate) fn replace_stale_key(tx: &mut Tx, context: &AttestedContext) -> Result<bool, HandlerError> {
+    let Some(withdrawn) = KEY.withdrawn(tx)? else {
+        return Ok(false);
+    };
+    let pair = KEY.new_pair(tx, context, &withdrawn.request)?;
+    KEY.set_current(tx, context, &pair);
+    Ok(true)
+}
+
+pub(crate) fn keys_in_use(tx: &mut Tx) -> Result<Vec<KeyInUse>> {
+    Ok(KEY.current(tx)?.iter().map(KeyPair::in_use).collect())
 }
 
 /// The public key for verifying signed payloads.
@@ -77,7 +95,7 @@ pub struct Payload {
 ///
 /// # Errors
 /// Evidence errors; 400 `EncryptionMissing`, `PayloadMissing` or `PayloadInvalid`, 405 `SigningKeyNotAvailable`, 403
-/// `ContractDisabled` or `TrustedHostNotAllowed`.
+/// `ContractDisabled` or `TrustedHostNotAllowed`; 503 `KeyBeingReplaced`.
 pub fn sign(
     tx: &mut Tx,
     caller: &Caller,

@@ -9,11 +9,12 @@ use serde_json::{Value, json};
 
 use super::{DAY, DEFAULT_LEAF_DAYS, SETTINGS};
 use crate::{
+    key_age::{self, KeyInUse, Written},
     records::{self, JsonFields},
     terms,
 };
 
-/// Maps a contract ID to `{requestId, publicKey, privateKey, caCert, issuedUntil, earlier}`.
+/// Maps a contract ID to `{requestId, publicKey, privateKey, caCert, issuedUntil, earlier, writtenAt?}`.
 const KEYS: &str = "ca.signing_keys";
 
 /// Margin, in days, added when a CA's record of its latest certificate expiry (`issuedUntil`) is raised, so that most
@@ -30,6 +31,7 @@ pub(super) struct Authority {
     /// versions of cgs did not record it.
     issued_until: Option<i64>,
     earlier: Vec<PreviousAuthority>,
+    written: Written,
 }
 
 /// A CA that has been replaced and whose private key has been deleted.
@@ -39,6 +41,9 @@ struct PreviousAuthority {
     ca_cert: String,
     /// Upper bound on the expiry of every certificate that this CA issued, in seconds since the Unix epoch.
     until: i64,
+    /// Absent if the CA was replaced below format level 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    written_at: Option<u64>,
 }
 
 impl Authority {
@@ -60,6 +65,7 @@ impl Authority {
                 Some(replaced) => replaced.into_previous_authorities(now)?,
                 None => Vec::new(),
             },
+            written: None,
         })
     }
 
@@ -69,7 +75,7 @@ impl Authority {
         for contract in terms::lineage(tx, contract)? {
             let compromised = compromised_before(tx, &contract)?;
             let record = records::get(tx, KEYS, contract.as_bytes())?;
-            let authority = record.map(Self::parse).transpose()?;
+            let authority = record.map(|record| Self::parse(tx, &contract, record)).transpose()?;
             if authority.is_some() || compromised > 0 {
                 return Ok(authority.filter(|authority| parse_request_id(&authority.request) >= compromised));
             }
@@ -77,7 +83,8 @@ impl Authority {
         Ok(None)
     }
 
-    fn parse(mut record: Value) -> Result<Self> {
+    fn parse(tx: &mut Tx, contract: &str, mut record: Value) -> Result<Self> {
+        let written = key_age::of_record(tx, KEYS, contract.as_bytes(), &record)?;
         let earlier = record.get_mut("earlier").map(Value::take).unwrap_or_default();
         let earlier: Option<_> = serde_json::from_value(earlier).map_err(|why| records::invalid_record(KEYS, why))?;
         let issued_until = record.get("issuedUntil").and_then(Value::as_i64);
@@ -89,6 +96,7 @@ impl Authority {
             private_pem: text("privateKey")?.into(),
             issued_until,
             earlier: earlier.unwrap_or_default(),
+            written,
         })
     }
 
@@ -104,6 +112,7 @@ impl Authority {
             members.extend(issued_until);
             members.insert("earlier".into(), json!(self.earlier));
         }
+        key_age::preserve(&mut record, self.written);
         tx.put(KEYS, contract.to_owned(), to_js_text(&record));
     }
 
@@ -126,15 +135,25 @@ impl Authority {
     /// Returns the PEM bundle that verifiers use to authenticate clean rooms: this CA's certificate, followed by the
     /// certificates of previous CAs.
     pub(super) fn bundle(&self, now: i64) -> String {
-        let earlier = self.earlier.iter().filter(|earlier| earlier.until >= now);
         let mut bundle = self.certificate_pem.clone();
-        for earlier in earlier {
+        for earlier in self.trusted_predecessors(now) {
             if !bundle.ends_with('\n') {
                 bundle.push('\n');
             }
             bundle.push_str(&earlier.ca_cert);
         }
         bundle
+    }
+
+    /// Returns the keys of the CAs in the [bundle](Self::bundle).
+    pub(super) fn trusted_keys(&self, now: i64) -> Vec<KeyInUse> {
+        let earlier = self.trusted_predecessors(now);
+        let earlier = earlier.map(|earlier| Some(earlier.written_at.unwrap_or(0)));
+        earlier.chain([self.written]).map(KeyInUse::unnamed).collect()
+    }
+
+    fn trusted_predecessors(&self, now: i64) -> impl Iterator<Item = &PreviousAuthority> {
+        self.earlier.iter().filter(move |earlier| earlier.until >= now)
     }
 
     pub(super) fn certificate(&self) -> Result<Certificate> {
@@ -152,6 +171,7 @@ impl Authority {
         let own = PreviousAuthority {
             ca_cert: self.certificate_pem,
             until: self.issued_until.map_or(end, |until| until.min(end)),
+            written_at: self.written,
         };
         let mut all = vec![own];
         all.extend(self.earlier);

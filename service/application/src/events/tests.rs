@@ -1,3 +1,4 @@
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use handler::{Query, Result};
 use proptest::prelude::*;
@@ -5,6 +6,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     history::tests::{MockWriteHistory, refusal},
+    stale_keys::tests::{start_chain, start_epoch},
     testing::{
         NOW, body as json_of, commit, container, input, member, refused, run_attested, run_attested_at, token, user,
         with_policy,
@@ -311,6 +313,38 @@ fn only_parties_see_event_data_when_results_need_review() {
     };
     assert_eq!(followed(&mut tx, &member("active")), json!({"patient": "patient-7"}));
     assert_eq!(followed(&mut tx, &member("accepted")), json!({"sealed": true}));
+}
+
+#[test]
+fn strict_service_replaces_stale_event_key_and_still_decrypts_earlier_events() {
+    let mut tx = with_policy();
+    let results = json!({"reviewers": ["active"], "needs": 1, "recipients": [{"id": "u", "idType": "user"}]});
+    let terms = json!({"terms": {"parties": ["active"], "results": results}});
+    tx.put("public:ccf.gov.contract_terms", "c", terms.to_string());
+    start_chain(&mut tx, true);
+    let id = "1".repeat(32);
+    post(&mut tx, NOW, "id=early", "1", &id);
+    let first = tx.base().tx_id();
+    let stale = tx.get("event-keys", b"c").unwrap();
+    let stale = crypto::AesKey::from_bytes(stale[..].try_into().unwrap()).unwrap();
+    start_epoch(&mut tx, 2, 2);
+    post(&mut tx, NOW, "id=late", "2", &id);
+    assert_eq!(post(&mut tx, NOW, "id=early", "1", &id), first.to_string());
+    for (event, data, is_exposed) in [("early", 1, true), ("late", 2, false)] {
+        let query = format!("id={event}");
+        let shown = respond(
+            &mut tx,
+            &member("active"),
+            &request(&query, ""),
+            &MockWriteHistory(Vec::new(), 1),
+        );
+        assert_eq!(json_of(&shown.unwrap())["value"][0]["data"], data);
+        let record = records::get(&mut tx, "public:events-c", event.as_bytes())
+            .unwrap()
+            .unwrap();
+        let sealed = STANDARD.decode(record[SEALED].as_str().unwrap()).unwrap();
+        assert_eq!(stale.open_blob(b"c", &sealed).is_ok(), is_exposed);
+    }
 }
 
 proptest! {

@@ -4,25 +4,37 @@
 //! service certificate is unsuitable for this, because it expires every year and a recovered service has a different
 //! key. The pod CA has a longer lifetime, and its key is in a private table, which disaster recovery restores. Nodes
 //! present a certificate that this CA has issued for the current service key ([`PodAuthority::certify`]).
+//!
+//! To rotate the CA, a member has the service prepare a successor, and the members vote for its certificate as the CA
+//! bundle [`POD_AUTHORITY_BUNDLE`]. They therefore know the certificate in advance and can admit the new init data
+//! first. Every released constitution supports this vote.
+
+use std::sync::Arc;
 
 use crypto::{
-    Certificate, SigningKey, Zeroizing,
+    Certificate, SigningKey, Zeroizing, certificates_from_pem,
     issue::{Period, authority_of_services, certify_service, serial_from},
 };
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, UNIT_KEY};
+use ledger::tables::TLS_CA_CERT_BUNDLES;
+use protocol::{custody, stale_keys::POD_AUTHORITY_BUNDLE};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    attested::{AttestedContext, AttestedResult},
+    attested::{AttestedContext, AttestedResult, HandlerError},
     authorisation::{authorise, require_active_member},
+    key_age::{self, KeyInUse, Written},
     records,
 };
 
-/// Private table that holds the pod CA as `{privateKey, caCert}`, both in PEM.
+/// Private table that holds the pod CA as `{privateKey, caCert, writtenAt?}`, with the first two in PEM.
 pub const AUTHORITY: &str = "key_broker_authority";
+
+/// The table key of the successor that awaits the members' vote.
+const NEXT: &[u8] = b"next";
 
 const CA_COMMON_NAME: &str = "Clean Room Pods CA";
 
@@ -33,8 +45,9 @@ const DAY: i64 = 86_400;
 const VALIDITY_DAYS: i64 = 20 * 365;
 
 pub struct PodAuthority {
-    key: SigningKey,
+    key: Arc<SigningKey>,
     certificate: Certificate,
+    written: Written,
 }
 
 /// The certificate authority that pods trust.
@@ -51,14 +64,7 @@ pub struct AuthorityOfPods {
 /// Any error from [`authorise`]; 404 `PodAuthorityMissing`.
 pub fn get_authority(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<AuthorityOfPods>> {
     authorise(tx, caller)?;
-    match PodAuthority::read(tx)? {
-        Some(authority) => authority.to_response(),
-        None => Err(ApiError::not_found(
-            "PodAuthorityMissing",
-            "The service does not have a certificate authority for pods yet. A member can create one with `cgs \
-             service pod-authority`.",
-        )),
-    }
+    PodAuthority::require(tx)?.to_response()
 }
 
 /// `POST /app/pods/authority`: creates the pod CA if it does not exist yet, and returns its certificate.
@@ -75,20 +81,55 @@ pub fn create_authority(
     if let Some(authority) = PodAuthority::read(tx)? {
         return Ok(authority.to_response()?.into());
     }
-    let key = context.ec_key()?;
-    let from = i64::try_from(context.now() / 1000).unwrap_or_default() - DAY;
-    let period = Period {
-        from,
-        until: from + (VALIDITY_DAYS + 1) * DAY - 1,
-    };
-    let serial = serial_from(&context.random("serial of the authority of pods"));
-    let certificate = authority_of_services(&key, CA_COMMON_NAME, period, &serial).map_err(ApiError::internal)?;
-    let record = json!({ "privateKey": *key.to_pem().map_err(ApiError::internal)?, "caCert": certificate.to_pem() });
-    tx.put(AUTHORITY, UNIT_KEY.to_vec(), to_js_text(&record));
-    Ok(Output::from_body(&AuthorityOfPods {
-        certificate: certificate.to_pem(),
-    })?
-    .into())
+    let authority = PodAuthority::generate(context)?;
+    authority.write(tx, &UNIT_KEY)?;
+    Ok(authority.to_response()?.into())
+}
+
+/// `POST /app/pods/authority/next`: returns the certificate of the CA that a vote can make the pod CA. The service
+/// generates it unless one is already prepared and not stale.
+///
+/// # Errors
+/// 403 `CallerNotAuthorized` (D17), 400 `UpgradeIncomplete`, 404 `PodAuthorityMissing`.
+pub fn prepare_authority(
+    tx: &mut Tx,
+    caller: &Caller,
+    _: &Input,
+    context: &mut AttestedContext,
+) -> AttestedResult<AuthorityOfPods> {
+    require_active_member(tx, caller)?;
+    if !custody::has_level(tx) {
+        let message = "A node still runs a cgs version that cannot rotate the certificate authority for pods. Upgrade \
+             all nodes, then try again.";
+        return Err(ApiError::bad_request("UpgradeIncomplete", message).into());
+    }
+    PodAuthority::require(tx)?;
+    adopt_voted_authority(tx)?;
+    if let Some(next) = PodAuthority::read_entry(tx, NEXT)?
+        && !key_age::is_stale(tx, next.written)?
+    {
+        return Ok(next.to_response()?.into());
+    }
+    let next = PodAuthority::generate(context)?;
+    next.write(tx, NEXT)?;
+    Ok(next.to_response()?.into())
+}
+
+/// Stores the successor as the pod CA once the members have voted for it, so that a later change of the bundle does not
+/// bring back the previous CA.
+pub(crate) fn adopt_voted_authority(tx: &mut Tx) -> Result {
+    if let Some(voted) = PodAuthority::voted(tx)? {
+        voted.write(tx, &UNIT_KEY)?;
+        tx.remove(AUTHORITY, NEXT);
+    }
+    Ok(())
+}
+
+pub(crate) fn trusted_keys(tx: &mut Tx) -> Result<Vec<KeyInUse>> {
+    let authority = PodAuthority::read(tx)?;
+    Ok(Vec::from_iter(
+        authority.map(|authority| KeyInUse::unnamed(authority.written)),
+    ))
 }
 
 impl PodAuthority {
@@ -97,16 +138,70 @@ impl PodAuthority {
     /// # Errors
     /// 500 if the record is invalid.
     pub fn read(tx: &mut Tx) -> Result<Option<Self>> {
-        let Some(mut record) = records::get(tx, AUTHORITY, &UNIT_KEY)? else {
+        match Self::voted(tx)? {
+            Some(voted) => Ok(Some(voted)),
+            None => Self::read_entry(tx, &UNIT_KEY),
+        }
+    }
+
+    fn require(tx: &mut Tx) -> Result<Self> {
+        Self::read(tx)?.ok_or_else(|| {
+            ApiError::not_found(
+                "PodAuthorityMissing",
+                "The service does not have a certificate authority for pods yet. A member can create one with `cgs \
+                 service pod-authority`.",
+            )
+        })
+    }
+
+    /// Returns the prepared successor if the members have voted for it.
+    fn voted(tx: &mut Tx) -> Result<Option<Self>> {
+        let Some(next) = Self::read_entry(tx, NEXT)? else {
+            return Ok(None);
+        };
+        let bundle = records::get(tx, TLS_CA_CERT_BUNDLES, POD_AUTHORITY_BUNDLE.as_bytes())?;
+        let voted = bundle.and_then(|bundle| certificates_from_pem(bundle.as_str()?).ok());
+        Ok(voted
+            .is_some_and(|voted| voted.contains(&next.certificate))
+            .then_some(next))
+    }
+
+    fn read_entry(tx: &mut Tx, entry: &[u8]) -> Result<Option<Self>> {
+        let Some(mut record) = records::get(tx, AUTHORITY, entry)? else {
             return Ok(None);
         };
         let invalid = |why: crypto::CryptoError| records::invalid_record(AUTHORITY, why);
         let private = Zeroizing::new(records::take_text(&mut record, AUTHORITY, "privateKey")?);
         let certificate = records::take_text(&mut record, AUTHORITY, "caCert")?;
         Ok(Some(Self {
-            key: SigningKey::from_pem(&private).map_err(invalid)?,
+            key: Arc::new(SigningKey::from_pem(&private).map_err(invalid)?),
             certificate: Certificate::from_pem(&certificate).map_err(invalid)?,
+            written: key_age::of_record(tx, AUTHORITY, entry, &record)?,
         }))
+    }
+
+    fn generate(context: &AttestedContext) -> Result<Self, HandlerError> {
+        let key = context.ec_key()?;
+        let from = i64::try_from(context.now() / 1000).unwrap_or_default() - DAY;
+        let period = Period {
+            from,
+            until: from + (VALIDITY_DAYS + 1) * DAY - 1,
+        };
+        let serial = serial_from(&context.random("serial of the authority of pods"));
+        let certificate = authority_of_services(&key, CA_COMMON_NAME, period, &serial).map_err(ApiError::internal)?;
+        Ok(Self {
+            key,
+            certificate,
+            written: None,
+        })
+    }
+
+    fn write(&self, tx: &mut Tx, entry: &[u8]) -> Result {
+        let private = self.key.to_pem().map_err(ApiError::internal)?;
+        let mut record = json!({ "privateKey": *private, "caCert": self.certificate.to_pem() });
+        key_age::preserve(&mut record, self.written);
+        tx.put(AUTHORITY, entry.to_vec(), to_js_text(&record));
+        Ok(())
     }
 
     #[must_use]

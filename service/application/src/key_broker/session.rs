@@ -1,5 +1,8 @@
 //! Stateless pod sessions. The nonce and the token are authenticated with a service-held key and carry everything that
 //! the next request needs, so a session survives a change of primary.
+//!
+//! Whoever knows the key can claim to be any pod. From format level 3, it is therefore derived from the current ledger
+//! secret, and pods attest again after every rekey or restart.
 
 use attestation::{Claims, EvidenceKind};
 use base64::{
@@ -7,8 +10,9 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use crypto::{Digest, Zeroizing, hmac_sha256, sha256};
-use handler::{from_unique_json, to_js_text};
+use handler::{ApiError, from_unique_json, to_js_text};
 use kv::{Tx, UNIT_KEY};
+use protocol::custody;
 use serde_json::{Value, json};
 use time::{OffsetDateTime, format_description::BorrowedFormatItem, macros::format_description};
 
@@ -18,7 +22,7 @@ use crate::{
     records::JsonFields,
 };
 
-/// Private table that holds the MAC key for nonces and tokens: 32 random bytes, generated on the first request.
+/// Private table that holds the MAC key below format level 3: 32 random bytes, generated on the first request.
 const KEYS: &str = "key_broker_keys";
 
 /// Lifetime of a nonce or token from the time it is issued, in milliseconds.
@@ -46,18 +50,30 @@ pub(super) struct Challenge {
     ends: u64,
 }
 
+/// Removes the key that was stored below format level 3.
+pub(crate) fn remove_stored_session_key(tx: &mut Tx) {
+    if tx.has(KEYS, &UNIT_KEY) {
+        tx.remove(KEYS, UNIT_KEY.to_vec());
+    }
+}
+
 impl SessionKeys {
-    /// Reads the MAC key, or returns `None` if no session has ever been started.
-    pub(super) fn get(tx: &mut Tx) -> Option<Self> {
-        tx.get(KEYS, &UNIT_KEY).map(|key| Self(Zeroizing::new(key.to_vec())))
+    /// Returns the MAC key, or `None` if it would be stored and no session has ever been started.
+    pub(super) fn get(tx: &mut Tx, context: &AttestedContext) -> Result<Option<Self>, ApiError> {
+        if !custody::has_level(tx) {
+            return Ok(tx.get(KEYS, &UNIT_KEY).map(|key| Self(Zeroizing::new(key.to_vec()))));
+        }
+        // This read makes the transaction conflict with a new epoch, so that no release under the old key follows it.
+        custody::tip(tx).map_err(ApiError::internal)?;
+        Ok(Some(Self(Zeroizing::new(context.session_key()?.to_vec()))))
     }
 
-    pub(super) fn get_or_create(tx: &mut Tx, context: &AttestedContext) -> Self {
-        Self::get(tx).unwrap_or_else(|| {
+    pub(super) fn get_or_create(tx: &mut Tx, context: &AttestedContext) -> Result<Self, ApiError> {
+        Ok(Self::get(tx, context)?.unwrap_or_else(|| {
             let key = context.random("key of the sessions of pods").to_vec();
             tx.put(KEYS, UNIT_KEY.to_vec(), key.clone());
             Self(Zeroizing::new(key))
-        })
+        }))
     }
 
     pub(super) fn challenge(&self, tee: &'static Tee, context: &AttestedContext) -> Challenge {

@@ -8,7 +8,7 @@ use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
-use crypto::{Curve, SigningKey};
+use crypto::{AesKey, Curve, SigningKey};
 use handler::{Body, Caller, Input, Output, Result};
 use kv::Tx;
 use serde_json::{Value, json};
@@ -17,6 +17,7 @@ use super::*;
 use crate::{
     attested::{AttestedOutput, Caches, HandlerError},
     records::RELEASES,
+    stale_keys::tests::{replace_all, start_chain},
     testing::{NOW, body, commit, member, refused, with_policy},
 };
 
@@ -31,6 +32,8 @@ struct Pod {
     now: u64,
     /// The collateral that the pod's node fetches from Intel.
     collateral: Option<Collateral>,
+    /// The current ledger secret of the pod's node.
+    ledger_secret: AesKey,
 }
 
 /// Reads a recorded JSON test input from `shared/testdata/key-broker`, which is outside the repository.
@@ -65,6 +68,7 @@ impl Pod {
             token: String::new(),
             now: NOW,
             collateral: None,
+            ledger_secret: AesKey::generate().unwrap(),
         }
     }
 
@@ -89,6 +93,7 @@ impl Pod {
             ..Input::default()
         };
         let mut context = AttestedContext::new(self.now, crypto::random_bytes().unwrap(), self.caches.clone());
+        context.derive_session_key(&self.ledger_secret);
         match handler(tx, &Caller::anonymous(), &input, &mut context) {
             Ok(outcome) => Ok(outcome),
             Err(HandlerError::Refused(why)) => Err(why),
@@ -173,6 +178,32 @@ fn put(tx: &mut Tx, owner: &str, kind: &str, tag: &str, bytes: &[u8]) -> Atteste
     };
     let mut context = AttestedContext::new(NOW, [1; 32], Arc::default());
     put_resource(tx, &member(owner), &input, &mut context).map(AttestedOutput::untyped)
+}
+
+#[test]
+fn session_key_follows_the_ledger_secret_from_level_3() {
+    let mut tx = service_without_tee();
+    put(&mut tx, "active", "key", "1", &[0xff; 32]).unwrap();
+    let mut pod = Pod::new();
+    pod.attest(&mut tx).unwrap();
+    pod.ledger_secret = AesKey::generate().unwrap();
+    pod.get(&mut tx, "key", "1").unwrap();
+    assert_eq!(tx.entries("key_broker_keys").len(), 1);
+
+    start_chain(&mut tx, false);
+    assert_eq!(refused(pod.get(&mut tx, "key", "1")), (401, "TokenVerifierError"));
+    assert_eq!(replace_all(&mut tx), 1);
+    pod.attest(&mut tx).unwrap();
+    pod.get(&mut tx, "key", "1").unwrap();
+    assert_eq!(tx.entries("key_broker_keys"), []);
+
+    let nonce = pod.begin(&mut tx, "sample").unwrap();
+    pod.ledger_secret = AesKey::generate().unwrap();
+    assert_eq!(refused(pod.get(&mut tx, "key", "1")), (401, "TokenVerifierError"));
+    let late = pod.ask(&mut tx, attest, &[], &pod.request(&nonce));
+    assert_eq!(refused(late), (401, "AttestationError"));
+    pod.attest(&mut tx).unwrap();
+    pod.get(&mut tx, "key", "1").unwrap();
 }
 
 #[test]

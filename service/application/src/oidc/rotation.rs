@@ -8,7 +8,8 @@ use serde_json::json;
 
 use super::{KEY, now_seconds};
 use crate::{
-    attested::{AttestedContext, AttestedResult},
+    attested::{AttestedContext, AttestedResult, HandlerError},
+    key_age::{self, KeyInUse, Written},
     records::{self, JsonFields},
     service_key::{GeneratedKey, KeyPair},
 };
@@ -21,7 +22,7 @@ const NEXT: &[u8] = b"nextSigningKey";
 /// rounded up to a full hour to reduce writes.
 const EXPIRIES: &str = "public:cgs.oidc_expiries";
 
-/// Maps a retired key's ID to `{publicKey, until}`. Retired private keys are not stored, although they remain in
+/// Maps a retired key's ID to `{publicKey, until, writtenAt?}`. Retired private keys are not stored, although they remain in
 /// encrypted form in older ledger entries.
 const RETIRED: &str = "public:cgs.oidc_retired_keys";
 
@@ -61,10 +62,8 @@ pub fn generate_key(
     if waiting == 0 || current.is_none() {
         replace(tx, context, current.as_ref(), &pair)?;
         // The new key takes effect immediately, so discard any key that was waiting to take over. That key is either
-        // compromised (if there was no current key) or superseded by the new key.
-        if tx.has(KEY.table, NEXT) {
-            tx.remove(KEY.table, NEXT);
-        }
+        // compromised or withdrawn (if there was no current key), or superseded by the new key.
+        discard_next_key(tx);
         return Ok(Output::from_body(&pair.summary())?.into());
     }
     let now = now_seconds(context);
@@ -80,10 +79,40 @@ pub fn generate_key(
     Ok(Output::from_body(&next.summary())?.into())
 }
 
+/// Replaces the current key if it is withdrawn, and returns whether it was. As for a compromised key (D53), there is no
+/// waiting period, and the old key is not retired. The new key also takes the place of a waiting key.
+///
+/// # Errors
+/// [`HandlerError::Needs`] until the node has generated a key.
+pub(crate) fn replace_stale_key(tx: &mut Tx, context: &AttestedContext) -> Result<bool, HandlerError> {
+    let Some(withdrawn) = KEY.withdrawn(tx)? else {
+        return Ok(false);
+    };
+    let latest = stored_next_key(tx)?.map_or(withdrawn, |next| next.pair);
+    let pair = KEY.new_pair(tx, context, &latest.request)?;
+    KEY.set_current(tx, context, &pair);
+    discard_next_key(tx);
+    Ok(true)
+}
+
+/// Returns the keys in the key set at `now`, in seconds since the Unix epoch.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn published_keys(tx: &mut Tx, now: u64) -> Result<Vec<KeyInUse>> {
+    let mut keys: Vec<KeyInUse> = KEY.current(tx)?.iter().map(KeyPair::in_use).collect();
+    keys.extend(next_key(tx)?.map(|next| next.pair.in_use()));
+    keys.extend(valid_retired_keys(tx, now)?.into_iter().map(|retired| KeyInUse {
+        name: Some(retired.kid),
+        written: retired.written,
+    }));
+    Ok(keys)
+}
+
 /// Returns the key pair that currently signs tokens.
 ///
 /// # Errors
-/// 405 `SigningKeyNotAvailable`
+/// 405 `SigningKeyNotAvailable`; 503 `KeyBeingReplaced`.
 pub(super) fn signing_key(tx: &mut Tx, context: &AttestedContext) -> Result<KeyPair> {
     match promote_if_due(tx, context)? {
         Some(pair) => Ok(pair),
@@ -96,6 +125,20 @@ pub(super) fn signing_key(tx: &mut Tx, context: &AttestedContext) -> Result<KeyP
 /// # Errors
 /// 500 if a record is invalid.
 pub(super) fn next_key(tx: &mut Tx) -> Result<Option<NextKey>> {
+    match stored_next_key(tx)? {
+        Some(next) if !key_age::is_withdrawn(tx, next.pair.written)? => Ok(Some(next)),
+        _ => Ok(None),
+    }
+}
+
+fn discard_next_key(tx: &mut Tx) {
+    if tx.has(KEY.table, NEXT) {
+        tx.remove(KEY.table, NEXT);
+    }
+}
+
+/// Like [`next_key`], but also returns a withdrawn key pair.
+fn stored_next_key(tx: &mut Tx) -> Result<Option<NextKey>> {
     let Some(record) = records::get(tx, KEY.table, NEXT)? else {
         return Ok(None);
     };
@@ -104,7 +147,7 @@ pub(super) fn next_key(tx: &mut Tx) -> Result<Option<NextKey>> {
     // Compute the key's start time from the currently voted waiting period instead of storing it, so that members can
     // shorten the period to switch keys early.
     let signs_from = published.saturating_add(waiting_time(tx)?);
-    let pair = KEY.parse(record)?;
+    let pair = KEY.parse(tx, NEXT, record)?;
     let is_compromised = KEY.is_compromised(tx, &pair.request);
     Ok((!is_compromised).then_some(NextKey { pair, signs_from }))
 }
@@ -153,6 +196,7 @@ pub(super) struct RetiredKey {
     pub(super) public_pem: String,
     /// The latest expiry of any token signed with this key, in seconds since the Unix epoch.
     until: u64,
+    written: Written,
 }
 
 /// Records the expiry of a token signed with the key `kid`.
@@ -180,7 +224,8 @@ fn retire_key(tx: &mut Tx, replaced: &KeyPair, now: u64) -> Result {
         return Ok(());
     };
     tx.remove(EXPIRIES, replaced.kid.clone());
-    let record = json!({ "publicKey": replaced.public_pem, "until": until });
+    let mut record = json!({ "publicKey": replaced.public_pem, "until": until });
+    key_age::preserve(&mut record, replaced.written);
     tx.put(RETIRED, replaced.kid.clone(), to_js_text(&record));
     Ok(())
 }
@@ -190,8 +235,13 @@ fn retire_key(tx: &mut Tx, replaced: &KeyPair, now: u64) -> Result {
 /// # Errors
 /// 500 if a record is invalid.
 pub(super) fn valid_retired_keys(tx: &mut Tx, now: u64) -> Result<Vec<RetiredKey>> {
-    let mut keys = all_retired_keys(tx)?;
-    keys.retain(|key| key.until > now && !KEY.is_compromised(tx, request_id_from_kid(&key.kid)));
+    let mut keys = Vec::new();
+    for key in all_retired_keys(tx)? {
+        let is_valid = key.until > now && !KEY.is_compromised(tx, request_id_from_kid(&key.kid));
+        if is_valid && !key_age::is_withdrawn(tx, key.written)? {
+            keys.push(key);
+        }
+    }
     Ok(keys)
 }
 
@@ -201,6 +251,7 @@ fn request_id_from_kid(kid: &str) -> &str {
 }
 
 fn all_retired_keys(tx: &mut Tx) -> Result<Vec<RetiredKey>> {
+    let entries = tx.entries(RETIRED);
     let parse = |(kid, record): &(Bytes, Bytes)| {
         let record = records::parse(RETIRED, record)?;
         let public = record.text("publicKey");
@@ -212,9 +263,10 @@ fn all_retired_keys(tx: &mut Tx) -> Result<Vec<RetiredKey>> {
             kid: records::lossy(kid),
             public_pem: public.to_owned(),
             until,
+            written: key_age::of_record(tx, RETIRED, kid, &record)?,
         })
     };
-    tx.entries(RETIRED).iter().map(parse).collect()
+    entries.iter().map(parse).collect()
 }
 
 fn last_expiry(tx: &mut Tx, kid: &str) -> Result<Option<u64>> {

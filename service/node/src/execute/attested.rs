@@ -269,6 +269,10 @@ where
         loop {
             let mut tx = Tx::new(state);
             let seen = tx.base().tx_id();
+            let secrets = self.shared.executor.replica().secrets();
+            if let Some(current) = secrets.for_seqno(seen.seqno + 1) {
+                self.context.derive_session_key(current.key());
+            }
             match (self.handler)(&mut tx, &mut self.context) {
                 Ok(outcome) => return self.admit(tx, outcome),
                 Err(HandlerError::Refused(error)) => return Ok(DecisionResult::Refused(error, seen)),

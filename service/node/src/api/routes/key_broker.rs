@@ -101,6 +101,12 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
         attested(Post, "/pods/authority", key_broker::create_authority)
             .auth(MEMBERS)
             .summary("Returns the CA certificate that pods trust, creating the authority first if necessary."),
+        attested(Post, "/pods/authority/next", key_broker::prepare_authority)
+            .auth(MEMBERS)
+            .summary(
+                "Returns the certificate of a new CA for pods, creating it first if necessary. The service switches \
+                 to it once the members accept it as the CA bundle `cgs-pod-authority`.",
+            ),
         attested(Post, "/bootAuth/app", dstack::authorise_application)
             .request("DstackBoot")
             .response("DstackDecision")

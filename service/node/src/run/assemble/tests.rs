@@ -26,6 +26,7 @@ use crate::{
 
 mod forwarding;
 mod joining;
+mod stale_keys;
 
 const PRIVATE: &str = "test.private";
 
