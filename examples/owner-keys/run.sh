@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs steps.sh in a new directory, and stops the node, Vault and MinIO however the steps end.
+# Runs steps.sh in a new directory, and stops the node and the servers however the steps end.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 
@@ -19,7 +19,7 @@ command -v vault > /dev/null && command -v minio > /dev/null && mc --version 2> 
 python3 -c 'from cgs import CleanRoom' 2> /dev/null ||
     fail "This example needs the Python SDK. To install it in your virtual environment, run:" \
         "  pip install $(cd "$here/../.." && pwd)/packages/python"
-for port in 18080 18081 18200 18201 19000; do
+for port in 18080 18081 18200 18201 18443 19000; do
     ! (: < /dev/tcp/127.0.0.1/$port) 2> /dev/null || fail "Port $port is in use. Stop the program that listens on it."
 done
 

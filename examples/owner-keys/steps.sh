@@ -8,18 +8,18 @@ wait_for() {
 }
 
 # Ada starts a service that issues ID tokens.
-cgs node init service --founder ada --address 127.0.0.1:18080
+cgs node init service --strict --founder ada --address 127.0.0.1:18080
 cgs member keygen ada --dir service
 (cd service && exec cgs node --config node.json) > node.log 2>&1 &
 wait_for https://127.0.0.1:18080/node/ready/gov
-cgs login ada --url https://127.0.0.1:18080 --service-cert service/service_cert.pem \
+cgs login ada --strict --url https://127.0.0.1:18080 --service-cert service/service_cert.pem \
     --member-cert service/ada_cert.pem --member-key service/ada_privk.pem
 cgs service verify --accept virtual-platform
 cgs member activate
 cgs service open
 
 cgs oidc enable --vote
-cgs oidc issuer set https://127.0.0.1:18080/app/oidc --vote
+cgs oidc issuer set https://127.0.0.1:18443 --vote
 
 # Birch and Cedar join.
 for member in birch cedar; do
@@ -28,9 +28,9 @@ for member in birch cedar; do
     cgs member invite $member --file for-$member.json
 done
 for member in birch cedar; do
-    cgs login $member --invitation for-$member.json \
+    cgs login $member --strict --invitation for-$member.json \
         --member-cert ${member}_cert.pem --member-key ${member}_privk.pem
-    cgs service verify --invitation for-$member.json --accept virtual-platform
+    cgs service verify --accept virtual-platform
     cgs member activate
 done
 
@@ -61,7 +61,7 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=m
     -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE \
     -keyout minio/certs/private.key -out minio/certs/public.crt
 cp minio/certs/public.crt mc/certs/CAs
-cp service/service_cert.pem minio/certs/CAs
+cp minio/certs/public.crt minio/certs/CAs
 export AWS_ACCESS_KEY_ID=ada AWS_SECRET_ACCESS_KEY=$(openssl rand -hex 16)
 unset AWS_SESSION_TOKEN
 MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
@@ -74,10 +74,13 @@ mc mb minio/hospital
 # Ada lets the contract's clean room sign in to both servers.
 cgs --profile ada data store s3://hospital/trial --minio \
     --endpoint https://127.0.0.1:19000 --ca minio/certs/public.crt
-cgs --profile ada data setup trial --allow-trusted-host \
+cgs --profile ada data setup trial --allow-trusted-host --host-keys issuer \
     --vault $VAULT_ADDR --vault-ca "$VAULT_CACERT" --transit-key hospital > setup.sh
 cat setup.sh
 
+(cd issuer && exec openssl s_server -WWW -quiet -accept 127.0.0.1:18443 \
+    -cert ../minio/certs/public.crt -key ../minio/certs/private.key) > issuer.log 2>&1 &
+wait_for https://127.0.0.1:18443/.well-known/openid-configuration
 sh -e setup.sh
 wait_for https://127.0.0.1:19000/minio/health/cluster
 

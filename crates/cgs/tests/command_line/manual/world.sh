@@ -58,7 +58,7 @@ keys_of() {
 # found NAME: the operator's machine runs a service that this member has founded.
 found() {
     as helio server
-    cgs node init . --founder "$1" --address 10.0.0.5:8080
+    cgs node init . --strict --founder "$1" --address 10.0.0.5:8080
     keys_of "$1"
     jq ".command.start.resume = \"${resume:-auto}\"" node.json > new.json
     mv new.json node.json
@@ -66,7 +66,7 @@ found() {
     cp service_cert.pem "$world/at/desk/"
     mv "$1"_* "$world/at/desk/"
     as "$1"
-    cgs login "$1" --url https://10.0.0.5:8080 --service-cert service_cert.pem \
+    cgs login "$1" --strict --url https://10.0.0.5:8080 --service-cert service_cert.pem \
         --member-cert "$1_cert.pem" --member-key "$1_privk.pem"
     cgs service verify --accept virtual-platform
     cgs member activate
@@ -88,8 +88,9 @@ join() {
     as "$sponsor"
     cgs member invite "$name" --file "for-$name.json"
     as "$name"
-    cgs login "$name" --invitation "for-$name.json" --member-cert "${name}_cert.pem" --member-key "${name}_privk.pem"
-    cgs service verify --invitation "for-$name.json" --accept virtual-platform
+    cgs login "$name" --strict --invitation "for-$name.json" \
+        --member-cert "${name}_cert.pem" --member-key "${name}_privk.pem"
+    cgs service verify --accept virtual-platform
     cgs member activate
 }
 
@@ -137,11 +138,11 @@ service() {
 # The service that docs/start/quickstart.md leaves running, with Ada as its only member.
 quickstart_service() {
     as ada
-    cgs node init my-service --founder ada
+    cgs node init my-service --strict --founder ada
     (cd my-service && keys_of ada)
     (cd my-service && exec cgs node --config node.json) >> "$world/node.log" 2>&1 &
     until_ready 127.0.0.1:8080
-    cgs login ada --url https://127.0.0.1:8080 --service-cert my-service/service_cert.pem \
+    cgs login ada --strict --url https://127.0.0.1:8080 --service-cert my-service/service_cert.pem \
         --member-cert my-service/ada_cert.pem --member-key my-service/ada_privk.pem
     cgs service verify --accept virtual-platform
     cgs member activate
