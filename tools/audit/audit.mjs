@@ -2,7 +2,9 @@
 
 import { Charges } from "./charges.mjs";
 import { isDecidedAgain } from "./repeated-decisions.mjs";
-import { checkConsent } from "./consent.mjs";
+import { checkConsent, checkVotelessWithdrawals } from "./consent.mjs";
+import { CustodyHistory } from "./custody-history.mjs";
+import { checkCustody, checkFirstCustody } from "./custody-writes.mjs";
 import { recompute } from "./decisions.mjs";
 import { checkDocumentBallots } from "./document-ballots.mjs";
 import { flagEarlierRules } from "./earlier-rules.mjs";
@@ -19,6 +21,7 @@ import { checkRemovals } from "./removals.mjs";
 import { checkQuestions } from "./questions.mjs";
 import { Report } from "./report.mjs";
 import { checkResults } from "./results.mjs";
+import { SignedConsent } from "./signed-consent.mjs";
 import { checkSoftware } from "./software.mjs";
 import { checkStatements } from "./statements.mjs";
 import { TrustedHosts } from "./trusted-hosts.mjs";
@@ -28,6 +31,8 @@ export class Audit {
   #state = new State();
   #outside = new Outside();
   #charges = new Charges();
+  #custody = new CustodyHistory();
+  #signedConsent = new SignedConsent();
   #jobs = new Jobs();
   #trustedHosts = new TrustedHosts();
   #evidence;
@@ -48,6 +53,7 @@ export class Audit {
       await this.#take(entry);
     }
     this.#report.budgets = this.#charges.budgets(this.#state);
+    this.#report.custody = this.#custody.summary(this.#state);
     this.#report.jobs = this.#jobs.summary(this.#state);
     this.#report.trustedHosts = this.#trustedHosts.summary();
     this.#report.evidence = this.#evidence?.summary();
@@ -76,10 +82,13 @@ export class Audit {
       if (!isRecoveryStep(given)) {
         this.#checkUndecided(entry);
       }
+    } else {
+      this.#runCheck(checkFirstCustody, entry);
     }
     // These checks apply to every kind of transaction, so that a forged approval or run cannot hide in another step.
     this.#runCheck(checkDocumentBallots, entry);
     this.#runCheck((...given) => this.#jobs.check(...given), entry);
+    this.#runCheck((...given) => this.#custody.check(...given), entry);
     this.#last = { seqno: entry.seqno, id: idOf(entry) };
     this.#state.apply(entry.seqno, entry.tables);
     this.#tree?.append(entry.leaf());
@@ -88,11 +97,13 @@ export class Audit {
   #checkUndecided(entry) {
     const outside = (...given) => this.#outside.check(...given);
     const charges = (...given) => this.#charges.check(...given);
+    const signedConsent = (...given) => this.#signedConsent.check(...given);
     const evidence = (...given) => this.#evidence?.check(...given);
     const trustedHosts = (...given) => this.#trustedHosts.check(...given);
     const earlierRules = (...given) => flagEarlierRules(...given, this.#evidence);
     const ofContracts = [charges, checkConsent, checkResults, checkQuestions, checkRemovals, checkSoftware, checkStatements];
-    for (const check of [outside, ...ofContracts, checkOwnerAccess, evidence, trustedHosts, earlierRules]) {
+    const ofCustody = [checkCustody, checkVotelessWithdrawals, signedConsent];
+    for (const check of [outside, ...ofContracts, ...ofCustody, checkOwnerAccess, evidence, trustedHosts, earlierRules]) {
       this.#runCheck(check, entry);
     }
   }

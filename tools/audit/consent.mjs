@@ -1,15 +1,18 @@
 // Whether the parties of a contract allowed what clean rooms were given, and what was done with results: the contract was in force,
 // nobody had withdrawn the consent to its execution or to the analysis, and after a recovery of the service all had signed the
 // recovered state first. So had, after a restart, each member whom all others are removing, if the contract, the analysis or the
-// secret is also its own. Clean rooms had also met a policy.
+// secret is also its own. Clean rooms had also met a policy, and no departure had ended a consent (departures.mjs).
 
 import { POLICIES, lineageOf, membersWhoDecide } from "./charges.mjs";
+import { hasCustodyLevel } from "./custody-chain.mjs";
+import { departedApprover, hasRemovedOwner, predatesDepartures, votelessKey, withdrawalCounts } from "./departures.mjs";
+import { compareWrites } from "./expected-writes.mjs";
 import { jobOf } from "./jobs.mjs";
 import { decides, hasVote } from "./resumes.mjs";
 import {
   ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, DOCUMENT_STATUS, EXECUTION_STATUS, MEMBERS_INFO,
   NEXT_POLICIES, QUESTIONS, RECOVERIES, RECOVERY_CONFIRMATIONS, RELEASES, RESULT_STEPS, RESUME_WITNESSES, USERS_CERTS,
-  USER_IDENTITIES,
+  USER_IDENTITIES, VOTELESS_WITHDRAWALS,
 } from "./tables.mjs";
 import { policyOf } from "./software.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
@@ -62,20 +65,28 @@ function faultOf(contract, { analysis, item, kind, time }, state) {
   }
   const isParty = (id) => parties?.includes(id) ?? true;
   const approvers = analysis === undefined ? [] : membersWhoApprove(analysis, formerParties, state);
-  const isOwner = (id) => ["secret", "owner-token"].includes(kind) && item.startsWith(`${id}_`);
+  const isSecret = ["secret", "owner-token"].includes(kind);
+  const isOwner = (id) => isSecret && item.startsWith(`${id}_`);
   const hasPart = (id) => isParty(id) || approvers.includes(id) || isOwner(id);
   const leaving = leavingMembers(state).find((id) => hasPart(id) && isAwaited(id, state));
   const awaited = leaving ?? awaitedSinceRecovery(contract, terms ?? {}, state);
   if (awaited !== undefined) {
     return `one before member ${awaited} had signed the state of the service`;
   }
-  const hasSay = (id) => isParty(id) && hasVote(infoOf(id, state));
-  const against = whoDisabled(statusesOf(contract, state)).find(([id]) => hasSay(id));
+  const [against] = whoWithdrew(textOf(contract), state);
   if (against !== undefined) {
-    return `one after member ${against[0]} had withdrawn its consent`;
+    return `one after member ${against} had withdrawn its consent`;
+  }
+  if (isSecret && hasRemovedOwner(item, state)) {
+    return `a release of secret ${item} after its owner had left`;
+  }
+  const departed = analysis === undefined ? undefined : departedApprover(analysis, approvers, state);
+  if (departed !== undefined) {
+    return `a run of analysis ${analysis} after its approver ${departed} had left or lost its vote`;
   }
   const statuses = analysis === undefined ? [] : statusesAt(DOCUMENT_STATUS, `${analysis}_execution`, state);
-  const stopped = whoDisabled(follow(statuses, formerParties)).find((row) => isRegistered(row, state));
+  const counts = (row) => isRegistered(row, state) || (row[2] !== "user" && predatesDepartures(analysis, state));
+  const stopped = whoDisabled(follow(statuses, formerParties)).find(counts);
   return stopped === undefined ? undefined : `a run of analysis ${analysis}, which ${stopped[0]} had stopped`;
 }
 
@@ -98,15 +109,51 @@ function isAwaited(id, state) {
 // ---- Withdrawn consent ----
 
 // What members and users have set, as rows of id, status and `user` for those.
-function statusesAt(table, key, state) {
-  const [list] = Object.values(recordOf(table, binaryOf(key), state));
+export function statusesAt(table, key, state) {
+  return rowsOf(recordOf(table, binaryOf(key), state));
+}
+
+export function rowsOf(record) {
+  const [list] = Object.values(record);
   return JSON.parse(list ?? "[]");
 }
 
-// It goes on under the contract that replaces another one, and under the new id of a party, unless it is set there anew.
+// A withdrawal is marked as made without a vote only by a change of that member's consent, and only if no withdrawal of the
+// member counts yet. Any other change of that member's consent removes the mark.
+export function checkVotelessWithdrawals(entry, state, report) {
+  const recorded = entry.tables.get(VOTELESS_WITHDRAWALS) ?? new Map();
+  const expected = new Map();
+  for (const [key, value] of hasCustodyLevel(state) ? (entry.tables.get(EXECUTION_STATUS) ?? []) : []) {
+    const contract = textOf(key);
+    const before = statusesAt(EXECUTION_STATUS, contract, state);
+    for (const [member, status] of rowsOf(jsonOf(value ?? undefined) ?? {})) {
+      const mark = votelessKey(contract, member);
+      // A member that repeats its status changes no row, but can still change its mark.
+      if (before.some((row) => row[0] === member && row[1] === status) && !recorded.has(mark)) {
+        continue;
+      }
+      if (status === "disabled" && !hasVote(infoOf(member, state)) && !whoWithdrew(contract, state).includes(member)) {
+        expected.set(mark, "{}");
+      } else if (state.get(VOTELESS_WITHDRAWALS, mark) !== undefined) {
+        expected.set(mark, null);
+      }
+    }
+  }
+  compareWrites(entry, { writes: new Map([[VOTELESS_WITHDRAWALS, expected]]) }, report, [VOTELESS_WITHDRAWALS]);
+}
+
+// The members whose withdrawals stop a contract.
+function whoWithdrew(contract, state) {
+  const { parties } = recordOf(CONTRACT_TERMS, binaryOf(contract), state).terms ?? {};
+  const counts = ([member, , , recordedUnder]) => withdrawalCounts({ member, contract, recordedUnder, parties }, state);
+  return whoDisabled(statusesOf(contract, state)).filter(counts).map(([member]) => member);
+}
+
+// It goes on under the contract that replaces another one, and under the new id of a party, unless it is set there anew. Each row
+// ends with the contract under which it is recorded.
 function statusesOf(contract, state) {
-  const [own, ...replaced] = lineageOf(textOf(contract), state).map((id) => ({
-    rows: statusesAt(EXECUTION_STATUS, id, state),
+  const [own, ...replaced] = lineageOf(contract, state).map((id) => ({
+    rows: statusesAt(EXECUTION_STATUS, id, state).map(([who, status, kind]) => [who, status, kind, id]),
     formerParties: recordOf(CONTRACT_TERMS, binaryOf(id), state).formerParties,
   }));
   const rows = replaced.reduce((known, one) => withEarlier(known, follow(one.rows, one.formerParties)), own.rows);
@@ -115,7 +162,7 @@ function statusesOf(contract, state) {
 
 function follow(rows, formerParties = {}) {
   const hasMoved = ([id, , kind]) => kind !== "user" && Object.hasOwn(formerParties, id);
-  const moved = rows.filter(hasMoved).map(([id, status]) => [formerParties[id], status]);
+  const moved = rows.filter(hasMoved).map(([id, ...rest]) => [formerParties[id], ...rest]);
   return withEarlier(rows.filter((row) => !hasMoved(row)), moved);
 }
 

@@ -3,11 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { checkConsent } from "./consent.mjs";
-import { State, binaryOf } from "./state.mjs";
+import { checkConsent, checkVotelessWithdrawals } from "./consent.mjs";
+import { ONLY, State, binaryOf } from "./state.mjs";
 import {
-  ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, DOCUMENT_STATUS, EXECUTION_STATUS, MEMBERS_INFO,
-  PROPOSALS, PROPOSALS_INFO, QUESTIONS, RECOVERIES, RECOVERY_CONFIRMATIONS, RELEASES, RESULT_STEPS, RESUME_WITNESSES, WAITS,
+  ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, DEPARTURES, DOCUMENT_STATUS, EXECUTION_STATUS, FORMAT,
+  MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, QUESTIONS, RECOVERIES, RECOVERY_CONFIRMATIONS, RELEASES, RESULT_STEPS, RESUME_WITNESSES,
+  VOTELESS_WITHDRAWALS, WAITS,
 } from "./tables.mjs";
 
 const POLICY = "public:ccf.gov.policies.cleanroom-";
@@ -137,4 +138,62 @@ test("a contract with a job from before a recovery waits for its parties", () =>
   assert.match(faultOf([job("new"), recovery]), /before member ada had signed/);
   assert.equal(faultOf([job("old"), recovery]), "");
   assert.equal(faultOf([job("old"), recovery, job("new")]), "");
+});
+
+const LEVEL_3 = [FORMAT, ONLY, 3];
+const departed = (id) => [DEPARTURES, id, {}];
+const OPERATOR = { status: "Active", member_data: { isOperator: true } };
+// A contract without listed parties, which continues after a departure.
+const OF_ALL = [[ACCEPTED_CONTRACTS, "later", {}], [MEMBERS_INFO, "cedar", OPERATOR]];
+const LATER = [RELEASES, "later", SECRET];
+
+test("from level 3, a withdrawal outlasts its member's vote", () => {
+  const left = [...OF_ALL, withdrawn("later", ["cedar", "disabled"]), departed("cedar")];
+  assert.equal(faultOf(left, LATER), "");
+  assert.match(faultOf([LEVEL_3, ...left], LATER), /cedar had withdrawn/);
+  const voteless = [VOTELESS_WITHDRAWALS, '["later","cedar"]', {}];
+  assert.equal(faultOf([LEVEL_3, ...left, voteless], LATER), "", "made after the departure");
+  assert.match(faultOf([LEVEL_3, voteless, ...left], LATER), /cedar had withdrawn/);
+});
+
+test("a withdrawal from before level 3 counts if its member was removed or had voted", () => {
+  const before = (id) => [...OF_ALL, withdrawn("later", [id, "disabled"]), LEVEL_3];
+  assert.match(faultOf(before("elm"), LATER), /elm had withdrawn/);
+  assert.equal(faultOf(before("cedar"), LATER), "");
+  const voted = [ACCEPTED_CONTRACTS, "later", { finalVotes: { cedar: true } }];
+  assert.match(faultOf([...before("cedar"), voted], LATER), /cedar had withdrawn/);
+});
+
+test("a contract that replaces another after a departure does not inherit that member's withdrawal", () => {
+  const replacing = [[ACCEPTED_CONTRACTS, "later", {}], [CONTRACT_TERMS, "later", { terms: { replaces: "first" } }]];
+  const earlier = [LEVEL_3, withdrawn("first", ["elm", "disabled"])];
+  assert.equal(faultOf([...earlier, departed("elm"), ...replacing], LATER), "");
+  assert.match(faultOf([...earlier, ...replacing, departed("elm")], LATER), /elm had withdrawn/);
+});
+
+test("a departed member's secrets and approvals are not used", () => {
+  for (const kind of ["secret", "owner-token"]) {
+    const release = [RELEASES, "new", { ...SECRET, kind, item: "elm_key" }];
+    assert.equal(faultOf([LEVEL_3], release), "");
+    assert.match(faultOf([LEVEL_3, departed("elm")], release), /after its owner had left/);
+  }
+  const document = [ACCEPTED_USER_DOCUMENTS, "monthly", { approvers: [{ approverId: "elm", approverIdType: "member" }] }];
+  assert.match(faultOf([LEVEL_3, document, departed("elm")], [CHARGES, "new", RUN]), /approver elm had left/);
+  assert.equal(faultOf([LEVEL_3, departed("elm"), document], [CHARGES, "new", RUN]), "");
+});
+
+test("only a member without a vote has its withdrawal marked as voteless", () => {
+  const state = new State();
+  state.apply(1, tablesOf([...AGREED, ...OF_ALL, LEVEL_3]));
+  const isAccepted = (...records) => {
+    let isRight = true;
+    checkVotelessWithdrawals({ tables: tablesOf(records) }, state, { difference: () => (isRight = false) });
+    return isRight;
+  };
+  const marked = (id) => [VOTELESS_WITHDRAWALS, JSON.stringify(["later", id]), {}];
+  assert.ok(isAccepted(withdrawn("later", ["cedar", "disabled"]), marked("cedar")));
+  assert.ok(isAccepted(withdrawn("later", ["ada", "disabled"])));
+  assert.ok(!isAccepted(withdrawn("later", ["cedar", "disabled"])));
+  assert.ok(!isAccepted(withdrawn("later", ["ada", "disabled"]), marked("ada")));
+  assert.ok(!isAccepted(marked("cedar")));
 });

@@ -19,6 +19,7 @@
 //   cgs.waiting_decisions          decisions that wait (waits.mjs)
 //   cgs.recovery_requests          the request, if it opens a recovered service
 //   tables of effects.mjs          where `apply` asks for it
+//   tables of custody.mjs          where the proposal changes the members or the constitution
 //
 // All of it is recomputed, and the transaction must contain nothing else.
 
@@ -233,6 +234,7 @@ class Attempt {
     const written = entry.tables.get(PROPOSALS_INFO)?.get(proposal.id);
     await settle({
       draft: this.draft,
+      entry,
       proposal,
       request,
       recorded: recordedInfo(written),

@@ -19,6 +19,9 @@ import { checkHolders } from "./share-holders.mjs";
 import { ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import { removeTokenKeys, setTokenKeys } from "./tokens.mjs";
 
+// The first record in the chain of ledger secrets, which is no rekey.
+const FIRST_SECRET = '{"next_version":1}';
+
 // Carries out one effect on the draft; throws with the text that the proposal fails with. `taken` gives what the ledger
 // recorded for a table: `taken(table, key, faultOf)`.
 export function carryOut(draft, effect, taken) {
@@ -57,7 +60,7 @@ function openService(draft, { one: previous, two: next }, taken) {
   checkNext(next, info);
   issueShares(draft, taken);
   if (draft.get(SECRETS, ONLY) === undefined) {
-    draft.put(SECRETS, ONLY, '{"next_version":1}');
+    draft.put(SECRETS, ONLY, FIRST_SECRET);
   }
   taken(ENDORSEMENT, ONLY, () => undefined);
   draft.put(SERVICE_INFO, ONLY, binaryOf(sortedJson({ ...info, status: "Open" })));
@@ -108,18 +111,18 @@ function refreshShares(draft, taken) {
 }
 
 // Another ledger secret from the next transaction on; once is enough for one transaction.
-function rekey(draft, taken) {
+export function rekey(draft, taken) {
   const { status } = jsonOf(draft.get(SERVICE_INFO, ONLY));
   if (status !== "Open") {
     throw new Error(`the service is ${status}: the ledger can be rekeyed only while the service is open`);
   }
-  if (draft.writes.get(SECRETS)?.has(ONLY)) {
+  if (![undefined, FIRST_SECRET].includes(draft.writes.get(SECRETS)?.get(ONLY))) {
     return;
   }
   const stored = draft.written(SECRETS, ONLY);
   taken(SECRETS, ONLY, (binary) => {
     const { next_version, previous_ledger_secret: previous } = jsonOf(binary);
-    const isLinked = next_version === undefined && previous?.previous_secret_stored_version === stored;
+    const isLinked = next_version === undefined && Boolean(previous) && (previous.previous_secret_stored_version ?? undefined) === stored;
     return isLinked ? undefined : `a record that is not linked to the one at ${stored}`;
   });
   sendToNodes(draft, taken);

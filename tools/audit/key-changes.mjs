@@ -8,21 +8,23 @@
 //   members.certs, members.encryption_public_keys   the new certificate, and the key for recovery shares
 //   cgs.member_certificates                         fingerprints of the certificates of renewed members, to their ids
 //   cgs.member_keys                                 the last change of each member, with the request
-//   recovery_shares                                 issued anew for another recovery key
+//   recovery_shares                                 issued anew for another recovery key, with a rekey (custody.mjs)
 
 import { X509Certificate, createPublicKey } from "node:crypto";
-import { isDeepStrictEqual } from "node:util";
 
 import { idOf } from "./certificates.mjs";
 import { isSignedBy, isSignedByKey, parseRequest } from "./cose.mjs";
+import { checkDistinctKeys, settleEpoch } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
-import { sha256 } from "./ledger.mjs";
+import { check, compareWrites, take } from "./expected-writes.mjs";
+import { confirmRenewedKey } from "./member-confirmations.mjs";
 import { memberNamed } from "./requests.mjs";
 import { noteRequest } from "./signed-time.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import {
   MEMBERS_CERTS, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CERTIFICATES, MEMBER_KEYS, SERVICE_INFO, USERS_CERTS,
 } from "./tables.mjs";
+import { serviceKeyOf } from "./signed-payloads.mjs";
 import { beginToRun, ranSince } from "./running-time.mjs";
 import { signedTime } from "./waits.mjs";
 
@@ -45,21 +47,6 @@ export function checkKeyChange({ entry, state, report }) {
   compareWrites(entry, draft, report);
 }
 
-// Compares all writes of a transaction with those of its request, which was repeated.
-export function compareWrites(entry, draft, report) {
-  for (const table of new Set([...entry.tables.keys(), ...draft.writes.keys()])) {
-    const [recorded, expected] = [entry.tables, draft.writes].map((tables) => new Map([...(tables.get(table) ?? [])].sort()));
-    if (!isDeepStrictEqual(recorded, expected)) {
-      const [wanted, found] = [expected, recorded].map((rows) => [...rows].map((row) => row.map(shown).join(": ")).join());
-      report.difference(entry, undefined, table, wanted, found);
-    }
-  }
-}
-
-function shown(binary) {
-  return binary === null ? "a removal" : textOf(binary);
-}
-
 function repeat(entry, state, draft) {
   const changed = [...entry.tables.get(MEMBER_KEYS)];
   check(changed.length === 1 && changed[0][1] !== null, "other records than that of one member");
@@ -71,7 +58,7 @@ function repeat(entry, state, draft) {
   const statement = statementOf(request);
   const next = (before?.change ?? 0) + 1;
   const isMeant = statement.memberId === textOf(member) && statement.change === next;
-  check(isMeant && statement.service === serviceOf(state), "a statement about another change, member or service");
+  check(isMeant && statement.service === serviceKeyOf(state), "a statement about another change, member or service");
   const record = { change: next, request: jsonOf(written).request, signedBy, spareKey: spare };
   if (request.type === "spare_key") {
     const isSuccessor = spare !== undefined && signedBy !== "spare";
@@ -96,6 +83,7 @@ function repeat(entry, state, draft) {
     record.certificate = idOf(statement.certificate);
     record.nextSpareKey = signedBy === "spare" ? undefined : nextSpareKey;
     renew({ entry, state, draft, member, statement, fingerprint: binaryOf(record.certificate) });
+    settleEpoch(draft, entry, (...wanted) => take(entry, draft, ...wanted));
   }
   draft.put(MEMBER_KEYS, member, binaryOf(sortedJson(record)));
   noteRequest(draft, { ...request, memberId: textOf(member) });
@@ -148,32 +136,11 @@ function renew({ entry, state, draft, member, statement, fingerprint }) {
   }
   check(state.get(MEMBERS_KEYS, member) !== undefined, "a recovery key of a member who had none");
   draft.put(MEMBERS_KEYS, member, binaryOf(statement.encryptionKey));
+  checkDistinctKeys(draft);
+  confirmRenewedKey(draft, member);
   const { status, recovery_role: role } = jsonOf(state.get(MEMBERS_INFO, member));
   const isOpen = jsonOf(state.get(SERVICE_INFO, ONLY)).status === "Open";
   if (isOpen && status === "Active" && role !== "NonParticipant") {
     issueShares(draft, (...wanted) => take(entry, draft, ...wanted));
-  }
-}
-
-// Adds a value of the ledger to the expected writes, if it passes its checks.
-export function take(entry, draft, table, key, faultOf, { isOptional = false } = {}) {
-  const value = entry.tables.get(table)?.get(key);
-  if (value === undefined && isOptional) {
-    return;
-  }
-  const fault = value === undefined || value === null ? "nothing" : faultOf(value);
-  check(fault === undefined, `in ${table}: ${fault}`);
-  draft.put(table, key, value);
-}
-
-// The id of the service's key, which a renewed certificate keeps.
-function serviceOf(state) {
-  const { publicKey } = new X509Certificate(jsonOf(state.get(SERVICE_INFO, ONLY)).cert);
-  return sha256(publicKey.export({ type: "spki", format: "der" })).toString("hex");
-}
-
-export function check(holds, otherwise) {
-  if (!holds) {
-    throw new Error(otherwise);
   }
 }

@@ -1,5 +1,5 @@
 // How well the service was protected from its hosts. Nodes share their keys, so the service has the level of the weakest node that
-// was ever admitted, or that the final join policy would admit.
+// this copy of the ledger admitted, or that the final join policy would admit.
 
 import { X509Certificate } from "node:crypto";
 

@@ -16,6 +16,7 @@
 // and signed-time.mjs have the rules of the service, ungoverned-writes.mjs the writes that need no decision, recoveries.mjs the
 // steps of a recovery, resumes.mjs the members' confirmations of restarts, key-changes.mjs the keys that members replace
 // themselves, evidence.mjs the attestation evidence of clean rooms, protection.mjs the protection levels of nodes,
+// custody.mjs the rekeys and epochs, departures.mjs and signed-consent.mjs the later rules of consent,
 // jobs.mjs the approvals and runs of jobs, messages.mjs equivalent error texts.
 
 import { statSync } from "node:fs";

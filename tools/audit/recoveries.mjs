@@ -10,6 +10,7 @@
 
 import { X509Certificate } from "node:crypto";
 
+import { noteCompletedRecovery, recordEvent } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
 import { endAbsence } from "./rollbacks.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
@@ -82,6 +83,7 @@ function begin(step, last) {
   })));
   replaceNodes(step);
   draft.entries(RESUME_WITNESSES).forEach(([id]) => draft.remove(RESUME_WITNESSES, id));
+  recordEvent(draft, entry, "recovery");
   report.recovered(created, last.id);
 }
 
@@ -149,6 +151,7 @@ function end(step) {
     return isLinked ? undefined : `a record that is not linked to the one at ${stored}`;
   });
   issueShares(draft, (...given) => step.take(...given));
+  noteCompletedRecovery(draft);
   const last = `${view - VIEWS}.${seqno - 1}`;
   step.take(ENDORSEMENT, ONLY, (binary) => faultOfEndorsement(jsonOf(binary), draft, { created, last }));
   const opened = { ...info, status: "Open", previous_service_identity_version: draft.written(SERVICE_INFO, ONLY) };

@@ -53,7 +53,7 @@ function checkRollbacks(signed, entry, state, report) {
 }
 
 // Whether the record has a signature that it did not have before.
-function isAcknowledged([key, value], state) {
+export function isAcknowledged([key, value], state) {
   const before = jsonOf(state.get(MEMBERS_ACKS, key))?.cose_sign1_req;
   return value !== null && jsonOf(value).cose_sign1_req !== before;
 }

@@ -5,7 +5,7 @@
 
 import { isSignedBy, parseRequest } from "./cose.mjs";
 import { issueShares } from "./effects.mjs";
-import { check, compareWrites, take } from "./key-changes.mjs";
+import { check, compareWrites, take } from "./expected-writes.mjs";
 import { sha256 } from "./ledger.mjs";
 import { memberNamed } from "./requests.mjs";
 import { noteRequest } from "./signed-time.mjs";

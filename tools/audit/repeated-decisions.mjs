@@ -46,6 +46,7 @@ async function decide({ entry, state, request, recorded, id }) {
   let [ballots, isExplained] = [0, true];
   await settle({
     draft,
+    entry,
     proposal: { id, text: textOf(state.get(PROPOSALS, id)), info },
     request,
     recorded: parsed(entry.tables.get(PROPOSALS_INFO).get(id)),

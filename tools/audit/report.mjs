@@ -2,6 +2,10 @@
 
 import { LABELS } from "./protection.mjs";
 
+const SCOPE =
+  "This audit covers only this copy of the ledger. It cannot show what a founder or host did with another copy, such as an old " +
+  "disk, on which it may have decided alone and obtained the service key.";
+
 export class Report {
   transactions = 0;
   proposals = new Set();
@@ -14,6 +18,10 @@ export class Report {
   budgets = [];
   // The number of ballots on user documents, with and without a signature.
   documentBallots = { signed: 0, unsigned: 0 };
+  // The number of consent changes, with and without a member's signature.
+  consentChanges = { signed: 0, unsigned: 0 };
+  // The epochs and the constitutions.
+  custody;
   jobs = [];
   trustedHosts = [];
   // What the files of `--evidence` have proven, if that was asked for.
@@ -94,6 +102,8 @@ export class Report {
       signedByMembers: this.signedByMembers,
       budgets: this.budgets,
       documentBallots: this.documentBallots,
+      consentChanges: this.consentChanges,
+      custody: this.custody,
       jobs: this.jobs,
       ownerAccess: this.ownerAccess(),
       trustedHosts: this.trustedHosts,
@@ -120,8 +130,11 @@ export class Report {
       ...Object.entries(this.taken).map(([table, count]) => `  taken from the ledger: ${table} (${count})`),
       `members have signed transactions 1 to ${this.signedByMembers}; only the service vouches for the rest`,
       ...describeProtection(this.protection, this.caveats),
+      ...describeCustody(this.custody),
+      SCOPE,
       ...this.trustedHosts.map(describeTrustedHost),
       ...describeDocumentBallots(this.documentBallots),
+      ...describeConsentChanges(this.consentChanges),
       ...this.budgets.map(describeBudget),
       ...this.jobs.flatMap(describeJob),
       ...this.ownerAccess().map(describeAccess),
@@ -145,6 +158,31 @@ function describeProtection({ protection, nodes, protectionLimits }, caveats) {
     ...nodes.map((node) => `  node ${JSON.stringify(node.nodeId.slice(0, 12))}: ${LABELS[node.protection]}, because ${node.reason}`),
     ...[...protectionLimits.map(({ reason }) => reason), ...caveats].map((text) => `  ${text}`),
   ];
+}
+
+function describeCustody({ complete, rekeyDue, epochs, constitutions }) {
+  const period = epochs.length === 0 ? "its transactions" : `the transactions up to ${epochs[0].transaction}`;
+  const unreleased = constitutions.filter(({ released }) => !released);
+  return [
+    "decryption: an epoch's holders can decrypt the ledger from its start until the next epoch",
+    ...(complete ? [] : [`  the ledger does not record who can decrypt ${period}, and this may include the founder alone`]),
+    ...epochs.map((epoch) => `  epoch from ${epoch.transaction}: ${describeEpoch(epoch)}`),
+    ...(rekeyDue ? ["WARNING: the ledger ends before a rekey that was due"] : []),
+    ...unreleased.map(({ transaction, digest }) =>
+      `WARNING: the constitution ${digest} took effect at ${transaction}, and is not one that this or an earlier cgs version shipped`),
+  ];
+}
+
+function describeEpoch({ threshold, holders }) {
+  const name = ({ member }) => quoted(String(member).slice(0, 12));
+  const participants = `${Number(threshold)} of ${holders.filter(({ owner }) => !owner).map(name).join(", ")}`;
+  const alone = holders.filter((holder) => holder.alone).map((holder) => `${name(holder)} alone`);
+  return [...(alone.length < holders.length ? [participants] : []), ...alone].join("; or ");
+}
+
+function describeConsentChanges({ signed, unsigned }) {
+  const caveat = unsigned === 0 ? "" : ", for which only the service vouches";
+  return signed + unsigned === 0 ? [] : [`  consent changes: ${signed} signed, ${unsigned} unsigned${caveat}`];
 }
 
 function describeTrustedHost({ contract, operator, records }) {

@@ -7,9 +7,12 @@
 // - A ballot that hit a limit of time or memory is marked in the record (`limited_ballots`) and never runs again.
 // - `resolve` is given the counted votes. `apply` sees the record as accepted, with votes and failures.
 // - An `apply` that fails leaves nothing but the record, in state Failed.
+// - From format level 3, the rules of custody.mjs follow `apply`, and can also make the proposal fail.
 
+import { concludeProposal, mayRemoveAbsentMember, readMembership } from "./custody.mjs";
 import { carryOut } from "./effects.mjs";
 import { CONSTITUTION, MEMBERS_INFO, PROPOSALS_INFO } from "./tables.mjs";
+import { takePolicyVotes } from "./policy-votes.mjs";
 import { checkNeeded, followProposals, putProposalInfo } from "./records.mjs";
 import { run } from "./script-process.mjs";
 import { ONLY, jsonOf } from "./state.mjs";
@@ -20,21 +23,24 @@ const DECISIONS = ["Open", "Accepted", "Rejected"];
 
 // `proposal` is {id, text, info}; `recorded` is the record that the ledger has after the decision; `now` is the clock of the
 // node, where the decision waits (waits.mjs); `note` takes
-// differences and outcomes that are taken from it; `taken` see effects.mjs, `certify` see host.mjs.
-export async function settle({ draft, proposal, request, recorded, now, note, taken, certify }) {
+// differences and outcomes that are taken from it; `taken` see effects.mjs, `certify` see host.mjs. `entry` is the audited
+// transaction.
+export async function settle({ draft, entry, proposal, request, recorded, now, note, taken, certify }) {
   const script = { draft, request: { createdAt: request.createdAt, seed: Buffer.from(proposal.id, "hex") } };
   const { votes, failures } = await count({ script, proposal, recorded, note });
   const { info } = proposal;
   const { state, asked } = await resolve({ script, proposal, votes, recorded, now, note });
   info.state = state;
-  followWait({ draft, id: proposal.id, state, asked, createdAt: request.createdAt, now, taken });
+  // A wait that could only end in a failure does not start.
+  const wait = mayRemoveAbsentMember(draft, votes) ? asked : undefined;
+  followWait({ draft, id: proposal.id, state, asked: wait, createdAt: request.createdAt, now, taken });
   if (info.state !== "Open") {
     info.final_votes = votes;
     info.vote_failures = failures;
   }
   putProposalInfo(draft, proposal.id, info);
   if (info.state === "Accepted") {
-    await apply({ script, proposal, recorded, note, taken, certify });
+    await apply({ script, entry, proposal, recorded, note, taken, certify });
   }
 }
 
@@ -110,7 +116,7 @@ function constitution(draft) {
   return jsonOf(draft.get(CONSTITUTION, ONLY));
 }
 
-async function apply({ script, proposal, recorded, note, taken, certify }) {
+async function apply({ script, entry, proposal, recorded, note, taken, certify }) {
   const { draft } = script;
   const { id, info } = proposal;
   if (recorded?.state === "Failed" && isLimit(recorded.failure?.reason)) {
@@ -119,8 +125,19 @@ async function apply({ script, proposal, recorded, note, taken, certify }) {
     return;
   }
   const before = draft.copyOfWrites();
-  const reason = await tryApply({ script: { ...script, certify }, proposal, taken });
-  if (reason !== undefined) {
+  // A proposal that fails records none of the values that its effects asked for, so they are taken only after a success.
+  const wanted = [];
+  const takeLater = (table, key, faultOf, options) => {
+    wanted.push([table, key, faultOf, options]);
+    if (!options?.isOptional) {
+      draft.put(table, key, entry.tables.get(table)?.get(key) ?? null);
+    }
+  };
+  const reason = await tryApply({ script: { ...script, certify }, entry, proposal, taken: takeLater });
+  if (reason === undefined) {
+    wanted.forEach((value) => taken(...value));
+    takePolicyVotes({ draft, entry, taken }, proposal);
+  } else {
     draft.writes = before;
     fail(draft, id, info, adopted(recorded?.failure, `Failed to apply(): ${reason}`));
   }
@@ -133,20 +150,24 @@ function fail(draft, id, info, failure) {
 }
 
 // The reason of a failure, or undefined.
-async function tryApply({ script, proposal, taken }) {
+async function tryApply({ script, entry, proposal, taken }) {
   const { draft } = script;
   const parameters = [proposal.text, proposal.id];
   const outcome = await run({ ...script, text: constitution(draft), name: "apply", parameters, applies: true });
   if (outcome.value === undefined) {
     return reasonOf(outcome, "the constitution ");
   }
-  for (const [table, key, value] of outcome.writes) {
-    draft.put(table, key, value);
-  }
   try {
+    const membership = readMembership(draft, entry);
+    for (const [table, key, value] of outcome.writes) {
+      draft.put(table, key, value);
+    }
     followProposals(draft, outcome.writes.filter(([table]) => table === PROPOSALS_INFO).map(([, key]) => key));
     checkNeeded(draft, outcome.writes);
     outcome.effects.forEach((effect) => carryOut(draft, effect, taken));
+    if (membership !== undefined) {
+      concludeProposal({ draft, entry, taken }, membership, proposal.info.final_votes);
+    }
   } catch (error) {
     return `Error: ${error.message}`;
   }

@@ -1,17 +1,16 @@
 // The holders of recovery shares: active members with a key. A participant has one share, an owner the whole key.
 
+import { createPublicKey } from "node:crypto";
+
 import { isEncryptionKey } from "./certificates.mjs";
+import { sha256 } from "./ledger.mjs";
 import { MEMBERS_INFO, MEMBERS_KEYS, SERVICE_CONFIG } from "./tables.mjs";
-import { ONLY, jsonOf, textOf } from "./state.mjs";
+import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
 
 // Their ids; throws if there are too few, or a key is unusable.
 export function checkHolders(draft) {
-  const { participants, owners } = holdersOf(draft);
+  const { participants, owners, threshold } = holdersOf(draft);
   const holders = [...participants, ...owners];
-  if (holders.length === 0) {
-    throw refusal("no active member has an encryption key, so nobody could recover the service");
-  }
-  const threshold = participants.length === 0 ? 1 : (jsonOf(draft.get(SERVICE_CONFIG, ONLY))?.recovery_threshold ?? 0);
   if (participants.length > 0 && (threshold === 0 || threshold > participants.length)) {
     throw refusal(`recovery shares: a threshold of ${threshold} cannot be met by ${participants.length} participants`);
   }
@@ -20,6 +19,37 @@ export function checkHolders(draft) {
     throw refusal(`encryption key of member m[${unusable}]: `);
   }
   return holders;
+}
+
+// The threshold and the holders, as an epoch of the custody chain lists them.
+export function epochOf(draft) {
+  const { participants, owners, threshold } = holdersOf(draft);
+  const holderOf = (id) => {
+    const key = recoveryKeyDigest(textOf(draft.get(MEMBERS_KEYS, id)));
+    if (key === undefined) {
+      throw refusal(`encryption key of member m[${id}] is invalid`);
+    }
+    return { member: textOf(id), key, owner: owners.includes(id) };
+  };
+  return { threshold, holders: [...participants, ...owners].sort().map(holderOf) };
+}
+
+// Hex SHA-256 of a PEM public key's DER encoding, or undefined if the text is no public key.
+export function recoveryKeyDigest(pem) {
+  try {
+    const der = createPublicKey(pem).export({ type: "spki", format: "der" });
+    return pem.includes("-----BEGIN PUBLIC KEY-----") ? sha256(der).toString("hex") : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+// Raises the recovery threshold to at least `shares`.
+export function raiseThreshold(draft, shares) {
+  const configuration = jsonOf(draft.get(SERVICE_CONFIG, ONLY)) ?? {};
+  if (shares > (configuration.recovery_threshold ?? 0)) {
+    draft.put(SERVICE_CONFIG, ONLY, binaryOf(JSON.stringify({ ...configuration, recovery_threshold: shares })));
+  }
 }
 
 function holdersOf(draft) {
@@ -34,7 +64,11 @@ function holdersOf(draft) {
       holders.owners.push(id);
     }
   }
-  return holders;
+  if (holders.participants.length + holders.owners.length === 0) {
+    throw refusal("no active member has an encryption key, so nobody could recover the service");
+  }
+  const configured = jsonOf(draft.get(SERVICE_CONFIG, ONLY))?.recovery_threshold ?? 0;
+  return { ...holders, threshold: holders.participants.length === 0 ? 1 : configured };
 }
 
 function refusal(why) {

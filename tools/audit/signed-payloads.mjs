@@ -1,11 +1,13 @@
 // Messages that members sign for the application, such as questions and ballots on user documents.
 
+import { X509Certificate } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
 import { isSignedBy, parseRequest } from "./cose.mjs";
+import { sha256 } from "./ledger.mjs";
 import { memberNamed } from "./requests.mjs";
-import { binaryOf, textOf } from "./state.mjs";
-import { MEMBERS_CERTS } from "./tables.mjs";
+import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
+import { MEMBERS_CERTS, SERVICE_INFO } from "./tables.mjs";
 
 // Whether a message, in base64, has this type and exactly this JSON payload, and is signed with the member's current key.
 export function isSignedPayload(base64, { member, type, payload }, state) {
@@ -17,4 +19,10 @@ export function isSignedPayload(base64, { member, type, payload }, state) {
   } catch {
     return false;
   }
+}
+
+// The digest of the service's key, by which a message addresses the service. A renewed service certificate keeps it.
+export function serviceKeyOf(state) {
+  const { publicKey } = new X509Certificate(jsonOf(state.get(SERVICE_INFO, ONLY)).cert);
+  return sha256(publicKey.export({ type: "spki", format: "der" })).toString("hex");
 }

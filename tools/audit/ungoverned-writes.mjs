@@ -13,15 +13,17 @@
 //
 // Everything else below public:ccf.gov. is written by decisions, by the first transaction of a service, and by the steps of
 // a recovery (recoveries.mjs); and so are the lists that the service keeps for decisions. Members replace their own keys by
-// transactions of another kind (key-changes.mjs). A few settings never change after the first transaction.
+// transactions of another kind (key-changes.mjs). A few settings never change after the first transaction. The custody
+// chain, departures and confirmations are guarded by custody-writes.mjs, as is the threshold from format level 3.
 
 import { isDeepStrictEqual } from "node:util";
 
 import {
   APPLICATION, BUDGETS, CHARGES, MEMBERS_ACKS, MEMBERS_INFO, MEMBER_CERTIFICATES, NODES_CERTIFICATES, NODES_CLAIMS, NODES_INFO,
   MEMBERS_KEYS, OPEN_PROPOSALS, OPEN_SUBJECTS, RECENT_PROPOSERS, RECOVERY_REQUESTS, RELEASES, RESUME_MODE, RESUME_WITNESSES,
-  SERVICE_CONFIG, SIGNATURES, SIGNED_TIME, THRESHOLD_FOLLOWS, UNCONFIRMED_RECOVERY, WAITS, ACCEPTED_ROLLBACKS,
+  SERVICE_CONFIG, SIGNATURES, SIGNED_TIME, THRESHOLD_FOLLOWS, UNCONFIRMED_RECOVERY, WAITS, ACCEPTED_ROLLBACKS, POLICY_VOTES,
 } from "./tables.mjs";
+import { hasCustodyLevel } from "./custody-chain.mjs";
 import { checkTrustedNodes } from "./nodes.mjs";
 import { checkConfirmations } from "./recovery-confirmations.mjs";
 import { readRequest } from "./requests.mjs";
@@ -66,7 +68,7 @@ export class Outside {
     checkTrustedNodes(entry, state, report);
     this.#resumes.check(entry, state, report);
     for (const [table, writes] of entry.tables) {
-      const isGoverned = table.startsWith(GOVERNANCE) || [...LISTS, ...SETTINGS].includes(table);
+      const isGoverned = [GOVERNANCE, POLICY_VOTES].some((prefix) => table.startsWith(prefix)) || [...LISTS, ...SETTINGS].includes(table);
       if (!isGoverned || [...OF_NODES, UNCONFIRMED_RECOVERY, ACCEPTED_ROLLBACKS].includes(table)) {
         continue;
       }
@@ -86,7 +88,7 @@ export class Outside {
       case MEMBERS_INFO:
         return faultOfActivation(key, value, entry, state);
       case SERVICE_CONFIG:
-        return faultOfThreshold(value, entry, state);
+        return hasCustodyLevel(state) ? undefined : faultOfThreshold(value, entry, state);
       case TOKEN_KEYS:
         return faultOfTokenKeys(key, value, state);
       default:

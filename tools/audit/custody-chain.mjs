@@ -1,0 +1,72 @@
+// The custody chain, which a service keeps from format level 3: permanent entries, each linked to those before it.
+//
+//   cgs.custody       the entries by number: {event, nonce}. The nonce is random, so it is taken from the ledger.
+//   cgs.custody_tip   {head: "LENGTH.HASH", epoch: number of the latest epoch's entry, rekeyDue}
+//
+// Each entry changes the hash to SHA-256("cgs custody\0" ‖ previous hash ‖ SHA-256(entry)).
+
+import { sha256 } from "./ledger.mjs";
+import { ONLY, binaryOf, jsonOf } from "./state.mjs";
+import { CUSTODY, CUSTODY_TIP, FORMAT } from "./tables.mjs";
+
+const LEVEL = 3;
+const LINK_LABEL = Buffer.from("cgs custody\0");
+const EMPTY = `0.${"0".repeat(64)}`;
+
+export function hasCustodyLevel(view) {
+  return (jsonOf(view.get(FORMAT, ONLY)) ?? 1) >= LEVEL;
+}
+
+export function tipOf(view) {
+  return jsonOf(view.get(CUSTODY_TIP, ONLY)) ?? { head: EMPTY };
+}
+
+export function putTip(draft, { head, epoch, rekeyDue }) {
+  draft.put(CUSTODY_TIP, ONLY, JSON.stringify({ head, epoch, rekeyDue: rekeyDue || undefined }));
+}
+
+export function isStarted(view) {
+  return eventAt(view, 0) !== undefined;
+}
+
+export function isStrict(view) {
+  return eventAt(view, 0)?.strict === true;
+}
+
+// The threshold and the holders of the latest epoch, or undefined before the first epoch.
+export function latestEpoch(view) {
+  const { epoch } = tipOf(view);
+  const { threshold, holders } = (epoch === undefined ? undefined : eventAt(view, epoch)) ?? {};
+  return holders && { threshold, holders };
+}
+
+// Appends an event to the draft, with the nonce that the audited transaction `entry` records for it.
+export function append(draft, entry, event) {
+  const tip = tipOf(draft);
+  const [length, hash] = tip.head.split(".");
+  const record = binaryOf(JSON.stringify({ event, nonce: nonceOf(entry.tables.get(CUSTODY)?.get(length)) }));
+  const linked = sha256(LINK_LABEL, Buffer.from(hash, "hex"), sha256(Buffer.from(record, "latin1")));
+  const head = `${Number(length) + 1}.${linked.toString("hex")}`;
+  draft.put(CUSTODY, length, record);
+  putTip(draft, event.kind === "epoch" ? { head, epoch: Number(length) } : { ...tip, head });
+}
+
+// Whether the holders for which `isIncluded` is true can decrypt the ledger together.
+export function isQuorum({ threshold, holders }, isIncluded) {
+  const included = holders.filter(isIncluded);
+  return included.some(({ owner }) => owner) || included.length >= Math.max(threshold, 1);
+}
+
+function eventAt(view, number) {
+  return jsonOf(view.get(CUSTODY, String(number)))?.event;
+}
+
+// An unreadable record has no nonce, and then differs from the expected record.
+function nonceOf(binary) {
+  try {
+    const { nonce } = jsonOf(binary);
+    return typeof nonce === "string" ? nonce : "";
+  } catch {
+    return "";
+  }
+}

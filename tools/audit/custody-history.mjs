@@ -1,0 +1,67 @@
+// Collects who could decrypt the ledger in each epoch, and which constitutions were in force. Other modules check that the
+// service had to write these records.
+
+import { readFileSync } from "node:fs";
+
+import { hasCustodyLevel, isQuorum, tipOf } from "./custody-chain.mjs";
+import { sha256 } from "./ledger.mjs";
+import { ONLY, jsonOf, textOf } from "./state.mjs";
+import { CONSTITUTION, CUSTODY, FORMAT, SERVICE_INFO } from "./tables.mjs";
+
+// The SHA-256 digests of the constitutions that this and earlier cgs versions shipped.
+const RELEASED = JSON.parse(readFileSync(new URL("released-constitutions.json", import.meta.url), "utf8"));
+
+export class CustodyHistory {
+  #summary = { strict: false, complete: false, rekeyDue: false, epochs: [], constitutions: [] };
+
+  // Takes a transaction of any kind.
+  check(entry, state, report) {
+    checkLevel(entry, state, report);
+    const transaction = `${entry.view}.${entry.seqno}`;
+    const source = jsonOf(entry.tables.get(CONSTITUTION)?.get(ONLY) ?? undefined);
+    const digest = source === undefined ? undefined : sha256(Buffer.from(source)).toString("hex");
+    if (digest !== undefined && digest !== this.#summary.constitutions.at(-1)?.digest) {
+      this.#summary.constitutions.push({ transaction, digest, released: RELEASED.includes(digest) });
+    }
+    const records = [...(entry.tables.get(CUSTODY) ?? [])].sort(([one], [other]) => Number(one) - Number(other));
+    for (const [, record] of records) {
+      this.#take(transaction, jsonOf(record ?? undefined)?.event ?? {});
+    }
+  }
+
+  // `state` is the state at the end of the ledger.
+  summary(state) {
+    return { ...this.#summary, rekeyDue: isRekeyDue(state) };
+  }
+
+  #take(transaction, event) {
+    if (event.kind === "start") {
+      Object.assign(this.#summary, { strict: event.strict === true, complete: event.upgraded === false });
+    } else if (event.kind === "epoch") {
+      const holders = event.holders.map(({ member, key, owner }) => ({
+        member, key, owner, alone: isQuorum(event, (other) => other.key === key),
+      }));
+      this.#summary.epochs.push({ transaction, threshold: event.threshold, holders });
+    }
+  }
+}
+
+// A lower format level would switch off the rules of the higher level.
+function checkLevel(entry, state, report) {
+  const written = entry.tables.get(FORMAT)?.get(ONLY);
+  const before = Number(state.get(FORMAT, ONLY) ?? 0);
+  if (written !== undefined && !(/^\d+$/.test(written ?? "") && Number(written) >= before)) {
+    report.difference(entry, undefined, "format level", `at least ${before}`, written === null ? "a removal" : textOf(written));
+  }
+}
+
+// An unreadable record has been reported with the transaction that wrote it.
+function isRekeyDue(state) {
+  try {
+    const { epoch, rekeyDue } = tipOf(state);
+    const isOpen = jsonOf(state.get(SERVICE_INFO, ONLY)).status === "Open";
+    return isOpen && hasCustodyLevel(state) && (epoch === undefined || rekeyDue === true);
+  } catch {
+    return false;
+  }
+}

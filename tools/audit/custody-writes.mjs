@@ -1,0 +1,75 @@
+// Checks the custody records in transactions that are neither a decision, a key change, a drill nor a step of a recovery. Only
+// the first transaction, a restart, an acknowledgement and the primary's own rekey can write them (custody.mjs).
+
+import { hasCustodyLevel } from "./custody-chain.mjs";
+import { recordEvent, settleEpoch, startNewService } from "./custody.mjs";
+import { parseRequest } from "./cose.mjs";
+import { issueShares } from "./effects.mjs";
+import { compareWrites, take } from "./expected-writes.mjs";
+import { recordConfirmation } from "./member-confirmations.mjs";
+import { isAcknowledged } from "./recovery-confirmations.mjs";
+import { epochOf, raiseThreshold } from "./share-holders.mjs";
+import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
+import {
+  CUSTODY, CUSTODY_TIP, DEPARTURES, MEMBERS_ACKS, MEMBERS_INFO, MEMBER_CONFIRMATIONS, NODE_SECRETS, RECOVERY_SHARES, RESUMES,
+  SECRETS, SERVICE_CONFIG, SERVICE_INFO, THRESHOLD_FOLLOWS,
+} from "./tables.mjs";
+
+const CUSTODY_TABLES = [CUSTODY, CUSTODY_TIP, DEPARTURES, MEMBER_CONFIRMATIONS];
+const REKEY_TABLES = [SECRETS, NODE_SECRETS, RECOVERY_SHARES];
+
+export function checkFirstCustody(entry, state, report) {
+  const draft = new Draft(state);
+  for (const [table, writes] of entry.tables) {
+    if (!CUSTODY_TABLES.includes(table)) {
+      writes.forEach((value, key) => draft.put(table, key, value));
+    }
+  }
+  startNewService(draft, entry, jsonOf(entry.tables.get(CUSTODY)?.get("0") ?? undefined)?.event?.strict === true);
+  compareWrites(entry, draft, report, CUSTODY_TABLES);
+}
+
+export function checkCustody(entry, state, report) {
+  const draft = new Draft(state);
+  if (!hasCustodyLevel(state)) {
+    compareWrites(entry, draft, report, CUSTODY_TABLES);
+    return;
+  }
+  const taken = (...wanted) => take(entry, draft, ...wanted);
+  const acknowledgements = [...(entry.tables.get(MEMBERS_ACKS) ?? [])].filter((ack) => isAcknowledged(ack, state));
+  if (entry.tables.has(RESUMES)) {
+    recordEvent(draft, entry, "restart");
+  } else if (entry.tables.has(CUSTODY) && acknowledgements.length === 0) {
+    settleEpoch(draft, entry, taken);
+    compareWrites(entry, draft, report);
+    return;
+  }
+  for (const [member, record] of acknowledgements) {
+    acknowledge(draft, member, jsonOf(record).cose_sign1_req, taken);
+    settleEpoch(draft, entry, taken);
+  }
+  // An activation without a new acknowledgement would add a share holder without an epoch.
+  const tables = [...CUSTODY_TABLES, MEMBERS_INFO, SERVICE_CONFIG, ...(acknowledgements.length > 0 ? REKEY_TABLES : [])];
+  compareWrites(entry, draft, report, tables);
+}
+
+// The signature and the digest of the acknowledgement are checked in ungoverned-writes.mjs.
+function acknowledge(draft, member, request, taken) {
+  const info = jsonOf(draft.get(MEMBERS_INFO, member));
+  const isActivation = info.status !== "Active";
+  if (isActivation) {
+    draft.put(MEMBERS_INFO, member, binaryOf(sortedJson({ ...info, status: "Active" })));
+  }
+  const { payload } = parseRequest(Buffer.from(request, "base64"));
+  recordConfirmation(draft, { member, payload, request, isActivation });
+  if (!isActivation || jsonOf(draft.get(SERVICE_INFO, ONLY)).status !== "Open") {
+    return;
+  }
+  const { holders } = epochOf(draft);
+  if (holders.some((holder) => holder.member === textOf(member))) {
+    if (draft.has(THRESHOLD_FOLLOWS, ONLY)) {
+      raiseThreshold(draft, Math.floor(holders.filter(({ owner }) => !owner).length / 2) + 1);
+    }
+    issueShares(draft, taken);
+  }
+}

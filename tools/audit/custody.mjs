@@ -1,0 +1,167 @@
+// The rules that keep the ledger secret in step with the membership, from format level 3 and under any constitution.
+//
+// After an accepted proposal, an acknowledgement or a key renewal, the service compares the share holders, their recovery keys
+// and the threshold with the latest epoch. If the service is open and they differ, that transaction replaces the ledger secret and
+// appends an epoch to the custody chain (custody-chain.mjs). After an upgrade, and after a recovery during which a recovery key
+// was renewed, the primary does the same in a transaction of its own.
+//
+// Each function writes to a draft. `entry` is the audited transaction, and `taken` is described in effects.mjs.
+
+import { isDeepStrictEqual } from "node:util";
+
+import { append, hasCustodyLevel, isQuorum, isStarted, isStrict, latestEpoch, putTip, tipOf } from "./custody-chain.mjs";
+import { issueShares, rekey } from "./effects.mjs";
+import { sha256 } from "./ledger.mjs";
+import { decides, hasVote } from "./resumes.mjs";
+import { epochOf, raiseThreshold, recoveryKeyDigest } from "./share-holders.mjs";
+import { ONLY, jsonOf, textOf } from "./state.mjs";
+import {
+  CONSTITUTION, DEPARTURES, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CONFIRMATIONS, SERVICE_INFO, SERVICE_OPTIONS,
+} from "./tables.mjs";
+
+const RECOVERY_STATES = ["Recovering", "WaitingForRecoveryShares"];
+
+// Starts the chain in a service's first transaction, whose other writes are in the draft.
+export function startNewService(draft, entry, strict) {
+  if (hasCustodyLevel(draft)) {
+    start(draft, entry, { strict, upgraded: false });
+    checkStrictRules(draft);
+  }
+}
+
+// Records an event of the kind `restart` or `recovery`.
+export function recordEvent(draft, entry, kind) {
+  if (startIfUpgraded(draft, entry)) {
+    append(draft, entry, { kind });
+  }
+}
+
+// Rekeys and starts an epoch, if that is due.
+export function settleEpoch(draft, entry, taken) {
+  if (!startIfUpgraded(draft, entry) || statusOf(draft) !== "Open") {
+    return;
+  }
+  const latest = latestEpoch(draft);
+  applyRequiredShares(draft, latest);
+  const epoch = epochOf(draft);
+  if (!isDeepStrictEqual(epoch, latest) || tipOf(draft).rekeyDue) {
+    append(draft, entry, { kind: "epoch", ...epoch });
+    rekey(draft, taken);
+    issueShares(draft, taken);
+  }
+}
+
+// The transaction that completes a recovery cannot record a second ledger secret, so it only notes that a rekey is due.
+export function noteCompletedRecovery(draft) {
+  const latest = latestEpoch(draft);
+  if (latest !== undefined && !isDeepStrictEqual(epochOf(draft), latest)) {
+    putTip(draft, { ...tipOf(draft), rekeyDue: true });
+  }
+}
+
+// What `concludeProposal` compares with; undefined below level 3. It is read before the writes of `apply`.
+export function readMembership(draft, entry) {
+  if (!startIfUpgraded(draft, entry)) {
+    return undefined;
+  }
+  const status = statusOf(draft);
+  return {
+    members: draft.entries(MEMBERS_INFO),
+    constitution: draft.get(CONSTITUTION, ONLY),
+    recovery: RECOVERY_STATES.includes(status) ? { status, epoch: epochOf(draft) } : undefined,
+  };
+}
+
+// Records what an accepted proposal has changed; throws with the text that the proposal fails with.
+export function concludeProposal({ draft, entry, taken }, { members, constitution, recovery }, votes) {
+  if (recovery !== undefined && !isDeepStrictEqual(epochOf(draft), recovery.epoch)) {
+    throw new Error(
+      `the service is ${recovery.status}: the holders of recovery shares cannot be changed before the recovery is complete`,
+    );
+  }
+  for (const [id, record] of members) {
+    const [before, after] = [record, draft.get(MEMBERS_INFO, id)].map((binary) => jsonOf(binary));
+    if (decides(before) && !decides(after) && votes[id] !== true && !mayRemoveAbsentMember(draft, votes)) {
+      throw new Error(
+        `a strict service cannot remove member m[${textOf(id)}] without its vote, because the members who agree do not hold ` +
+          "enough recovery shares to decrypt the ledger today",
+      );
+    }
+    if (hasVote(before) && !hasVote(after)) {
+      draft.put(DEPARTURES, id, "{}");
+    }
+    if (after === undefined && draft.has(MEMBER_CONFIRMATIONS, id)) {
+      draft.remove(MEMBER_CONFIRMATIONS, id);
+    }
+  }
+  checkStrictRules(draft);
+  if (draft.get(CONSTITUTION, ONLY) !== constitution) {
+    recordConstitution(draft, entry);
+  }
+  settleEpoch(draft, entry, taken);
+}
+
+// On a strict service, those who remove a member without its vote must already be able to decrypt the ledger.
+export function mayRemoveAbsentMember(view, votes) {
+  const latest = isStrict(view) ? latestEpoch(view) : undefined;
+  return latest === undefined || isQuorum(latest, ({ member }) => votes[member] === true);
+}
+
+// Throws if two members of a strict service have the same recovery key.
+export function checkDistinctKeys(draft) {
+  const digests = new Set();
+  for (const [id, key] of isStrict(draft) ? draft.entries(MEMBERS_KEYS) : []) {
+    const digest = recoveryKeyDigest(textOf(key));
+    if (digest !== undefined && digests.has(digest)) {
+      throw new Error(`member m[${textOf(id)}] would have the same recovery key as another member, which a strict service refuses`);
+    }
+    digests.add(digest);
+  }
+}
+
+function checkStrictRules(draft) {
+  checkDistinctKeys(draft);
+  if (isStrict(draft) && !isForMembersOnly(draft)) {
+    throw new Error("a strict service cannot disable members-only governance");
+  }
+}
+
+function isForMembersOnly(draft) {
+  try {
+    return jsonOf(draft.get(SERVICE_OPTIONS, "members-only-governance")).status === "enabled";
+  } catch {
+    return false;
+  }
+}
+
+// If a participant has joined since the latest epoch and any participant requires all shares, the threshold follows their number.
+function applyRequiredShares(draft, latest) {
+  const participantsOf = (epoch) => (epoch?.holders ?? []).filter(({ owner }) => !owner).map(({ member }) => member);
+  const [current, earlier] = [epochOf(draft), latest].map(participantsOf);
+  const requiresAll = (member) => jsonOf(draft.get(MEMBER_CONFIRMATIONS, member))?.requireAllShares === true;
+  if (current.some((member) => !earlier.includes(member)) && current.some(requiresAll)) {
+    raiseThreshold(draft, current.length);
+  }
+}
+
+// Returns whether the service has a chain afterwards.
+function startIfUpgraded(draft, entry) {
+  if (hasCustodyLevel(draft) && !isStarted(draft)) {
+    start(draft, entry, { strict: false, upgraded: true });
+  }
+  return hasCustodyLevel(draft);
+}
+
+function start(draft, entry, flags) {
+  append(draft, entry, { kind: "start", ...flags });
+  recordConstitution(draft, entry);
+}
+
+function recordConstitution(draft, entry) {
+  const digest = sha256(Buffer.from(jsonOf(draft.get(CONSTITUTION, ONLY)))).toString("hex");
+  append(draft, entry, { kind: "constitution", digest });
+}
+
+function statusOf(view) {
+  return jsonOf(view.get(SERVICE_INFO, ONLY)).status;
+}
