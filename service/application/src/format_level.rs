@@ -18,7 +18,19 @@ pub(crate) fn has_level_2(tx: &mut Tx) -> bool {
 /// # Errors
 /// 400 `UpgradeIncomplete`
 pub(crate) fn require_level_2(tx: &mut Tx, feature: &str) -> Result {
-    if has_level_2(tx) {
+    require(has_level_2(tx), feature)
+}
+
+/// Like [`require_level_2`], but for format level 3.
+///
+/// # Errors
+/// 400 `UpgradeIncomplete`
+pub(crate) fn require_level_3(tx: &mut Tx, feature: &str) -> Result {
+    require(protocol::custody::has_level(tx), feature)
+}
+
+fn require(has_level: bool, feature: &str) -> Result {
+    if has_level {
         return Ok(());
     }
     let message =

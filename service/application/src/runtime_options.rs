@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::Tx;
-use protocol::tables::{DOCUMENT_CONSENT, SERVICE_OPTIONS};
+use protocol::{
+    consent::{ConsentAction, ConsentItem},
+    tables::{DOCUMENT_CONSENT, SERVICE_OPTIONS},
+};
 use serde_json::Value;
 
 use crate::{
@@ -13,9 +16,10 @@ use crate::{
     authorisation::{Principal, PrincipalKind, authorise, authorise_write, require_active_member},
     drafts::USER_DOCUMENT,
     option_status::{self, EXECUTION, NOT_ACCEPTED, OptionStatus, StatusMap, StatusTable},
-    principal::{is_registered, stored_approvers},
+    principal::stored_approvers,
     records::{self, ACCEPTED_CONTRACTS, JsonFields},
-    terms::{self, EffectiveTerms},
+    signed_consent::{self, SignedConsent},
+    terms::{self, EffectiveTerms, departures},
     unconfirmed_members,
     withdrawals::{Grant, Precondition},
 };
@@ -64,7 +68,8 @@ pub fn get_contract_option(
 ///
 /// # Errors
 /// 403 `CallerNotAuthorized` (D17), `NotParty` or `ContractEnded`, 400 `InvalidOption`, `InvalidInput` or
-/// `ContractNotAccepted`; 412 `PreconditionFailed` (D56).
+/// `ContractNotAccepted`; 412 `PreconditionFailed` (D56). If the body is `{request}`, with the caller's signed consent:
+/// 400 `ConsentInvalid` or 409 `ConsentReplayed`.
 pub fn enable_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     set_contract_status(tx, caller, input, true)
 }
@@ -73,7 +78,7 @@ pub fn enable_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Ou
 /// contract.
 ///
 /// # Errors
-/// The same as [`enable_contract`], except that a withdrawal has no precondition.
+/// The same as [`enable_contract`], except that a withdrawal has no precondition, and ignores an unusable signature.
 pub fn disable_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     set_contract_status(tx, caller, input, false)
 }
@@ -93,18 +98,51 @@ fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     check_terms(tx, contract, caller)?;
     let by = &caller.principal();
     if enabled {
-        let precondition = Precondition::from_query(input)?;
         // Check the precondition against replaced contracts too, because a withdrawal of consent under a replaced
         // contract also applies to its successor.
-        for contract in &terms::lineage(tx, contract)? {
-            let withdrawal = Grant::Contract { contract, by }.last_withdrawal(tx);
-            precondition.check(withdrawal, &format!("You withdrew your consent to contract {contract}"))?;
+        let lineage = terms::lineage(tx, contract)?;
+        let grants = lineage.iter().map(|contract| {
+            let what = format!("You withdrew your consent to contract {contract}");
+            (Grant::Contract { contract, by }, what)
+        });
+        if !admit_consent(tx, caller, input, ConsentItem::Execution, grants)? {
+            return Ok(Output::empty());
         }
     } else {
         Grant::Contract { contract, by }.record_withdrawal(tx);
+        signed_consent::record_withdrawal(tx, caller, input, ConsentItem::Execution, ConsentAction::Disable);
     }
     option_status::set_execution_consent(tx, contract, caller.principal(), enabled)?;
     Ok(Output::empty())
+}
+
+/// Checks a request to give consent against the caller's withdrawals of `grants`, and records its signature. Each grant
+/// comes with the description of its withdrawal. Returns false for the retry of a signed request that is still in
+/// effect, which must succeed without being applied again.
+fn admit_consent<'a>(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    item: ConsentItem,
+    grants: impl IntoIterator<Item = (Grant<'a>, String)>,
+) -> Result<bool> {
+    let signed = SignedConsent::from_body(tx, caller, input, item, ConsentAction::Enable)?;
+    let precondition = Precondition::from_query(input)?.and_signed(signed.as_ref().map(SignedConsent::read_at));
+    let mut last_withdrawal = None;
+    for (grant, what) in grants {
+        let withdrawal = grant.last_withdrawal(tx);
+        precondition.check(withdrawal, &what)?;
+        last_withdrawal = last_withdrawal.max(withdrawal);
+    }
+    let Some(signed) = signed else { return Ok(true) };
+    match signed.used_in(tx) {
+        Some(used) if last_withdrawal > Some(used) => Err(signed_consent::replayed(used)),
+        Some(_) => Ok(false),
+        None => {
+            signed.record(tx);
+            Ok(true)
+        }
+    }
 }
 
 /// Rejects a consent change if the caller is not a party, or if the contract has been replaced, because consent then
@@ -119,7 +157,14 @@ fn check_terms(tx: &mut Tx, contract: &str, caller: &Caller) -> Result {
         return Err(ApiError::forbidden("ContractEnded", message));
     }
     match in_force.terms.has_party(&caller.id) {
-        Some(false) => Err(terms::not_party(&caller.id, contract, "give or withdraw consent")),
+        Some(false) => {
+            let mut error = terms::not_party(&caller.id, contract, "give or withdraw consent");
+            error.message += &format!(
+                " To stop the release of a secret or grant that you stored, delete it with `cgs secret delete \
+                 {contract} NAME`."
+            );
+            Err(error)
+        }
         _ => Ok(()),
     }
 }
@@ -266,8 +311,8 @@ pub(crate) fn approver_consents(tx: &mut Tx, document: &str, accepted: &Value, p
 /// Maps a party's former ID to its current ID.
 type Successors = BTreeMap<String, String>;
 
-/// Returns the error that blocks the use of an accepted document regardless of consent, if an approver has yet to
-/// confirm a restart or recovery.
+/// Returns the error that blocks the use of an accepted document regardless of consent, if an approver has departed, or
+/// has yet to confirm a restart or recovery.
 fn document_obstacle(
     tx: &mut Tx,
     document: &str,
@@ -275,16 +320,19 @@ fn document_obstacle(
     successors: &Successors,
 ) -> Result<Option<ApiError>> {
     let approvers = current_approvers(accepted, successors)?;
+    if let Some(why) = departures::document_obstacle(tx, document, &approvers, DOCUMENT_DISABLED) {
+        return Ok(Some(why));
+    }
     let is_approver = |member: &str| approvers.iter().any(|approver| approver.is_member(member));
     unconfirmed_members::obstacle(tx, &format!("UserDocument {document}"), is_approver)
 }
 
-/// Returns the status of a document option, which is enabled only if no registered approver has disabled it.
+/// Returns the status of a document option, which is enabled only if no approver's withdrawal counts.
 fn approvers_consent(tx: &mut Tx, document: &str, option: &str, successors: &Successors) -> Result<OptionStatus> {
     let mut statuses = StatusMap::read(tx, &OPTION_STATUS, &document_key(document, option))?;
     statuses.transfer_to_successors(successors);
     let mut disabled_by: Vec<Principal> = statuses.disabled().collect();
-    disabled_by.retain(|approver| is_registered(tx, approver));
+    disabled_by.retain(|approver| departures::document_withdrawal_counts(tx, document, approver));
     let text = format!(
         "UserDocument runtime option '{option}' for document {document} has been disabled by the following approver(s)"
     );
@@ -311,7 +359,8 @@ fn current_approvers(accepted: &Value, successors: &Successors) -> Result<Vec<Pr
 ///
 /// # Errors
 /// Any error from [`authorise_write`]; 400 `UserDocumentNotAccepted` or `ApproversNotFound`, 403
-/// `NotUserDocumentApprover`, 400 `InvalidUserDocumentRuntimeOption` or `InvalidInput`; 412 `PreconditionFailed` (D56).
+/// `NotUserDocumentApprover`, 400 `InvalidUserDocumentRuntimeOption` or `InvalidInput`; 412 `PreconditionFailed` (D56);
+/// the errors for signed consent, as in [`enable_contract`].
 pub fn enable_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     set_document_status(tx, caller, input, true)
 }
@@ -320,7 +369,7 @@ pub fn enable_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Ou
 /// caller's consent to a document option.
 ///
 /// # Errors
-/// The same as [`enable_document`], except that a withdrawal has no precondition.
+/// The same as [`enable_document`], except that a withdrawal has no precondition, and ignores an unusable signature.
 pub fn disable_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     set_document_status(tx, caller, input, false)
 }
@@ -346,11 +395,18 @@ fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     check_option(option)?;
     let by = &principal;
     let grant = Grant::Document { document, option, by };
+    let item = ConsentItem::Document {
+        document_id: document.to_owned(),
+        option: option.to_owned(),
+    };
     if enabled {
         let what = format!("You withdrew your consent to document {document}");
-        Precondition::from_query(input)?.check(grant.last_withdrawal(tx), &what)?;
+        if !admit_consent(tx, caller, input, item, [(grant, what)])? {
+            return Ok(Output::empty());
+        }
     } else {
         grant.record_withdrawal(tx);
+        signed_consent::record_withdrawal(tx, caller, input, item, ConsentAction::Disable);
     }
     let key = document_key(document, option);
     let mut statuses = StatusMap::read(tx, &OPTION_STATUS, &key)?;

@@ -8,6 +8,7 @@
 use crypto::{Zeroizing, hmac_sha256};
 use handler::{ApiError, Caller, Input, Output, Request, Result, to_js_text};
 use kv::Tx;
+use protocol::consent::ConsentItem;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -15,9 +16,11 @@ use serde_json::{Map, Value, json};
 use crate::{
     attested::{AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, is_clean_room, release},
     authorisation::{authorise, require_active_member},
+    deposit_request::{DepositRequest, check_custody},
     drafts::{CONTRACT, ContractDraft},
     proposals::{self, proposed},
     records::{self, CONTRACTS},
+    signed_consent::replayed,
     terms,
     trusted_host::require_hardware,
 };
@@ -35,11 +38,12 @@ pub struct Commitment {
 }
 
 /// `PUT /app/contracts/{contractId}/text`: writes a draft with sealed text, given `{data, terms, version?}`, and
-/// responds with the commitment.
+/// responds with the commitment. With conditions, the body is `{deposit, conditions, request?}`.
 ///
 /// # Errors
 /// 403 `CallerNotAuthorized` or `NotParty`, 405 `ContractAlreadyAccepted`, 400 `InvalidInput`, `DataMissing`,
-/// `InvalidTerms` or `TermsNotSupported`, 409 `ContractAlreadyExists` or `ContractProposed`, 412 `PreconditionFailed`.
+/// `InvalidTerms` or `TermsNotSupported`, 409 `ContractAlreadyExists` or `ContractProposed`, 412 `PreconditionFailed`;
+/// the errors of a conditional deposit (see [`crate::secrets::put_secret`]).
 pub fn put_text(
     tx: &mut Tx,
     caller: &Caller,
@@ -49,7 +53,19 @@ pub fn put_text(
     require_active_member(tx, caller)?;
     let id = input.param("contractId");
     CONTRACT.check_changeable(tx, id)?;
-    let body = records::read_body(&input)?;
+    let deposit = DepositRequest::read(tx, &input, &["data"])?;
+    if deposit.conditions.policy.is_some() {
+        let message = "conditions.policy applies only to secrets. A sealed text's parties vote on every policy.";
+        return Err(records::invalid(message).into());
+    }
+    if let Some(signed) = deposit.signature(tx, caller, &input, ConsentItem::SealedText)? {
+        if let Some(used) = signed.used_in(tx) {
+            return Err(replayed(used).into());
+        }
+        signed.record(tx);
+    }
+    check_custody(tx, &deposit.conditions)?;
+    let body = deposit.body;
     let Some(data) = records::truthy_field(&body, "data") else {
         return Err(ApiError::bad_request(
             "DataMissing",

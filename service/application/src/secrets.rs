@@ -5,7 +5,9 @@
 //! so the contract does not have to exist (D26).
 
 pub(crate) mod grants;
+pub(crate) mod history;
 mod inputs;
+pub(crate) mod tie;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +15,10 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::Zeroizing;
 use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Request, Result, is_truthy, to_js_text};
 use kv::Tx;
+use protocol::{
+    consent::{ConsentAction, ConsentItem, DepositConditions},
+    custody::has_level,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -23,13 +29,17 @@ use crate::{
         is_clean_room, matching::DelegateName, release,
     },
     authorisation::{authorise, authorise_write},
+    deposit_request::{ConditionalDeposit, DepositRequest, check_custody},
     drafts,
     format_level::has_level_2,
     records::{self, DELETED_SECRETS, JsonFields, add_some},
-    terms, trusted_host, unconfirmed_members,
+    signed_consent::{self, SignedConsent},
+    terms::{self, departures},
+    trusted_host, unconfirmed_members,
     withdrawals::{Grant, Precondition},
 };
 pub use inputs::{granted_input, list_inputs};
+use tie::{Tie, TiedRelease};
 
 /// Maximum length of a secret, in UTF-16 code units, matching Azure CGS.
 pub(crate) const MAX_UTF16_UNITS: usize = protocol::owner_access::MAX_SECRET_UTF16_UNITS;
@@ -100,6 +110,8 @@ pub enum NewSecret {
     },
     /// A secret signed by a clean room.
     Signed(WithSignedData),
+    /// A secret that a member or user stores only under conditions.
+    Conditional(ConditionalDeposit),
 }
 
 /// `PUT
@@ -108,10 +120,15 @@ pub enum NewSecret {
 /// pods receive the decoded bytes. Other clean rooms always receive the value as it was stored. Trusted hosts receive
 /// the secret only if the latest request set `allowTrustedHost`, or if a trusted host stored the secret.
 ///
+/// With conditions, the body is `{deposit, conditions, request?}`. Each request that writes the secret decides anew
+/// whether the secret is tied to a policy.
+///
 /// # Errors
 /// Any error from [`authorise_write`]; for a caller without credentials, evidence and signature errors, 401 (D12) or
 /// 400 `AttestationMissing`; 403 `SecretOwnerNotSupported` (D9), 400 `InvalidInput` (D4), `ValueMissing` (D26),
-/// `ValueTooLarge` or `TrustedHostNotSupported`; 409 `SecretExists`; 412 `PreconditionFailed` (D56).
+/// `ValueTooLarge` or `TrustedHostNotSupported`; 409 `SecretExists`; 412 `PreconditionFailed` (D56); 503
+/// `RekeyPending`. For a conditional deposit: 400 `UpgradeIncomplete` or `ConsentInvalid`, 409 `ConsentReplayed`, 412
+/// `CustodyChanged` or `PolicyChanged`.
 pub fn put_secret(
     tx: &mut Tx,
     caller: &Caller,
@@ -119,22 +136,28 @@ pub fn put_secret(
     context: &mut AttestedContext,
 ) -> AttestedResult<SecretId> {
     let contract = input.param("contractId");
-    let (owner, body) = if is_clean_room(caller) {
+    let (owner, deposit) = if is_clean_room(caller) {
         let request = AttestedRequest::read(caller, &input)?;
         let verified = request.verify(tx, context, contract, None)?;
         let owner = verified.trusted_host_operator().map_or(CLEAN_ROOM, |_| TRUSTED_HOST);
-        (owner, request.signed_data()?)
+        (owner, DepositRequest::unconditional(request.signed_data()?))
     } else {
         authorise_write(tx, caller)?;
-        (owner(caller)?, records::read_body(&input)?)
+        (
+            owner(caller)?,
+            DepositRequest::read(tx, &input, &["value", "valueIfAbsent"])?,
+        )
     };
+    let name = input.param("secretName");
+    let signed = deposit.signature(tx, caller, &input, ConsentItem::Secret { name: name.to_owned() })?;
+    let DepositRequest { body, conditions, .. } = deposit;
     let if_absent = body.get("valueIfAbsent");
     let value = value(if_absent.or(body.get("value")))?;
     let requested = Attributes {
         is_encoded: body.text("encoding") == Some(BASE64),
         allows_trusted_host: requested_permission(tx, &body)? || owner == TRUSTED_HOST,
     };
-    let id = format!("{owner}_{}", input.param("secretName"));
+    let id = format!("{owner}_{name}");
     let stored = match if_absent {
         Some(_) => attributes_of_value(tx, contract, &id, value)?,
         None => None,
@@ -144,8 +167,15 @@ pub fn put_secret(
         is_encoded: requested.is_encoded || stored.is_some_and(|stored| stored.is_encoded),
         ..requested
     };
-    if stored != Some(wanted) {
-        store(tx, &input, &id, &wanted.record(value)?)?;
+    let request = SecretWrite {
+        conditions,
+        signed,
+        clock: context.now(),
+    };
+    if stored != Some(wanted) || request.renews(tx, contract, &id) {
+        request.apply(tx, &input, &id, &wanted.record(value)?)?;
+    } else {
+        check_custody(tx, &request.conditions)?;
     }
     Ok(Output::from_body(&SecretId::with_permission(id, wanted.allows_trusted_host))?.into())
 }
@@ -194,33 +224,87 @@ fn requested_permission(tx: &mut Tx, body: &Value) -> Result<bool> {
     }
 }
 
-/// Writes a secret's record, unless the secret was replaced or deleted after the caller last read the service state
-/// (D56). The request succeeds if the same value is already stored, so that a client can retry after a lost response.
+/// Writes a secret's record without conditions.
 ///
 /// # Errors
-/// 400 `InvalidInput` for a malformed precondition; 412 `PreconditionFailed`.
+/// See [`SecretWrite::apply`].
 pub(crate) fn store(tx: &mut Tx, input: &Input, id: &str, record: &Value) -> Result {
-    let precondition = Precondition::from_query(input)?;
-    let contract = input.param("contractId");
-    let mut last_change = None;
-    // Reading the secret makes concurrent writes to it conflict, so only conditional writes read it.
-    if precondition.is_given() {
-        for contract in &terms::lineage(tx, contract)? {
-            let stored = tx.written(&table(contract), id.as_bytes());
-            let deleted = Grant::Secret { contract, id }.last_withdrawal(tx);
-            last_change = last_change.max(stored).max(deleted);
+    SecretWrite::default().apply(tx, input, id, record)
+}
+
+/// What accompanies a secret's record in a request.
+#[derive(Default)]
+struct SecretWrite {
+    conditions: DepositConditions,
+    signed: Option<SignedConsent>,
+    /// The node's clock, in milliseconds since the Unix epoch.
+    clock: u64,
+}
+
+impl SecretWrite {
+    /// Returns whether the request must be applied even if it repeats the stored record, because storing a secret again
+    /// is how its owner approves the current policy, or allows a withheld secret's release.
+    fn renews(&self, tx: &mut Tx, contract: &str, id: &str) -> bool {
+        self.conditions.policy.is_some() || (has_level(tx) && is_withheld(tx, contract, id))
+    }
+
+    /// Writes a secret's record, unless the secret was replaced or deleted after the caller last read the service state
+    /// (D56). The request succeeds if the same value is already stored, so that a client can retry after a lost
+    /// response.
+    ///
+    /// # Errors
+    /// 400 `InvalidInput` for a malformed precondition; 409 `ConsentReplayed`; 412 `PreconditionFailed`,
+    /// `CustodyChanged` or `PolicyChanged`; 503 `RekeyPending`.
+    fn apply(&self, tx: &mut Tx, input: &Input, id: &str, record: &Value) -> Result {
+        let contract = input.param("contractId");
+        let table = table(contract);
+        let text = to_js_text(record);
+        let is_repeated = |tx: &mut Tx| {
+            // Compare digests, so that timing reveals nothing about the stored value.
+            let stored = tx.get(&table, id.as_bytes()).map(|stored| crypto::sha256(&stored));
+            stored == Some(crypto::sha256(text.as_bytes()))
+        };
+        let used = self.signed.as_ref().and_then(|signed| signed.used_in(tx));
+        if used.is_some() && used == tx.written(&table, id.as_bytes()) && is_repeated(tx) {
+            return Ok(());
         }
+        let stale = self.stale_precondition(tx, input, id)?;
+        if let Some(stale) = stale.clone().filter(|_| !is_repeated(tx)) {
+            return Err(stale);
+        }
+        if let Some(used) = used {
+            return Err(signed_consent::replayed(used));
+        }
+        check_custody(tx, &self.conditions)?;
+        if stale.is_some() && !self.renews(tx, contract, id) {
+            return Ok(());
+        }
+        let policy = self.conditions.policy.as_deref();
+        let tie = policy.map(|digest| Tie::new(tx, contract, id, digest, self.clock));
+        tie::set(tx, contract, id, tie.transpose()?.as_ref());
+        history::record_change(tx, contract, id, record.text("value"))?;
+        if let Some(signed) = &self.signed {
+            signed.record(tx);
+        }
+        tx.put(&table, id.to_owned(), text);
+        Ok(())
     }
-    let table = table(contract);
-    let record = to_js_text(record);
-    if let Err(stale) = precondition.check(last_change, &format!("The secret '{id}' was stored or deleted")) {
-        // Compare digests, so that timing reveals nothing about the stored value.
-        let stored = tx.get(&table, id.as_bytes()).map(|stored| crypto::sha256(&stored));
-        let is_repeated = stored == Some(crypto::sha256(record.as_bytes()));
-        return if is_repeated { Ok(()) } else { Err(stale) };
+
+    /// Returns the 412 error if the secret was stored or deleted after the caller read the service state.
+    fn stale_precondition(&self, tx: &mut Tx, input: &Input, id: &str) -> Result<Option<ApiError>> {
+        let precondition =
+            Precondition::from_query(input)?.and_signed(self.signed.as_ref().map(SignedConsent::read_at));
+        let mut last_change = None;
+        if precondition.is_given() {
+            for contract in &terms::lineage(tx, input.param("contractId"))? {
+                let stored = tx.written(&table(contract), id.as_bytes());
+                let deleted = Grant::Secret { contract, id }.last_withdrawal(tx);
+                last_change = last_change.max(stored).max(deleted);
+            }
+        }
+        let what = format!("The secret '{id}' was stored or deleted");
+        Ok(precondition.check(last_change, &what).err())
     }
-    tx.put(&table, id.to_owned(), record);
-    Ok(())
 }
 
 /// Returns whether the owner has deleted a secret and not stored it again.
@@ -263,8 +347,8 @@ fn attributes_of_value(tx: &mut Tx, contract: &str, id: &str, value: &str) -> Re
 /// policy or the policy of the `secrets/{secretId}` delegate.
 ///
 /// # Errors
-/// Evidence errors; 400 `EncryptionMissing`; 404 `SecretNotFound`; 403 `ContractDisabled`, `NotParty` or
-/// `TrustedHostNotAllowed`; errors from checking the contract's terms.
+/// Evidence errors; 400 `EncryptionMissing`; 404 `SecretNotFound`; 403 `ContractDisabled`, `NotParty`,
+/// `OwnerLeft`, `PolicyNotApproved` or `TrustedHostNotAllowed`; errors from checking the contract's terms.
 pub fn get_secret(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let request = AttestedRequest::read(caller, input)?;
     request.require_encryption_key()?;
@@ -298,12 +382,23 @@ pub(crate) fn version_of(tx: &mut Tx, table: &str, id: &str) -> String {
 /// # Errors
 /// 404 `SecretNotFound`; 403 `NotParty` if the contract's terms withhold the secret from its clean rooms; 503
 /// `ServiceResuming` if the secret's owner is being removed and has not confirmed the last restart; 403
-/// `TrustedHostNotAllowed` for a trusted host, unless the owner has allowed it.
+/// `TrustedHostNotAllowed` for a trusted host, unless the owner has allowed it; 403 `OwnerLeft` or
+/// `PolicyNotApproved`.
 pub(crate) fn find(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<(String, Value)> {
     let (holder, record) = locate(tx, request.contract(), id)?.ok_or_else(|| not_found(id))?;
     let table = table(&holder);
     terms::check_owner(tx, &holder, &table, id)?;
     if let Some(why) = owner_obstacle(tx, id)? {
+        return Err(why);
+    }
+    let release = TiedRelease {
+        id,
+        holder: &holder,
+        contract: request.contract(),
+        is_delegated: request.is_delegated(),
+        clock: request.clock(),
+    };
+    if let Some(why) = tie::obstacle(tx, release)? {
         return Err(why);
     }
     if request.trusted_host_operator().is_some() && !Attributes::of(&record).allows_trusted_host {
@@ -317,7 +412,7 @@ pub(crate) fn find(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<(
 
 /// Returns the contract under which a secret is stored, and the secret's record. A contract inherits the secrets of the
 /// contracts that it replaced, unless it has its own secret with the same ID.
-fn locate(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<(String, Value)>> {
+pub(crate) fn locate(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<(String, Value)>> {
     for contract in terms::lineage(tx, contract)? {
         if let Some(record) = records::get(tx, &table(&contract), id.as_bytes())? {
             return Ok(Some((contract, record)));
@@ -326,12 +421,13 @@ fn locate(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<(String, Value
     Ok(None)
 }
 
-/// Returns whether a secret exists, but the contract's terms withhold it from all clean rooms.
+/// Returns whether a secret exists, but the contract's terms or its owner's departure withhold it from all clean rooms.
 pub(crate) fn is_withheld(tx: &mut Tx, contract: &str, id: &str) -> bool {
     let Ok(Some((holder, _))) = locate(tx, contract, id) else {
         return false;
     };
-    terms::check_owner(tx, &holder, &table(&holder), id).is_err_and(|why| why.code == "NotParty")
+    terms::check_owner(tx, &holder, &table(&holder), id)
+        .is_err_and(|why| ["NotParty", departures::OWNER_LEFT].contains(&why.code))
 }
 
 /// Returns whether a secret's owner allows trusted hosts to receive it, or `None` if the secret does not exist.
@@ -374,19 +470,22 @@ pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 
 /// `POST /app/contracts/{contractId}/secrets/{secretName}/delete`: deletes one of the caller's secrets. The secret is
 /// also deleted from the contracts that this contract replaced, because it would otherwise be inherited from them. The
-/// deletion is recorded in a public table.
+/// deletion is recorded in a public table, with the caller's signature if the body is `{request}`.
 ///
 /// # Errors
 /// Any error from [`authorise_write`]; 403 `SecretOwnerNotSupported` (D9), 404 `SecretNotFound`.
 pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<SecretId>> {
     authorise_write(tx, caller)?;
     let contract = input.param("contractId");
-    let id = format!("{}_{}", owner(caller)?, input.param("secretName"));
+    let name = input.param("secretName");
+    let id = format!("{}_{name}", owner(caller)?);
     let mut is_found = false;
     let lineage = terms::lineage(tx, contract)?;
     for contract in &lineage {
         let table = table(contract);
+        history::record_change(tx, contract, &id, None)?;
         if tx.has(&table, id.as_bytes()) {
+            tie::set(tx, contract, &id, None);
             tx.remove(&table, id.clone());
             is_found = true;
         }
@@ -399,6 +498,8 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     for contract in &lineage {
         Grant::Secret { contract, id: &id }.record_withdrawal(tx);
     }
+    let item = ConsentItem::Secret { name: name.to_owned() };
+    signed_consent::record_withdrawal(tx, caller, input, item, ConsentAction::Delete);
     let by = caller.principal();
     let record = json!({ "secretId": id, "id": by.id, "idType": by.kind.name() });
     tx.put(DELETED_SECRETS, contract.to_owned(), to_js_text(&record));

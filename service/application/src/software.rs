@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Maps a contract ID to the software that its parties have withdrawn or put on hold, `{withdrawn?, heldBy?}`.
-pub const RULES: &str = "public:ccf.gov.software_rules";
+pub const RULES: &str = protocol::consent::SOFTWARE_RULES;
 
 /// Maps a contract ID to the software versions that its clean rooms have run, in order of first use.
 pub const CURRENT: &str = "public:cgs.current_software";

@@ -1,5 +1,7 @@
 //! Test fixtures for this crate: service states, callers, requests and clean rooms.
 
+pub(crate) mod deposits;
+
 use std::{path::PathBuf, sync::Arc};
 
 use attestation::{

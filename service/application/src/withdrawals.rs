@@ -1,6 +1,6 @@
 //! Withdrawals of access, and the precondition that stops a delayed request from undoing them (D56).
 //!
-//! Requests to give consent or store a secret are unsigned and have no deadline, so a node can receive one long after
+//! Requests to give consent or store a secret have no deadline, so a node can receive one long after
 //! the sender has given up on it. The sender therefore includes the transaction at which it last read the service
 //! state. The request is refused if the sender withdrew the same grant in a later transaction.
 //!
@@ -55,6 +55,19 @@ impl Grant<'_> {
     }
 }
 
+/// Returns the contract and the ID of every secret whose deletion has been recorded.
+///
+/// # Errors
+/// 500 if a key is invalid.
+pub(crate) fn deleted_secrets(tx: &mut Tx) -> Result<Vec<(String, String)>> {
+    let parse = |key: &String| match serde_json::from_str::<[String; 3]>(key) {
+        Ok([_, contract, id]) => Ok((contract, id)),
+        Err(why) => Err(records::invalid_record(WITHDRAWALS, why)),
+    };
+    let keys = records::keys_with_prefix(tx, WITHDRAWALS, r#"["secret","#);
+    keys.iter().map(parse).collect()
+}
+
 /// The transaction at which the caller read the service state. Azure CGS clients do not send one, so their requests are
 /// unconditional.
 #[derive(Debug, Clone, Copy)]
@@ -76,6 +89,11 @@ impl Precondition {
             })
         };
         input.query.get(PARAMETER).map(parse).transpose().map(Self)
+    }
+
+    /// Adds the precondition of a signed message. If the query has one too, the earlier transaction applies.
+    pub(crate) fn and_signed(self, read_at: Option<TxId>) -> Self {
+        Self(self.0.into_iter().chain(read_at).min())
     }
 
     /// Returns whether the request has a precondition.

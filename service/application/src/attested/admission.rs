@@ -35,7 +35,7 @@ pub(crate) struct MatchedPolicy {
 type NamedPolicy = (String, Map<String, Value>);
 
 /// The name of a contract's own policy, as opposed to a delegate's policy.
-const CONTRACT_POLICY: &str = "contract";
+pub(super) const CONTRACT_POLICY: &str = "contract";
 
 /// Compares claims with the contract's policy and then with the delegate's policy, and checks whether a party has
 /// blocked the software. Throughout this module, `clock` is the node's clock in milliseconds since the Unix epoch.

@@ -3,7 +3,7 @@
 
 use attestation::{Claims, EvidenceKind, policy::delegated};
 use handler::{ApiError, Result, to_js_text};
-use kv::Tx;
+use kv::{Tx, TxId};
 use protocol::tables::DELEGATES;
 use serde_json::{Map, Value, json};
 
@@ -65,6 +65,11 @@ pub(crate) fn find(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>, cloc
         DelegatorStatus::Lapsed => DelegatedPolicy::default(),
         _ => policy,
     })
+}
+
+/// Returns the transaction that last changed a delegate's policy, or `None` if the delegate does not exist.
+pub(crate) fn written(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>) -> Option<TxId> {
+    tx.written(&table(contract), &delegate.key())
 }
 
 /// Returns all of a contract's stored delegations, including those that have lapsed. `clock` is the node's clock, in

@@ -40,6 +40,8 @@ pub(crate) struct AdmittedRequest {
     /// The key that the evidence binds, or `None` for [`KeyBinding::None`].
     key: Option<BoundKey>,
     id: Option<String>,
+    /// The node's clock when the evidence met the policy, in milliseconds since the Unix epoch.
+    clock: u64,
 }
 
 /// A public key in the exact encoding that the evidence binds.
@@ -164,6 +166,7 @@ impl AttestedRequest {
             claims,
             key,
             id,
+            clock: context.now(),
         })
     }
 
@@ -260,12 +263,23 @@ impl AdmittedRequest {
             claims,
             key: key.map(BoundKey::Jwk),
             id,
+            clock,
         }))
     }
 
     /// Returns the contract whose policy the evidence meets.
     pub(crate) fn contract(&self) -> &str {
         &self.contract
+    }
+
+    /// Returns the node's clock at which the policy was evaluated, in milliseconds since the Unix epoch.
+    pub(crate) fn clock(&self) -> u64 {
+        self.clock
+    }
+
+    /// Returns whether the evidence meets only a delegate's policy.
+    pub(crate) fn is_delegated(&self) -> bool {
+        self.policy.name != admission::CONTRACT_POLICY
     }
 
     /// Returns the kind of evidence, which selects the policy claims that apply.

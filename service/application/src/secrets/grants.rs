@@ -35,6 +35,14 @@ pub(crate) fn is_data_grant(id: &str, value: &str) -> bool {
     key_service(id, value).is_some() || grant_line(value, AGE_KEY_LINE).is_some()
 }
 
+/// Returns the data keys in a secret.
+pub(super) fn data_keys(value: &str) -> impl Iterator<Item = &str> {
+    value
+        .lines()
+        .map(str::trim)
+        .filter(|line| line.starts_with(AGE_KEY_LINE))
+}
+
 /// Returns the address of the folder in which the grant allows jobs to store their outputs. The parties can read the
 /// address, so it is ignored if it could contain a credential.
 pub(crate) fn output_location(grant: &str) -> Option<String> {

@@ -1,0 +1,141 @@
+//! The conditions and the signature that can accompany a secret or a sealed text.
+
+use handler::{ApiError, Caller, Input, Result};
+use kv::{Tx, UNIT_KEY};
+use ledger::tables::SERVICE_INFO;
+use protocol::{
+    consent::{ConsentAction, ConsentItem, DepositConditions, code},
+    custody,
+};
+use schemars::JsonSchema;
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use crate::{
+    format_level::require_level_3,
+    records::{self, JsonFields, invalid},
+    signed_consent::SignedConsent,
+};
+
+/// A deposit with conditions. Nodes that do not enforce conditions reject this form.
+#[derive(JsonSchema)]
+pub struct ConditionalDeposit {
+    /// The body that the route takes without conditions.
+    pub deposit: serde_json::Map<String, Value>,
+    pub conditions: Option<DepositConditions>,
+    /// A base64-encoded `COSE_Sign1` message of type `consent` over `{serviceKey, contractId, item, action, readAt,
+    /// nonce}`. It is ignored if the caller is a user.
+    pub request: Option<String>,
+}
+
+/// The body of a request that stores a deposit, in either form. It has no `Debug`, because it contains the deposit.
+pub(crate) struct DepositRequest {
+    /// The route's ordinary body.
+    pub(crate) body: Value,
+    pub(crate) conditions: DepositConditions,
+    request: Option<Value>,
+}
+
+impl DepositRequest {
+    /// Wraps a body that cannot have conditions.
+    pub(crate) fn unconditional(body: Value) -> Self {
+        Self {
+            body,
+            conditions: DepositConditions::default(),
+            request: None,
+        }
+    }
+
+    /// Parses a request's body. `value_fields` are the fields that can hold the deposit in the ordinary body.
+    ///
+    /// # Errors
+    /// 400 `InvalidInput` or `UpgradeIncomplete`.
+    pub(crate) fn read(tx: &mut Tx, input: &Input, value_fields: &[&str]) -> Result<Self> {
+        let mut body = records::read_body(input)?;
+        let is_ordinary = value_fields.iter().any(|field| body.get(field).is_some());
+        if is_ordinary || body.get("deposit").is_none() {
+            // An older node would store such a deposit, and ignore its conditions.
+            let conditions = body.get("conditions");
+            if conditions.is_some_and(|given| given.get("custody").or(given.get("policy")).is_some()) {
+                require_level_3(tx, "conditional deposits")?;
+                return Err(invalid(
+                    "Nothing was stored, because a request with conditions must have the form {deposit, conditions}. \
+                     Move the other fields into deposit.",
+                ));
+            }
+            return Ok(Self::unconditional(body));
+        }
+        require_level_3(tx, "conditional deposits")?;
+        let mut take = |name: &str| body.get_mut(name).map(Value::take).unwrap_or_default();
+        let (deposit, conditions, request) = (take("deposit"), take("conditions"), take("request"));
+        let conditions = Option::<DepositConditions>::deserialize(conditions);
+        let conditions = conditions.map_err(|why| invalid(format!("conditions is malformed: {why}.")))?;
+        let is_known = |name: &String| ["deposit", "conditions", "request"].contains(&name.as_str());
+        if !deposit.is_object() || !body.as_object().is_some_and(|fields| fields.keys().all(is_known)) {
+            return Err(invalid(
+                "deposit must be an object, and only conditions and request can accompany it.",
+            ));
+        }
+        Ok(Self {
+            body: deposit,
+            conditions: conditions.unwrap_or_default(),
+            request: Some(request),
+        })
+    }
+
+    /// Verifies the request's signature, if it has one.
+    ///
+    /// # Errors
+    /// See [`SignedConsent::read`].
+    pub(crate) fn signature(
+        &self,
+        tx: &mut Tx,
+        caller: &Caller,
+        input: &Input,
+        item: ConsentItem,
+    ) -> Result<Option<SignedConsent>> {
+        let action = ConsentAction::Deposit {
+            conditions: self.conditions.clone(),
+            allow_trusted_host: self.body.get("allowTrustedHost") == Some(&Value::Bool(true)),
+        };
+        SignedConsent::read(tx, caller, input, self.request.as_ref(), (item, action))
+    }
+}
+
+/// Rejects a deposit unless the custody chain describes the ledger secret that would encrypt it, and ends where the
+/// owner expects. Reading the chain's end also makes the deposit conflict with a concurrent rekey.
+///
+/// # Errors
+/// 503 `RekeyPending`; 412 `CustodyChanged`.
+pub(crate) fn check_custody(tx: &mut Tx, conditions: &DepositConditions) -> Result {
+    if !custody::has_level(tx) {
+        return Ok(());
+    }
+    let tip = custody::tip(tx).map_err(ApiError::internal)?;
+    if !tip.is_settled() && is_open(tx)? {
+        let message = "Nothing was stored, because the service is replacing its ledger secret after an upgrade or a \
+             recovery. Try again in a few seconds.";
+        let mut error = ApiError::new(503, code::REKEY_PENDING, message);
+        error.headers.push(("retry-after", "1".into()));
+        return Err(error);
+    }
+    match conditions.custody {
+        Some(expected) if expected != tip.head => {
+            let message = format!(
+                "Nothing was stored, because the custody chain ends at {}, but the request expects {expected}. Check \
+                 who can decrypt the ledger with `cgs service verify`, then try again.",
+                tip.head
+            );
+            Err(ApiError::new(412, code::CUSTODY_CHANGED, message))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn is_open(tx: &mut Tx) -> Result<bool> {
+    let service = records::get(tx, SERVICE_INFO, &UNIT_KEY)?;
+    Ok(service.is_some_and(|service| service.text("status") == Some("Open")))
+}
+
+#[cfg(test)]
+mod tests;

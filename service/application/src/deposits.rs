@@ -1,0 +1,94 @@
+//! Lists an owner's secrets and grants across all contracts, so that the owner can find out who can decrypt them.
+
+use handler::{Caller, Input, List, Output, Result};
+use kv::Tx;
+use protocol::{
+    Reason,
+    consent::{Deposit, DepositState},
+};
+
+use crate::{
+    authorisation::authorise,
+    secrets::{
+        self, history,
+        tie::{self, TiedRelease},
+    },
+    terms,
+};
+
+/// `GET /app/deposits`: lists the secrets that the caller has stored, including replaced and deleted values.
+///
+/// # Errors
+/// Any error from [`authorise`].
+pub fn list_deposits(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<Deposit>>> {
+    authorise(tx, caller)?;
+    let value = match secrets::owner(caller) {
+        Ok(owner) => of_owner(tx, owner, input.now)?,
+        // This caller cannot store secrets, and its ID could be mistaken for another owner's.
+        Err(_) => Vec::new(),
+    };
+    Output::from_body(&List { value })
+}
+
+/// Returns an owner's deposits, sorted by contract, name and state. `clock` is the node's clock, in milliseconds since
+/// the Unix epoch.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn of_owner(tx: &mut Tx, owner: &str, clock: u64) -> Result<Vec<Deposit>> {
+    let mut deposits = Vec::new();
+    for ((contract, id), mut values) in history::of_owner(tx, owner)? {
+        let deposit = |seqno: u64, state: DepositState| Deposit {
+            contract: contract.clone(),
+            name: id.split_once('_').unwrap_or_default().1.to_owned(),
+            seqno,
+            state,
+            tied: false,
+            withheld: None,
+        };
+        let current = history::current_fingerprints(tx, &contract, &id)?;
+        let stored = current
+            .iter()
+            .filter_map(|fingerprint| values.remove(fingerprint))
+            .min();
+        if let Some(seqno) = stored {
+            let tied = tie::tied_in(tx, &contract, &id).is_some();
+            deposits.push(Deposit {
+                tied,
+                withheld: tied.then(|| withheld(tx, &contract, &id, clock)).flatten(),
+                ..deposit(seqno, DepositState::Stored)
+            });
+        }
+        let state = stored.map_or(DepositState::Deleted, |_| DepositState::Replaced);
+        deposits.extend(values.into_values().min().map(|seqno| deposit(seqno, state)));
+    }
+    Ok(deposits)
+}
+
+/// Returns why a tied secret is withheld from the clean rooms of the latest contract that inherits it. A contract that
+/// cannot be read releases nothing, so its error is the reason, and does not hide the other deposits.
+fn withheld(tx: &mut Tx, holder: &str, id: &str, clock: u64) -> Option<Reason> {
+    let why = obstacle(tx, holder, id, clock).unwrap_or_else(Some)?;
+    Some(Reason {
+        code: why.code.to_owned(),
+        message: why.message,
+    })
+}
+
+fn obstacle(tx: &mut Tx, holder: &str, id: &str, clock: u64) -> Result<Option<handler::ApiError>> {
+    let contract = &terms::latest(tx, holder)?;
+    if secrets::locate(tx, contract, id)?.is_none_or(|(found, _)| found != holder) {
+        return Ok(None);
+    }
+    let release = TiedRelease {
+        id,
+        holder,
+        contract,
+        is_delegated: false,
+        clock,
+    };
+    tie::obstacle(tx, release)
+}
+
+#[cfg(test)]
+mod tests;

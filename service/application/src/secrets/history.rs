@@ -1,0 +1,158 @@
+//! Records when each value of a secret was first stored, which determines who can decrypt it. A secret's own version
+//! cannot show this, because it changes when the value is stored again and disappears with a deletion.
+//!
+//! Records start at format level 3. For an older secret, the state itself provides the record until the secret changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use handler::Result;
+use kv::Tx;
+use protocol::{custody::has_level, tables::CUSTODY};
+use serde_json::json;
+
+use super::{
+    CLEAN_ROOM,
+    grants::{data_keys, owner_of},
+    table,
+};
+use crate::{
+    records::{self, JsonFields, keys_with_prefix},
+    withdrawals::{self, Grant},
+};
+
+/// Private table whose key is the JSON array `[owner, contract, secret ID, fingerprint]`. The value is `{seqno}` for a
+/// value that is older than its entry. Otherwise it is `{}`, and the entry's version is the value's first transaction.
+const HISTORY: &str = "secret_history";
+
+/// The fingerprint of a value that was deleted before format level 3.
+const UNKNOWN_VALUE: &str = "";
+
+/// Maps the fingerprint of each value of a secret to the sequence number at which the secret first had that value.
+pub(crate) type Values = BTreeMap<String, u64>;
+
+/// Records a secret's current value before the secret is replaced with the value `next`, or deleted.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(super) fn record_change(tx: &mut Tx, contract: &str, id: &str, next: Option<&str>) -> Result {
+    if !has_level(tx) {
+        return Ok(());
+    }
+    let next = next.map(fingerprints).unwrap_or_default();
+    // Clean rooms replace their secrets often, and nobody asks about their previous values.
+    let keeps_previous = owner_of(id) != CLEAN_ROOM;
+    for (fingerprint, seqno) in evident_values(tx, contract, id)? {
+        let key = key(contract, id, &fingerprint);
+        if !keeps_previous && !next.contains(&fingerprint) {
+            tx.remove(HISTORY, key);
+        } else if !tx.has(HISTORY, key.as_bytes()) {
+            tx.put(HISTORY, key, json!({ "seqno": seqno }).to_string());
+        }
+    }
+    for fingerprint in next {
+        let key = key(contract, id, &fingerprint);
+        if !tx.has(HISTORY, key.as_bytes()) {
+            tx.put(HISTORY, key, "{}");
+        }
+    }
+    Ok(())
+}
+
+/// Returns the sequence number at which a secret first had its current value, or `None` if `contract` does not hold the
+/// secret.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn first_stored(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<u64>> {
+    let mut first = tx.written(&table(contract), id.as_bytes()).map(|written| written.seqno);
+    for fingerprint in current_fingerprints(tx, contract, id)? {
+        let recorded = recorded_seqno(tx, &key(contract, id, &fingerprint))?;
+        first = first.into_iter().chain(recorded).min();
+    }
+    Ok(first)
+}
+
+/// Returns the known values of every secret that `owner` has stored, by contract and secret ID. A value that the owner
+/// stored in several places has its earliest sequence number in all of them.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn of_owner(tx: &mut Tx, owner: &str) -> Result<BTreeMap<(String, String), Values>> {
+    let mut places = withdrawals::deleted_secrets(tx)?;
+    places.retain(|(_, id)| owner_of(id) == owner);
+    for contract in super::contracts(tx) {
+        let ids = keys_with_prefix(tx, &table(&contract), &format!("{owner}_"));
+        places.extend(ids.into_iter().map(|id| (contract.clone(), id)));
+    }
+    let mut secrets = BTreeMap::new();
+    for (contract, id) in places {
+        let values = evident_values(tx, &contract, &id)?;
+        secrets.insert((contract, id), values);
+    }
+    for key in keys_with_prefix(tx, HISTORY, &format!("[{},", json!(owner))) {
+        let [_, contract, id, fingerprint]: [String; 4] =
+            serde_json::from_str(&key).map_err(|_| records::invalid_record(HISTORY, "malformed key"))?;
+        let seqno = recorded_seqno(tx, &key)?;
+        let values = secrets.entry((contract, id)).or_default();
+        values.extend(seqno.map(|seqno| (fingerprint, seqno)));
+    }
+    let mut earliest = Values::new();
+    for (fingerprint, seqno) in secrets.values().flatten() {
+        let first = earliest.entry(fingerprint.clone()).or_insert(*seqno);
+        *first = (*first).min(*seqno);
+    }
+    for (fingerprint, seqno) in secrets.values_mut().flatten() {
+        *seqno = earliest.get(fingerprint).copied().unwrap_or(*seqno);
+    }
+    Ok(secrets)
+}
+
+/// Returns the fingerprints of a secret's current value, which are empty if `contract` does not hold the secret.
+///
+/// # Errors
+/// 500 if the record is invalid.
+pub(crate) fn current_fingerprints(tx: &mut Tx, contract: &str, id: &str) -> Result<BTreeSet<String>> {
+    let table = table(contract);
+    let Some(record) = records::get(tx, &table, id.as_bytes())? else {
+        return Ok(BTreeSet::new());
+    };
+    let value = record.text("value").map(fingerprints);
+    value.ok_or_else(|| records::invalid_record(&table, "value is missing"))
+}
+
+/// Returns the digest of each data key in a grant, or the digest of the whole value if it contains no data key. A grant
+/// for a new version of a file usually repeats the key, and is then no safer than the first grant.
+fn fingerprints(value: &str) -> BTreeSet<String> {
+    let mut parts: Vec<&str> = data_keys(value).collect();
+    if parts.is_empty() {
+        parts.push(value);
+    }
+    let digest = |part: &str| hex::encode(crypto::sha256(part.as_bytes()));
+    parts.into_iter().map(digest).collect()
+}
+
+/// Returns what the state shows without the history: the current value, and any deletion before format level 3.
+fn evident_values(tx: &mut Tx, contract: &str, id: &str) -> Result<Values> {
+    let mut values = Values::new();
+    if let Some(written) = tx.written(&table(contract), id.as_bytes()) {
+        let current = current_fingerprints(tx, contract, id)?;
+        values.extend(current.into_iter().map(|fingerprint| (fingerprint, written.seqno)));
+    }
+    if let Some(deleted) = (Grant::Secret { contract, id }).last_withdrawal(tx)
+        && tx
+            .written(CUSTODY, b"0")
+            .is_none_or(|start| deleted.seqno < start.seqno)
+    {
+        values.insert(UNKNOWN_VALUE.to_owned(), 0);
+    }
+    Ok(values)
+}
+
+fn recorded_seqno(tx: &mut Tx, key: &str) -> Result<Option<u64>> {
+    let earlier = records::get(tx, HISTORY, key.as_bytes())?.and_then(|record| record.number("seqno"));
+    Ok(earlier.or(tx.written(HISTORY, key.as_bytes()).map(|written| written.seqno)))
+}
+
+fn key(contract: &str, id: &str, fingerprint: &str) -> String {
+    json!([owner_of(id), contract, id, fingerprint]).to_string()
+}
