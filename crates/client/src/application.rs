@@ -3,7 +3,10 @@
 mod approvers;
 mod budgets;
 mod certificate_authority;
+mod consent;
 mod delegates;
+mod deposit_request;
+mod deposits;
 mod documents;
 mod drafts;
 mod dry_run;
@@ -22,6 +25,7 @@ mod runtime_options;
 mod sealed;
 mod secrets;
 mod software;
+mod stale_keys;
 mod statements;
 mod terms;
 mod user_ballots;

@@ -32,6 +32,11 @@ impl Precondition {
     pub fn add_to(self, path: &str) -> String {
         format!("{path}?if_unchanged_since={self}")
     }
+
+    /// Returns the transaction that the caller read.
+    pub(crate) fn transaction(self) -> TxId {
+        self.0
+    }
 }
 
 impl Service {

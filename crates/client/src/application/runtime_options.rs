@@ -2,10 +2,12 @@
 
 use std::fmt;
 
+use http::Method;
+use protocol::consent::{ConsentAction, ConsentItem};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{Reason, path};
-use crate::{Body, Result, Service};
+use super::{Reason, consent::signed_body, path};
+use crate::{Answer, Result, Service};
 
 /// Reason codes indicating that a party has withdrawn its consent.
 const CONSENT_WITHDRAWN_CODES: [&str; 2] = ["ContractDisabled", "UserDocumentRuntimeOptionDisabled"];
@@ -104,8 +106,8 @@ impl Service {
     /// See [`Self::application`]. Includes 400 `ContractNotAccepted`, and 412 if the caller has withdrawn consent since
     /// the [precondition](Self::precondition) was read.
     pub async fn set_consent(&self, contract: &str, to: Switch) -> Result<()> {
-        let path = option_path(&path::stored_contract(contract)?, "execution", verb(to))?;
-        self.set_switch(contract, path, to).await
+        let answer = self.send_consent(contract, None, "execution", to).await?;
+        answer.success().map(drop)
     }
 
     /// Returns the status of a service-wide runtime option, such as `autoapprove-cleanroompolicy-proposal`.
@@ -130,19 +132,47 @@ impl Service {
     /// # Errors
     /// See [`Self::application`]. Includes 403 `NotUserDocumentApprover`, and 412 as for [`Self::set_consent`].
     pub async fn set_document_option(&self, contract: &str, document: &str, option: &str, to: Switch) -> Result<()> {
-        let path = option_path(&document_path(contract, document)?, option, verb(to))?;
-        self.set_switch(contract, path, to).await
+        let answer = self.send_consent(contract, Some(document), option, to).await?;
+        answer.success().map(drop)
     }
 
-    /// Sets a runtime option. A request to enable the option carries a precondition, so that the service rejects it if
-    /// the caller has disabled the option in the meantime. Disabling is unconditional (D56). A retry after a lost
-    /// response reuses the same precondition.
-    async fn set_switch(&self, contract: &str, path: String, to: Switch) -> Result<()> {
-        let path = match to {
-            Switch::Enabled => self.precondition(contract).await?.add_to(&path),
-            Switch::Disabled => path,
+    /// Sets a runtime option of a contract, or of one of its user documents, and returns the response whatever its
+    /// status. A member signs the request, but a withdrawal is sent even if signing fails.
+    ///
+    /// A request to enable the option carries a precondition, so that the service rejects it if the caller has disabled
+    /// the option in the meantime. Disabling is unconditional (D56). A retry after a lost response reuses the same
+    /// precondition.
+    ///
+    /// # Errors
+    /// See [`Connection::send`](crate::Connection::send). Includes [`ClientError::Signer`](crate::ClientError::Signer)
+    /// when enabling.
+    pub async fn send_consent(
+        &self,
+        contract: &str,
+        document: Option<&str>,
+        option: &str,
+        to: Switch,
+    ) -> Result<Answer> {
+        let (resource, item) = match document {
+            Some(document) => {
+                let item = ConsentItem::Document {
+                    document_id: document.to_owned(),
+                    option: option.to_owned(),
+                };
+                (document_path(contract, document)?, item)
+            }
+            None => (path::stored_contract(contract)?, ConsentItem::Execution),
         };
-        self.connection().post_change(&path, Body::Empty).await.map(drop)
+        let path = option_path(&resource, option, verb(to))?;
+        let (path, body) = match to {
+            Switch::Enabled => {
+                let precondition = self.precondition(contract).await?;
+                let signed = self.sign_consent(contract, (item, ConsentAction::Enable), precondition.transaction());
+                (precondition.add_to(&path), signed_body(signed.await?))
+            }
+            Switch::Disabled => (path, self.withdrawal_body(contract, item, ConsentAction::Disable).await),
+        };
+        self.connection().send_repeatable(Method::POST, &path, body).await
     }
 
     async fn read_option<T: DeserializeOwned>(&self, path: &str) -> Result<T> {

@@ -1,13 +1,13 @@
 //! Sealed contracts, whose text only their parties can read.
 
 use crypto::hmac_sha256;
-use http::Method;
 use kv::TxId;
+use protocol::consent::ConsentItem;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::path;
-use crate::{Body, ClientError, Result, Service};
+use super::{deposit_request::DepositRequest, path};
+use crate::{ClientError, Result, Service};
 
 const TEXT: &str = "the sealed text";
 
@@ -75,7 +75,8 @@ impl Service {
     /// `terms` must set `sealed`. `version` is the version to replace, or `None` to create the draft.
     ///
     /// # Errors
-    /// Any error from [`Self::put_contract`]; 400 if the service does not enforce one of the terms.
+    /// Any error from [`Self::put_contract`] or [`Self::check_deposit`]; 400 if the service does not enforce one of the
+    /// terms.
     pub async fn put_sealed_contract(
         &self,
         id: &str,
@@ -85,14 +86,15 @@ impl Service {
     ) -> Result<TxId> {
         let mut draft = Map::from_iter([("data".to_owned(), data.clone()), ("terms".to_owned(), terms.clone())]);
         draft.extend(version.map(|version| ("version".to_owned(), version.into())));
-        let draft = Value::from(draft);
-        ClientError::check_public(draft.to_string().as_bytes())?;
-        let path = path::contract(id)? + "/text";
-        let answer = self
-            .connection()
-            .send(Method::PUT, &path, Body::Json(draft))
-            .await?
-            .success()?;
+        ClientError::check_public(Value::from(draft.clone()).to_string().as_bytes())?;
+        let deposit = DepositRequest {
+            contract: id,
+            item: ConsentItem::SealedText,
+            path: path::contract(id)? + "/text",
+            body: draft,
+            read_at: self.connection().highest_seen().unwrap_or_default(),
+        };
+        let answer = Box::pin(self.send_deposit(deposit)).await?.success()?;
         answer
             .tx_id
             .ok_or_else(|| ClientError::malformed("the response to the draft request", "the transaction ID is missing"))

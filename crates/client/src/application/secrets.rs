@@ -8,12 +8,15 @@ use std::path::Path;
 
 use crypto::{Certificate, ExposedKey, KeyFile, PeerPublicKey};
 use http::Method;
-use protocol::jobs::GrantedInput;
+use protocol::{
+    consent::{ConsentAction, ConsentItem},
+    jobs::GrantedInput,
+};
 use serde::Deserialize;
-use serde_json::Map;
+use serde_json::{Map, Value};
 
-use super::path;
-use crate::{Body, ClientError, Member, Result, Service};
+use super::{deposit_request::DepositRequest, path};
+use crate::{Answer, ClientError, Member, Result, Service};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -60,7 +63,8 @@ impl Service {
     ///
     /// # Errors
     /// See [`Self::application`] and [`Self::check_secret`]. Includes 400 `ValueTooLarge` above 25600 characters, and
-    /// 412 if the secret was replaced or deleted since the [precondition](Self::precondition) was read.
+    /// 412 if the secret was replaced or deleted since the [precondition](Self::precondition) was read. Nothing is sent
+    /// if the [deposit gate](Self::check_deposit) refuses.
     pub async fn put_secret(&self, contract: &str, name: &str, value: &str) -> Result<String> {
         let options = SecretOptions::default().replace(true);
         self.put_secret_with(contract, name, value, options).await
@@ -111,6 +115,26 @@ impl Service {
         } else {
             self.put_new(contract, name, value, options).await
         }
+    }
+
+    /// Sends a request body that stores a secret, for a program that relays requests, and returns the response whatever
+    /// its status. The request passes the [deposit gate](Self::check_deposit), and a member signs it. The caller must
+    /// [check the value](Self::check_secret).
+    ///
+    /// # Errors
+    /// See [`Self::check_deposit`] and [`Connection::send`](crate::Connection::send).
+    pub async fn send_secret(&self, contract: &str, name: &str, body: Map<String, Value>) -> Result<Answer> {
+        let path = secret_path(contract, name)?;
+        let precondition = self.precondition(contract).await?;
+        let deposit = DepositRequest {
+            contract,
+            item: ConsentItem::Secret { name: name.to_owned() },
+            path: precondition.add_to(&path),
+            body,
+            read_at: precondition.transaction(),
+        };
+        // The gate's future is large, and would otherwise be part of every caller's future.
+        Box::pin(self.send_deposit(deposit)).await
     }
 
     /// Rejects a secret that is a member's private signing key or the key that decrypts its recovery share. Other
@@ -198,16 +222,10 @@ impl Service {
         if options.allows_trusted_host {
             body.insert("allowTrustedHost".into(), true.into());
         }
-        let path = format!(
-            "{}/secrets/{}",
-            path::contract(contract)?,
-            path::segment("secret", name)?
-        );
-        let path = self.precondition(contract).await?.add_to(&path);
-        let answer = self
-            .connection()
-            .send_repeatable(Method::PUT, &path, Body::Json(body.into()))
-            .await?;
+        // This client creates only IDs that every other client can use.
+        path::contract(contract)?;
+        path::segment("secret", name)?;
+        let answer = self.send_secret(contract, name, body).await?;
         let stored: SecretIdResponse = answer.success()?.json("the response to the secret request")?;
         // Older nodes ignore the field, and therefore do not confirm it.
         if options.allows_trusted_host && !stored.allow_trusted_host {
@@ -225,16 +243,15 @@ impl Service {
     }
 
     /// Deletes the caller's secret with this name and returns its ID. Clean rooms can no longer receive the secret.
+    /// A member signs the deletion if it can.
     ///
     /// # Errors
     /// See [`Self::application`]. Includes 404 `SecretNotFound`.
     pub async fn delete_secret(&self, contract: &str, name: &str) -> Result<String> {
-        let path = format!(
-            "{}/secrets/{}/delete",
-            path::stored_contract(contract)?,
-            path::stored_segment("secret", name)?
-        );
-        let answer = self.connection().send(Method::POST, &path, Body::Empty).await?;
+        let path = secret_path(contract, name)? + "/delete";
+        let item = ConsentItem::Secret { name: name.to_owned() };
+        let body = self.withdrawal_body(contract, item, ConsentAction::Delete).await;
+        let answer = self.connection().send(Method::POST, &path, body).await?;
         Ok(answer
             .success()?
             .json::<SecretIdResponse>("the response to the deletion request")?
@@ -276,4 +293,9 @@ impl Service {
         ids.sort();
         Ok(ids)
     }
+}
+
+fn secret_path(contract: &str, name: &str) -> Result<String> {
+    let name = path::stored_segment("secret", name)?;
+    Ok(format!("{}/secrets/{name}", path::stored_contract(contract)?))
 }

@@ -1,0 +1,101 @@
+//! The only path by which a secret, a grant or a sealed text is sent. It passes the deposit gate first, and attaches
+//! what the gate checked as the deposit's conditions.
+
+use std::time::Duration;
+
+use http::Method;
+use kv::TxId;
+use protocol::{
+    add_some,
+    consent::{ConsentAction, ConsentItem, DepositConditions, code},
+};
+use serde_json::{Map, Value, json};
+
+use crate::{Answer, Body, ClientError, Result, Service};
+
+/// Maximum number of times that a deposit passes the gate while the custody chain is changing.
+const MAX_ATTEMPTS: u32 = 6;
+
+/// The pause before another attempt while the service replaces its ledger secret.
+const REKEY_PAUSE: Duration = Duration::from_secs(1);
+
+/// A deposit that has not been sent. It has no `Debug`, because it contains the secret.
+pub(super) struct DepositRequest<'a> {
+    pub(super) contract: &'a str,
+    pub(super) item: ConsentItem,
+    pub(super) path: String,
+    /// The route's ordinary body.
+    pub(super) body: Map<String, Value>,
+    /// The transaction that the caller last read.
+    pub(super) read_at: TxId,
+}
+
+impl Service {
+    /// Sends a deposit, and returns the response whatever its status.
+    pub(super) async fn send_deposit(&self, deposit: DepositRequest<'_>) -> Result<Answer> {
+        let mut conditions = self.deposit_conditions(&deposit).await?;
+        for _ in 1..MAX_ATTEMPTS {
+            let answer = self.attempt_deposit(&deposit, &conditions).await?;
+            if !matches!(answer.status, 412 | 503) {
+                return Ok(answer);
+            }
+            match answer.refusal().code() {
+                Some(code::CUSTODY_CHANGED) => {}
+                Some(code::REKEY_PENDING) => tokio::time::sleep(REKEY_PAUSE).await,
+                _ => return Ok(answer),
+            }
+            // Keep the first policy, so that an acceptance of that policy cannot pass for a later one.
+            let next = self.deposit_conditions(&deposit).await?;
+            conditions = DepositConditions {
+                custody: next.custody.or(conditions.custody),
+                policy: conditions.policy.or(next.policy),
+            };
+        }
+        self.attempt_deposit(&deposit, &conditions).await
+    }
+
+    /// Runs the gate.
+    async fn deposit_conditions(&self, deposit: &DepositRequest<'_>) -> Result<DepositConditions> {
+        let clearance = self.check_deposit(deposit.contract).await?;
+        let is_tied = clearance.is_strict() && deposit.item != ConsentItem::SealedText;
+        let policy = clearance.release_policy().filter(|_| is_tied);
+        if (clearance.is_strict() && clearance.head().is_none()) || (is_tied && policy.is_none()) {
+            return Err(ClientError::Refused {
+                status: 400,
+                code: "UpgradeIncomplete".into(),
+                message: "Nothing was sent, because a node runs a cgs version that would ignore the conditions of a \
+                     strict profile's deposit. Upgrade all nodes, then try again."
+                    .into(),
+            });
+        }
+        Ok(DepositConditions {
+            custody: clearance.head(),
+            policy: policy.map(protocol::consent::ReleasePolicy::digest),
+        })
+    }
+
+    async fn attempt_deposit(&self, deposit: &DepositRequest<'_>, conditions: &DepositConditions) -> Result<Answer> {
+        let mut body = deposit.body.clone();
+        // Without a custody head, the service may have nodes that know only the ordinary body.
+        if conditions.custody.is_some() {
+            let action = ConsentAction::Deposit {
+                conditions: conditions.clone(),
+                allow_trusted_host: body.get("allowTrustedHost") == Some(&Value::Bool(true)),
+            };
+            let signed = self.sign_consent(deposit.contract, (deposit.item.clone(), action), deposit.read_at);
+            let signed = signed.await?;
+            body = Map::from_iter([
+                ("deposit".into(), body.into()),
+                ("conditions".into(), json!(conditions)),
+            ]);
+            add_some(&mut body, "request", signed);
+        }
+        let (connection, body) = (self.connection(), Body::Json(body.into()));
+        // Writing a draft twice fails on the draft's version.
+        if deposit.item == ConsentItem::SealedText {
+            connection.send(Method::PUT, &deposit.path, body).await
+        } else {
+            connection.send_repeatable(Method::PUT, &deposit.path, body).await
+        }
+    }
+}

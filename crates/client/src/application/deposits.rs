@@ -1,0 +1,36 @@
+//! The caller's deposits, and the policies under which contracts release them.
+
+use protocol::consent::{Deposit, ReleasePolicy};
+
+use super::path;
+use crate::{ClientError, Result, Service};
+
+impl Service {
+    /// Returns the secrets and grants that the caller has stored under any contract, including the values that it has
+    /// replaced or deleted. The list is empty if the node runs a cgs version that keeps no such list.
+    ///
+    /// # Errors
+    /// See [`Self::application`].
+    pub async fn deposits(&self) -> Result<Vec<Deposit>> {
+        match self.connection().get("/app/deposits").await {
+            Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
+            answer => answer?.list("the list of deposits"),
+        }
+    }
+
+    /// Returns a contract's terms, policies and delegates, all from the same state. The contract does not have to
+    /// exist. Returns `None` if the node runs a cgs version that cannot tie deposits to a policy.
+    ///
+    /// # Errors
+    /// See [`Self::application`].
+    pub async fn release_policy(&self, contract: &str) -> Result<Option<ReleasePolicy>> {
+        const WHAT: &str = "the release policy";
+        let path = path::stored_contract(contract)? + "/releasepolicy";
+        match self.fetch::<ReleasePolicy>(&path, WHAT).await {
+            Ok(policy) if policy.contract_id == contract => Ok(Some(policy)),
+            Ok(_) => Err(ClientError::malformed(WHAT, "it belongs to another contract")),
+            Err(ClientError::Refused { status: 404, .. }) => Ok(None),
+            Err(why) => Err(why),
+        }
+    }
+}
