@@ -1,5 +1,6 @@
 //! The caller's inbox, which lists the items that need its attention.
 
+mod custody;
 mod items;
 
 use crypto::shell_word;
@@ -49,6 +50,9 @@ pub struct InboxItem {
     /// - a CA bundle, budget or software product line: its name
     /// - a key release limit: the item that the limit counts
     /// - [`InboxKind::Blocked`]: the error code that the clean rooms receive
+    /// - a deposit or a profile: its name
+    /// - [`InboxKind::StaleKey`]: the kind of key
+    /// - [`InboxKind::TokenKeys`]: the IDs of the current keys, separated by commas
     pub id: String,
     /// ID of the contract that the item belongs to, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -65,6 +69,10 @@ pub struct InboxItem {
     /// Unix time, in seconds, since which the item has been pending, according to the service's clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<i64>,
+    /// Sentences that explain how to resolve the item, if one command is not enough. Commands are in backticks. Escape
+    /// the text as for `summary`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub advice: Option<String>,
 }
 
 /// The kind of an [`InboxItem`].
@@ -132,6 +140,18 @@ pub enum InboxKind {
     Rollback,
     /// Another party has blocked a contract's clean rooms, for example by withdrawing consent or deleting a secret.
     Blocked,
+    /// One other member can decrypt a secret that the caller has stored, or may be able to. The caller must replace it.
+    ExposedDeposit,
+    /// A secret that the caller has stored is not released, because the caller has not approved the policy in force.
+    WithheldDeposit,
+    /// A group that is no longer a recovery quorum could read one of the service's keys, which must be replaced.
+    StaleKey,
+    /// The service's token keys differ from those that the caller's key service or storage trusts.
+    TokenKeys,
+    /// The caller's profile only warns about unsafe deposits, and can be made strict.
+    StrictProfile,
+    /// The custody chain, the caller's deposits or the stale keys could not be checked.
+    Custody,
 }
 
 impl InboxItem {
@@ -145,6 +165,7 @@ impl InboxItem {
             by: None,
             by_name: None,
             since: None,
+            advice: None,
         }
     }
 
@@ -193,6 +214,10 @@ impl InboxItem {
             InboxKind::Rules => "constitution diff".into(),
             InboxKind::Rehearsal => "member rehearse".into(),
             InboxKind::Rollback => "member review".into(),
+            InboxKind::ExposedDeposit | InboxKind::StaleKey | InboxKind::Custody => "service verify".into(),
+            InboxKind::WithheldDeposit => format!("policy show {contract}"),
+            InboxKind::TokenKeys => format!("data setup {contract}"),
+            InboxKind::StrictProfile => "profile strict".into(),
             InboxKind::Removal => format!("proposal show {}", id.get(..SHORT_ID_CHARS).unwrap_or(&id)),
         }
     }

@@ -98,11 +98,15 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::Software => "now running in clean rooms:",
         // The service does not always know whether the clean rooms run the withdrawn software.
         InboxKind::Withdrawal => "key releases stopped for this software:",
-        InboxKind::Blocked => "key releases stopped:",
+        InboxKind::Blocked | InboxKind::WithheldDeposit => "key releases stopped:",
         InboxKind::TokenIssuer => "fix:",
         InboxKind::Date => "sign again:",
         InboxKind::Rules => "update the constitution:",
         InboxKind::Rehearsal => "run a drill:",
+        InboxKind::ExposedDeposit | InboxKind::StaleKey => "replace:",
+        InboxKind::TokenKeys => "update:",
+        InboxKind::StrictProfile => "recommended:",
+        InboxKind::Custody => "verify:",
         _ => "notice:",
     };
     let subject = match item.kind {
@@ -122,6 +126,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
             | InboxKind::Withdrawal
             | InboxKind::Blocked,
         ) => format!(" in {contract}"),
+        (Some(contract), InboxKind::ExposedDeposit | InboxKind::WithheldDeposit) => format!(" (contract {contract})"),
         _ => String::new(),
     };
     let by = item
@@ -138,7 +143,8 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         .iter()
         .map(|command| format!("  {command}\n"))
         .collect();
-    format!("{}\n{next}", one_line(&head))
+    let advice = item.advice.as_deref().map(|advice| format!("  {}\n", one_line(advice)));
+    format!("{}\n{}{next}", one_line(&head), advice.unwrap_or_default())
 }
 
 /// Returns the suggested next commands for an inbox item, using the caller's profile.

@@ -86,7 +86,13 @@ impl Service {
             ending.retain(|item| item.kind != InboxKind::ServiceCertificate);
         }
         let mut items = match answer {
-            Ok(answer) => self.describe_entries(answer.list("the inbox")?, &members?).await?,
+            Ok(answer) => {
+                let members = members?;
+                let entries = self.describe_entries(answer.list("the inbox")?, &members);
+                let (items, custody) = tokio::join!(entries, Box::pin(self.custody_items(&members)));
+                ending.extend(custody);
+                items?
+            }
             // Build the inbox on the client if the service is not open yet, or is too old to provide one.
             Err(ClientError::Refused { status: 404 | 405, .. }) => self.fallback_inbox_items(&members?).await?,
             Err(ClientError::Refused { status: 403, .. }) if self.connection().identity().is_err() => {
@@ -208,7 +214,7 @@ impl Service {
         Ok(())
     }
 
-    fn is_caller(&self, id: &str) -> bool {
+    pub(super) fn is_caller(&self, id: &str) -> bool {
         self.connection().identity().is_ok_and(|identity| identity.id() == id)
     }
 }
@@ -269,7 +275,13 @@ fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
         | InboxKind::Rollback
         | InboxKind::Certificate
         | InboxKind::ServiceCertificate
-        | InboxKind::CaBundle => None,
+        | InboxKind::CaBundle
+        | InboxKind::ExposedDeposit
+        | InboxKind::WithheldDeposit
+        | InboxKind::StaleKey
+        | InboxKind::TokenKeys
+        | InboxKind::StrictProfile
+        | InboxKind::Custody => None,
         InboxKind::Proposal | InboxKind::Removal | InboxKind::OwnRemoval => Some(ChangeKind::Proposals),
         InboxKind::UserDocument => Some(ChangeKind::UserDocuments),
         InboxKind::Review | InboxKind::Result => item.contract.clone().map(ChangeKind::Results),
@@ -352,7 +364,16 @@ impl InboxEntry {
                     .to_owned()
             }
             // Ignore these kinds in the service's response. Only the client generates them.
-            InboxKind::Invitation | InboxKind::Certificate | InboxKind::ServiceCertificate | InboxKind::CaBundle => {
+            InboxKind::Invitation
+            | InboxKind::Certificate
+            | InboxKind::ServiceCertificate
+            | InboxKind::CaBundle
+            | InboxKind::ExposedDeposit
+            | InboxKind::WithheldDeposit
+            | InboxKind::StaleKey
+            | InboxKind::TokenKeys
+            | InboxKind::StrictProfile
+            | InboxKind::Custody => {
                 return None;
             }
         };

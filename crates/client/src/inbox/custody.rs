@@ -1,0 +1,229 @@
+//! Inbox items about who can decrypt the caller's deposits and the service's keys.
+
+use protocol::{
+    consent::{Deposit, DepositState},
+    custody::CustodyChain,
+    stale_keys::StaleKey,
+};
+use serde_json::json;
+
+use super::{InboxItem, InboxKind};
+use crate::{ClientError, Member, Names, OutdatedTokenKeys, Result, Service};
+
+const REPLACE_DEPOSIT: &str = "A rekey cannot protect it, because old copies of the ledger stay readable. Generate a new \
+     data key, encrypt the data again, grant the new key with `cgs data grant --replace`, and delete the old encrypted \
+     files. Replace any other secret with `cgs secret put --replace`, and revoke its old value. If the contract \
+     no longer needs it, delete it with `cgs secret delete`.";
+
+const RAISE_QUORUM_FIRST: &str = "One other member can still decrypt new deposits, so first agree on a recovery \
+     threshold that needs at least two members.";
+
+const REPEAT_DEPOSIT: &str = "The service releases it only under a policy that you approved. Review the contract's \
+     policy, and store the secret or grant the data again if you accept that policy.";
+
+const UPDATE_TOKEN_KEYS: &str = "The service has rotated its token keys. Until you update your services, they can \
+     reject clean rooms and still trust a retired key. Repeat `cgs data setup` with the same options, run its script, and \
+     publish the new key set if you host one.";
+
+const MAKE_STRICT: &str = "A strict profile refuses to send a key that somebody else could read, unless you accept that \
+     risk. This profile only warns.";
+
+impl Service {
+    /// Returns the items that follow from the custody chain, which is empty below format level 3.
+    ///
+    /// Every page of the web UI loads the inbox, and a member must always be able to withdraw consent. A failure is
+    /// therefore reported as an item instead of an error.
+    pub(super) async fn custody_items(&self, members: &[Member]) -> Vec<InboxItem> {
+        self.read_custody_items(members).await.unwrap_or_else(|why| {
+            let summary = "the record of who can decrypt your deposits, which could not be checked";
+            vec![InboxItem {
+                advice: Some(format!("The check failed: {why}.")),
+                ..InboxItem::new(InboxKind::Custody, "custody".into(), summary.into())
+            }]
+        })
+    }
+
+    async fn read_custody_items(&self, members: &[Member]) -> Result<Vec<InboxItem>> {
+        let me = members.iter().find(|member| self.is_caller(&member.id));
+        if me.is_some_and(|me| !me.is_active()) {
+            return Ok(Vec::new());
+        }
+        let (custody, deposits, stale) = tokio::join!(self.custody(), self.deposits(), self.stale_keys());
+        let chain = custody?.chain;
+        if chain.current_epoch().is_none() {
+            return Ok(Vec::new());
+        }
+        let names = Names::new(members);
+        let owner = me.map(|me| me.id.as_str());
+        let deposits = if_available(deposits)?;
+        let stored = deposits.iter().filter(|deposit| deposit.state == DepositState::Stored);
+        let mut items: Vec<InboxItem> = stored
+            .flat_map(|deposit| [exposed_item(deposit, &chain, owner, &names), withheld_item(deposit)])
+            .flatten()
+            .collect();
+        if me.is_some_and(Member::decides) {
+            items.extend(if_available(stale)?.iter().map(stale_item));
+        }
+        items.extend(
+            if_available(self.outdated_token_keys().await)?
+                .into_iter()
+                .map(token_keys_item),
+        );
+        // A service that was created without `--strict` at this level had the choice, so its members are not asked.
+        let is_offered = chain.is_strict() || !chain.is_complete();
+        if let Some((_, name)) = self.profile().filter(|_| is_offered)
+            && !self.is_strict()?
+        {
+            items.push(InboxItem {
+                advice: Some(MAKE_STRICT.into()),
+                ..InboxItem::new(InboxKind::StrictProfile, name.into(), "make this profile strict".into())
+            });
+        }
+        Ok(items)
+    }
+}
+
+/// Returns an empty list while the service cannot serve it, as during a restart that awaits confirmation.
+fn if_available<T>(list: Result<Vec<T>>) -> Result<Vec<T>> {
+    match list {
+        Err(ClientError::Refused { status: 503, .. }) => Ok(Vec::new()),
+        list => list,
+    }
+}
+
+/// Returns an item if one member other than `owner` can decrypt the deposit, or if its readers were never recorded.
+fn exposed_item(deposit: &Deposit, chain: &CustodyChain, owner: Option<&str>, names: &Names) -> Option<InboxItem> {
+    let others = |seqno| {
+        let readers = chain.readers(seqno).sole_readers().into_iter();
+        let others = readers.filter(|member| Some(*member) != owner);
+        others.map(|member| names.of(member)).collect::<Vec<_>>()
+    };
+    let can_be_protected = others(u64::MAX).is_empty();
+    // The gate has already told the owner about a risk that a new deposit would have too.
+    if chain.is_complete() && !can_be_protected {
+        return None;
+    }
+    let readers = others(deposit.seqno);
+    let who = match readers.as_slice() {
+        [] if chain.readers(deposit.seqno).is_unrecorded => "one member may be able to decrypt alone".to_owned(),
+        [] => return None,
+        [one] => format!("{one} can decrypt alone"),
+        several => format!("each of {} can decrypt alone", several.join(", ")),
+    };
+    let summary = format!("your secret {}, which {who}", deposit.name);
+    let advice = if can_be_protected {
+        REPLACE_DEPOSIT.to_owned()
+    } else {
+        format!("{REPLACE_DEPOSIT} {RAISE_QUORUM_FIRST}")
+    };
+    Some(deposit_item(InboxKind::ExposedDeposit, deposit, summary, advice))
+}
+
+fn withheld_item(deposit: &Deposit) -> Option<InboxItem> {
+    deposit.withheld.as_ref()?;
+    let summary = format!("your secret {}, which clean rooms do not receive", deposit.name);
+    let advice = REPEAT_DEPOSIT.to_owned();
+    Some(deposit_item(InboxKind::WithheldDeposit, deposit, summary, advice))
+}
+
+fn deposit_item(kind: InboxKind, deposit: &Deposit, summary: String, advice: String) -> InboxItem {
+    InboxItem {
+        contract: Some(deposit.contract.clone()),
+        advice: Some(advice),
+        ..InboxItem::new(kind, deposit.name.clone(), summary)
+    }
+}
+
+fn stale_item(key: &StaleKey) -> InboxItem {
+    let id = json!(key.kind).as_str().unwrap_or_default().to_owned();
+    let summary = format!("{key}, which a group that is no longer a recovery quorum could read");
+    InboxItem {
+        contract: key.contract.clone(),
+        advice: Some(key.remedy()),
+        ..InboxItem::new(InboxKind::StaleKey, id, summary)
+    }
+}
+
+fn token_keys_item(keys: OutdatedTokenKeys) -> InboxItem {
+    let summary = format!("the token keys that your services trust for contract {}", keys.contract);
+    InboxItem {
+        contract: Some(keys.contract),
+        advice: Some(UPDATE_TOKEN_KEYS.into()),
+        ..InboxItem::new(InboxKind::TokenKeys, keys.current.join(","), summary)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::custody::{CustodyEvent, CustodyRecord, Epoch, Holder, PageEntry};
+
+    use super::*;
+
+    /// Builds a chain whose epochs start at the sequence numbers 10, 20 and so on.
+    fn chain(upgraded: bool, epochs: &[(u64, &[&str])]) -> CustodyChain {
+        let holder = |member: &&str| Holder {
+            member: (*member).to_owned(),
+            key: format!("key of {member}"),
+            owner: false,
+        };
+        let epochs = epochs.iter().map(|(threshold, members)| {
+            CustodyEvent::Epoch(Epoch {
+                threshold: *threshold,
+                holders: members.iter().map(holder).collect(),
+            })
+        });
+        let start = CustodyEvent::Start {
+            strict: false,
+            upgraded,
+        };
+        let mut chain = CustodyChain::default();
+        for (event, number) in std::iter::once(start).chain(epochs).zip(0..) {
+            let nonce = String::new();
+            let record = json!(CustodyRecord { event, nonce }).to_string();
+            let entry = PageEntry {
+                digest: hex::encode(crypto::sha256(record.as_bytes())),
+                seqno: number * 10,
+                record: Some(record),
+            };
+            chain.push(&entry).unwrap();
+        }
+        chain
+    }
+
+    fn item(chain: &CustodyChain, owner: &str, seqno: u64) -> Option<InboxItem> {
+        let deposit = json!({"contractId": "study", "name": "key", "seqno": seqno, "state": "stored"});
+        let deposit = serde_json::from_value(deposit).unwrap();
+        exposed_item(&deposit, chain, Some(owner), &Names::default())
+    }
+
+    #[test]
+    fn deposit_from_before_upgrade_is_listed_until_it_is_replaced() {
+        let chain = chain(true, &[(2, &["ada", "birch"])]);
+        // The transaction that starts an epoch is still encrypted with the previous secret.
+        for seqno in [5, 10] {
+            let item = item(&chain, "birch", seqno).unwrap();
+            assert_eq!(
+                item.summary,
+                "your secret key, which one member may be able to decrypt alone"
+            );
+            assert_eq!(item.advice.as_deref(), Some(REPLACE_DEPOSIT));
+        }
+        assert_eq!(item(&chain, "birch", 11), None);
+    }
+
+    #[test]
+    fn only_sole_readers_other_than_owner_are_reported() {
+        let chain = chain(false, &[(1, &["ada"]), (2, &["ada", "birch"])]);
+        let summary = item(&chain, "birch", 15).unwrap().summary;
+        assert_eq!(summary, "your secret key, which ada can decrypt alone");
+        assert_eq!((item(&chain, "ada", 15), item(&chain, "birch", 25)), (None, None));
+    }
+
+    #[test]
+    fn replacement_that_would_not_help_needs_higher_threshold_first() {
+        let epochs: &[(u64, &[&str])] = &[(1, &["ada"])];
+        let advice = item(&chain(true, epochs), "birch", 15).unwrap().advice.unwrap();
+        assert!(advice.ends_with(RAISE_QUORUM_FIRST), "{advice}");
+        assert_eq!(item(&chain(false, epochs), "birch", 15), None);
+    }
+}
