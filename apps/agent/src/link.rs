@@ -91,6 +91,12 @@ impl ServiceLink {
         self.live.source().profile()
     }
 
+    /// Returns whether the service's profile is strict.
+    pub(crate) fn is_strict(&self) -> client::Result<bool> {
+        let source = self.live.source();
+        source.profiles.is_strict(&source.name)
+    }
+
     /// Returns the open service. Fails if the service has lost transactions that it previously reported.
     pub(crate) async fn service(&self) -> Result<Arc<Service>, Failure> {
         Ok(self.live.service().await?)
@@ -119,6 +125,25 @@ impl ServiceLink {
             }
         };
         Ok(self.live.send(method == Method::GET, request).await?)
+    }
+
+    /// Like [`Self::send`], for a request that the typed client builds, such as a deposit or a change of consent.
+    pub(crate) async fn send_with<F>(
+        &self,
+        token: Option<&str>,
+        request: impl Fn(Arc<Service>) -> F,
+    ) -> Result<Answer, Failure>
+    where
+        F: Future<Output = client::Result<Answer>>,
+    {
+        let request = &request;
+        let attempt = |service: Arc<Service>| async move {
+            match token {
+                Some(token) => request(with_token(&service, token)?).await,
+                None => request(service).await,
+            }
+        };
+        Ok(self.live.send(false, attempt).await?)
     }
 
     /// Sends a request that has no side effects, regardless of its HTTP method. If a node does not respond, the next
@@ -181,12 +206,16 @@ impl ServiceLink {
 
     /// Returns a typed service client that authenticates with `token`.
     pub(crate) async fn service_as(&self, token: &str) -> Result<Arc<Service>, Failure> {
-        let service = self.service().await?;
-        let connection = service.connection().without_identity()?;
-        Ok(Arc::new(Service::without_pin(
-            connection.with_token(Token::from_text(token)?),
-        )))
+        Ok(with_token(self.service().await?.as_ref(), token)?)
     }
+}
+
+/// Returns a client that authenticates with `token`, and whose deposits pass the gate of `service`'s profile.
+fn with_token(service: &Service, token: &str) -> client::Result<Arc<Service>> {
+    let connection = service.connection().without_identity()?;
+    Ok(Arc::new(
+        service.with_connection(connection.with_token(Token::from_text(token)?)),
+    ))
 }
 
 /// The profile that an agent acts for, from which connections to the service are opened.

@@ -1,5 +1,5 @@
 //! Onboarding for a new member: creating a key and joining a service by invitation. The result is a profile, just as
-//! after `cgs login`.
+//! after `cgs login --strict`.
 
 use std::{
     fs, io,
@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use client::{ClientError, Invitation, Profile, Service};
+use client::{ClientError, Invitation, Profile, Profiles, Service};
 use crypto::{
     Certificate, Curve, SigningKey, Zeroizing, encrypt_private_key,
     issue::{Validity, self_signed},
@@ -27,6 +27,8 @@ use crate::{
 /// Name of the key directory inside the profile store. It is not a valid profile name, so removing a profile never
 /// deletes a key.
 const KEYS_DIR: &str = ".keys";
+/// Name of the directory in the agent's home, and of the profile in it, for a service that is only being assessed.
+const VISIT_DIR: &str = "visit";
 /// Validity period of a member certificate, in days. It matches `cgs member keygen`.
 const CERTIFICATE_VALIDITY_DAYS: u32 = 365;
 const MAX_NAME_CHARS: usize = 64;
@@ -70,7 +72,7 @@ impl Agent {
         let Some(StoredCaller::Own { certificate, key }) = stored.filter(|_| self.locked_key().is_some()) else {
             return Err(Failure::new(409, "NotLocked", "There is no locked key to unlock."));
         };
-        client::keep_passphrase(&key, passphrase);
+        keep_passphrase(&key, &passphrase);
         let workspace = Workspace::from_own_key(certificate, key)
             .await
             .map_err(|why| match why {
@@ -198,8 +200,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Connects to an invitation's service so that it can be assessed. Nothing is stored, and the member commits to
-    /// nothing.
+    /// Connects to an invitation's service so that it can be assessed. The member commits to nothing.
     ///
     /// # Errors
     /// Returns 409 if the agent is already connected to a different service. Also fails on connection errors.
@@ -216,15 +217,40 @@ impl Agent {
         }
         let member = workspace.member().ok_or_else(Failure::not_configured)?;
         let profile = profile(invitation, &certificate, member);
-        let connect = move || Ok::<_, ClientError>(Arc::new(Service::without_pin(profile.connection()?)));
+        // The assessment must anticipate the profile that joining creates, which locates the member's recovery key.
+        let directory = self.0.home.directory().join(VISIT_DIR);
+        match fs::remove_dir_all(&directory) {
+            Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(file_error(&directory)(why).into()),
+            _ => {}
+        }
+        let profiles = Profiles::in_directory(directory);
+        profiles.save_strict(VISIT_DIR, &profile)?;
+        let connect = move || {
+            let service = Service::without_pin(profile.connection()?);
+            Ok::<_, ClientError>(Arc::new(service.with_gate_profile(&profiles, VISIT_DIR)))
+        };
         Ok(tokio::task::spawn_blocking(connect).await??)
     }
 
-    /// Stores a profile for an invitation's service, unless one exists. The agent uses this service from then on.
+    /// Stores a strict profile (D63) for an invitation's service, unless a profile exists. The agent uses this service
+    /// from then on.
     ///
     /// # Errors
     /// Fails for the same reasons as [`Self::visit`], and on file I/O errors.
     pub async fn join(&self, invitation: &Invitation) -> Result<(), Failure> {
+        self.store_profile(invitation, true).await
+    }
+
+    /// Like [`Self::join`], for a service that the member has just founded. Nobody has invited the founder, so only the
+    /// address, certificate and node policy of `own` are used.
+    ///
+    /// # Errors
+    /// See [`Self::join`].
+    pub async fn join_own_service(&self, own: &Invitation) -> Result<(), Failure> {
+        self.store_profile(own, false).await
+    }
+
+    async fn store_profile(&self, invitation: &Invitation, is_invited: bool) -> Result<(), Failure> {
         let _one = self.0.configuring.lock().await;
         let workspace = self.0.workspace();
         if workspace.service.is_some() {
@@ -244,7 +270,10 @@ impl Agent {
             })?,
         };
         let selected = profiles.current()?.filter(|selected| profiles.load(selected).is_ok());
-        profiles.save(&name, &profile)?;
+        profiles.save_strict(&name, &profile)?;
+        if is_invited {
+            profiles.keep_invitation(&name, invitation)?;
+        }
         if let Some(selected) = selected {
             // Saving a profile also selects it. Restore the previous selection so that the CLI is unaffected.
             profiles.save(&selected, &profiles.load(&selected)?)?;
@@ -296,13 +325,21 @@ fn store_key(
     };
     let key_file = write("privk", &sealed(key.to_pem().map_err(ClientError::from)?)?)?;
     if !passphrase.is_empty() {
-        client::keep_passphrase(&key_file, passphrase.clone());
+        keep_passphrase(&key_file, passphrase);
     }
     if let Some((public, private)) = share {
         write("enc_privk", &sealed(private)?)?;
         write("enc_pubk", &public)?;
     }
     Ok((write("cert", &certificate.to_pem())?, key_file))
+}
+
+/// Keeps the passphrase of a signing key. It also protects the recovery key beside it, which activation must read.
+fn keep_passphrase(key_file: &Path, passphrase: &Zeroizing<String>) {
+    client::keep_passphrase(key_file, passphrase.clone());
+    if let Some(base) = key_file.to_str().and_then(|file| file.strip_suffix("_privk.pem")) {
+        client::keep_passphrase(Path::new(&format!("{base}_enc_privk.pem")), passphrase.clone());
+    }
 }
 
 fn invited_service(invitation: &Invitation) -> Result<Certificate, Failure> {
@@ -391,8 +428,6 @@ fn free_name(name: &str, is_free: impl Fn(&str) -> bool) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use client::Profiles;
-
     use super::*;
     use crate::Settings;
 

@@ -21,6 +21,12 @@ pub fn item_page(item: &InboxItem) -> String {
         }
         InboxKind::Budget | InboxKind::Limit => format!("/ui/contracts/{contract}#terms"),
         InboxKind::Software | InboxKind::Withdrawal => format!("/ui/contracts/{contract}#software"),
+        InboxKind::ExposedDeposit
+        | InboxKind::WithheldDeposit
+        | InboxKind::StaleKey
+        | InboxKind::TokenKeys
+        | InboxKind::StrictProfile
+        | InboxKind::Custody => "/ui/risks".into(),
         InboxKind::Blocked => format!("/ui/contracts/{contract}"),
         InboxKind::UserDocument => format!("/ui/user-documents/{id}"),
         InboxKind::Review | InboxKind::Result => format!("/ui/contracts/{contract}/results/{id}"),

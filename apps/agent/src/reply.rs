@@ -6,7 +6,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use client::{Answer, ClientError, TxId};
+use client::{Answer, ClientError, TxId, custody::Refusal};
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use tokio::task::JoinError;
@@ -15,6 +15,8 @@ use crate::error::{AgentError, Result};
 
 const TRANSACTION_ID: &str = "x-ms-ccf-transaction-id";
 
+/// The error code of a request that a strict profile refused to send.
+const BLOCKED: &str = "RiskNotAccepted";
 const JSON: &str = "application/json";
 
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -33,10 +35,15 @@ pub(crate) type EndpointResult = Result<Reply, Failure>;
 impl Reply {
     /// Creates a reply with an empty body and the transaction ID of the service's response.
     pub(crate) fn empty(answer: &Answer) -> Self {
+        Self::written(answer.tx_id)
+    }
+
+    /// Creates a reply with an empty body and this transaction ID.
+    pub(crate) fn written(tx_id: Option<TxId>) -> Self {
         Self {
             status: StatusCode::OK,
             content: None,
-            tx_id: answer.tx_id,
+            tx_id,
         }
     }
 
@@ -137,6 +144,23 @@ impl Failure {
         }
     }
 
+    /// Creates the error for a request that a strict profile refused to send. The body lists the gate's findings, and the
+    /// risks that the member would have to accept.
+    fn blocked(refusal: &Refusal) -> Self {
+        let reasons: Vec<&str> = refusal.findings.iter().map(|finding| finding.text.as_str()).collect();
+        let mut message = format!("Nothing was sent, because {}.", reasons.join(". Also, "));
+        if refusal.findings.iter().all(|finding| finding.risk.is_some()) {
+            message += " To accept these risks for your deposits, use the web UI's page /ui/risks or run `cgs service \
+                 acknowledge --accept RISK`. To accept them for a vote, vote in the web UI or with `cgs proposal vote`.";
+        }
+        let error =
+            json!({"code": BLOCKED, "message": message, "risks": refusal.risks(), "findings": refusal.findings});
+        Self {
+            body: json!({ "error": error }).to_string().into(),
+            ..Self::new(403, "", "")
+        }
+    }
+
     /// Creates a 400 error with the JSON body `{"error":{"code","message"}}`.
     pub(crate) fn invalid(code: &str, message: impl AsRef<str>) -> Self {
         Self::new(400, code, message)
@@ -213,6 +237,17 @@ impl Failure {
         client::plain_reason(&message)
     }
 
+    /// Returns the text of each finding, if a strict profile refused to send the request.
+    #[must_use]
+    pub fn blocking_findings(&self) -> Option<Vec<String>> {
+        let body: Value = serde_json::from_slice(&self.body).ok()?;
+        let error = body.get("error").filter(|error| error.text("code") == Some(BLOCKED))?;
+        let findings = error.get("findings")?.as_array()?.iter();
+        findings
+            .map(|finding| finding.text("text").map(str::to_owned))
+            .collect()
+    }
+
     fn error(&self, member: &str) -> Option<String> {
         let body: Value = serde_json::from_slice(&self.body).ok()?;
         body.get("error")?.text(member).map(str::to_owned)
@@ -260,6 +295,7 @@ impl From<ClientError> for Failure {
         let (status, code) = match &why {
             why if why.is_outcome_unknown() => (504, "OutcomeUnknown"),
             ClientError::Refused { status, code, message } => return Self::new(*status, code, message),
+            ClientError::Blocked { refusal } => return Self::blocked(refusal),
             ClientError::Unreachable { .. } => return Self::unsent(&why.to_string()),
             ClientError::NotYet { .. } | ClientError::Recovering { .. } => (503, "ServiceNotReady"),
             ClientError::ServiceChanged { .. }

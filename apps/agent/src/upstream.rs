@@ -2,7 +2,7 @@
 
 use std::{fmt::Debug, pin::Pin, sync::Arc};
 
-use client::{API_VERSION, Answer, Body, MemberRequest, Precondition, Service, TxId};
+use client::{API_VERSION, Answer, Body, MemberRequest, Precondition, Service, Switch, TxId, with_precondition};
 use crypto::Zeroizing;
 use http::Method;
 use serde_json::Value;
@@ -100,17 +100,14 @@ impl Upstream {
 
     /// Sends a request that gives consent or stores a secret under a contract. It first reads the contract's consent
     /// status and attaches the transaction ID of that read to the request as a precondition (D56). `contract` is an
-    /// encoded path segment, and `path` is relative to `/app/`.
+    /// encoded path segment.
     ///
     /// # Errors
     /// See [`Self::app`].
-    pub(crate) async fn grant(
-        &self,
-        contract: &str,
-        method: Method,
-        path: &str,
-        body: Body,
-    ) -> Result<Answer, Failure> {
+    pub(crate) async fn grant<F>(&self, contract: &str, request: impl Fn(Arc<Service>) -> F) -> Result<Answer, Failure>
+    where
+        F: Future<Output = client::Result<Answer>>,
+    {
         let token = self.token().await?;
         let token = token.as_ref().map(|token| token.as_str());
         // Read the contract's consent status to obtain a transaction ID for the precondition. `Service::precondition`
@@ -123,7 +120,28 @@ impl Upstream {
         // Continue even if the service refused to return the consent status, because the write that follows will report
         // its own error.
         let precondition = Precondition::from(read.tx_id.unwrap_or_default());
-        self.app(method, &precondition.add_to(path), body).await
+        let sending = with_precondition(Some(precondition), self.link()?.send_with(token, request));
+        error_for_status(sending.await?)
+    }
+
+    /// Gives or withdraws consent to a contract, or to one option of a user document. The IDs are encoded path segments.
+    ///
+    /// # Errors
+    /// See [`Self::app`].
+    pub(crate) async fn consent(
+        &self,
+        contract: &str,
+        document: Option<&str>,
+        option: &str,
+        to: Switch,
+    ) -> Result<Answer, Failure> {
+        let request = |service: Arc<Service>| async move { service.send_consent(contract, document, option, to).await };
+        if to == Switch::Enabled {
+            return self.grant(contract, request).await;
+        }
+        let token = self.token().await?;
+        let token = token.as_ref().map(|token| token.as_str());
+        error_for_status(self.link()?.send_with(token, request).await?)
     }
 
     /// Reads from the public governance API. `path` is relative to `/gov/` and may include a query. The API version is

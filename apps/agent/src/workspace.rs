@@ -98,11 +98,21 @@ impl Workspace {
             return Ok(link.clone());
         }
         let name = target.name()?;
-        if let Some(link) = self.others.lock().get(&name) {
-            return Ok(link.clone());
+        let known = self.others.lock().get(&name).cloned();
+        if known.is_none() {
+            target.ensure_profile(services).await?;
+            set_identity(services, &name, self.caller.as_deref())?;
         }
-        target.ensure_profile(services).await?;
-        set_identity(services, &name, self.caller.as_deref())?;
+        // Request headers must not be a way around the gate.
+        if let Some(configured) = &self.service
+            && configured.is_strict()?
+            && !services.is_strict(&name)?
+        {
+            services.make_strict(&name)?;
+        }
+        if let Some(link) = known {
+            return Ok(link);
+        }
         let link = Arc::new(ServiceLink::new(services, &name, Owner::Agent, target.discovery)?);
         let mut others = self.others.lock();
         // A concurrent request may already have inserted a link.

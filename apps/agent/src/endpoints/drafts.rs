@@ -69,6 +69,11 @@ pub(super) async fn write(call: Call, kind: &DraftKind) -> EndpointResult {
     if let Some(key) = ExposedKey::find(body.to_string().as_bytes()) {
         return Err(client::ClientError::PrivateKey { key }.into());
     }
+    // The service rejects a sealed text on this route, but it would have received the text by then.
+    let is_sealed = body.pointer("/terms/sealed") == Some(&Value::Bool(true));
+    if is_sealed && body.get("data").and_then(client::sealed_commitment).is_none() {
+        call.upstream.service().await?.check_deposit(&id(&call, "id")?).await?;
+    }
     pass(&call, Method::PUT, &kind.path_of(&call)?, Body::Json(body)).await
 }
 

@@ -1,6 +1,6 @@
 //! Endpoints for members and their acknowledgements.
 
-use client::{Answer, MemberRequest};
+use client::{Answer, MemberRequest, custody::Acknowledge};
 use serde_json::{Value, json};
 
 use crate::{
@@ -39,6 +39,16 @@ async fn updated_state_digest(call: &Call) -> Result<Answer, Failure> {
 
 /// Acknowledges the current service state, which activates the member.
 pub(super) async fn acknowledge(call: Call) -> EndpointResult {
+    call.upstream.require_member()?;
+    // The typed client refuses to activate the member of a strict profile without a passed verification.
+    if call.upstream.link()?.is_strict()? {
+        let signing = call.upstream.signed(|service| async move {
+            let digest = service.update_state_digest().await?;
+            service.acknowledge_confirming(&digest, &Acknowledge::default()).await
+        });
+        let (signed, written) = client::with_writes(Box::pin(signing)).await;
+        return signed.map(|_| Reply::written(written.last().copied()));
+    }
     let digest = updated_state_digest(&call).await?.text("the state digest")?;
     let request = MemberRequest::Acknowledgement(&digest);
     Ok(Reply::empty(&call.upstream.submit(request).await?))

@@ -1,6 +1,6 @@
 //! Endpoints for execution consent and for the runtime options that members vote on.
 
-use client::Body;
+use client::{Body, Switch};
 use http::Method;
 use protocol::JsonFields as _;
 use serde_json::json;
@@ -16,8 +16,8 @@ use crate::{
 };
 
 pub(crate) static OPTION_ROUTES: &[Route] = routes! {
-    POST "/contracts/{id}/execution/enable" => give_consent;
-    POST "/contracts/{id}/execution/disable" => post("contracts/{id}/runtimeoptions/execution/disable");
+    POST "/contracts/{id}/execution/enable" => set_consent(Switch::Enabled);
+    POST "/contracts/{id}/execution/disable" => set_consent(Switch::Disabled);
     POST "/contracts/{id}/logging/propose-enable" => propose_option("enable_logging");
     POST "/contracts/{id}/logging/propose-disable" => propose_option("disable_logging");
     POST "/contracts/{id}/telemetry/propose-enable" => propose_option("enable_telemetry");
@@ -27,17 +27,14 @@ pub(crate) static OPTION_ROUTES: &[Route] = routes! {
     POST "/runtimeoptions/checkstatus/{option}" => post("runtimeoptions/{option}/status");
     // The Azure CGS samples use this path, although cgs-client does not implement it.
     POST "/runtimeoptions/{option}/status" => post("runtimeoptions/{option}/status");
-    POST "/userdocuments/{id}/runtimeoptions/{option}/enable" => document_option("enable");
-    POST "/userdocuments/{id}/runtimeoptions/{option}/disable" => document_option("disable");
-    POST "/userdocuments/{id}/checkstatus/{option}" => document_option("status");
+    POST "/userdocuments/{id}/runtimeoptions/{option}/enable" => document_option(Some(Switch::Enabled));
+    POST "/userdocuments/{id}/runtimeoptions/{option}/disable" => document_option(Some(Switch::Disabled));
+    POST "/userdocuments/{id}/checkstatus/{option}" => document_option(None);
 };
 
-async fn give_consent(call: Call) -> EndpointResult {
+async fn set_consent(call: Call, to: Switch) -> EndpointResult {
     let contract = id(&call, "id")?;
-    let path = format!("contracts/{contract}/runtimeoptions/execution/enable");
-    Ok(reply(
-        &call.upstream.grant(&contract, Method::POST, &path, Body::Empty).await?,
-    ))
+    Ok(reply(&call.upstream.consent(&contract, None, "execution", to).await?))
 }
 
 async fn propose_option(call: Call, change: &str) -> EndpointResult {
@@ -58,18 +55,16 @@ async fn propose_service_option(call: Call) -> EndpointResult {
     propose(&call, "set_cgs_runtime_options", &args).await
 }
 
-/// Reads or sets an option of a user document. The document is fetched first, because the service's path includes its
+/// Sets an option of a user document, or reads it if `to` is `None`. The document is fetched first, because the service's path includes its
 /// contract ID.
-async fn document_option(call: Call, what: &str) -> EndpointResult {
+async fn document_option(call: Call, to: Option<Switch>) -> EndpointResult {
     let document = USER_DOCUMENT.current(&call).await?;
     let contract = segment(document.text("contractId").unwrap_or_default())?;
     let option = id(&call, "option")?;
     let id = id(&call, "id")?;
-    let path = format!("contracts/{contract}/userdocuments/{id}/runtimeoptions/{option}/{what}");
-    if what == "enable" {
-        return Ok(reply(
-            &call.upstream.grant(&contract, Method::POST, &path, Body::Empty).await?,
-        ));
+    if let Some(to) = to {
+        return Ok(reply(&call.upstream.consent(&contract, Some(&id), &option, to).await?));
     }
+    let path = format!("contracts/{contract}/userdocuments/{id}/runtimeoptions/{option}/status");
     pass(&call, Method::POST, &path, Body::Empty).await
 }

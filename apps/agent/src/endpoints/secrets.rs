@@ -1,11 +1,13 @@
 //! Endpoints for contract secrets.
 
-use client::Body;
+use std::sync::Arc;
+
+use client::{Body, Service};
 use http::Method;
 use protocol::JsonFields as _;
 use serde_json::Value;
 
-use super::relay::{fill, get, id, parse, pass, reply, require_object};
+use super::relay::{get, id, parse, pass, reply, require_object};
 use crate::{
     call::Call,
     reply::{EndpointResult, Reply},
@@ -18,7 +20,7 @@ pub(crate) static SECRET_ROUTES: &[Route] = routes! {
     GET "/contracts/{id}/secrets/{secret}/cleanroompolicy" => show_secret_policy;
 };
 
-/// Stores a secret, refusing a member's private key. The response includes a `note` if pods cannot retrieve the secret
+/// Stores a secret that passes the deposit gate, refusing a member's private key. The response includes a `note` if pods cannot retrieve the secret
 /// by its name.
 async fn put_secret(call: Call) -> EndpointResult {
     let values = ["value", "valueIfAbsent"]
@@ -31,13 +33,11 @@ async fn put_secret(call: Call) -> EndpointResult {
             service.check_secret(value).await?;
         }
     }
-    let path = fill(&call, "contracts/{id}/secrets/{secret}")?;
-    let body = require_object(&call.body)?.clone();
-    let contract = id(&call, "id")?;
-    let answer = call
-        .upstream
-        .grant(&contract, Method::PUT, &path, Body::Json(body))
-        .await?;
+    let (contract, name) = (&id(&call, "id")?, &id(&call, "secret")?);
+    let body = &require_object(&call.body)?.as_object().cloned().unwrap_or_default();
+    let deposit =
+        |service: Arc<Service>| async move { Box::pin(service.send_secret(contract, name, body.clone())).await };
+    let answer = call.upstream.grant(contract, deposit).await?;
     let mut stored = parse(&answer)?;
     let service = call.upstream.service().await?;
     let id = stored.text("secretId").unwrap_or_default();

@@ -369,6 +369,12 @@ fn kind_label(item: &InboxItem) -> &'static str {
         InboxKind::Date => "date of your last signature",
         InboxKind::Rules => "service rules",
         InboxKind::Rehearsal => "recovery drill",
+        InboxKind::ExposedDeposit => "secret to replace",
+        InboxKind::WithheldDeposit => "withheld secret",
+        InboxKind::StaleKey => "stale key",
+        InboxKind::TokenKeys => "token keys",
+        InboxKind::StrictProfile => "your profile",
+        InboxKind::Custody => "failed check",
         _ => "item",
     }
 }
