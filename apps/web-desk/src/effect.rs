@@ -4,7 +4,7 @@ use http::Method;
 use web_ui::FormPermission;
 
 /// Returns the permission that a request to the service requires, if the request binds the member and therefore needs
-/// the `sign` role and possibly dual approval.
+/// the `sign` or `keys` role and possibly dual approval.
 ///
 /// Withdrawing consent or a proposal only stops processing, so the role required by the submitted form is sufficient
 /// for those requests.
@@ -16,6 +16,7 @@ pub(crate) fn required_permission(method: &Method, path: &str) -> Option<FormPer
     let segments: Vec<&str> = path.trim_start_matches('/').split('/').collect();
     match segments.as_slice() {
         ["app", .., "runtimeoptions", _, "enable"] | ["app", "contracts", _, "enable"] => Some(FormPermission::Consent),
+        ["app", "contracts", _, "secrets", _] if *method == Method::PUT => Some(FormPermission::Keys),
         ["app", "users", "proposals", _] if *method == Method::PUT => Some(FormPermission::Proposals),
         ["app", "users", "proposals", _, "ballots", ..] | ["gov", "members", "proposals", _, "ballots", ..] => {
             Some(FormPermission::Votes)
@@ -63,12 +64,20 @@ mod tests {
     }
 
     #[test]
+    fn storing_secret_needs_keys_role_whatever_its_name() {
+        for name in ["key", "enable"] {
+            let path = format!("/app/contracts/trial/secrets/{name}");
+            assert_eq!(required_permission(&Method::PUT, &path), Some(FormPermission::Keys));
+        }
+    }
+
+    #[test]
     fn reads_and_withdrawals_need_no_signer() {
         for (method, path) in [
             (Method::GET, "/gov/members/proposals/1/ballots/ada"),
             (Method::POST, "/app/users/proposals/1"),
             (Method::POST, "/app/contracts/enable"),
-            (Method::PUT, "/app/contracts/trial/secrets/enable"),
+            (Method::POST, "/app/contracts/trial/secrets/enable/delete"),
             (Method::POST, "/app/contracts/trial/runtimeoptions/execution/disable"),
             (Method::POST, "/gov/members/proposals/1:withdraw?api-version=2024-07-01"),
         ] {

@@ -4,9 +4,10 @@
 use client::{
     Member,
     assessment::{
-        ACPI, ALL_BUT_ONE, ANY_PARTY, Assessment, EACH_MEMBER, EVIDENCE, Finding, HOST_OPERATOR, IMAGE, IMAGE_BUILD,
-        LAUNCH_MEASUREMENT, Level, NO_PROTECTION, PRIVATE_KEYS, PROGRAM_ATTESTED, PROGRAM_NOT_ATTESTED, Power,
-        RECOVERY_DRILLS, REMOVED_NODES, SERVICE_CERTIFICATE, TOKEN_AUDIENCE, Verdict,
+        ACPI, ALL_BUT_ONE, ANY_PARTY, Assessment, CUSTODY, DEPOSITS, EACH_MEMBER, EARLIER_CONSTITUTIONS,
+        EARLIER_HOLDERS, EVIDENCE, Finding, HOST_OPERATOR, IMAGE, IMAGE_BUILD, LAUNCH_MEASUREMENT, Level,
+        NO_PROTECTION, PRIVATE_KEYS, PROGRAM_ATTESTED, PROGRAM_NOT_ATTESTED, Power, QUORUMS, RECOVERY_DRILLS,
+        RECOVERY_KEY, REMOVED_NODES, RISK, SERVICE_CERTIFICATE, SERVICE_KEY, TOKEN_AUDIENCE, Verdict,
     },
     protection::Protection,
 };
@@ -46,13 +47,18 @@ pub(crate) struct UnilateralPowers {
 
 /// Explains what the host can do to a service that runs without a TEE.
 const NO_TEE_WARNING: &str = "The service is running without hardware protection (a trusted execution \
-     environment, or TEE). Its host can read and change everything in it, including keys. Use it for testing only, \
-     not for real data.";
+     environment, or TEE). Whoever controls its machine can read and change everything in it, including your keys, \
+     and can therefore read your data.";
 
 /// Explains what the host may be able to do if the evidence does not identify the program.
 const NOT_ATTESTED_WARNING: &str = "The hardware encrypts the service’s memory, but you have not verified which \
      program it is running. The machine’s administrator could be running a program that reveals all keys. Ask your \
      engineer to verify the node image or container policy.";
+
+/// Explains what attestation proves, and what it leaves open.
+const ATTESTED: &str = "The nodes run a program that you have verified, and their host cannot see inside them (remote \
+     attestation). This does not cover the founder: one that kept an old disk could have given the service key to \
+     another program, and no audit can detect that.";
 
 /// Explains the risk of a protection level, or returns `None` if the program is attested.
 pub(crate) fn protection_warning(level: Protection) -> Option<&'static str> {
@@ -65,19 +71,13 @@ pub(crate) fn protection_warning(level: Protection) -> Option<&'static str> {
 
 /// Summarises an assessment for an invited party that has not joined yet.
 pub(crate) fn summarize_for_invitee(assessment: &Assessment) -> VerdictSummary {
-    let proven = "The service is running a program that you have verified, and its host cannot see inside it \
-         (remote attestation).";
     let refused = "Do not join. The service does not match your invitation.";
     let whom = "Contact the member that invited you. Do not use any address or phone number shown on this page.";
-    VerdictSummary::new(
-        assessment,
-        ["The service matches your invitation,", proven, refused, whom],
-    )
+    VerdictSummary::new(assessment, ["The service matches your invitation,", refused, whom])
 }
 
 /// Summarises an assessment for an existing member.
 pub(crate) fn summarize_for_member(assessment: &Assessment) -> VerdictSummary {
-    let proven = "The host cannot see inside the service or modify it without being detected (remote attestation).";
     let refused = "Do not sign anything. The service does not match what was agreed.";
     let whom = "Contact the other members. Do not use any address or phone number shown on this page.";
     let begin = match assessment.verdict() {
@@ -86,18 +86,21 @@ pub(crate) fn summarize_for_member(assessment: &Assessment) -> VerdictSummary {
         }
         _ => "The service reports the agreed configuration,",
     };
-    VerdictSummary::new(assessment, [begin, proven, refused, whom])
+    VerdictSummary::new(assessment, [begin, refused, whom])
 }
 
 impl VerdictSummary {
     /// Chooses the wording for the assessment's verdict. `refused` is shown if the service must not be used, and `whom`
     /// says who to contact in that case.
-    fn new(assessment: &Assessment, [begin, proven, refused, whom]: [&'static str; 4]) -> Self {
+    fn new(assessment: &Assessment, [begin, refused, whom]: [&'static str; 3]) -> Self {
         let warning = protection_warning(assessment.protection());
+        let has_custody_warning = (assessment.findings.iter())
+            .any(|finding| finding.level >= Level::Warning && [RISK, DEPOSITS, CUSTODY].contains(&finding.what));
         let (begin, class, end, lead) = match (assessment.verdict(), warning) {
             (Verdict::NotAsExpected, _) => ("", "no", refused, whom),
-            (Verdict::Verified, None) => (begin, "good", "and the hardware confirms it.", proven),
-            (Verdict::NotVerifiable, None) => (begin, "unsure", "but some checks could not be completed.", proven),
+            (_, None) if has_custody_warning => (begin, "unsure", "but others could obtain your keys.", ATTESTED),
+            (Verdict::Verified, None) => (begin, "good", "and the hardware confirms it.", ATTESTED),
+            (Verdict::NotVerifiable, None) => (begin, "unsure", "but some checks could not be completed.", ATTESTED),
             (_, Some(warning)) => (begin, "unsure", "but its software cannot be verified.", warning),
         };
         Self {
@@ -117,6 +120,13 @@ pub(crate) const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 enum Property {
     Protection,
     Caveats,
+    ServiceKey,
+    Quorums,
+    Deposits,
+    Risks,
+    Custody,
+    RecoveryKey,
+    EarlierRules,
     Software,
     Service,
     Rules,
@@ -138,6 +148,13 @@ impl Property {
         match self {
             Self::Protection => "Protection",
             Self::Caveats => "Limits of attestation",
+            Self::ServiceKey => "Service key",
+            Self::Quorums => "Who can decrypt",
+            Self::Deposits => "Your stored keys",
+            Self::Risks => "Risk",
+            Self::Custody => "History",
+            Self::RecoveryKey => "Your recovery key",
+            Self::EarlierRules => "Earlier rules",
             Self::Software => "Software",
             Self::Service => "Service",
             Self::Rules => "Rules",
@@ -159,7 +176,7 @@ impl Property {
 /// Returns the results of all checks in a fixed order. Checks against an invitation are grouped with the other checks
 /// of the same property.
 pub(crate) fn checks(assessment: &Assessment) -> Vec<PropertyCheck> {
-    const ORDER: [(Property, &[&str]); 16] = [
+    const ORDER: [(Property, &[&str]); 23] = [
         (
             Property::Protection,
             &[NO_PROTECTION, PROGRAM_NOT_ATTESTED, PROGRAM_ATTESTED],
@@ -169,8 +186,15 @@ pub(crate) fn checks(assessment: &Assessment) -> Vec<PropertyCheck> {
             &[EVIDENCE, "invitation: build", IMAGE_BUILD, LAUNCH_MEASUREMENT],
         ),
         (Property::Caveats, &[IMAGE, ACPI, REMOVED_NODES]),
+        (Property::Quorums, &[QUORUMS]),
+        (Property::Deposits, &[DEPOSITS]),
+        (Property::Risks, &[RISK]),
+        (Property::RecoveryKey, &[RECOVERY_KEY]),
+        (Property::ServiceKey, &[SERVICE_KEY]),
+        (Property::Custody, &[CUSTODY]),
         (Property::Service, &["service", "invitation: service"]),
         (Property::Rules, &["constitution", "invitation: constitution"]),
+        (Property::EarlierRules, &[EARLIER_CONSTITUTIONS]),
         (Property::Version, &["application", "invitation: version"]),
         (Property::Restart, &["resume", "invitation: resume"]),
         (Property::Membership, &["invitation: member"]),
@@ -267,13 +291,26 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
         Property::Membership => "The invitation matches your key.".into(),
         Property::Recovery => describe_recovery(assessment),
         Property::Connection => "You are connected directly to the node that was checked.".into(),
+        // These findings can begin with the name of a member or contract, or with a digest.
+        Property::Deposits | Property::Risks | Property::EarlierRules => {
+            let check =
+                |finding: &&Finding| PropertyCheck::new(label, finding.level, sentence_of_finding(&finding.text));
+            return findings.iter().map(check).collect();
+        }
         Property::Certificates => return certificate_checks(findings),
         Property::SignIn => describe_sign_in(level, subject),
         Property::PrivateKeys if level == Level::Good => "No private keys were found in the public records.".into(),
         Property::PrivateKeys => format!(
             "Some private keys were published and cannot be removed from the ledger. Replace these keys: {subject}."
         ),
-        Property::Caveats | Property::RecoveryAccess | Property::RecoveryDrills | Property::ReadAccess => findings
+        Property::Quorums
+        | Property::RecoveryKey
+        | Property::ServiceKey
+        | Property::Custody
+        | Property::Caveats
+        | Property::RecoveryAccess
+        | Property::RecoveryDrills
+        | Property::ReadAccess => findings
             .iter()
             .map(|finding| sentence(&finding.text))
             .collect::<Vec<_>>()
@@ -369,6 +406,7 @@ pub(crate) fn unilateral_powers(powers: &[Power]) -> Vec<UnilateralPowers> {
             ANY_PARTY => "Each party",
             EACH_MEMBER => "Each member",
             ALL_BUT_ONE => "All members but one, acting together",
+            EARLIER_HOLDERS => "Earlier share holders, such as the founder",
             name => name,
         };
         let who: Vec<String> = power.parties().map(|party| name(party).to_owned()).collect();
@@ -382,6 +420,16 @@ pub(crate) fn unilateral_powers(powers: &[Power]) -> Vec<UnilateralPowers> {
         }
     }
     all
+}
+
+/// Formats a finding as a sentence. It is capitalised only if its first word cannot be a name or a digest.
+pub(crate) fn sentence_of_finding(text: &str) -> String {
+    let first = text.split(' ').next().unwrap_or_default();
+    if ["a", "an", "each", "the", "this", "you", "your"].contains(&first) {
+        sentence(text)
+    } else {
+        format!("{text}.")
+    }
 }
 
 /// Formats a policy warning as a sentence. A leading claim name is not capitalised.
@@ -477,6 +525,26 @@ mod tests {
             }
             assert_eq!(checks(&service)[0].text, text);
         }
+    }
+
+    #[test]
+    fn attested_service_is_not_good_while_one_member_can_decrypt() {
+        let risk = "ada could decrypt your deposits alone";
+        let service = assessment(
+            "AMD_SEV_SNP_v1",
+            &[
+                (PROGRAM_ATTESTED, Level::Good, "why"),
+                (RISK, Level::Warning, risk),
+                (RISK, Level::Warning, "the CA key is stale"),
+            ],
+        );
+        let summary = summarize_for_member(&service);
+        assert_eq!(
+            (summary.class, summary.end),
+            ("unsure", "but others could obtain your keys.")
+        );
+        let texts: Vec<String> = checks(&service).into_iter().skip(1).map(|check| check.text).collect();
+        assert_eq!(texts, [format!("{risk}."), "The CA key is stale.".to_owned()]);
     }
 
     #[test]

@@ -232,6 +232,10 @@ impl Refusal {
                 ..Self::new(status, headline, detail)
             };
         }
+        if let Some(findings) = why.blocking_findings() {
+            let reasons: Vec<String> = findings.iter().map(|text| text_diff::sentence(text)).collect();
+            return Self::new(status, "Nothing was sent.", reasons.join(" "));
+        }
         if why.code().as_deref() == Some("FrontendNotOpen") {
             return Self {
                 next: Some(("/ui".into(), "See the next steps")),
@@ -258,6 +262,18 @@ impl Refusal {
             ..Self::new(status, headline, user_message(why))
         }
     }
+}
+
+/// Ends a form's handler with an error page if the deposit gate refused a key or sealed text for `contract`.
+///
+/// # Errors
+/// Returns the page, which links to the risks that the member can accept.
+pub(crate) fn stop_if_blocked(why: &Failure, contract: &str) -> Result<()> {
+    if why.blocking_findings().is_none() {
+        return Ok(());
+    }
+    let address = format!("/ui/contracts/{}/risks", crate::text::segment(contract));
+    Err(Refusal::from(why.clone()).with_next_step(address, "Review the risks"))
 }
 
 impl From<ClientError> for Refusal {

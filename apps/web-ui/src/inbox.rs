@@ -27,6 +27,7 @@ use crate::{
         vote_form::{VoteDraft, VoteForm},
     },
     questions,
+    risks::VoteRisks,
     routes::Routes,
     text::{escape, list, name, phrase, segment},
     user::{self, ApprovalStage},
@@ -418,6 +419,12 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
         }
         InboxKind::Budget | InboxKind::Limit => "Usage alert for {contract}: {summary}",
         InboxKind::Software => "Clean rooms for {contract} are running {summary}",
+        InboxKind::ExposedDeposit => "In {contract}, replace {summary}",
+        InboxKind::WithheldDeposit => "Review the policy of {contract} to release {summary}",
+        InboxKind::StaleKey => "Replace {summary}",
+        InboxKind::TokenKeys => "Update {summary}",
+        InboxKind::StrictProfile => "Make your profile strict, so that it refuses to send keys that others could read",
+        InboxKind::Custody => "Review {summary}",
         InboxKind::Removal => "All other members have voted to remove a member ({summary})",
         _ => "{request}",
     };
@@ -476,7 +483,8 @@ impl FeaturedProposal {
         let (parts, stop) = tokio::join!(change::parts(&details, visit), stoppable_contract(&details, service));
         let parts = parts?;
         let stop = stop?;
-        let is_short = change::is_short(&parts) && details.personal.is_empty();
+        let risks = VoteRisks::read(service, &details.actions).await?;
+        let is_short = change::is_short(&parts) && details.personal.is_empty() && risks.is_empty();
         if is_short {
             change::mark_shown(&details, &parts, visit);
         }

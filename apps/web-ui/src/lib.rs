@@ -48,6 +48,7 @@ mod read_marks;
 mod restart;
 mod results;
 mod rich_text;
+mod risks;
 mod rollback;
 mod routes;
 mod saved_input;
@@ -183,6 +184,7 @@ fn routes() -> Routes {
         questions::routes(),
         restart::routes(),
         results::routes(),
+        risks::routes(),
         rollback::routes(),
         clean_rooms::routes(),
         service::routes(),

@@ -1,6 +1,6 @@
 //! Pages for members, users and their invitations.
 
-mod spare_key;
+pub(crate) mod spare_key;
 mod users;
 
 use std::collections::{BTreeSet, HashMap};

@@ -15,7 +15,10 @@ use axum::{
     extract::{Path, Query},
     response::{IntoResponse, Response},
 };
-use client::{Action, Ballot, ChangeKind, Names, Proposal, Service};
+use client::{
+    Action, Ballot, ChangeKind, Names, Proposal, Service,
+    custody::{Acceptance, with_gate},
+};
 use futures_util::future::join_all;
 use serde::Deserialize;
 
@@ -133,12 +136,22 @@ pub(crate) fn raw_actions_response(actions: &[Action]) -> Response {
 ///
 /// # Errors
 /// Fails if the request to the service fails.
-pub(crate) async fn vote(service: &Service, proposal: &str, ballot: &Ballot, reason: &str) -> client::Result<Proposal> {
-    if reason.is_empty() {
-        service.vote(proposal, ballot).await
-    } else {
-        service.vote_with_reason(proposal, ballot, reason).await
-    }
+pub(crate) async fn vote(
+    service: &Service,
+    proposal: &str,
+    ballot: &Ballot,
+    reason: &str,
+    acceptance: Acceptance,
+) -> client::Result<Proposal> {
+    let voting = async {
+        if reason.is_empty() {
+            service.vote(proposal, ballot).await
+        } else {
+            service.vote_with_reason(proposal, ballot, reason).await
+        }
+    };
+    // The page has already shown the warnings.
+    with_gate(acceptance, voting).await.0
 }
 
 /// Returns all proposals, most recently changed first.

@@ -41,6 +41,11 @@ pub(crate) fn routes() -> Routes {
             FormPermission::MemberKey,
             invitation::judge_service,
         )
+        .form(
+            "/ui/start/spare-key",
+            FormPermission::MemberKey,
+            invitation::download_spare_key,
+        )
         .form("/ui/start/accept", FormPermission::MemberKey, invitation::accept)
         .page("/ui/static/locked", async || locked())
         .with_extension(invitation::AssessmentSlot::default())
@@ -166,7 +171,7 @@ async fn found_service(State(site): State<Site>, Form(new): Form<NewServiceForm>
         member_id,
         nodes: None,
     };
-    site.agent().join(&own).await?;
+    site.agent().join_own_service(&own).await?;
     Ok(redirect_to("/ui"))
 }
 

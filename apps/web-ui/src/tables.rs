@@ -297,7 +297,7 @@ impl LoadedTable {
             .filter(|version| version.document != self.0.document);
         let own = if row.is_mine && successor.is_none() {
             let delivery = self.delivery(visit, contract)?;
-            Some(OwnerView::read(visit.service(), contract, &row.name, &self.secret_id(), delivery).await?)
+            Some(OwnerView::read(visit, contract, &row.name, &self.secret_id(), delivery).await?)
         } else {
             None
         };

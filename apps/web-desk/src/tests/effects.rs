@@ -135,6 +135,21 @@ async fn restoring_consent_after_rollback_requires_dual_approval() {
 }
 
 #[tokio::test]
+async fn drafting_form_cannot_store_key() {
+    let stage = start_portal(&[]).await;
+    let session = stage.session("eve");
+    let authorization =
+        FormAuthorization::for_form(&stage.desk, &session, FormPermission::Draft, "/ui/drafts/new", &[]);
+    authorization.before().await.unwrap();
+    authorization.check(&Method::PUT, "/app/contracts/a/text").unwrap();
+    assert!(
+        authorization
+            .check(&Method::PUT, "/app/contracts/a/secrets/key")
+            .is_err()
+    );
+}
+
+#[tokio::test]
 async fn keys_role_can_store_key_but_not_grant_consent() {
     let stage = start_portal(&[]).await;
     let form = "/ui/contracts/a/tables/patients/newer";

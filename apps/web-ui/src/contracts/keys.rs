@@ -1,5 +1,7 @@
 //! Stores a member's data key for use by a contract's clean rooms.
 
+use std::collections::BTreeSet;
+
 use askama::Template;
 use axum::extract::Path;
 use base64::prelude::*;
@@ -12,7 +14,7 @@ use workflows::TextKind;
 use crate::{
     context::PageContext,
     drafts::TextPages as _,
-    error_page::Result,
+    error_page::{Result, stop_if_blocked, user_message},
     form::MultipartForm,
     host_permission::{self, HostPermission},
     own_grant::own_grant,
@@ -35,6 +37,8 @@ struct ContractsKeysPage<'a> {
     is_private_key: bool,
     /// Whether the user confirmed that storing a private key is intended.
     is_meant: bool,
+    /// Whether the value looks like the rows of a table.
+    is_table: bool,
     host: &'a HostPermission,
 }
 
@@ -48,6 +52,8 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
     visit.service().contract(&id).await?;
     let mut host = HostPermission::read(visit.service(), &id).await?;
     let choice = host.choose(form.text(host_permission::FIELD));
+    let value = secret_value(&form);
+    let is_table = value.as_ref().is_ok_and(|value| looks_like_rows(value));
     let again = |problem: String, is_taken: bool, is_private_key: bool| {
         let storing = ContractsKeysPage {
             frame: visit.frame(Section::Contracts),
@@ -58,6 +64,7 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
             is_taken,
             is_private_key,
             is_meant: may_be_private_key,
+            is_table,
             host: &host,
         };
         Ok(page_with(StatusCode::UNPROCESSABLE_ENTITY, &storing))
@@ -65,12 +72,18 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
     if let Err(why) = choice {
         return again(why.into(), false, may_be_private_key);
     }
-    let value = match secret_value(&form) {
+    let value = match value {
         Ok(value) => value,
         Err(why) => return again(why, false, may_be_private_key),
     };
     if name.is_empty() {
         let problem = "Enter a name for the key. Clean rooms request the key by this name.";
+        return again(problem.into(), false, may_be_private_key);
+    }
+    if is_table && form.text("rows").is_empty() {
+        let problem = "This looks like the rows of a table, not a key. The service would store them permanently, and a \
+             recovery quorum could read them. Encrypt the data and choose its key instead. If you do mean to store these \
+             rows, choose them again and tick the box to confirm.";
         return again(problem.into(), false, may_be_private_key);
     }
     if is_private_key(&value) {
@@ -111,7 +124,10 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
             true,
             may_be_private_key,
         ),
-        Err(why) => again(crate::error_page::user_message(&why), false, may_be_private_key),
+        Err(why) => {
+            stop_if_blocked(&why, &id)?;
+            again(user_message(&why), false, may_be_private_key)
+        }
     }
 }
 
@@ -135,6 +151,17 @@ fn is_private_key(value: &str) -> bool {
     found.is_some_and(|key| !key.is_of_data())
 }
 
+/// Returns whether a value begins with several lines that have the same number of columns.
+fn looks_like_rows(value: &str) -> bool {
+    const SAMPLE_LINES: usize = 3;
+    let lines: Vec<&str> = value.lines().take(SAMPLE_LINES).collect();
+    let has_columns = |separator: char| {
+        let counts: BTreeSet<usize> = lines.iter().map(|line| line.matches(separator).count()).collect();
+        counts.len() == 1 && !counts.contains(&0)
+    };
+    lines.len() == SAMPLE_LINES && !value.starts_with(['{', '[']) && [',', ';', '\t'].into_iter().any(has_columns)
+}
+
 /// Returns the secret to store, from either the text field or the uploaded file. Binary files are base64-encoded, as
 /// clean rooms expect.
 fn secret_value(form: &MultipartForm) -> Result<Zeroizing<String>, String> {
@@ -148,5 +175,21 @@ fn secret_value(form: &MultipartForm) -> Result<Zeroizing<String>, String> {
             Ok(text) => text.to_owned(),
             Err(_) => BASE64_STANDARD.encode(file),
         })),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_are_told_from_keys() {
+        for rows in ["a,b\n1,2\n3,4\n", "a;b\r\n1,5;2\r\n3;4", "a\tb\n1\t2\n3\t4"] {
+            assert!(looks_like_rows(rows), "{rows}");
+        }
+        let age = "# created: today\n# public key: age1x\nAGE-SECRET-KEY-1X\n";
+        for key in [age, "a,b", "{\"a\": 1,\n\"b\": 2,\n\"c\": 3,\n\"d\": 4}"] {
+            assert!(!looks_like_rows(key), "{key}");
+        }
     }
 }

@@ -100,6 +100,8 @@ struct ContractPage<'a> {
     changes: Vec<ChangeSection>,
     deployment: Option<AgreedImages>,
     secrets: Vec<SecretRow>,
+    /// The risks that apply to a new key, as HTML.
+    deposit_risks: Safe<String>,
     /// Total number of secrets, including those not shown.
     all_secrets: usize,
     /// Whether the viewer is a member, and so can store keys and propose a policy or deployment.
@@ -203,6 +205,7 @@ pub(super) async fn show(
     let obstacle = obstacle?;
     let next_steps = drafts::render_next_steps(&now, &visit, obstacle.as_ref()).await?;
     let policy = policy?;
+    crate::risks::record_shown(&visit, &now, &policy);
     let deployment = deployment?;
     let deployment = is_agreed.then(|| AgreedImages::from_deployment(deployment));
     let changes = match &deployment {
@@ -247,6 +250,7 @@ pub(super) async fn show(
         deployment,
         secrets: SecretRow::first_rows(&secrets, &visit.names),
         all_secrets: secrets.len(),
+        deposit_risks: crate::risks::deposit_notice(&visit, &id).await?,
         is_member: crate::proposals::create::require_membership(&visit).is_ok(),
         stored,
         note_for_pods: note_for_pods(&visit, &id, stored).await,

@@ -113,7 +113,10 @@ async fn save_and_respond(
                 "The draft was removed while you were editing it. Copy your text from below and create a new draft.";
             render_editor(visit, kind, id, edit, Some(why))
         }
-        Err(why) => render_editor(visit, kind, id, edit, Some(&crate::error_page::user_message(&why))),
+        Err(why) => {
+            crate::error_page::stop_if_blocked(&why, id)?;
+            render_editor(visit, kind, id, edit, Some(&crate::error_page::user_message(&why)))
+        }
     })
 }
 

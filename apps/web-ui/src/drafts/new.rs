@@ -262,12 +262,11 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
             );
             Ok(render_form(&visit, &new, &fields, Some(&why)))
         }
-        Err(why) => Ok(render_form(
-            &visit,
-            &new,
-            &fields,
-            Some(&crate::error_page::user_message(&why)),
-        )),
+        Err(why) => {
+            crate::error_page::stop_if_blocked(&why, &new.name())?;
+            let why = crate::error_page::user_message(&why);
+            Ok(render_form(&visit, &new, &fields, Some(&why)))
+        }
     }
 }
 

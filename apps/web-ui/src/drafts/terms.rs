@@ -144,6 +144,9 @@ pub(super) async fn save(
         .session
         .signed(|service| async move { now.replace(&service, &now.data).await })
         .await;
+    if let Err(why) = &written {
+        crate::error_page::stop_if_blocked(why, &id)?;
+    }
     match written {
         Ok(_) => Ok(redirect_to(&format!("{}#terms", TextKind::Contract.address(&id)))),
         Err(why) => Ok(render_form(

@@ -1,6 +1,7 @@
 //! Creates the viewer's spare key. The key is generated locally and downloaded for safe storage, and only then
 //! registered with the service.
 
+use agent::Session;
 use axum::response::IntoResponse;
 use client::{ClientError, Member, SpareKey};
 use crypto::{Curve, SigningKey, encrypt_private_key};
@@ -12,7 +13,7 @@ use crate::{
     error_page::{Refusal, Result},
     form::{EmptyForm, Form},
     page::redirect_to,
-    state::PendingSpareKey,
+    state::{PendingSpareKey, Site},
     text::file_name,
 };
 
@@ -29,7 +30,7 @@ pub(super) async fn is_registered(visit: &PageContext, member: &Member) -> clien
 
 /// The form that generates a spare key.
 #[derive(Deserialize)]
-pub(super) struct PassphraseForm {
+pub(crate) struct PassphraseForm {
     passphrase: String,
     again: String,
 }
@@ -37,6 +38,12 @@ pub(super) struct PassphraseForm {
 /// Generates a spare key and serves it as a file. The key is not registered until the user confirms that the file is
 /// stored safely.
 pub(super) async fn generate(visit: PageContext, Form(form): Form<PassphraseForm>) -> Result {
+    let me = visit.session.member_id().map_or("member", |id| visit.names.of(id));
+    download(&visit.site, me, &form)
+}
+
+/// Serves the spare key that has not been registered yet, and generates it first if necessary. `me` is the member's name.
+pub(crate) fn download(site: &Site, me: &str, form: &PassphraseForm) -> Result {
     let PassphraseForm { passphrase, again } = form;
     if passphrase != again {
         let why = "The passphrases do not match. Go back and enter them again.";
@@ -46,13 +53,12 @@ pub(super) async fn generate(visit: PageContext, Form(form): Form<PassphraseForm
     let pem = key.to_pem().map_err(ClientError::from)?;
     let key = SpareKey::new(key);
     // Reuse any key that is not yet registered, so that repeated downloads all contain the same key.
-    let kept = visit.site.spare_key_or(PendingSpareKey { key, pem });
+    let kept = site.spare_key_or(PendingSpareKey { key, pem });
     let file = if passphrase.is_empty() {
         kept.pem.clone()
     } else {
-        encrypt_private_key(&kept.pem, &passphrase).map_err(ClientError::from)?
+        encrypt_private_key(&kept.pem, passphrase).map_err(ClientError::from)?
     };
-    let me = visit.session.member_id().map_or("member", |id| visit.names.of(id));
     let headers = [
         (header::CONTENT_TYPE, "application/x-pem-file".to_owned()),
         (header::CACHE_CONTROL, "no-store".to_owned()),
@@ -66,18 +72,25 @@ pub(super) async fn generate(visit: PageContext, Form(form): Form<PassphraseForm
 
 /// Registers the most recently generated spare key with the service.
 pub(super) async fn register(visit: PageContext, Form(EmptyForm {}): Form<EmptyForm>) -> Result {
-    let (Some(me), Some(spare)) = (visit.session.member_id(), visit.site.spare_key()) else {
+    register_downloaded(&visit.site, &visit.session).await?;
+    let me = visit.session.member_id().unwrap_or_default();
+    Ok(redirect_to(&format!("/ui/members/{me}#spare")))
+}
+
+/// Registers the key that [`download`] served.
+///
+/// # Errors
+/// Fails if there is no such key, or if the service refuses it.
+pub(crate) async fn register_downloaded(site: &Site, session: &Session) -> Result<()> {
+    let (Some(me), Some(spare)) = (session.member_id(), site.spare_key()) else {
         return Err(Refusal::changed(
             "No spare key has been created since your member agent started. Go back, create a spare key and download \
              it first.",
         ));
     };
-    let id = me.to_owned();
-    let member = id.clone();
-    visit
-        .session
-        .signed(|service| async move { service.name_spare_key(&member, &spare.key, None).await })
+    session
+        .signed(|service| async move { service.name_spare_key(me, &spare.key, None).await })
         .await?;
-    visit.site.forget_spare_key();
-    Ok(redirect_to(&format!("/ui/members/{id}#spare")))
+    site.forget_spare_key();
+    Ok(())
 }

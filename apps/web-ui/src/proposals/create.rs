@@ -14,7 +14,7 @@ mod service;
 use agent::Failure;
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
-use client::{Action, Ballot, ClientError, MAX_REASON_CHARS, PrivateActions, Proposal};
+use client::{Action, Ballot, ClientError, MAX_REASON_CHARS, PrivateActions, Proposal, custody::Acceptance};
 use crypto::random_bytes;
 use futures_util::future::join_all;
 use http::StatusCode;
@@ -31,6 +31,7 @@ use crate::{
     page::{PageLayout, Section, page_with, redirect_to},
     proposals::{self, deciders},
     rich_text::RichText,
+    risks::VoteRisks,
     routes::Routes,
     state::Site,
     text::first_names,
@@ -213,6 +214,7 @@ struct ConfirmProposalPage<'a> {
     seen: String,
     reason: &'a str,
     problem: Option<String>,
+    risks: VoteRisks,
     /// Open proposals that request the same thing.
     similar: Vec<SimilarProposal>,
     /// Whether the proposal has personal values, such as names, that are kept out of the ledger.
@@ -284,6 +286,7 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
         judged: judged?,
         seen: seen(&words),
         words: &words,
+        risks: VoteRisks::read(visit.service(), actions).await?,
         similar: similar?,
         reason,
         problem,
@@ -373,6 +376,9 @@ struct ProposalForm {
     /// The unique form ID, used to detect double submission.
     #[serde(default)]
     form: String,
+    /// Digest of the risks that the proposer accepts, if any.
+    #[serde(default)]
+    accept: String,
 }
 
 /// Parses a form's `actions` field, which contains either the actions as JSON or their digest.
@@ -412,7 +418,14 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     if let Some(id) = made.as_ref().filter(|_| !form.form.is_empty()) {
         return Ok(redirect_to(&format!("/ui/proposals/{id}")));
     }
-    match submit(&visit, &actions, &reason).await {
+    let acceptance = match VoteRisks::read(visit.service(), &actions)
+        .await?
+        .acceptance(&form.accept)
+    {
+        Ok(acceptance) => acceptance,
+        Err(problem) => return show(&visit, &actions, &form.reason, Some(problem)).await,
+    };
+    match submit(&visit, &actions, &reason, acceptance).await {
         Ok(id) => {
             *made = Some(id.clone());
             Ok(redirect_to(&format!("/ui/proposals/{id}")))
@@ -430,7 +443,12 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     }
 }
 
-async fn submit(visit: &PageContext, actions: &[Action], reason: &str) -> Result<String, Failure> {
+async fn submit(
+    visit: &PageContext,
+    actions: &[Action],
+    reason: &str,
+    acceptance: Acceptance,
+) -> Result<String, Failure> {
     let private = PrivateActions::new(actions)?;
     let made = visit
         .session
@@ -439,9 +457,9 @@ async fn submit(visit: &PageContext, actions: &[Action], reason: &str) -> Result
     if made.is_open() {
         let id = made.id.clone();
         let reason = reason.to_owned();
-        let vote = visit
-            .session
-            .signed(|service| async move { proposals::vote(&service, &id, &Ballot::Accept, &reason).await });
+        let vote = visit.session.signed(|service| async move {
+            proposals::vote(&service, &id, &Ballot::Accept, &reason, acceptance).await
+        });
         if let Err(why) = vote.await {
             // Only log the failure of the proposer's own vote. The proposal exists regardless, and its page will prompt
             // for the vote.

@@ -20,6 +20,7 @@ use crate::{
     page::{PageLayout, Section, redirect_to},
     proposals,
     rich_text::RichText,
+    risks::VoteRisks,
     user::{ApprovalPage, FormAction, approval_page},
 };
 
@@ -42,6 +43,7 @@ struct ProposalsShowPage<'a> {
     /// The signed actions verbatim, if they are short enough to show inline.
     signed: Option<Safe<String>>,
     answer: Option<VoteForm>,
+    risks: VoteRisks,
     can_withdraw: bool,
     /// The contract that the proposal concerns, linked once the viewer has nothing left to sign.
     contract: Option<&'a str>,
@@ -95,6 +97,13 @@ async fn render(visit: &PageContext, details: &ProposalDetails, draft: &VoteDraf
     change::mark_shown(details, &parts, visit);
     let actions: Vec<Value> = details.actions.iter().map(|action| serde_json::json!(action)).collect();
     let signed = document_view::document(&Value::Array(actions));
+    let answer = visit
+        .my_record()
+        .and_then(|member| VoteForm::new(details, visit, member, draft));
+    let risks = match answer {
+        Some(_) => VoteRisks::read(visit.service(), &details.actions).await?,
+        None => VoteRisks::default(),
+    };
     let page = ProposalsShowPage {
         frame: visit.frame(Section::Inbox),
         address: proposal_url(&details.proposal.id),
@@ -104,9 +113,8 @@ async fn render(visit: &PageContext, details: &ProposalDetails, draft: &VoteDraf
         parts,
         votes: proposals::render_votes(details, names, me)?,
         signed: Some(signed).filter(|signed| signed.0.len() <= MAX_SIGNED_BYTES),
-        answer: visit
-            .my_record()
-            .and_then(|member| VoteForm::new(details, visit, member, draft)),
+        answer,
+        risks,
         contract: contract_of(details),
         can_withdraw: details.proposal.is_open() && me == Some(details.proposal.proposer_id.as_str()),
         details,
@@ -143,11 +151,22 @@ pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given)
     if let Some(error) = validation_error(&details, &given, &reason) {
         return render(&visit, &details, &again(error)).await;
     }
-    let ballot = if is_yes { Ballot::Accept } else { Ballot::Reject };
+    let (ballot, risks) = if is_yes {
+        (
+            Ballot::Accept,
+            VoteRisks::read(visit.service(), &details.actions).await?,
+        )
+    } else {
+        (Ballot::Reject, VoteRisks::default())
+    };
+    let acceptance = match risks.acceptance(&given.accept) {
+        Ok(acceptance) => acceptance,
+        Err(error) => return render(&visit, &details, &again(error)).await,
+    };
     let proposal = id.clone();
     let sent = visit
         .session
-        .signed(|service| async move { proposals::vote(&service, &proposal, &ballot, &reason).await });
+        .signed(|service| async move { proposals::vote(&service, &proposal, &ballot, &reason, acceptance).await });
     if let Err(why) = sent.await {
         // If the form was submitted twice concurrently, one submission fails although the vote was recorded.
         let now = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await;
@@ -269,6 +288,7 @@ mod tests {
                 reject: "It ends.",
                 reason: None,
             }),
+            risks: VoteRisks::default(),
             contract: None,
             can_withdraw: true,
             error: None,
@@ -302,6 +322,7 @@ mod tests {
             votes: Safe(String::new()),
             signed: None,
             answer: None,
+            risks: VoteRisks::default(),
             contract: None,
             can_withdraw: false,
             error: Some("The reason is too long."),

@@ -37,6 +37,9 @@ pub(super) struct VoteSubmission {
     pub(super) seen: String,
     #[serde(default)]
     basis: String,
+    /// Digest of the risks that the voter accepts, if any.
+    #[serde(default)]
+    pub(super) accept: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -153,6 +156,7 @@ mod tests {
             reason: String::new(),
             seen: String::new(),
             basis: basis.into(),
+            accept: String::new(),
         };
         let basis = form::seen(&details.basis());
         assert_eq!(validation_error(&details, &given(Vote::Yes, &basis), ""), None);
@@ -179,6 +183,7 @@ mod tests {
             reason: String::new(),
             seen: String::new(),
             basis: String::new(),
+            accept: String::new(),
         };
         assert!(
             validation_error(&details, &given, "since § 3 …").is_some()

@@ -3,6 +3,7 @@
 use client::{
     ClientError,
     assessment::{Assessment, Judged, Verdict},
+    custody::Acknowledge,
 };
 use serde::Deserialize;
 use text_diff::sentence;
@@ -63,7 +64,7 @@ pub(super) async fn sign(visit: PageContext, Form(form): Form<StateForm>) -> Res
     }
     let judged = assessment.judged;
     let signed = visit.session.signed(|service| async move {
-        let signed = service.activate(&judged).await?;
+        let signed = service.activate_with(&judged, &Acknowledge::default()).await?;
         // Report a changed state as an error, so that it cannot be mistaken for a successful acknowledgement.
         signed.map_err(|changes| ClientError::Refused {
             status: 409,
@@ -73,6 +74,9 @@ pub(super) async fn sign(visit: PageContext, Form(form): Form<StateForm>) -> Res
     });
     match signed.await {
         Err(why) if why.status() == 409 => return Err(Refusal::changed(why.message())),
+        Err(why) if why.blocking_findings().is_some() => {
+            return Err(Refusal::from(why).with_next_step("/ui/start".into(), "Check the service"));
+        }
         signed => signed?,
     };
     visit.site.remember_confirmation();

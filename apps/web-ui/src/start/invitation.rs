@@ -7,8 +7,9 @@ use askama::{Template, filters::Safe};
 use axum::{Extension, extract::State};
 use client::{
     Invitation, Service,
-    assessment::{Assessment, Expectations, Verdict, assess},
-    protection::Protection,
+    assessment::{Assessment, Expectations, Verdict, assess_with_custody},
+    custody::{Acknowledge, CustodyReport, Risk, RiskFinding},
+    protection::{Protection, TrustedPrograms},
 };
 use http::StatusCode;
 use serde::Deserialize;
@@ -21,7 +22,9 @@ use crate::{
     document_view::{self, TimeLimit},
     error_page::{Refusal, Result},
     form::{EmptyForm, Form, MultipartForm, check_seen, seen},
+    members::spare_key::{self, PassphraseForm},
     page::{PageLayout, page, redirect_to},
+    risks::acceptance_of,
     state::Site,
 };
 
@@ -43,7 +46,11 @@ struct AssessmentPage<'a> {
     rules: Option<Safe<String>>,
     /// Statement that the member must confirm in order to join, or `None` if the service must not be joined.
     condition: Option<&'static str>,
+    /// The risks that `condition` does not cover, and that would stop the deposits of a strict profile.
+    risks: Vec<RiskFinding>,
     is_member: bool,
+    /// Whether the member must download a spare key before it can join.
+    needs_spare_key: bool,
     transaction: &'a str,
     seen: String,
 }
@@ -64,10 +71,12 @@ pub(super) async fn assess_invitation(
     form: MultipartForm,
 ) -> Result {
     key(&site)?;
-    cases.set(match form.file("invitation") {
+    let case = match form.file("invitation") {
         Some(file) => InvitationAssessment::from_invitation(site.agent(), &file.name, &file.content).await,
         None => InvitationAssessment::without_file(),
-    });
+    };
+    case.record(&site).await?;
+    cases.set(case);
     Ok(redirect_to("/ui/start/invitation"))
 }
 
@@ -78,7 +87,9 @@ pub(super) async fn judge_service(
 ) -> Result {
     key(&site)?;
     let session = session(&site).await?;
-    cases.set(InvitationAssessment::from_service(session.service()).await);
+    let case = InvitationAssessment::from_service(session.service()).await;
+    case.record(&site).await?;
+    cases.set(case);
     Ok(redirect_to("/ui/start/invitation"))
 }
 
@@ -90,8 +101,8 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
     let frame = frame(&site, Some(&key));
     let signer = Some(&key);
     let file = case.file.as_str();
-    let assessment = match &case.outcome {
-        Ok(assessment) => assessment,
+    let verification = match &case.outcome {
+        Ok(verification) => verification,
         Err(refusal) => {
             return Ok(page(&ProblemPage {
                 frame,
@@ -101,6 +112,8 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
             }));
         }
     };
+    let assessment = &verification.assessment;
+    let is_member = is_active(&assessment.members, &key);
     let is_invited = case.invitation.is_some();
     let shipped = Value::from(sandbox::DEFAULT_CONSTITUTION);
     let rules = (assessment.constitution != sandbox::DEFAULT_CONSTITUTION).then(|| {
@@ -122,31 +135,29 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
         alone: assessment::unilateral_powers(&assessment.powers),
         deciders: assessment::count_voting_members(&assessment.members),
         rules,
-        condition: condition(assessment),
-        is_member: is_active(&assessment.members, &key),
+        condition: verification.condition(),
+        risks: verification.further_risks(),
+        is_member,
+        needs_spare_key: verification.is_strict && !is_member,
         transaction: &assessment.judged.transaction_id,
-        seen: seen(&assessment.judged),
+        seen: seen(&verification.shown()),
     }))
 }
 
-/// Returns the statement that a member must confirm before joining. The statement is empty if the service is fully
-/// verified. Returns `None` if the service does not match expectations.
-fn condition(assessment: &Assessment) -> Option<&'static str> {
-    if assessment.verdict() == Verdict::NotAsExpected {
-        return None;
-    }
-    Some(match assessment.protection() {
-        Protection::None => "We will use this service for testing only and will not provide real data.",
-        Protection::ProgramAttested if assessment.verdict() == Verdict::Verified => "",
-        _ => "We want to join even though we have not verified which program the service is running.",
-    })
+/// Serves the spare key that joining will register.
+pub(super) async fn download_spare_key(State(site): State<Site>, Form(form): Form<PassphraseForm>) -> Result {
+    spare_key::download(&site, &key(&site)?.name, &form)
 }
 
 #[derive(Deserialize)]
 pub(super) struct JoiningForm {
     seen: String,
+    /// Set if the member confirms the [condition](Verification::condition).
     #[serde(default)]
     agreed: String,
+    /// Set if the member also accepts the [further risks](Verification::further_risks).
+    #[serde(default)]
+    risks: String,
 }
 
 pub(super) async fn accept(
@@ -159,9 +170,10 @@ pub(super) async fn accept(
     let Some(case) = cases.get() else {
         return Ok(redirect_to("/ui"));
     };
-    let assessment = case.outcome.as_ref().map_err(Clone::clone)?;
-    check_seen("The service", &answer.seen, &assessment.judged)?;
-    match condition(assessment) {
+    let verification = case.outcome.as_ref().map_err(Clone::clone)?;
+    let Verification { assessment, report, .. } = verification;
+    check_seen("The service", &answer.seen, &verification.shown())?;
+    match verification.condition() {
         None => return Err(Refusal::changed("The service does not match your invitation.")),
         Some(condition) if !condition.is_empty() && answer.agreed.is_empty() => {
             return Err(Refusal::invalid(
@@ -171,22 +183,91 @@ pub(super) async fn accept(
         }
         Some(_) => {}
     }
+    let key = key(&site)?;
+    if verification.is_strict && !is_active(&assessment.members, &key) && site.spare_key().is_none() {
+        let why = "Go back, download your spare key and store it safely. Then sign again.";
+        return Err(Refusal::invalid("Nothing was signed.", why));
+    }
     if let Some(invitation) = &case.invitation {
         site.agent().join(invitation).await?;
     }
-    let judged = assessment.judged.clone();
-    let signed = site
-        .session()
-        .await?
-        .signed(|service| async move { service.activate(&judged).await })
-        .await?;
+    let mut options = Acknowledge::default();
+    if !answer.risks.is_empty() {
+        options = options.accept(acceptance_of(&verification.further_risks()));
+    }
+    let invitation = case.invitation.as_ref();
+    let session = site.session().await?;
+    let signed = session.signed(|service| async move {
+        let accepted = verification.platform_risks();
+        service
+            .record_verification(assessment, report, invitation, accepted)
+            .await?;
+        service.activate_with(&assessment.judged, &options).await
+    });
+    let signed = Box::pin(signed).await?;
     cases.clear();
-    match signed {
-        Ok(_digest) => Ok(redirect_to("/ui")),
-        Err(changes) => Err(Refusal::changed(format!(
+    let acknowledged = signed.map_err(|changes| {
+        Refusal::changed(format!(
             "The service has changed since you checked it: {}. Upload the invitation again and review the changes.",
             changes.join("; ")
-        ))),
+        ))
+    })?;
+    // If the spare key cannot be registered now, the member's page offers to do so.
+    if acknowledged.needs_spare_key && spare_key::register_downloaded(&site, &session).await.is_err() {
+        return Ok(redirect_to(&format!("/ui/members/{}#spare", key.id)));
+    }
+    Ok(redirect_to("/ui"))
+}
+
+/// The result of verifying a service.
+#[derive(Debug)]
+struct Verification {
+    assessment: Assessment,
+    report: CustodyReport,
+    /// Whether the member's profile is strict, or will be once the member joins.
+    is_strict: bool,
+}
+
+impl Verification {
+    /// Returns what a signature on the page covers.
+    fn shown(&self) -> impl serde::Serialize {
+        (&self.assessment.judged, &self.report.risks)
+    }
+
+    /// Returns the risks that the member must accept in order to join, starting with the most severe.
+    fn platform_risks(&self) -> &'static [Risk] {
+        match self.assessment.protection() {
+            Protection::None => &[Risk::VirtualPlatform, Risk::UnattestedProgram],
+            Protection::ProgramAttested if self.assessment.verdict() == Verdict::Verified => &[],
+            _ => &[Risk::UnattestedProgram],
+        }
+    }
+
+    /// Returns the statement that a member must confirm before joining. The statement is empty if the service is fully
+    /// verified. Returns `None` if the service does not match expectations.
+    fn condition(&self) -> Option<&'static str> {
+        if self.assessment.verdict() == Verdict::NotAsExpected {
+            return None;
+        }
+        Some(match self.platform_risks().first() {
+            None => "",
+            Some(Risk::VirtualPlatform) => {
+                "We accept that whoever controls the service's machine can read our keys, and therefore our data."
+            }
+            Some(_) => "We want to join even though we have not verified which program the service is running.",
+        })
+    }
+
+    /// Returns the blocking findings that the member can accept, apart from those that the condition covers.
+    fn further_risks(&self) -> Vec<RiskFinding> {
+        let is_covered = |finding: &RiskFinding| {
+            self.platform_risks()
+                .iter()
+                .any(|risk| finding.concern.is_covered_by(*risk))
+        };
+        let is_further =
+            |finding: &&RiskFinding| finding.is_blocking() && finding.risk.is_some() && !is_covered(finding);
+        self.report.risks.iter().filter(is_further).cloned().collect()
     }
 }
 
@@ -215,17 +296,30 @@ struct InvitationAssessment {
     invitation: Option<Invitation>,
     /// Time of the assessment, in seconds since the Unix epoch.
     at: i64,
-    outcome: Result<Assessment>,
+    outcome: Result<Verification>,
 }
 
 impl InvitationAssessment {
-    fn new(file: &str, invitation: Option<Invitation>, outcome: Result<Assessment>) -> Self {
+    fn new(file: &str, invitation: Option<Invitation>, outcome: Result<Verification>) -> Self {
         Self {
             file: file.to_owned(),
             invitation,
             at: client::now(),
             outcome,
         }
+    }
+
+    /// Records the result in the member's profile, if there is one, so that a mismatch stops its deposits until a later
+    /// verification passes.
+    async fn record(&self, site: &Site) -> Result<()> {
+        let Some(verification) = self.outcome.as_ref().ok().filter(|_| !site.agent().is_newcomer()) else {
+            return Ok(());
+        };
+        let Verification { assessment, report, .. } = verification;
+        let session = session(site).await?;
+        let recording = (session.service()).record_verification(assessment, report, self.invitation.as_ref(), &[]);
+        Box::pin(recording).await?;
+        Ok(())
     }
 
     /// Parses an invitation file and assesses the service that it refers to.
@@ -274,13 +368,19 @@ fn invalid_invitation() -> Refusal {
     Refusal::invalid("This file is not a valid invitation.", detail)
 }
 
-async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> Result<Assessment, Failure> {
+async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> Result<Verification, Failure> {
     let expectations = Expectations {
         constitution: sandbox::DEFAULT_CONSTITUTION,
         invitation,
         build: None,
     };
-    Ok(assess(service, expectations).await?)
+    let trusted = TrustedPrograms::default();
+    let (assessment, _, report) = Box::pin(assess_with_custody(service, expectations, &trusted)).await?;
+    Ok(Verification {
+        assessment,
+        report,
+        is_strict: service.is_strict()?,
+    })
 }
 
 /// Builds the user-facing error for a failure involving a service that the member has not joined yet.

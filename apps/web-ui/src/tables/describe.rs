@@ -29,7 +29,7 @@ use super::{
 use crate::{
     context::PageContext,
     drafts::TextPages as _,
-    error_page::{Refusal, Result, user_message as words_of},
+    error_page::{Refusal, Result, stop_if_blocked, user_message as words_of},
     form::{Form, seen, value_of},
     host_permission::{self, HostPermission},
     own_grant::own_grant,
@@ -60,6 +60,8 @@ struct DescribePage<'a> {
     budgets: &'a [Budget],
     destination: &'a Destination,
     host: &'a HostPermission,
+    /// The risks that apply to the table's key, as HTML.
+    risks: askama::filters::Safe<String>,
     /// Preview of the description that the fields specify, or a validation error.
     described: Result<DescriptionPreview, String>,
     problem: Option<Problem>,
@@ -269,6 +271,7 @@ impl<'a> DescriptionDraft<'a> {
                 budgets: &self.budgets,
                 destination: &self.destination,
                 host: &self.host,
+                risks: crate::risks::deposit_notice(self.visit, self.contract).await?,
                 described,
                 problem,
             },
@@ -389,6 +392,7 @@ pub(super) async fn sign_for(
         read_at,
     };
     if let Err(why) = version.publish(&new, progress, &visit.session).await {
+        stop_if_blocked(&why, &contract)?;
         let mut text = words_of(&why);
         if why.code().as_deref() == Some(UPLOAD_FAILED) {
             text += " Then sign again. Your file is kept for two hours, or until the web UI restarts.";
@@ -452,6 +456,7 @@ mod tests {
             budgets: &budgets,
             destination,
             host,
+            risks: askama::filters::Safe(String::new()),
             described: Ok(DescriptionPreview::new(&table, "ab12".into(), Vec::new(), report)),
             problem: None,
         };

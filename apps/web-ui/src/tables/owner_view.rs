@@ -1,6 +1,7 @@
 //! The parts of a table's page that only its owner sees: where the file and the key are, and what a new file changes.
 
-use client::Service;
+use askama::filters::Safe;
+use client::{InboxKind, Service};
 use protocol::owner_access::OwnGrant;
 
 use super::{
@@ -8,7 +9,10 @@ use super::{
     uploads::{Attempt, PendingUpload},
     usage::OpenedFiles,
 };
-use crate::{error_page::Result, host_permission::HostPermission, own_grant::own_grant, questions::catalog};
+use crate::{
+    context::PageContext, error_page::Result, host_permission::HostPermission, own_grant::own_grant,
+    questions::catalog, risks::deposit_notice,
+};
 
 /// The state of a table's file and key.
 pub(super) struct OwnerView {
@@ -25,6 +29,8 @@ pub(super) struct OwnerView {
     pub(super) has_key_service: bool,
     /// The contract's trusted hosts, and whether they can receive the current key.
     pub(super) host: HostPermission,
+    /// The risks that apply to a new key, as HTML.
+    pub(super) risks: Safe<String>,
     /// Addresses of the uploaded files that remain although the table has been withdrawn.
     pub(super) leftovers: Vec<String>,
 }
@@ -35,12 +41,13 @@ impl OwnerView {
     /// # Errors
     /// Fails if a request to the service fails.
     pub(super) async fn read(
-        service: &Service,
+        visit: &PageContext,
         contract: &str,
         name: &str,
         secret: &str,
         delivery: Delivery,
     ) -> Result<Self> {
+        let service = visit.service();
         let (grant, host, opened, kept) = tokio::join!(
             own_grant(service, contract, name),
             HostPermission::read(service, contract),
@@ -57,13 +64,24 @@ impl OwnerView {
             file: delivery.status(&grant),
             is_read: is_read(service, contract, name, &delivery, &opened).await?,
             shares_key: delivery.shares_key(),
-            keeps_key: kept?.is_some(),
+            keeps_key: kept?.is_some() && !needs_new_key(visit, name),
+            risks: deposit_notice(visit, contract).await?,
             has_key_service: grant.has_key_service,
             host,
             leftovers: delivery.leftovers(),
             destination: delivery.destination,
         })
     }
+}
+
+/// Returns whether a table's current key must not encrypt another file, because the inbox asks the owner to store the key
+/// again or could not check it.
+pub(super) fn needs_new_key(visit: &PageContext, name: &str) -> bool {
+    visit.inbox.items.iter().any(|item| match item.kind {
+        // The contract is not compared, because the key may be inherited from a replaced contract.
+        InboxKind::ExposedDeposit | InboxKind::WithheldDeposit => item.id == name,
+        kind => kind == InboxKind::Custody,
+    })
 }
 
 /// Returns whether the owner must deliver a table's file and no clean room is known to have read it.

@@ -44,6 +44,8 @@ impl NewVersion<'_> {
     pub(super) async fn publish(&self, new: &NewTable, progress: Progress, session: &Session) -> Result<(), Failure> {
         let may_be_stored = &AtomicBool::new(false);
         let signing = session.signed(|service| async move {
+            // Storing the key passes the gate again, but by then the file is uploaded and the description proposed.
+            service.check_deposit(self.contract).await?;
             let grant = self.upload(&service).await?;
             let proposal = new.propose(progress, &service).await?;
             self.store(&grant, may_be_stored, &service).await?;
@@ -64,6 +66,8 @@ impl NewVersion<'_> {
     pub(super) async fn replace(&self, session: &Session) -> Result<(), Failure> {
         let may_be_stored = &AtomicBool::new(false);
         let signing = session.signed(|service| async move {
+            // The new rows need the gate even if they are encrypted for a key that has already been sent.
+            service.check_deposit(self.contract).await?;
             // The current grant covers the file already. A team portal still authorises and logs the replacement.
             if self.version.shares_key {
                 return Ok(());

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use super::{
     LoadedTable,
     describe::encrypt_file,
+    owner_view::needs_new_key,
     problem::Problem,
     sign::NewVersion,
     table_url,
@@ -20,7 +21,7 @@ use super::{
 };
 use crate::{
     context::PageContext,
-    error_page::{Result, user_message},
+    error_page::{Result, stop_if_blocked, user_message},
     form::{EmptyForm, Form},
     host_permission::HostPermission,
     own_grant::own_grant,
@@ -96,7 +97,7 @@ async fn use_file(
     let secret = found.secret_id();
     let service = visit.service();
     let was_allowed = host.is_offered() && service.trusted_host_secrets(contract).await?.contains(&secret);
-    if found.0.is_allowed && host.is_allowed == was_allowed {
+    if found.0.is_allowed && host.is_allowed == was_allowed && !needs_new_key(visit, name) {
         delivery.files.reused_key = delivery.reusable_key(service, contract, &secret).await?;
     }
     let version = match encrypt_file(&delivery, found.0.table.clone(), file, file.leaves_out).await? {
@@ -116,12 +117,16 @@ async fn use_file(
         allows_trusted_host: host.is_allowed,
         read_at: read_at.unwrap_or(found.1),
     };
-    let problem = new.replace(&visit.session).await.err().map(|why| user_message(&why));
+    let failure = new.replace(&visit.session).await.err();
+    let problem = failure.as_ref().map(user_message);
     if problem.is_none() {
         files.remove_replacements(contract, name);
     }
     attempt.end(problem.clone());
     drop(changing);
+    if let Some(why) = &failure {
+        stop_if_blocked(why, contract)?;
+    }
     let report = problem.is_none().then_some(&version.report);
     let found = LoadedTable::read(visit, contract, name).await?;
     found

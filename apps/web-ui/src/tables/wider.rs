@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     context::PageContext,
-    error_page::{Refusal, Result, user_message},
+    error_page::{Refusal, Result, stop_if_blocked, user_message},
     form::{Form, seen, value_of},
     host_permission::{self, HostPermission},
     own_grant::own_grant,
@@ -51,6 +51,8 @@ struct WiderPage<'a> {
     fields: &'a WiderFields,
     destination: &'a Destination,
     host: &'a HostPermission,
+    /// The risks that apply to the table's key, as HTML.
+    risks: askama::filters::Safe<String>,
     /// Preview of the description that the fields specify, or a validation error.
     described: Result<DescriptionPreview, String>,
     problem: Option<Problem>,
@@ -189,6 +191,7 @@ impl<'a> WiderDraft<'a> {
             fields: &self.fields,
             destination: &self.destination,
             host: &self.host,
+            risks: crate::risks::deposit_notice(self.visit, self.contract).await?,
             described,
             problem,
         };
@@ -267,6 +270,7 @@ pub(super) async fn sign(
         read_at: draft.found.1,
     };
     if let Err(why) = version.publish(&new, progress, &visit.session).await {
+        stop_if_blocked(&why, contract)?;
         return again(user_message(&why)).await;
     }
     files.remove(&draft.file.id);

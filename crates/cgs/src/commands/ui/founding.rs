@@ -1,5 +1,5 @@
-//! Creates a service for a founding member who uses only the web UI, by running `cgs node init` and `cgs node` with the
-//! web UI's member key.
+//! Creates a strict service (D63) for a founding member who uses only the web UI, by running `cgs node init` and
+//! `cgs node` with the web UI's member key.
 
 use std::{
     fs, io,
@@ -50,7 +50,7 @@ impl Founder for SubprocessFounder {
         }
         let directory = free_directory(key)?;
         let init = this_program()
-            .args(["node", "init"])
+            .args(["node", "init", "--strict"])
             .arg(&directory)
             // Pass the option and its value as one argument, because a name can start with a hyphen.
             .arg(format!("--founder={}", key.name))

@@ -1,0 +1,366 @@
+//! Checks, for each refusal of the deposit gate, that no secret leaves the web UI, the team portal or the agent.
+
+mod servers;
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{Consortium, succeed};
+use servers::{Client, Interface, Response, Server};
+
+const SECRET: &str = "synthetic-secret-of-birch";
+
+/// The start of the key that the web UI generates for a table.
+const TABLE_KEY: &str = "AGE-SECRET-KEY-1";
+
+const INTERFACES: [Interface; 3] = [Interface::WebUi, Interface::Portal, Interface::Agent];
+
+const RISKS_PAGE: &str = "/ui/contracts/study/risks";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Deposit {
+    Key,
+    Table,
+    SealedText,
+}
+
+const ALL_DEPOSITS: &[Deposit] = &[Deposit::Key, Deposit::Table, Deposit::SealedText];
+
+/// The deposits that go to the contract `study`.
+const STUDY_DEPOSITS: &[Deposit] = &[Deposit::Key, Deposit::Table];
+
+impl Consortium {
+    fn serve(&self, interface: Interface) -> Server {
+        Server::start(interface, &self.birch, "birch")
+    }
+
+    fn show_study(&self) {
+        succeed(&self.birch, &["contract show study", "policy show study"]);
+    }
+
+    /// Attempts a deposit, and returns the response and whether the recorder saw the secret.
+    fn send(&self, interface: Interface, client: &Client, deposit: Deposit) -> (Response, bool) {
+        let name = format!("{interface:?}{deposit:?}").to_lowercase();
+        let members = self.founder.online("me", async |service| service.members().await);
+        self.recorder.clear();
+        let response = match (interface, deposit) {
+            (Interface::Agent, Deposit::Key) => {
+                let path = format!("/contracts/study/secrets/{name}");
+                client.call("PUT", &path, &json!({ "value": SECRET }), &[])
+            }
+            (Interface::Agent, _) => {
+                let terms = json!({"sealed": true, "parties": [members[0].id, members[1].id]});
+                let draft = json!({"data": SECRET, "terms": terms});
+                client.call("PUT", &format!("/contracts/{name}"), &draft, &[])
+            }
+            _ => self.submit(client, deposit, &name, [&members[0].id, &members[1].id]),
+        };
+        assert!(self.recorder.received() > 0, "{name}: {response:#?}");
+        let secret = if deposit == Deposit::Table { TABLE_KEY } else { SECRET };
+        (response, self.recorder.has_seen(secret))
+    }
+
+    fn submit(&self, client: &Client, deposit: Deposit, name: &str, parties: [&str; 2]) -> Response {
+        let form = client.get("/ui/drafts/new");
+        let token = ("form_token", form.field("form_token"));
+        match deposit {
+            Deposit::Key => client.upload(
+                "/ui/contracts/study/secrets",
+                &[token, ("name", name), ("value", SECRET)],
+            ),
+            Deposit::SealedText => {
+                let [first, second] = parties.map(|party| ("party", party));
+                let fields = [token, ("id", name), ("text", SECRET), ("sealed", "yes"), first, second];
+                client.post("/ui/drafts/new", &fields)
+            }
+            Deposit::Table => {
+                let rows =
+                    (0..180).map(|number| format!("p{number}@mail.example,{}\n", ["heart", "lungs"][number % 2]));
+                let file = self.birch.directory.join(format!("{name}.csv"));
+                fs::write(&file, format!("email,ward\n{}", rows.collect::<String>())).unwrap();
+                let file = format!("@{}", file.display());
+                let here = client
+                    .upload("/ui/contracts/study/tables", &[token, ("file", &file)])
+                    .location;
+                let page = client.get(&here);
+                let preview = client.post(&format!("{here}/look"), &[token, ("seen", page.field("seen"))]);
+                client.post(&format!("{here}/describe"), &[token, ("seen", preview.field("seen"))])
+            }
+        }
+    }
+
+    /// Calls `check` with the outcome of each deposit that each interface offers.
+    fn for_each_deposit(&self, deposits: &[Deposit], check: impl Fn(&Server, &Client, Deposit, Response, bool)) {
+        for interface in INTERFACES {
+            let server = self.serve(interface);
+            let client = server.client("lea");
+            for &deposit in deposits {
+                if (interface, deposit) != (Interface::Agent, Deposit::Table) {
+                    let (response, is_seen) = self.send(interface, &client, deposit);
+                    check(&server, &client, deposit, response, is_seen);
+                }
+            }
+        }
+    }
+
+    /// Asserts that nothing reaches the recorder, and that each refusal leads to the one `risk` with this `label`.
+    fn assert_stopped(&self, deposits: &[Deposit], risk: Option<&str>, label: &str) {
+        self.for_each_deposit(deposits, |server, client, deposit, response, is_seen| {
+            let case = format!("{:?}, {deposit:?}: {response:#?}", server.interface);
+            assert!(!is_seen && response.status == 403, "{case}");
+            assert!(!server.log().contains(SECRET), "{case}");
+            if server.interface == Interface::Agent {
+                let body: Value = serde_json::from_str(&response.text).unwrap();
+                assert_eq!(body["error"]["code"], "RiskNotAccepted", "{case}");
+                let risks = body["error"]["risks"].as_array().unwrap();
+                assert!(
+                    risk.map_or(risks.is_empty(), |risk| risks.contains(&risk.into())),
+                    "{case}"
+                );
+                return;
+            }
+            let link = response.text.split_once("\">Review the risks").expect(&case).0;
+            let page = client.get(link.rsplit('"').next().unwrap()).text;
+            assert!(page.contains(&format!("<dt>{label}</dt>")), "{page}");
+            assert_eq!(page.contains("accepts these risks"), risk.is_some(), "{page}");
+        });
+        assert_eq!(self.founder.run_json("user-document list"), json!([]));
+    }
+
+    /// The control: the recorder does see each deposit that passes the gate.
+    fn assert_passed(&self, deposits: &[Deposit]) {
+        self.for_each_deposit(deposits, |server, _, deposit, response, is_seen| {
+            let expected = match (server.interface, deposit) {
+                // The service refuses a sealed text on the ordinary route, but it has received the text by then.
+                (Interface::Agent, Deposit::SealedText) => 400,
+                (Interface::Agent, _) => 200,
+                _ => 303,
+            };
+            let case = format!("{:?}, {deposit:?}: {response:#?}", server.interface);
+            assert!(is_seen && response.status == expected, "{case}");
+        });
+    }
+
+    fn accept_in_web_ui(&self) {
+        let server = self.serve(Interface::WebUi);
+        let client = server.client("lea");
+        assert_eq!(accept(&client, "").status, 400);
+        assert_eq!(accept(&client, "yes").location, RISKS_PAGE);
+    }
+
+    fn assert_only_acceptance_passes(&self, deposits: &[Deposit], risk: &str, label: &str) {
+        self.assert_stopped(deposits, Some(risk), label);
+        self.accept_in_web_ui();
+        self.assert_passed(deposits);
+    }
+}
+
+/// Submits the form that accepts the risks of the contract `study`.
+fn accept(client: &Client, agreed: &str) -> Response {
+    let page = client.get(RISKS_PAGE);
+    let [token, seen] = ["form_token", "seen"].map(|name| (name, page.field(name)));
+    client.post(&format!("{RISKS_PAGE}/acceptance"), &[token, seen, ("agreed", agreed)])
+}
+
+/// Returns a consortium with the contract `study`, which the founder decided alone.
+fn with_study() -> Consortium {
+    let consortium = Consortium::found();
+    consortium.decide_study_alone();
+    consortium
+}
+
+#[test]
+fn failed_verification_stops_every_interface() {
+    let consortium = with_study();
+    consortium.join("");
+    consortium.show_study();
+    let other_build = format!("service verify --expect-build {}", "0".repeat(64));
+    consortium.birch.run_line(&other_build).expect_exit(13);
+    consortium.assert_stopped(ALL_DEPOSITS, None, "Failed check");
+    succeed(&consortium.birch, &["service verify --accept virtual-platform"]);
+    consortium.assert_passed(ALL_DEPOSITS);
+}
+
+#[test]
+fn node_without_tee_stops_every_interface_once_web_ui_makes_profile_strict() {
+    let consortium = with_study();
+    consortium.invite("");
+    consortium.log_in("");
+    consortium.birch.run_line("service verify").expect_exit(12);
+    succeed(&consortium.birch, &["member activate"]);
+    consortium.show_study();
+    assert_eq!(consortium.birch.run_json("inbox")[0]["kind"], "strictProfile");
+    {
+        let server = consortium.serve(Interface::WebUi);
+        let client = server.client("lea");
+        let page = client.get("/ui/risks");
+        let made = client.post("/ui/risks/strict", &[("form_token", page.field("form_token"))]);
+        assert_eq!(made.status, 303, "{made:#?}");
+    }
+    assert_eq!(consortium.birch.run_json("inbox"), json!([]));
+    consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "virtual-platform", "No TEE");
+}
+
+#[test]
+fn founder_with_the_only_share_stops_every_interface() {
+    let consortium = with_study();
+    consortium.join("--no-recovery-share");
+    consortium.show_study();
+    consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "sole-decryptor", "One member alone");
+}
+
+#[test]
+fn stale_key_stops_every_interface_and_is_in_the_inbox() {
+    let consortium = with_study();
+    let founder = &consortium.founder;
+    founder.decide("ca enable study");
+    founder.online("me", async |service| service.generate_authority_key("study").await);
+    consortium.join("");
+    consortium.show_study();
+    let inbox = consortium.birch.run_line("inbox").expect_exit(0);
+    assert!(inbox.contains("replace: the CA key of contract study"), "{inbox}");
+    assert!(inbox.contains("cgs ca rotate study --compromised"), "{inbox}");
+    consortium.assert_only_acceptance_passes(STUDY_DEPOSITS, "sole-decryptor", "One member alone");
+}
+
+#[test]
+fn earlier_constitution_stops_every_interface() {
+    let consortium = Consortium::found();
+    consortium.amend_constitution();
+    consortium.founder.decide("constitution propose node/constitution.js");
+    consortium.decide_study_alone();
+    consortium.join("");
+    consortium.show_study();
+    consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "custom-rules", "Rules");
+}
+
+#[test]
+fn unseen_contract_stops_every_interface_until_web_ui_shows_it() {
+    let consortium = with_study();
+    let policy = format!("policy propose study --host-data {}", "ab".repeat(32));
+    consortium.founder.decide(&policy);
+    consortium.join("");
+    let show = |interface| {
+        let server = consortium.serve(interface);
+        assert_eq!(server.client("kim").get("/ui/contracts/study").status, 200);
+    };
+    // Loading the page in a team portal accepts nothing for the organisation.
+    show(Interface::Portal);
+    consortium.assert_stopped(STUDY_DEPOSITS, Some("existing-contract"), "Contract");
+    show(Interface::WebUi);
+    consortium.assert_passed(STUDY_DEPOSITS);
+}
+
+#[test]
+fn other_profiles_deposit_with_warnings() {
+    let consortium = with_study();
+    consortium.invite("--no-recovery-share");
+    consortium.log_in("");
+    consortium.birch.run_line("service verify").expect_exit(12);
+    succeed(&consortium.birch, &["member activate"]);
+    consortium.for_each_deposit(&[Deposit::Key], |server, client, _, response, is_seen| {
+        assert!(is_seen && response.status < 400, "{response:#?}");
+        if server.interface == Interface::Agent {
+            server.wait_until(|| server.log().contains("sole-decryptor"));
+        } else {
+            let page = client.get("/ui/contracts/study").text;
+            assert!(
+                page.contains("Warning: others could obtain") && page.contains("One member alone"),
+                "{page}"
+            );
+        }
+    });
+}
+
+#[test]
+fn portal_needs_two_signers_to_accept_risk_and_one_to_withdraw_consent() {
+    let consortium = with_study();
+    consortium.join("--no-recovery-share");
+    let server = consortium.serve(Interface::Portal);
+    let [lea, lou, kim] = ["lea", "lou", "kim"].map(|person| server.client(person));
+    let page = lea.get(RISKS_PAGE);
+    let [token, seen] = ["form_token", "seen"].map(|name| (name, page.field(name)));
+    assert!(!kim.get(RISKS_PAGE).text.contains("/acceptance"));
+    let refused = kim.post(&format!("{RISKS_PAGE}/acceptance"), &[token, seen, ("agreed", "yes")]);
+    assert_eq!(refused.status, 403, "{refused:#?}");
+
+    let asked = accept(&lea, "yes").location;
+    assert!(asked.starts_with("/desk/requests/"), "{asked}");
+    let request = lou.get(&asked);
+    assert!(request.text.contains("One member alone"), "{request:#?}");
+    assert!(!consortium.recorder.has_seen(SECRET));
+    assert!(!send_key(&consortium, &kim, token));
+    let signed = lou.post(&format!("{asked}/confirm"), &[("digest", request.field("digest"))]);
+    assert_eq!(signed.location, RISKS_PAGE, "{signed:#?}");
+    assert!(send_key(&consortium, &kim, token));
+
+    let withdrawn = lea.post("/ui/contracts/study/consent", &[token, ("to", "off")]);
+    assert_eq!(withdrawn.location, "/ui/contracts/study#consent", "{withdrawn:#?}");
+    let consent = consortium
+        .founder
+        .online("me", async |service| service.contract_consent("study").await);
+    assert_eq!(consent.status.status, client::Switch::Disabled);
+}
+
+/// Submits the form for data keys, and returns whether the recorder saw the key.
+fn send_key(consortium: &Consortium, client: &Client, token: (&str, &str)) -> bool {
+    client.upload(
+        "/ui/contracts/study/secrets",
+        &[token, ("name", "key"), ("value", SECRET)],
+    );
+    consortium.recorder.has_seen(SECRET)
+}
+
+#[test]
+fn agent_stays_strict_for_service_in_request_headers() {
+    let consortium = with_study();
+    consortium.join("--no-recovery-share");
+    let server = consortium.serve(Interface::Agent);
+    let certificate = fs::read(consortium.founder.directory.join("node/service_cert.pem")).unwrap();
+    let certificate = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, certificate);
+    let endpoint = format!("x-ms-ccf-endpoint: {}", consortium.recorder.url);
+    let headers = [endpoint.as_str(), &format!("x-ms-service-cert: {certificate}")];
+    let secret = json!({ "value": SECRET });
+    let response = server
+        .client("lea")
+        .call("PUT", "/contracts/study/secrets/key", &secret, &headers);
+    assert!(response.text.contains("RiskNotAccepted"), "{response:#?}");
+    assert!(!consortium.recorder.has_seen(SECRET));
+}
+
+#[test]
+fn vote_that_lets_one_other_member_decrypt_needs_acceptance() {
+    let consortium = with_study();
+    consortium.join("");
+    let proposed = consortium.founder.run_json("service set recovery-threshold 1 --vote");
+    let id = proposed["proposal"]["proposalId"].as_str().unwrap();
+    let ballot = format!("/proposals/{id}/ballots/vote_accept");
+    let refused = consortium
+        .serve(Interface::Agent)
+        .client("lea")
+        .call("POST", &ballot, &json!({}), &[]);
+    assert!(
+        refused.status == 403 && refused.text.contains("sole-decryptor"),
+        "{refused:#?}"
+    );
+
+    let server = consortium.serve(Interface::WebUi);
+    let client = server.client("lea");
+    let address = format!("/ui/proposals/{id}");
+    assert!(!client.get("/ui").text.contains(&format!("{address}/vote")));
+    let page = client.get(&address);
+    let [token, seen, basis] = ["form_token", "seen", "basis"].map(|name| (name, page.field(name)));
+    let vote = |accept| {
+        client.post(
+            &format!("{address}/vote"),
+            &[token, seen, basis, ("vote", "yes"), ("accept", accept)],
+        )
+    };
+    assert_eq!(vote("").status, 409);
+    assert_eq!(vote(page.field("accept")).location, address);
+    let decided = consortium
+        .founder
+        .online("me", async |service| service.proposal(id).await);
+    assert_eq!(decided.state, "Accepted");
+}
