@@ -75,7 +75,7 @@ impl ServiceKey {
         }
     }
 
-    /// Returns the key pair that was current until it became stale on a strict service, if it has not been replaced yet.
+    /// Returns the key pair that was current until it became stale on a strict service, if it awaits its replacement.
     ///
     /// # Errors
     /// 500 if a record is invalid.

@@ -3,8 +3,8 @@
 use client::Write;
 use protocol::stale_keys::POD_AUTHORITY_BUNDLE;
 
-const CONSEQUENCE: &str = "this replaces the CA that pods trust, if the service has prepared this certificate. Pods can \
-     then connect only if their init data contains it, and their contracts need a policy with the new digest";
+const CONSEQUENCE: &str = "this replaces the CA that pods trust, if the service has prepared this certificate. Pods \
+     can then connect only if their init data contains it, and their contracts need a policy with the new digest";
 
 pub(super) fn remarks(write: &Write) -> Vec<String> {
     let is_rotation = write.table == "public:ccf.gov.tls.ca_cert_bundles"

@@ -22,8 +22,8 @@ const NEXT: &[u8] = b"nextSigningKey";
 /// rounded up to a full hour to reduce writes.
 const EXPIRIES: &str = "public:cgs.oidc_expiries";
 
-/// Maps a retired key's ID to `{publicKey, until, writtenAt?}`. Retired private keys are not stored, although they remain in
-/// encrypted form in older ledger entries.
+/// Maps a retired key's ID to `{publicKey, until, writtenAt?}`. Retired private keys are not stored, although they
+/// remain in encrypted form in older ledger entries.
 const RETIRED: &str = "public:cgs.oidc_retired_keys";
 
 const HOUR: u64 = 3600;
