@@ -152,8 +152,8 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Member
     description.facts.extend(signed_at(&request));
     description.differences =
         decision::replay_request(base, entry, &request, |tx, signed, context| match request.kind {
-            MessageType::Certificate => member_keys::renew(tx, signed, &request.member, context),
-            _ => member_keys::set_spare_key(tx, signed, &request.member),
+            MessageType::Certificate => member_keys::renew(tx, signed, &request.member, context).map(drop),
+            _ => member_keys::set_spare_key(tx, signed, &request.member).map(drop),
         });
     if description.differences.is_empty() {
         description.confirm("The request is signed by both the member and the new key.");

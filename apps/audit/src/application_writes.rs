@@ -9,8 +9,8 @@ use application::{
 };
 use bytes::Bytes;
 use governance::resume::RESUMES;
-use kv::{State, Tx, UNIT_KEY, Versioned};
-use ledger::{entry::Entry, tables};
+use kv::{Tx, UNIT_KEY, Versioned};
+use ledger::entry::Entry;
 use protocol::owner_access::{RENEWAL_KIND, describe_access};
 use serde_json::Value;
 
@@ -18,11 +18,12 @@ use crate::{
     attested_records::{check_digest, date_of_evidence},
     charges,
     compare::key_text,
+    consent_changes,
     decision::ReplayBase,
     formatting::{display_time, format_diff, quoted, readable, readable_bytes, utc},
     narrative::Members,
     questions,
-    records::{AUTHORS, AuditScope, DELEGATES, DOCUMENTS, EVENTS, EXECUTION, contract_of, digest, json, text},
+    records::{AUTHORS, AuditScope, DELEGATES, DOCUMENTS, EVENTS, contract_of, digest, is_active, json, text},
     report::{Detail, Fact, Kind},
     result_steps, resumes, statements,
     timeline::Description,
@@ -35,7 +36,7 @@ pub(crate) fn describe(
     scope: AuditScope<'_>,
     members: &Members,
 ) -> Vec<Description> {
-    let mut descriptions = Vec::new();
+    let mut descriptions = consent_changes::describe(base, entry, scope, members);
     for (table, writes) in entry.public.maps() {
         let of_results = table.strip_prefix(RESULTS).filter(|contract| scope.has(contract));
         descriptions.extend(of_results.and_then(|contract| result_steps::check_unrecorded_change(entry, contract)));
@@ -73,11 +74,6 @@ pub(crate) fn describe(
         descriptions.extend(questions::check_orphaned_records(base, entry, contract));
     }
     descriptions
-}
-
-pub(crate) fn is_active(state: &State, member: &str) -> bool {
-    let record = state.get(tables::MEMBERS_INFO, member.as_bytes());
-    record.is_some_and(|record| text(&json(&record.value), "status") == "Active")
 }
 
 /// Returns the ID and ID type of the author of the draft `id`. The transaction that writes a draft records its author
@@ -179,7 +175,6 @@ fn describe_record(
     match table {
         RESUMES => Some(resumes::describe_restart(base, entry, key, value)),
         CONTRACTS if scope.has(&id) => Some(describe_contract_draft(base, entry, members, &id, value)),
-        EXECUTION if scope.has(&id) => Some(describe_consent(base, members, &id, value)),
         RELEASES if scope.has(&id) => Some(describe_release(base, entry, &id, value)),
         CHARGES if scope.has(&id) => Some(charges::describe(base, entry, &id, value)),
         STATEMENTS => statements::describe(scope, members, &id, &json(value)),
@@ -255,41 +250,6 @@ fn describe_document_draft(
     let data = record.get("data").unwrap_or(&Value::Null);
     description.details = vec![draft_detail(["Document", "Changes to the document"], before, data)];
     Some(description)
-}
-
-/// Parses a consent record into pairs of a member ID and its status, `enabled` or `disabled`.
-pub(crate) fn parse_consent_statuses(record: &[u8]) -> Vec<Value> {
-    serde_json::from_str(text(&json(record), "serializedMemberToStatusMap")).unwrap_or_default()
-}
-
-/// Describes a consent change. The member who made it is identified by comparing the old and new consent records.
-fn describe_consent(base: ReplayBase<'_>, members: &Members, id: &str, value: &[u8]) -> Description {
-    let before = base.record(EXECUTION, id.as_bytes());
-    let before = before.map_or_else(Vec::new, |record| parse_consent_statuses(record));
-    let after = parse_consent_statuses(value);
-    let mut changed = after.iter().filter(|switch| !before.contains(switch));
-    let (Some(switch), None) = (changed.next(), changed.next()) else {
-        let title = format!("Consent to execute contract {} did not change.", quoted(id));
-        let mut description = Description::new(Kind::Consent, title);
-        if after != before {
-            description.contradict("execution consent", "a change by one member", "several changes");
-        }
-        return description;
-    };
-    let part = |at: usize| switch.get(at).and_then(Value::as_str).unwrap_or_default();
-    let did = if part(1) == "disabled" { "withdrew" } else { "restored" };
-    let title = format!(
-        "{} {did} its consent to execute contract {}.",
-        members.display_name(part(0)),
-        quoted(id)
-    );
-    let mut description = Description::new(Kind::Consent, title);
-    if is_active(base.state, part(0)) {
-        description.confirm("The member was active at that time.");
-    } else {
-        description.contradict("execution consent", "a change by an active member", part(0));
-    }
-    description
 }
 
 fn describe_release(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, value: &[u8]) -> Description {

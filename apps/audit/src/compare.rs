@@ -11,6 +11,7 @@ use governance::{
 };
 use kv::WriteSet;
 use ledger::tables;
+use protocol::tables::{CUSTODY, CUSTODY_TIP};
 use serde_json::Value;
 
 use crate::{formatting::truncate_value, records::utf8};
@@ -89,6 +90,20 @@ pub(crate) fn differences(expected: &WriteSet, recorded: &WriteSet) -> Vec<Diffe
     all.iter().flat_map(difference).collect()
 }
 
+/// Like [`differences`], but compares only the writes to `tables`.
+pub(crate) fn differences_in(tables: &[&str], expected: &WriteSet, recorded: &WriteSet) -> Vec<Difference> {
+    let select = |writes: &WriteSet| {
+        let mut selected = WriteSet::default();
+        for (table, records) in writes.maps().filter(|(table, _)| tables.contains(table)) {
+            for (key, value) in records {
+                selected.set(table, key.clone(), value.clone());
+            }
+        }
+        selected
+    };
+    differences(&select(expected), &select(recorded))
+}
+
 fn is_same(table: &str, wanted: Write<'_>, found: Write<'_>) -> bool {
     // Accept missing writes to three tables, because older versions of cgs did not record recovery share digests,
     // recovery share proofs, or the service's running time during a waiting period.
@@ -104,6 +119,8 @@ fn is_same(table: &str, wanted: Write<'_>, found: Write<'_>) -> bool {
     let simplify: fn(&mut Value) = match table {
         tables::PROPOSALS_INFO => strip_version_dependent_text,
         tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT => strip_signature,
+        CUSTODY => strip_nonce,
+        CUSTODY_TIP => strip_chain_hash,
         table if ENCRYPTED.contains(&table) => strip_secrets,
         _ => return false,
     };
@@ -177,6 +194,20 @@ fn strip_secrets(value: &mut Value) {
 fn strip_signature(value: &mut Value) {
     if let Value::Object(members) = value {
         members.retain(|name, _| !["endorsement", "endorsing_key"].contains(&name.as_str()));
+    }
+}
+
+/// Removes the random nonce from an entry of the custody chain.
+fn strip_nonce(value: &mut Value) {
+    if let Value::Object(members) = value {
+        members.remove("nonce");
+    }
+}
+
+/// Reduces the head of the custody chain to its length. The hash depends on the nonces, so [`crate::custody`] verifies it.
+fn strip_chain_hash(value: &mut Value) {
+    if let Some(Value::String(head)) = value.get_mut("head") {
+        head.truncate(head.find('.').unwrap_or(head.len()));
     }
 }
 

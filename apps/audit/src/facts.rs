@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use crate::{
     AuditInput,
-    application_writes::parse_consent_statuses,
+    consent_changes::StatusChange,
     decision::{Decision, ReplayBase},
     findings::{
         ChecklistAnswer, ChecklistFinding, CommandPaths, FindingList, TableFinding, TransactionTally, how_often,
@@ -122,10 +122,11 @@ impl<'a> FactCollector<'a> {
                 self.record_charge(base.state, at, &json(record));
             }
         }
-        for (contract, record) in table_writes(entry, EXECUTION_CONSENT) {
-            let contract = utf8(contract);
-            if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
-                self.record_consent(base, at, &contract, record, members);
+        for change in StatusChange::all(base, entry) {
+            if change.table == EXECUTION_CONSENT && scope.has(&change.key) {
+                for switch in change.switches() {
+                    self.record_consent(at, &change.key, switch, members);
+                }
             }
         }
         for (contract, record) in table_writes(entry, RELEASES) {
@@ -228,19 +229,13 @@ impl<'a> FactCollector<'a> {
         }
     }
 
-    fn record_consent(&mut self, base: ReplayBase<'_>, at: TxId, contract: &str, record: &[u8], members: &Members) {
-        let before = base.record(EXECUTION_CONSENT, contract.as_bytes());
-        let before = before.map_or_else(Vec::new, |record| parse_consent_statuses(record));
-        let after = parse_consent_statuses(record);
-        for switch in after.iter().filter(|switch| !before.contains(switch)) {
-            let [member, status] = [0, 1].map(|at| switch.get(at).and_then(Value::as_str).unwrap_or_default());
-            if status == "disabled" {
-                let had_run = self.released.keys().any(|(released, ..)| released == contract);
-                self.stopped
-                    .withdraw(contract, member, members.display_name(member), at, had_run);
-            } else {
-                self.stopped.restore(contract, member);
-            }
+    fn record_consent(&mut self, at: TxId, contract: &str, (member, is_enabled): (&str, bool), members: &Members) {
+        if is_enabled {
+            self.stopped.restore(contract, member);
+        } else {
+            let had_run = self.released.keys().any(|(released, ..)| released == contract);
+            self.stopped
+                .withdraw(contract, member, members.display_name(member), at, had_run);
         }
     }
 

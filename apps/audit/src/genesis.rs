@@ -19,6 +19,7 @@ use serde_json::Value;
 
 use crate::{
     compare::{Difference, differences, key_text},
+    custody,
     formatting::{quoted, readable},
     narrative::Members,
     records::{table_writes, utf8},
@@ -184,6 +185,7 @@ fn genesis_input(entry: &Entry<'_>) -> Result<GenesisInput, &'static str> {
         service_data: Some(service.service_data),
         resume: single(entry, RESUME_MODE)?,
         is_for_members_only: entry.public.get(OPTIONS_OF_SERVICE, MEMBERS_ONLY.as_bytes()).is_some(),
+        is_strict: custody::starts_strict_service(entry),
         application: single(entry, APPLICATION)?,
     })
 }

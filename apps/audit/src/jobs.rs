@@ -125,8 +125,8 @@ fn describe_input(name: &str, input: &JobInput, members: &Members) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kv::{UNIT_KEY, WriteSet};
-    use protocol::{jobs::JobLimits, tables::FORMAT};
+    use kv::WriteSet;
+    use protocol::jobs::JobLimits;
     use serde_json::json;
 
     use super::*;
@@ -167,9 +167,6 @@ mod tests {
     #[test]
     fn report_counts_runs_and_flags_an_unsigned_job() {
         let mut world = TestConsortium::active();
-        let mut level = WriteSet::default();
-        level.put(FORMAT, UNIT_KEY.to_vec(), "2");
-        world.write_application(&level);
         let mut forged = WriteSet::default();
         forged.put(ANALYSES, ID, accepted(&world.member_id()).to_string());
         world.write_application(&forged);

@@ -14,6 +14,9 @@
 //! proposal, and an acknowledgement contains a root. The report gives the last transaction that each member's
 //! signatures confirm.
 //!
+//! An audit covers only the copy of the ledger that it reads. A founder that was once the only member can restart an old
+//! disk and decide alone there, and no trace of that reaches this copy.
+//!
 //! All ledger content is treated as untrusted. Content that cannot be verified produces a [`Remark`] and is reflected
 //! in the [`Verdict`].
 //!
@@ -27,6 +30,9 @@ mod charges;
 mod checklist;
 mod checklist_answers;
 mod compare;
+mod consent_changes;
+mod custody;
+mod custody_report;
 mod decision;
 mod document_ballots;
 mod earlier_rules;
@@ -52,6 +58,7 @@ mod report;
 mod request;
 mod result_steps;
 mod resumes;
+mod signed_consent;
 mod spending;
 mod statements;
 mod steps;
@@ -82,12 +89,13 @@ use walk::AuditWalk;
 
 pub use checklist::{Checklist, ChecklistError, MAX_BYTES as MAX_CHECKLIST_BYTES};
 pub use checklist_answers::{AnsweredRow, ChecklistAnswers};
+pub use custody_report::{ConstitutionSummary, CustodySummary, EpochSummary, ShareHolder};
 pub use findings::{ChecklistAnswer, ChecklistFinding, CommandPaths};
 pub use page::{TimeZone, UnknownTimeZone, page};
 pub use people::{PortalAuditLog, PortalSigner};
 pub use report::{
-    Budget, ContractSummary, ContractVote, Contradiction, Detail, EvidenceCounts, Fact, JobSummary, Kind,
-    LedgerCoverage, Member, Remark, ReplayCounts, Report, Service, Signature, Signatures, Spender, TimelineEntry,
+    Budget, ConsentCounts, ContractSummary, ContractVote, Contradiction, Detail, EvidenceCounts, Fact, JobSummary,
+    Kind, LedgerCoverage, Member, Remark, ReplayCounts, Report, Service, Signature, Signatures, Spender, TimelineEntry,
     TrustedHost, Verdict, VoteChoice, Witness,
 };
 pub use vouched::AcknowledgedHistory;

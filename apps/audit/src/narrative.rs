@@ -38,7 +38,8 @@ pub(crate) const BALLOT_REASON: &str = "Reason";
 pub(crate) const SIGNED_AT: &str = "Signed (signer’s clock)";
 
 /// Tables that the service writes with every decision.
-const DECISION_TABLES: [&str; 7] = [
+const DECISION_TABLES: [&str; 8] = [
+    protocol::tables::CUSTODY_TIP,
     tables::COSE_HISTORY,
     tables::COSE_RECENT_PROPOSALS,
     tables::PROPOSALS,

@@ -1,4 +1,4 @@
-//! Determines the protection level of every node that ever held the service keys, and of the service as a whole.
+//! Determines the protection level of every node that this copy of the ledger records, and of the service as a whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 

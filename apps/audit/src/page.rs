@@ -76,6 +76,7 @@ impl TimelineEntry {
             Kind::Restart => "Restart",
             Kind::KeyChange => "Keys",
             Kind::Recovery => "Recovery",
+            Kind::Custody => "Custody",
             Kind::Rehearsal => "Recovery drill",
             Kind::Acknowledgement => "Acknowledgement",
             Kind::Proposal => "Proposal",
@@ -265,6 +266,29 @@ mod tests {
         ServiceProtection::new(vec![node], vec![limit])
     }
 
+    fn custody() -> crate::CustodySummary {
+        let holder = |name: &str, owner| crate::ShareHolder {
+            member: String::new(),
+            name: name.into(),
+            key: String::new(),
+            owner,
+            alone: owner,
+        };
+        crate::CustodySummary {
+            epochs: vec![crate::EpochSummary {
+                transaction: "2.5".into(),
+                threshold: 2,
+                holders: vec![holder("Ada", false), holder("<Birch>", false), holder("Cedar", true)],
+            }],
+            constitutions: vec![crate::ConstitutionSummary {
+                transaction: "2.1".into(),
+                digest: "45".repeat(32),
+                released: false,
+            }],
+            ..crate::CustodySummary::default()
+        }
+    }
+
     fn signature() -> Signature {
         Signature {
             transaction: "2.9".into(),
@@ -343,6 +367,8 @@ mod tests {
             }],
             checklists: vec![checklist()],
             protection: protection(),
+            custody: custody(),
+            consent_changes: crate::ConsentCounts { signed: 2, unsigned: 1 },
             service: Service {
                 id: "01".repeat(32),
                 name: "CN=CCF Service".into(),

@@ -3,7 +3,7 @@
 
 use application::{
     software::CURRENT,
-    terms::{BUDGETS, CONFIRMATIONS, RECOVERIES, SIGNED_TIME},
+    terms::{BUDGETS, CONFIRMATIONS, RECOVERIES, SIGNED_TIME, VOTELESS_WITHDRAWALS},
     user_proposals,
 };
 use bytes::Bytes;
@@ -15,11 +15,12 @@ use governance::{
     resume::{RESUME_WITNESSES, RESUMES},
     running_time::RUNNING_TIME,
 };
-use kv::WriteSet;
+use kv::{State, WriteSet};
 use ledger::{entry::Entry, tables};
 pub(crate) use protocol::tables::{
     ACCEPTED_USER_DOCUMENTS as ANALYSES, DELEGATES, DOCUMENT_CONSENT, EVENTS, EXECUTION_CONSENT as EXECUTION,
 };
+use protocol::tables::{CUSTODY, CUSTODY_TIP, DEPARTURES, MEMBER_CONFIRMATIONS};
 use serde_json::Value;
 
 /// The table of contract draft authors. Every transaction that writes a draft records its author here.
@@ -57,6 +58,15 @@ const MEMBER_KEY_TABLES: [&str; 2] = [MEMBER_CERTIFICATES, MEMBER_KEYS];
 /// Additional tables on which governance decisions and recovery drills depend.
 const DECISION_INPUT_TABLES: [&str; 5] = [WAITS, RUNNING_TIME, DOCUMENT_CONSENT, REHEARSALS, SHARE_PROOFS];
 
+/// Tables on which the rules for rekeying and departures depend.
+const CUSTODY_TABLES: [&str; 5] = [
+    CUSTODY,
+    CUSTODY_TIP,
+    DEPARTURES,
+    MEMBER_CONFIRMATIONS,
+    VOTELESS_WITHDRAWALS,
+];
+
 /// Large tables in signature transactions that the audit does not keep in its state, because no later check reads them.
 /// The table of node signatures is not listed, because members acknowledge the last signed root that it holds.
 const UNUSED: [&str; 2] = [tables::COSE_SIGNATURES, tables::TREE];
@@ -93,6 +103,7 @@ impl AuditScope<'_> {
                 &MEMBER_KEY_TABLES,
                 &LINEAGE_TABLES,
                 &DECISION_INPUT_TABLES,
+                &CUSTODY_TABLES,
                 &[user_proposals::audit::PROPOSALS_INFO],
             ]
             .iter()
@@ -122,6 +133,11 @@ pub(crate) fn proposed_contract(proposal: &[u8]) -> String {
 
 pub(crate) fn is_member_key_table(table: &str) -> bool {
     [tables::MEMBERS_CERTS, tables::MEMBERS_INFO].contains(&table) || MEMBER_KEY_TABLES.contains(&table)
+}
+
+pub(crate) fn is_active(state: &State, member: &str) -> bool {
+    let record = state.get(tables::MEMBERS_INFO, member.as_bytes());
+    record.is_some_and(|record| text(&json(&record.value), "status") == "Active")
 }
 
 /// Parses a record as JSON, returning `null` if it is invalid.

@@ -3,7 +3,7 @@
 use client::protection::ServiceProtection;
 use serde::Serialize;
 
-use crate::checklist_answers::ChecklistAnswers;
+use crate::{checklist_answers::ChecklistAnswers, custody_report::CustodySummary};
 
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -33,9 +33,13 @@ pub struct Report {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checklists: Vec<ChecklistAnswers>,
     pub service: Service,
-    /// The protection level of the service, and of every node that ever held its keys.
+    /// The protection level of the service, and of every node that this copy of the ledger records.
     #[serde(flatten)]
     pub protection: ServiceProtection,
+    /// Who could decrypt the ledger, and which constitutions were in force.
+    pub custody: CustodySummary,
+    /// Counts of the consent changes and deletions of secrets under the audited contract, or under all contracts.
+    pub consent_changes: ConsentCounts,
     /// The length of the ledger, and how much of it the service's signatures cover.
     pub ledger: LedgerCoverage,
     /// Current and former members, in the order in which they joined.
@@ -146,6 +150,28 @@ impl TrustedHost {
              {})",
             self.contract, self.operator, self.records
         )
+    }
+}
+
+/// Counts of consent changes, with and without a member's signature.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub struct ConsentCounts {
+    pub signed: u64,
+    /// Changes for which only the service vouches.
+    pub unsigned: u64,
+}
+
+impl ConsentCounts {
+    /// Describes the counts in one line, or returns `None` if consent never changed.
+    #[must_use]
+    pub fn describe(&self) -> Option<String> {
+        let Self { signed, unsigned } = self;
+        let caveat = if *unsigned == 0 {
+            ""
+        } else {
+            ", for which only the service vouches"
+        };
+        (*self != Self::default()).then(|| format!("{signed} signed, {unsigned} unsigned{caveat}"))
     }
 }
 
@@ -321,6 +347,8 @@ pub enum Kind {
     Restart,
     /// A step in a disaster recovery, which gives the service a new identity.
     Recovery,
+    /// The service started its custody chain or replaced its ledger secret, without a member's request.
+    Custody,
     /// A member's recovery drill.
     Rehearsal,
     /// A member acknowledged the service state.

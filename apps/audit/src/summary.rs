@@ -11,13 +11,14 @@ use serde_json::Value;
 use crate::{
     AuditError, AuditInput,
     compare::Difference,
+    custody_report::CustodySummary,
     entries::TimelineExport,
     formatting::readable,
     narrative::Members,
     records::{digest, json},
     report::{
-        ContractSummary, ContractVote, Contradiction, Kind, LedgerCoverage, Remark, ReplayCounts, Report, Service,
-        Signature, Signatures, TimelineEntry, Verdict, VoteChoice,
+        ConsentCounts, ContractSummary, ContractVote, Contradiction, Kind, LedgerCoverage, Remark, ReplayCounts,
+        Report, Service, Signature, Signatures, TimelineEntry, Verdict, VoteChoice,
     },
     timeline::{Description, Timeline},
 };
@@ -215,6 +216,8 @@ impl ReportBuilder {
             jobs: Vec::new(),
             trusted_hosts: Vec::new(),
             checklists: Vec::new(),
+            custody: CustodySummary::default(),
+            consent_changes: ConsentCounts::default(),
             service,
             protection: ServiceProtection::default(),
             ledger,

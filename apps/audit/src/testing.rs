@@ -1,5 +1,6 @@
 //! Test fixtures: a small consortium with real keys that writes a real ledger.
 
+mod custody;
 mod key_changes;
 mod recovery;
 
@@ -27,7 +28,7 @@ use kv::{State, Tx, TxId, WriteSet};
 use ledger::{
     entry::{EntryInput, decode, encode},
     merkle::Tree,
-    secrets::LedgerSecrets,
+    secrets::{HistoricalSecret, LedgerSecrets},
     signature::{NodeSignature, write_set},
     tables,
 };
@@ -137,6 +138,8 @@ pub(crate) struct TestConsortium {
     state: State,
     tree: Tree,
     view: u64,
+    /// The format level that the node supports.
+    level: u64,
     /// The first transaction of the current service identity.
     created: TxId,
     signed: u64,
@@ -148,6 +151,11 @@ pub(crate) struct TestConsortium {
 impl TestConsortium {
     /// Creates a service, applying `change` to its first transaction before signing it.
     pub(crate) fn with_genesis(change: GenesisChange<'_>) -> Self {
+        Self::at_level(protocol::custody::LEVEL, change)
+    }
+
+    /// Like [`Self::with_genesis`], but at the given format level.
+    pub(crate) fn at_level(level: u64, change: GenesisChange<'_>) -> Self {
         let [service, node, member] = [(); 3].map(|()| SigningKey::generate(Curve::P256).unwrap());
         let certificate = issue::service_certificate(&service, "CCF Service", VALIDITY).unwrap();
         let node_certificate =
@@ -164,6 +172,7 @@ impl TestConsortium {
             state: State::default(),
             tree: Tree::new(),
             view: 2,
+            level,
             created: TxId::new(2, 1),
             signed: 0,
             entries: Vec::new(),
@@ -203,7 +212,11 @@ impl TestConsortium {
             }],
             node: GenesisNode {
                 id: self.node.public().id(),
-                info: json!({ "status": "Trusted", "quote_info": { "format": "Insecure_Virtual" } }),
+                info: json!({
+                    "status": "Trusted",
+                    "quote_info": { "format": "Insecure_Virtual" },
+                    "format_level": self.level,
+                }),
                 endorsed_certificate: self.node_certificate.to_pem(),
                 join_policy: vec![(tables::NODES_VIRTUAL_HOST_DATA, b"aa".to_vec(), vec![0; 8])],
             },
@@ -213,6 +226,7 @@ impl TestConsortium {
             service_data: Some(json!({ "region": "north" })),
             resume: ResumeMode::Auto,
             is_for_members_only: false,
+            is_strict: false,
             application: Application {
                 name: "cgs".into(),
                 version: "0.1.0".into(),
@@ -286,8 +300,12 @@ impl TestConsortium {
             budget: Budget::default(),
         };
         let identity_endorsement = self.identity_endorsement();
+        let following = self.tree.size() + 1;
+        let next_secret = AesKey::from_bytes(crypto::sha256(&following.to_le_bytes())).unwrap();
         let decided = with_context(&last, |context| {
             let context = ServiceContext {
+                ledger_secret: self.secrets.latest().unwrap(),
+                next_secret: &next_secret,
                 identity_endorsement: identity_endorsement.as_bytes(),
                 ..*context
             };
@@ -299,6 +317,12 @@ impl TestConsortium {
             detach_requests(&mut writes);
         }
         self.commit(&writes);
+        if HistoricalSecret::in_writes(&writes)
+            .unwrap()
+            .is_some_and(|record| record.is_rekey())
+        {
+            self.secrets.push(following, next_secret).unwrap();
+        }
         self.sign(true);
         decided
     }

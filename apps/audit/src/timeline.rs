@@ -270,7 +270,7 @@ impl OmittedEntries {
             Kind::KeyChange => ("key changes", " --table cgs.member_keys"),
             Kind::Restart => ("restarts", " --table cgs.resumes"),
             Kind::Recovery => ("recovery steps", " --table 'cgs.recoveries|submitted_shares'"),
-            Kind::Founding | Kind::Many | Kind::Other => ("transactions", ""),
+            Kind::Founding | Kind::Custody | Kind::Many | Kind::Other => ("transactions", ""),
         };
         let (checked, unchecked) = match unchecked {
             0 => (

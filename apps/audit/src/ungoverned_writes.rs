@@ -10,6 +10,7 @@
 //! - Recovery steps (see [`crate::recovery`]).
 //! - Members' confirmations of a restart (see [`crate::resumes`]).
 //! - Certificates and keys that members renew themselves (see [`crate::acknowledgement`]).
+//! - The custody chain's entries for a restart, an upgrade or a rekey after a recovery (see [`crate::custody`]).
 
 use application::{
     CHARGES, RELEASES, software,
@@ -27,10 +28,15 @@ use governance::{
 };
 use kv::{State, Tx};
 use ledger::{entry::Entry, tables};
+use protocol::{
+    consent::POLICY_VOTES,
+    tables::{DEPARTURES, MEMBER_CONFIRMATIONS},
+};
 use serde_json::Value;
 
 use crate::{
     compare::{Difference, key_text},
+    consent_changes, custody,
     decision::ReplayBase,
     records::{json, table_writes, text},
     resumes, statements,
@@ -39,7 +45,7 @@ use crate::{
 const GOVERNANCE: &str = "public:ccf.gov.";
 /// Tables in which the service tracks proposals, signed requests and member keys. Like the governance tables, they are
 /// checked for writes that no governance decision explains.
-const PROPOSAL_RECORDS: [&str; 9] = [
+const PROPOSAL_RECORDS: [&str; 11] = [
     OPEN_PROPOSALS,
     // The service computes `OPEN_SUBJECTS` on demand for scripts and never stores it, so any write to it in the ledger
     // is forged.
@@ -51,6 +57,8 @@ const PROPOSAL_RECORDS: [&str; 9] = [
     recovery::REQUESTS,
     MEMBER_CERTIFICATES,
     MEMBER_KEYS,
+    MEMBER_CONFIRMATIONS,
+    DEPARTURES,
 ];
 /// Settings that never change after the first transaction.
 const SETTINGS: [&str; 2] = [APPLICATION, RESUME_MODE];
@@ -69,6 +77,8 @@ pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> 
             "none",
         ));
     }
+    found.extend(custody::check_restart(base, entry));
+    found.extend(consent_changes::check_voteless_withdrawals(base, entry));
     found.extend(check_running_time(base, entry));
     found.extend(statements::check(base, entry));
     found.extend(check_unapproved_software(base, entry));
@@ -87,7 +97,7 @@ pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> 
     }
     for (table, writes) in entry.public.maps() {
         let is_kept = PROPOSAL_RECORDS.contains(&table) || SETTINGS.contains(&table);
-        let needs_decision = table.starts_with(GOVERNANCE) || is_kept;
+        let needs_decision = table.starts_with(GOVERNANCE) || table.starts_with(POLICY_VOTES) || is_kept;
         if !needs_decision || NODE_TABLES.contains(&table) {
             continue;
         }

@@ -22,6 +22,7 @@ use crate::{
     acknowledgement::{self, SignedRoots},
     application_writes,
     compare::Difference,
+    custody::{self, CustodyHistory},
     decision::{Decision, DecisionTrigger, ReplayBase},
     document_ballots,
     earlier_rules::LegacyRuleRemarks,
@@ -37,6 +38,7 @@ use crate::{
     rehearsals,
     report::{Remark, ReplayCounts, Report, Signature, Verdict},
     resumes::{self, RestartConfirmation},
+    signed_consent::ConsentSignatures,
     spending::BudgetSpending,
     steps::{self, BATCH_ENTRIES, ReplayState, WalkStep},
     summary::ReportBuilder,
@@ -147,6 +149,8 @@ struct AuditState<'a> {
     earlier_rules: LegacyRuleRemarks,
     facts: FactCollector<'a>,
     nodes: NodeHistory,
+    custody: CustodyHistory,
+    consent: ConsentSignatures,
     report: ReportBuilder,
 }
 
@@ -169,6 +173,8 @@ impl<'a> AuditState<'a> {
             earlier_rules: LegacyRuleRemarks::default(),
             facts: FactCollector::default(),
             nodes: NodeHistory::default(),
+            custody: CustodyHistory::default(),
+            consent: ConsentSignatures::default(),
             report,
         }
     }
@@ -186,6 +192,8 @@ impl<'a> AuditState<'a> {
         } else {
             self.audit_transaction(step, decision);
         }
+        let broken_links = self.custody.record_transaction(&step.state, entry, &self.members);
+        self.report.contradict(entry.tx_id, broken_links);
     }
 
     fn audit_signature(&mut self, entry: &Entry<'_>, root: &Digest) {
@@ -240,6 +248,8 @@ impl<'a> AuditState<'a> {
         } else if resumes::is_confirmation(entry) {
             resumes::check_confirmation(base, entry)
                 .map(|confirmation| vec![self.audit_confirmation(entry, confirmation)])
+        } else if custody::is_automatic_rekey(entry) {
+            Ok(vec![custody::describe_automatic_rekey(base, entry)])
         } else {
             self.restarts.extend(resumes::verified_restart_counter(base, entry));
             self.recomputed.releases += self.count_writes_in_scope(entry, RELEASES);
@@ -258,7 +268,10 @@ impl<'a> AuditState<'a> {
             }
             self.report
                 .contradict(entry.tx_id, ungoverned_writes::check(base, entry));
-            Ok(application_writes::describe(base, entry, self.scope, &self.members))
+            let mut descriptions = application_writes::describe(base, entry, self.scope, &self.members);
+            let forged_consent = self.consent.check(base, entry, &mut descriptions);
+            self.report.contradict(entry.tx_id, forged_consent);
+            Ok(descriptions)
         };
         // These checks apply to every kind of transaction, so that a forged approval cannot hide in another step.
         let ballots = document_ballots::describe(base, entry, self.scope, &self.members);
@@ -432,6 +445,8 @@ impl<'a> AuditState<'a> {
             jobs,
             evidence,
             trusted_hosts,
+            custody: self.custody.into_summary(state),
+            consent_changes: self.consent.counts,
             ..report
         };
         let checklists = input.checklists.iter();

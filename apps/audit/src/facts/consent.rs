@@ -67,7 +67,8 @@ impl ConsentWithdrawals {
     fn add_finding(&mut self, contract: &str, withdrawal: &Withdrawal, period: &str) {
         let withdrew = format!("{} withdrew its consent to {}", withdrawal.who, quoted(contract));
         let (answer, text) = match withdrawal.next_release {
-            // This is no contradiction, because a withdrawal can lapse when the member leaves or changes its ID.
+            // This is no contradiction, because the member may have changed its ID. Below format level 3, a withdrawal
+            // also lapsed when the member left.
             Some(release) => (
                 ChecklistAnswer::NotShown,
                 format!("{withdrew} and had not restored it under that member ID before the key release at {release}"),

@@ -105,8 +105,7 @@ fn stopped_fact_requires_a_withdrawal_that_stopped_key_releases() {
             let at = TxId::new(2, 3);
             for step in steps {
                 if step.ends_with("abled") {
-                    let record = json!({"serializedMemberToStatusMap": json!([["ada", step]]).to_string()});
-                    facts.record_consent(base, at, contract, record.to_string().as_bytes(), &Members::default());
+                    facts.record_consent(at, contract, ("ada", *step == "enabled"), &Members::default());
                 } else {
                     facts.record_release(base, at, contract, &json!({ "kind": step }));
                 }

@@ -71,6 +71,7 @@ impl TestConsortium {
             "previousTransactionId": self.last().to_string(),
         });
         tx.put(RESUMES, counter.to_string(), record.to_string());
+        governance::custody::record_restart(&mut tx, &[0xab; 32]).unwrap();
         begin(&mut tx, counter).unwrap();
         self.commit_forged(tx, forge);
     }

@@ -11,7 +11,7 @@ use std::{
 
 use ::audit::{
     AnsweredRow, AuditError, AuditInput, Budget, Checklist, ChecklistAnswer, ChecklistAnswers, CommandPaths,
-    Contradiction, MAX_CHECKLIST_BYTES, Report, TimeZone, Verdict,
+    Contradiction, CustodySummary, MAX_CHECKLIST_BYTES, Report, TimeZone, Verdict,
 };
 use client::protection::{Protection, ServiceProtection};
 use crypto::shell_path;
@@ -54,10 +54,17 @@ pub(crate) enum AuditCommand {
 /// The ledger stores only digests of the clean rooms' attestation evidence. Use --evidence to verify
 /// the evidence itself against the attestation policy that applied at the time.
 ///
-/// The report gives the protection level of every node that ever held the service keys (see
+/// The report lists who could decrypt the ledger in each period, and warns about every constitution that
+/// no cgs version shipped. It covers only this copy of the ledger, so it cannot show what a founder or
+/// host did with another copy, such as an old disk.
+///
+/// The report gives the protection level of every node that this ledger records (see
 /// `cgs service verify --help`). To establish that the nodes ran cgs, pass each node image that the
 /// service has used with --image, or each Azure container policy's digest with --expect-host-data. The
 /// level does not affect the exit code.
+///
+/// An audit covers only the copy of the ledger that it reads. It does not cover the founder, who can
+/// restart a disk from before the others joined, and give the service key to another program there.
 ///
 /// Use --for to start the report with a compliance checklist. For each requirement, the checklist
 /// states what the ledger shows, what it does not show, and what a person must confirm. The built-in
@@ -295,6 +302,7 @@ fn summary(report: &Report, args: &ReportArgs) -> serde_json::Value {
         "vouched": report.vouched(), "file": args.files.first(), "files": args.files,
         "checklists": report.checklists, "protection": report.protection.level, "nodes": report.protection.nodes,
         "protectionLimits": report.protection.limits, "trustedHosts": report.trusted_hosts, "jobs": report.jobs,
+        "custody": report.custody, "consentChanges": report.consent_changes,
     })
 }
 
@@ -319,6 +327,11 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
         describe_member_coverage(report.vouched(), report.transactions()),
     );
     table.pair("protection", describe_protection(&report.protection, verbose));
+    table.pair("can decrypt", describe_epochs(&report.custody));
+    table.pair("scope", CustodySummary::SCOPE);
+    if let Some(changes) = report.consent_changes.describe() {
+        table.pair("consent changes", changes);
+    }
     for host in &report.trusted_hosts {
         table.pair("trusted host", host.describe());
     }
@@ -384,6 +397,18 @@ fn describe_protection(protection: &ServiceProtection, verbose: bool) -> String 
     lines.join("\n")
 }
 
+/// Lists the quorum of each epoch, oldest first.
+fn describe_epochs(custody: &CustodySummary) -> String {
+    let epochs = custody.epochs.iter();
+    let epochs = epochs.map(|epoch| format!("from {}: {}", epoch.transaction, one_line(&epoch.describe())));
+    let lines: Vec<String> = custody.unrecorded().into_iter().chain(epochs).collect();
+    if lines.is_empty() {
+        "no recovery shares have been issued, because the service has not opened".into()
+    } else {
+        lines.join("\n")
+    }
+}
+
 /// Describes how much of a ledger is covered by members' acknowledgements, votes and restart confirmations.
 fn describe_member_coverage(signed: u64, last: u64) -> String {
     match signed {
@@ -411,6 +436,9 @@ fn add_problems(report: &Report, table: &mut Table) {
     if report.ledger.uncovered > 0 {
         let tail = pluralise(report.ledger.uncovered, "transaction");
         table.pair("WARNING", format!("no valid signature covers the last {tail}"));
+    }
+    for warning in report.custody.warnings() {
+        table.pair("WARNING", warning);
     }
     let again = &report.recomputed;
     if again.limited > 0 {

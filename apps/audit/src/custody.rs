@@ -1,0 +1,199 @@
+//! Audits the custody chain, and collects its epochs and the ledger's constitutions for the report.
+//!
+//! A replay shows which events a transaction must append, but each entry also contains a random nonce. The comparison
+//! with a replay therefore ignores the nonces and the chain's hash, and this module verifies the hash links instead.
+
+use governance::{
+    resume::RESUMES,
+    service::{self, ServiceStatus},
+};
+use kv::{State, Tx, UNIT_KEY};
+use ledger::{entry::Entry, tables};
+use protocol::{
+    custody::{self, CustodyEvent, CustodyHead, CustodyRecord, CustodyTip, Epoch},
+    tables::{CUSTODY, CUSTODY_TIP, FORMAT},
+};
+
+use crate::{
+    compare::{Difference, differences, differences_in, key_text},
+    custody_report::{ConstitutionSummary, CustodySummary, EpochSummary, ShareHolder},
+    decision::{self, ReplayBase},
+    narrative::Members,
+    records::{json, table_writes, utf8},
+    report::Kind,
+    request::refusal,
+    timeline::Description,
+};
+
+/// The tables that hold the custody chain.
+const CHAIN_TABLES: [&str; 2] = [CUSTODY, CUSTODY_TIP];
+
+/// Returns whether a service's first transaction records that the service is strict.
+pub(crate) fn starts_strict_service(entry: &Entry<'_>) -> bool {
+    let first = entry.public.get(CUSTODY, b"0").flatten();
+    let first = first.and_then(|record| serde_json::from_slice::<CustodyRecord>(record).ok());
+    first.is_some_and(|record| matches!(record.event, CustodyEvent::Start { strict: true, .. }))
+}
+
+/// The custody chain and the constitutions of the transactions so far.
+#[derive(Debug, Default)]
+pub(crate) struct CustodyHistory(CustodySummary);
+
+impl CustodyHistory {
+    /// Records a transaction of any kind, and returns the ways in which it breaks the chain.
+    pub(crate) fn record_transaction(
+        &mut self,
+        state: &State,
+        entry: &Entry<'_>,
+        members: &Members,
+    ) -> Vec<Difference> {
+        let transaction = || entry.tx_id.to_string();
+        if let Some(source) = entry.public.get(tables::CONSTITUTION, &UNIT_KEY).flatten() {
+            self.record_constitution(json(source).as_str().unwrap_or_default(), transaction());
+        }
+        let (events, mut found) = follow_links(state, entry);
+        for event in events {
+            match event {
+                CustodyEvent::Start { strict, upgraded } => (self.0.strict, self.0.complete) = (strict, !upgraded),
+                CustodyEvent::Epoch(epoch) => self.0.epochs.push(summarise(&epoch, transaction(), members)),
+                _ => {}
+            }
+        }
+        found.extend(check_level(state, entry));
+        found
+    }
+
+    /// Returns the summary. `state` is the state at the end of the ledger.
+    pub(crate) fn into_summary(self, state: &State) -> CustodySummary {
+        let mut tx = Tx::new(state.clone());
+        let is_open = service::status(&mut tx) == Ok(ServiceStatus::Open);
+        let is_settled = custody::tip(&mut tx).is_ok_and(|tip| tip.is_settled());
+        CustodySummary {
+            rekey_due: is_open && custody::has_level(&mut tx) && !is_settled,
+            ..self.0
+        }
+    }
+
+    fn record_constitution(&mut self, source: &str, transaction: String) {
+        let digest = hex::encode(crypto::sha256(source.as_bytes()));
+        if self.0.constitutions.last().is_none_or(|last| last.digest != digest) {
+            self.0.constitutions.push(ConstitutionSummary {
+                transaction,
+                released: client::custody::is_released_constitution(&digest),
+                digest,
+            });
+        }
+    }
+}
+
+/// Returns whether a transaction without a member's request extends the chain for a reason other than a restart.
+pub(crate) fn is_automatic_rekey(entry: &Entry<'_>) -> bool {
+    entry.public.map(CUSTODY).is_some() && entry.public.map(RESUMES).is_none()
+}
+
+/// Describes and replays the transaction with which the primary starts the chain after an upgrade, or replaces the
+/// ledger secret after a recovery during which members renewed their recovery keys.
+pub(crate) fn describe_automatic_rekey(base: ReplayBase<'_>, entry: &Entry<'_>) -> Description {
+    let title = if base.record(CUSTODY_TIP, &UNIT_KEY).is_none() {
+        "The service started its custody chain after an upgrade."
+    } else {
+        "The service replaced its ledger secret, because recovery keys were renewed during the recovery."
+    };
+    let mut description = Description::new(Kind::Custody, title);
+    description.is_important = true;
+    let mut tx = Tx::new(base.state.clone());
+    let replayed = decision::with_context(entry, |context| Ok(governance::custody::settle(&mut tx, context)?));
+    description.differences = match replayed {
+        Ok(_) => differences(tx.writes(), &entry.public),
+        Err(error) => vec![refusal(&error)],
+    };
+    if description.differences.is_empty() {
+        description.confirm("The transaction was due, and its entries match the service's state.");
+    }
+    description
+}
+
+/// Checks that a transaction without a member's request extends the chain if, and only if, it records a restart.
+pub(crate) fn check_restart(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
+    let mut tx = Tx::new(base.state.clone());
+    if entry.public.map(RESUMES).is_some()
+        && let Err(error) = governance::custody::record_restart(&mut tx, &[0; 32])
+    {
+        return vec![refusal(&error.into())];
+    }
+    differences_in(&CHAIN_TABLES, tx.writes(), &entry.public)
+}
+
+/// Returns the events that a transaction appends. Also returns a difference for every other write to the chain, and for
+/// a head that does not follow from the previous head and the appended entries.
+fn follow_links(state: &State, entry: &Entry<'_>) -> (Vec<CustodyEvent>, Vec<Difference>) {
+    if CHAIN_TABLES.iter().all(|table| entry.public.map(table).is_none()) {
+        return (Vec::new(), Vec::new());
+    }
+    let head_in = |tip: &[u8]| serde_json::from_slice::<CustodyTip>(tip).ok().map(|tip| tip.head);
+    // The transaction that wrote an unreadable tip has already been reported.
+    let before = state.get(CUSTODY_TIP, &UNIT_KEY).and_then(|tip| head_in(&tip.value));
+    let before: CustodyHead = before.unwrap_or_default();
+    let (mut head, mut events, mut found) = (before, Vec::new(), Vec::new());
+    while let Some(Some(text)) = entry.public.get(CUSTODY, head.length.to_string().as_bytes()) {
+        match serde_json::from_slice::<CustodyRecord>(text) {
+            Ok(record) => events.push(record.event),
+            Err(_) => found.push(Difference::new(
+                format!("{CUSTODY}[{}]", head.length),
+                "a custody record",
+                utf8(text),
+            )),
+        }
+        head = head.extended(&crypto::sha256(text));
+    }
+    let is_appended = |key: &[u8]| (before.length..head.length).any(|number| number.to_string().as_bytes() == key);
+    for (key, _) in table_writes(entry, CUSTODY).filter(|(key, _)| !is_appended(key)) {
+        found.push(Difference::new(
+            format!("{CUSTODY}[{}]", key_text(key)),
+            "only new entries, at the end of the custody chain",
+            "another write",
+        ));
+    }
+    let recorded = match entry.public.get(CUSTODY_TIP, &UNIT_KEY) {
+        Some(tip) => tip.and_then(|tip| head_in(tip)),
+        None => Some(before),
+    };
+    if recorded != Some(head) {
+        let recorded = recorded.map_or_else(|| "no valid record".into(), |head| head.to_string());
+        found.push(Difference::new("head of the custody chain", head.to_string(), recorded));
+    }
+    (events, found)
+}
+
+/// Returns a difference if a transaction lowers the format level, which would switch off the rules of the higher level.
+fn check_level(state: &State, entry: &Entry<'_>) -> Option<Difference> {
+    let written = entry.public.get(FORMAT, &UNIT_KEY)?;
+    let level = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<u64>().ok();
+    let before = state.get(FORMAT, &UNIT_KEY).and_then(|stored| level(&stored.value));
+    (written.and_then(|text| level(text)) < before).then(|| {
+        let found = written.map_or_else(|| "a removal".into(), |text| utf8(text));
+        Difference::new(
+            "format level",
+            format!("at least {}", before.unwrap_or_default()),
+            found,
+        )
+    })
+}
+
+fn summarise(epoch: &Epoch, transaction: String, members: &Members) -> EpochSummary {
+    let holders = epoch.holders.iter().map(|holder| ShareHolder {
+        member: holder.member.clone(),
+        name: members.display_name(&holder.member),
+        key: holder.key.clone(),
+        owner: holder.owner,
+        alone: epoch.is_quorum(|other| other.key == holder.key),
+    });
+    EpochSummary {
+        transaction,
+        threshold: epoch.threshold,
+        holders: holders.collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,118 @@
+//! The part of the report that states who could decrypt the ledger, and which constitutions were in force.
+
+use serde::Serialize;
+
+/// The custody chain and the constitutions of the audited ledger.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CustodySummary {
+    /// Whether the service was created as a strict service.
+    pub strict: bool,
+    /// Whether the custody chain starts with the service. Otherwise, the epochs do not show who can decrypt the
+    /// transactions up to the first epoch.
+    pub complete: bool,
+    /// Whether the service was open at format level 3, but had yet to replace its ledger secret, when the ledger ends.
+    pub rekey_due: bool,
+    /// The epochs, oldest first.
+    pub epochs: Vec<EpochSummary>,
+    /// Every constitution that has been in force, oldest first, including those before the custody chain.
+    pub constitutions: Vec<ConstitutionSummary>,
+}
+
+/// The holders of the recovery shares for one period.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct EpochSummary {
+    /// The transaction that started the epoch.
+    pub transaction: String,
+    /// The number of participants' shares that decrypt the ledger.
+    pub threshold: u64,
+    pub holders: Vec<ShareHolder>,
+}
+
+/// A member that held a recovery share.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ShareHolder {
+    /// The member ID.
+    pub member: String,
+    /// The member's display name at the time.
+    pub name: String,
+    /// Hex SHA-256 digest of the recovery key.
+    pub key: String,
+    /// Whether the member is a recovery owner, whose share is the whole secret.
+    pub owner: bool,
+    /// Whether the member's recovery key decrypts the ledger without any other key.
+    pub alone: bool,
+}
+
+/// A constitution that was in force.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ConstitutionSummary {
+    /// The transaction in which the constitution took effect.
+    pub transaction: String,
+    /// Hex SHA-256 digest of its source code.
+    pub digest: String,
+    /// Whether a cgs version shipped this constitution.
+    pub released: bool,
+}
+
+impl CustodySummary {
+    /// The limit of every audit, which each form of the report states.
+    pub const SCOPE: &str = "This audit covers only this copy of the ledger. It cannot show what a founder or host did \
+         with another copy, such as an old disk, on which it may have decided alone and obtained the service key.";
+
+    /// Returns a sentence for each reason why the epochs or the constitutions need the reader's attention.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let unreleased = self.constitutions.iter().filter(|constitution| !constitution.released);
+        let mut warnings: Vec<String> = unreleased.map(ConstitutionSummary::warning).collect();
+        if self.rekey_due {
+            warnings.push(
+                "The ledger ends before a rekey that was due, so previous share holders or recovery keys may decrypt \
+                 its last transactions."
+                    .into(),
+            );
+        }
+        warnings
+    }
+
+    /// Describes the transactions whose readers the epochs do not show, if there are any.
+    #[must_use]
+    pub fn unrecorded(&self) -> Option<String> {
+        let period = match self.epochs.first() {
+            _ if self.complete => return None,
+            Some(first) => format!("the transactions up to {}", first.transaction),
+            None => "its transactions".into(),
+        };
+        Some(format!(
+            "the ledger does not record who can decrypt {period}, and this may include the founder alone"
+        ))
+    }
+}
+
+impl EpochSummary {
+    /// States which members could decrypt the ledger, for example `2 of “Ada” (…), “Birch” (…)`.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let names = |is_listed: fn(&ShareHolder) -> bool| {
+            let listed = self.holders.iter().filter(|holder| is_listed(holder));
+            listed.map(|holder| holder.name.as_str()).collect::<Vec<_>>().join(", ")
+        };
+        let mut groups = Vec::new();
+        if self.holders.iter().any(|holder| !holder.alone) {
+            groups.push(format!("{} of {}", self.threshold, names(|holder| !holder.owner)));
+        }
+        let sole_readers = self.holders.iter().filter(|holder| holder.alone);
+        groups.extend(sole_readers.map(|holder| format!("{} alone", holder.name)));
+        groups.join("; or ")
+    }
+}
+
+impl ConstitutionSummary {
+    fn warning(&self) -> String {
+        format!(
+            "The constitution {} took effect in transaction {}, and is not one that this or an earlier cgs version \
+             shipped. Review it, because its effects can outlast it.",
+            self.digest, self.transaction
+        )
+    }
+}
