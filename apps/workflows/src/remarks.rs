@@ -1,3 +1,5 @@
+mod pod_authority;
+
 use attestation::TrustedOperator;
 use client::{Action, Member, MemberContracts, PersonalValue, PersonalValueState, Write};
 use crypto::certificates_from_pem;
@@ -19,6 +21,7 @@ pub fn remarks(write: &Write) -> Vec<String> {
     [
         placeholder_remarks(write),
         certificate_remarks(write),
+        pod_authority::remarks(write),
         voting_remarks(write),
         recovery_owner_remarks(write),
         policy_remarks(write),
