@@ -4,6 +4,7 @@ pub(crate) mod admin;
 mod assemble;
 mod certificate_renewal;
 mod jwt_refresh;
+mod key_replacement;
 mod listeners;
 pub(crate) mod metrics;
 
@@ -241,6 +242,7 @@ fn start_background_work(
         let refresh = || jwt_refresh::run(refreshed.clone(), refresh_interval, stops.clone());
         supervisor::restart_on_panic("refresh of token issuers' keys", refresh).await;
     });
+    key_replacement::spawn(service.clone());
     let resolving = service.clone();
     tokio::spawn(async move {
         let decide = || async {

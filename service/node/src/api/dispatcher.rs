@@ -109,7 +109,9 @@ impl Dispatcher {
             DispatchOutcome::Response(response) => Ok(response),
             DispatchOutcome::Stream(events) => Ok(stream(events)),
         });
-        outcome.unwrap_or_else(|error| error_response(interface, &error, form))
+        let mut response = outcome.unwrap_or_else(|error| error_response(interface, &error, form));
+        node::custody::add_head(&self.context, response.headers_mut());
+        response
     }
 
     /// Dispatches a request on a node that is part of a cluster. Requests that need the primary are sent to the current
@@ -157,6 +159,7 @@ impl Dispatcher {
             RouteMatch::OtherMethods(resource) => Err(method_not_allowed(path, &resource.allow)),
             RouteMatch::Route(route, params) => {
                 self.check_operator_access(route, &request.peer.interface)?;
+                node::custody::check_expected_head(&committed.state, &request.headers)?;
                 let committed = self.refresh_issuer_keys(route, &request.headers, committed).await;
                 let credentials = RequestCredentials {
                     certificate: request.peer.certificate.as_ref(),
@@ -450,6 +453,15 @@ fn is_outsider(credentials: &RequestCredentials<'_>, state: &State) -> bool {
         && authn::authenticate(routes::AUTHENTICATED, credentials, &mut &*state)
             .and_then(|caller| application::authorise(&mut Tx::new(state.clone()), &caller))
             .is_err()
+        && !presents_spare_key(credentials, state)
+}
+
+/// Returns whether the caller's TLS key is a member's spare key. Its holder can replace that member's certificate at any
+/// time, and must first read the member's records.
+fn presents_spare_key(credentials: &RequestCredentials<'_>, state: &State) -> bool {
+    credentials.certificate.is_some_and(|certificate| {
+        governance::member_keys::certifies_spare_key(&mut Tx::new(state.clone()), &certificate.der).unwrap_or(false)
+    })
 }
 
 /// Returns the 401 `SignInNeeded` error that outsiders receive under members-only governance.

@@ -1,6 +1,7 @@
 //! Endpoints that read node state: the `/node` endpoints, the endpoints shared by all three path prefixes, and some
 //! `/gov` and `/app` endpoints.
 
+pub(crate) mod custody;
 mod files;
 mod ledger;
 mod network;

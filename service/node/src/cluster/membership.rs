@@ -163,10 +163,10 @@ impl Membership {
             .map_err(|why| why.to_string())
     }
 
-    /// Raises the format level in use if all trusted nodes support a higher level.
+    /// Raises the format level in use if all trusted nodes support a higher level, and then migrates to that level.
     async fn raise_format(&self, state: &State) -> Result<bool, String> {
         if !replication::raise_format(&mut Tx::new(state.clone())) {
-            return Ok(false);
+            return self.service.settle_custody().await.map_err(|why| why.message);
         }
         let raise = |tx: &mut Tx| {
             if replication::raise_format(tx) {
@@ -174,7 +174,9 @@ impl Membership {
             }
             Ok(handler::Output::no_content())
         };
-        self.service.write(raise).await.map(|_| true).map_err(|why| why.message)
+        self.service.write(raise).await.map_err(|why| why.message)?;
+        self.service.settle_custody().await.map_err(|why| why.message)?;
+        Ok(true)
     }
 
     async fn apply(&self, change: MembershipChange) -> Result<(), String> {

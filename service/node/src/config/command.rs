@@ -52,6 +52,8 @@ pub struct Start {
     /// Whether to enable members-only governance, under which unauthenticated callers can read only what they need to
     /// assess and verify the service. Members can change this by vote.
     pub members_only_governance: bool,
+    /// Whether to create a strict service (D63), which implies members-only governance. This can never be changed.
+    pub strict: bool,
 }
 
 impl Default for Start {
@@ -65,6 +67,7 @@ impl Default for Start {
             cose_signatures: CoseSignatures::default(),
             resume: None,
             members_only_governance: false,
+            strict: false,
         }
     }
 }

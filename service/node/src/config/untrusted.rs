@@ -70,7 +70,7 @@ const ALLOWED: &[(&str, Rule, &str)] = &[
         "command.start",
         Rule::Any,
         "initial_service_certificate_validity_days service_subject_name cose_signatures.issuer \
-         cose_signatures.subject resume members_only_governance",
+         cose_signatures.subject resume strict members_only_governance",
     ),
     ("command.start.members.*", Rule::Any, "recovery_role"),
     (

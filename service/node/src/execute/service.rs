@@ -29,6 +29,11 @@ use crate::{
 /// Maximum time that the response to a signed request waits for other open proposals to be re-evaluated.
 const REEVALUATION_WAIT_TIMEOUT: Duration = Duration::from_millis(400);
 
+/// Maximum number of attempts to rekey after a recovery, `SETTLE_PAUSE` apart. If all fail, the next acknowledgement,
+/// accepted proposal or restart performs the rekey.
+const SETTLE_ATTEMPTS: usize = 10;
+const SETTLE_PAUSE: Duration = Duration::from_secs(1);
+
 /// Sustained rate at which each admitted publisher can register signed statements itself, without going through a
 /// member. `STATEMENT_BURST` is the burst allowance.
 const STATEMENTS_PER_SECOND: u32 = 1;
@@ -215,8 +220,18 @@ impl NodeService {
         tokio::spawn(async move {
             let read = || self.inner.governance.private_tables().run(ledger_secret.clone());
             supervisor::restart_on_panic("recovery of the private tables", read).await;
+            for _ in 0..SETTLE_ATTEMPTS {
+                let Err(error) = self.settle_custody().await else { break };
+                tracing::warn!(%error, "failed to rekey the recovered ledger; deposits are refused until this succeeds");
+                tokio::time::sleep(SETTLE_PAUSE).await;
+            }
             self.resolve_open_again().await;
         });
+    }
+
+    /// Starts the custody chain and rekeys the ledger, if that is due. Returns whether it was due.
+    pub(crate) async fn settle_custody(&self) -> Result<bool> {
+        self.inner.governance.settle_custody().await
     }
 
     /// Returns the progress of reading the private tables during a recovery, or `None` if they are not being read.

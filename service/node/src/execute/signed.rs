@@ -52,7 +52,7 @@ use super::{
 use crate::{clock, keys::keystore::Identity};
 pub(crate) use decider::Decider;
 use decider::{FollowUp, ProposalValidation};
-use decisions::{RequestDecision, ResolveDecision, blocking};
+use decisions::{RequestDecision, ResolveDecision, SettleDecision, blocking};
 pub(crate) use private_tables::{PrivateTablesReader, ReadProgress};
 use reevaluate::PreviewCache;
 
@@ -157,6 +157,18 @@ impl Governance {
         let (output, reads) = blocking(move || decider.preview(state, &id, &who)).await??;
         self.previews.insert(proposal, &output, reads);
         Ok(TransactionOutput { output, tx_id })
+    }
+
+    /// Starts the custody chain and rekeys the ledger, if an upgrade or a recovery has made that due. Returns whether it
+    /// was due.
+    pub(crate) async fn settle_custody(&self) -> Result<bool> {
+        if !governance::custody::is_due(&mut Tx::new(self.executor.state()))? {
+            return Ok(false);
+        }
+        let decision = SettleDecision(self.decider.clone());
+        let ((), tx_id) = self.executor.execute(Retries::HANDLER, decision).await?;
+        tracing::info!(%tx_id, "recorded the holders of the recovery shares in the custody chain");
+        Ok(true)
     }
 
     /// Deletes personal data whose invitation, identity or proposal no longer exists. Runs after every decision, and at

@@ -10,7 +10,7 @@ use ledger::{
     secrets::{HistoricalSecret, LedgerSecrets, Secret, encrypted_for_node},
     tables,
 };
-use replication::{Replica, SecretOpener};
+use replication::{PreparedSecret, Replica, SecretOpener};
 use supervisor::Mutex;
 
 use super::{
@@ -22,8 +22,9 @@ use super::{
 ///
 /// A new secret is used as soon as its rekey commits. It must therefore be stored before the rekey is decided, when it
 /// is not yet known whether or at which seqno the transaction will commit. Exactly one secret is prepared at any time
-/// and every rekey attempt uses it, so abandoned attempts do not accumulate secrets. Once the prepared secret is in
-/// use, it is replaced before the next decision.
+/// and every rekey attempt uses it, so attempts that conflict do not accumulate secrets. Once a transaction with the
+/// prepared secret has been ordered, the secret is replaced before the next decision, even if that transaction is
+/// discarded.
 ///
 /// The keystore does not record whether the prepared secret is in use. The next startup determines that from the ledger
 /// ([`ledger::secrets::LedgerSecrets::apply_record`]). A process never encrypts with a secret that a previous process
@@ -39,7 +40,7 @@ pub(crate) struct DecisionSecrets {
     /// evaluated.
     pub(crate) current: Secret,
     /// The secret that takes over if the decision triggers a rekey.
-    pub(crate) next: AesKey,
+    pub(crate) next: PreparedSecret,
 }
 
 /// The ledger secrets that are persisted in the keystore.
@@ -51,10 +52,7 @@ pub(crate) struct StoredSecrets {
 /// An in-memory copy of the ledger secrets file.
 struct Content {
     known: LedgerSecrets,
-    prepared: AesKey,
-    /// Whether this process generated the secret prepared for the next rekey. A secret that a previous process prepared
-    /// may already appear in the Raft log.
-    is_fresh: bool,
+    prepared: PreparedSecret,
 }
 
 impl StoredSecrets {
@@ -78,42 +76,42 @@ impl StoredSecrets {
     /// Wraps ledger secrets that this process has already written to the keystore. The keystore must contain both
     /// `known`, the secrets in use, and `prepared`, the secret for the next rekey.
     pub(crate) fn new(keystore: Arc<Keystore>, known: LedgerSecrets, prepared: AesKey) -> Arc<Self> {
-        Self::with(keystore, known, prepared, true)
+        Self::with(keystore, known, prepared.into())
     }
 
     /// Wraps ledger secrets that a previous process wrote to the keystore. `prepared`, the secret for the next rekey,
     /// is replaced before the next governance request is evaluated.
     pub(crate) fn from_previous_process(keystore: Arc<Keystore>, known: LedgerSecrets, prepared: AesKey) -> Arc<Self> {
-        Self::with(keystore, known, prepared, false)
+        // The secret may already appear in the Raft log.
+        let prepared = PreparedSecret::from(prepared);
+        prepared.spend();
+        Self::with(keystore, known, prepared)
     }
 
-    fn with(keystore: Arc<Keystore>, known: LedgerSecrets, prepared: AesKey, is_fresh: bool) -> Arc<Self> {
+    fn with(keystore: Arc<Keystore>, known: LedgerSecrets, prepared: PreparedSecret) -> Arc<Self> {
         Arc::new(Self {
             keystore,
-            content: Mutex::new(Content {
-                known,
-                prepared,
-                is_fresh,
-            }),
+            content: Mutex::new(Content { known, prepared }),
         })
     }
 
     /// Returns the secret for the next rekey, generating and storing a new secret if necessary.
     ///
-    /// `known` lists the secrets in use, including secrets from transactions that are still being written. If such a
-    /// transaction never commits, nothing is encrypted with its secret.
+    /// `known` returns the secrets in use, including secrets from transactions that are still being written. If such a
+    /// transaction never commits, nothing is encrypted with its secret. It is called after the prepared secret was seen
+    /// to be spent, so that the keystore never loses a secret that a concurrent rekey has just introduced.
     ///
     /// # Errors
     /// Fails if a new secret cannot be stored.
-    pub(crate) fn next(&self, known: &LedgerSecrets) -> Result<AesKey, KeystoreError> {
+    pub(crate) fn next(&self, known: impl FnOnce() -> LedgerSecrets) -> Result<PreparedSecret, KeystoreError> {
         let mut content = self.content.lock();
-        if !content.is_fresh || known.contains(&content.prepared) {
+        if content.prepared.is_spent() {
+            let known = known();
             let next = AesKey::generate()?;
-            self.keystore.store_ledger_secrets(known, &next)?;
+            self.keystore.store_ledger_secrets(&known, &next)?;
             *content = Content {
-                known: known.clone(),
-                prepared: next,
-                is_fresh: true,
+                known,
+                prepared: next.into(),
             };
         }
         Ok(content.prepared.clone())
@@ -131,8 +129,8 @@ impl LedgerSecretStore {
     /// # Errors
     /// Fails if the next secret cannot be stored, or if there is no current secret.
     pub(crate) fn for_decision(&self, base: TxId) -> Result<DecisionSecrets, KeystoreError> {
+        let next = self.stored.next(|| (*self.replica.secrets()).clone())?;
         let known = self.replica.secrets();
-        let next = self.stored.next(&known)?;
         let current = known
             .for_seqno(base.seqno + 1)
             .ok_or_else(|| self.stored.keystore.no_secret())?;
@@ -149,7 +147,7 @@ impl LedgerSecretStore {
     /// Fails if the keystore cannot be written.
     pub(crate) fn store_recovered(&self, all: &LedgerSecrets) -> Result<(), KeystoreError> {
         let mut content = self.stored.content.lock();
-        self.stored.keystore.store_ledger_secrets(all, &content.prepared)?;
+        self.stored.keystore.store_ledger_secrets(all, content.prepared.key())?;
         content.known = all.clone();
         Ok(())
     }
@@ -208,7 +206,7 @@ impl SecretOpener for ReceivedSecrets {
         known.push(version, secret.clone())?;
         self.stored
             .keystore
-            .store_ledger_secrets(&known, &content.prepared)
+            .store_ledger_secrets(&known, content.prepared.key())
             .map_err(failed)?;
         content.known = known;
         Ok(Some(secret))

@@ -177,6 +177,7 @@ impl Genesis {
             service_data: service_data(config)?,
             resume: node.resume,
             is_for_members_only: command.members_only_governance,
+            is_strict: command.strict,
             application: Application {
                 name: APPLICATION_NAME.into(),
                 version: env!("CARGO_PKG_VERSION").into(),

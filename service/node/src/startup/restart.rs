@@ -223,6 +223,7 @@ fn put_record(tx: &mut Tx, before: &CommittedState, node: &NodeInfo, version: u6
         members.insert(CARRIED_SECRET_FIELD.into(), carried.into());
     }
     tx.put(RESUMES, counter.to_string(), record.to_string());
+    governance::custody::record_restart(tx, &nonce)?;
     if node.resume == ResumeMode::Witnessed {
         let awaited = resume::begin(tx, counter)?;
         tracing::info!(
@@ -259,13 +260,13 @@ impl GroupRestart {
     fn transaction(&self, before: &CommittedState, secrets: &LedgerSecrets) -> Result<PendingTransaction> {
         let seqno = before.state.tx_id().seqno + 1;
         let current = secrets.for_seqno(seqno).ok_or(NodeError::NoSecret)?;
-        let next = self.stored.next(secrets)?;
+        let next = self.stored.next(|| secrets.clone())?;
         let mut tx = Tx::new(before.state.clone());
-        let carried = resume::encrypt_carried_secret(&mut tx, current, &next)?;
+        let carried = resume::encrypt_carried_secret(&mut tx, current, next.key())?;
         put_record(&mut tx, before, &self.node, seqno + 1, carried)?;
         let context = ServiceContext {
             ledger_secret: current,
-            next_secret: &next,
+            next_secret: next.key(),
             share_seed: &crypto::random_bytes()?,
             identity_endorsement: &[],
             issuer: &*self.identity,

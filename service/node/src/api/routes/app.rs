@@ -5,11 +5,12 @@ use std::sync::LazyLock;
 use application::{
     AttestedContext, AttestedOutput, AttestedResult,
     attested::release,
-    ca, changes, contracts, delegates, documents,
+    ca, changes, contracts, delegates, deposits, documents,
     dry_run::{DryRun, DryRunResult},
     events, evidence,
     history::{HistoryEndpoint, LedgerHistory, TypedLedgerHandler},
-    inbox, invitations, log, oidc, permissions, proposals, runtime_options, secrets, signing, user_proposals,
+    inbox, invitations, log, oidc, permissions, proposals, release_policy, runtime_options, secrets, signing,
+    stale_keys, user_proposals,
 };
 use handler::{Caller, Input, Output, ResponseSchema};
 use kv::Tx;
@@ -132,8 +133,9 @@ fn dry_run() -> ApiRoute {
         .responds::<DryRunResult>()
 }
 
-pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
-    vec![
+pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
+    LazyLock::new(|| {
+        vec![
         get("/contracts", contracts::list_contracts)
             .query(&["state"])
             .summary("Lists contract IDs, optionally filtered by `state`."),
@@ -172,7 +174,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         )
         .auth(MEMBERS)
         .query(&["if_unchanged_since"])
-        .errors(&[412])
+        .errors(&[409, 412])
         .summary("Restores the caller's consent to execute a contract."),
         write(
             Post,
@@ -184,6 +186,12 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         read_post("/runtimeoptions/{option}/status", runtime_options::get_service_option)
             .summary("Returns the status of a service-wide runtime option."),
         get("/contracts/{contractId}/secrets", secrets::list_secrets).summary("Lists the IDs of a contract's secrets."),
+        get("/contracts/{contractId}/releasepolicy", release_policy::get_release_policy)
+            .summary("Returns the terms, policies and delegates under which a contract releases secrets."),
+        get("/deposits", deposits::list_deposits)
+            .summary("Lists the secrets that the caller has stored, including replaced and deleted ones."),
+        get("/stale-keys", stale_keys::list_stale_keys)
+            .summary("Lists the keys in use that a group which is no longer a recovery quorum could read."),
         get("/contracts/{contractId}/evidence", evidence::list_evidence).summary(
             "Lists the digests of the evidence that clean rooms have presented. Only the contract's parties can call \
              this route.",
@@ -283,7 +291,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             runtime_options::enable_document,
         )
         .query(&["if_unchanged_since"])
-        .errors(&[412])
+        .errors(&[409, 412])
         .summary("Restores the caller's consent to use a user document."),
         write(
             Post,
@@ -465,4 +473,4 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .public()
             .summary("Returns the application's name, version and build digest, and the node's measurement."),
     ]
-});
+    });

@@ -427,6 +427,14 @@ pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .errors(&[404])
             .public()
             .summary("Returns the service certificate from before the most recent recovery."),
+        json("/custody", node::custody::page)
+            .query(&["from_entry"])
+            .public_part(&node::custody::links)
+            .summary(
+                "Returns a page of the custody chain, which records the holders of the recovery shares, the \
+                 constitutions, the restarts and the recoveries. Under members-only governance, unauthenticated callers \
+                 receive only the entries' digests.",
+            ),
         json("/service/recoveries", node::recoveries)
             .response("Recoveries")
             .public_part(&node::public_recoveries)

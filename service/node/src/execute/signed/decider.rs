@@ -6,21 +6,22 @@ use application::{
     terms,
 };
 use crypto::{
-    AesKey, Certificate,
+    AesKey, Certificate, Digest,
     issue::{self, Validity},
 };
 use governance::{
-    Issuer, NodeEffect, PlaceholderIssuer, Scripts, ServiceContext,
+    Issuer, NodeEffect, PlaceholderIssuer, Scripts, ServiceContext, custody,
     envelope::SignedRequest,
     features, join, member_keys,
     proposals::{self, DecidedRequest, ValidatedProposal, Viewer},
     recovery::{self, CompleteInput},
-    resume, script_budget, state_digests,
+    resume, script_budget,
+    state_digests::{self, AckOutcome},
 };
 use handler::{ApiError, Output, Result};
 use kv::{ReadSet, State, Tx, TxId};
 use ledger::secrets::{LedgerSecrets, Secret};
-use replication::CommittedState;
+use replication::{CommittedState, PendingTransaction, PreparedSecret};
 use sandbox::Engine;
 use serde_json::Value;
 
@@ -51,10 +52,31 @@ pub(crate) struct Decider {
     pub(crate) identity_endorsement: Vec<u8>,
 }
 
-pub(super) struct Outcome {
+/// A governance transaction, and what the node must do when it commits.
+pub(super) struct Change {
     pub(super) tx: Tx,
+    effects: Vec<NodeEffect>,
+    /// The secret that a [`NodeEffect::Rekey`] introduces.
+    next_secret: PreparedSecret,
+}
+
+impl Change {
+    pub(super) fn into_transaction(self, claims_digest: Digest) -> PendingTransaction {
+        let transaction = PendingTransaction::new(self.tx, claims_digest).with_precedence();
+        self.effects
+            .iter()
+            .fold(transaction, |transaction, effect| match effect {
+                NodeEffect::ChunkLedger => transaction.with_chunk_after(),
+                NodeEffect::Snapshot => transaction.with_snapshot(),
+                NodeEffect::Rekey(_) => transaction.with_next_secret(self.next_secret.clone()),
+                _ => transaction,
+            })
+    }
+}
+
+pub(super) struct Outcome {
+    pub(super) change: Change,
     pub(super) output: Output,
-    pub(super) effects: Vec<NodeEffect>,
     pub(super) follow_up: Option<FollowUp>,
 }
 
@@ -102,18 +124,35 @@ impl Decider {
         valid: Option<ProposalValidation>,
         base: &CommittedState,
     ) -> Result<Outcome, (ApiError, TxId)> {
-        let mut tx = Tx::new(base.state.clone());
-        let decided = request
-            .authenticate(&mut tx)
-            .and_then(|signed| self.dispatch_request(&mut tx, request, signed, valid, base))
-            .map_err(|error| (error, base.state.tx_id()))?;
-        let (DecidedRequest { output, effects, .. }, follow_up) = decided;
+        let decided = self.change(base.state.clone(), |tx, context| {
+            let signed = request.authenticate(tx)?;
+            let (decided, follow_up) = self.dispatch_request(tx, request, signed, valid, base, context)?;
+            Ok((decided.effects, (decided.output, follow_up)))
+        });
+        let (change, (output, follow_up)) = decided.map_err(|error| (error, base.state.tx_id()))?;
         Ok(Outcome {
-            tx,
+            change,
             output,
-            effects,
             follow_up,
         })
+    }
+
+    /// Runs `decide` in a transaction on `state`, with the node's secrets. `decide` returns its effects and a value.
+    fn change<T>(
+        &self,
+        state: State,
+        decide: impl FnOnce(&mut Tx, &ServiceContext<'_>) -> Result<(Vec<NodeEffect>, T)>,
+    ) -> Result<(Change, T)> {
+        let seed = share_seed()?;
+        let secrets = self.secrets_after(state.tx_id())?;
+        let mut tx = Tx::new(state);
+        let (effects, value) = decide(&mut tx, &self.context(&seed, &secrets))?;
+        let change = Change {
+            tx,
+            effects,
+            next_secret: secrets.next,
+        };
+        Ok((change, value))
     }
 
     fn dispatch_request(
@@ -123,10 +162,8 @@ impl Decider {
         signed: &SignedRequest,
         valid: Option<ProposalValidation>,
         base: &CommittedState,
+        context: &ServiceContext<'_>,
     ) -> Result<(DecidedRequest, Option<FollowUp>)> {
-        let seed = share_seed()?;
-        let secrets = self.secrets_after(base.state.tx_id())?;
-        let context = self.context(&seed, &secrets);
         let mut scripts = self.scripts(tx);
         let proposal = request.input.param("proposalId");
         let member = &member_keys::resolve_member_id(tx, request.input.param("memberId"));
@@ -137,28 +174,28 @@ impl Decider {
         Ok(match request.kind {
             Kind::Create => {
                 let validated = revalidate_if_stale(valid, signed, request, &base.state, &mut scripts)?;
-                let decided = proposals::create(tx, signed, &validated, &base.root, &mut scripts, &context)?;
+                let decided = proposals::create(tx, signed, &validated, &base.root, &mut scripts, context)?;
                 request.personal_data.store(tx);
                 (decided, None)
             }
             Kind::Ballot => (
-                proposals::submit_ballot(tx, signed, proposal, member, &mut scripts, &context)?,
+                proposals::submit_ballot(tx, signed, proposal, member, &mut scripts, context)?,
                 None,
             ),
             Kind::Withdraw => (quiet(proposals::withdraw(tx, signed, proposal)?), None),
             Kind::StateDigestUpdate => (quiet(state_digests::update(tx, signed, member)?), None),
-            Kind::StateDigestAck => (
-                quiet(state_digests::acknowledge(tx, signed, member, &context)?.output),
-                None,
-            ),
+            Kind::StateDigestAck => {
+                let AckOutcome { output, effects, .. } = state_digests::acknowledge(tx, signed, member, context)?;
+                (DecidedRequest { output, effects }, None)
+            }
             Kind::RecoveryShare => {
-                let submitted = recovery::submit_share(tx, signed, member, &context)?;
+                let submitted = recovery::submit_share(tx, signed, member, context)?;
                 (
                     quiet(submitted.output),
                     submitted.ledger_secret.map(FollowUp::ReadPrivateTables),
                 )
             }
-            Kind::Rehearsal => (quiet(recovery::rehearse(tx, signed, member, &context)?), None),
+            Kind::Rehearsal => (quiet(recovery::rehearse(tx, signed, member, context)?), None),
             Kind::Witness => {
                 let witnessed = resume::witness(tx, signed, member)?;
                 (
@@ -166,7 +203,7 @@ impl Decider {
                     witnessed.completed.then_some(FollowUp::ResumeConfirmed),
                 )
             }
-            Kind::RenewCertificate => (quiet(member_keys::renew(tx, signed, member, &context)?), None),
+            Kind::RenewCertificate => (member_keys::renew(tx, signed, member, context)?, None),
             Kind::NameSpareKey => (quiet(member_keys::set_spare_key(tx, signed, member)?), None),
         })
     }
@@ -193,14 +230,30 @@ impl Decider {
         proposal: &str,
         member: &str,
         created_at: i64,
-    ) -> Result<Option<(Tx, DecidedRequest)>> {
-        let seed = share_seed()?;
-        let secrets = self.secrets_after(state.tx_id())?;
-        let context = self.context(&seed, &secrets);
-        let mut tx = Tx::new(state);
-        let mut scripts = self.scripts(&mut tx);
-        let decided = proposals::resolve_again(&mut tx, proposal, member, created_at, &mut scripts, &context)?;
-        Ok(decided.filter(|_| !tx.is_read_only()).map(|decided| (tx, decided)))
+    ) -> Result<Option<PendingTransaction>> {
+        let (change, output) = self.change(state, |tx, context| {
+            let mut scripts = self.scripts(tx);
+            let decided = proposals::resolve_again(tx, proposal, member, created_at, &mut scripts, context)?;
+            Ok(decided.map_or((Vec::new(), None), |decided| (decided.effects, Some(decided.output))))
+        })?;
+        let output = output.filter(|_| !change.tx.is_read_only());
+        Ok(output.map(|output| change.into_transaction(output.claims_digest)))
+    }
+
+    /// Builds the transaction that starts the custody chain or a due epoch. Returns `None` if nothing is due.
+    pub(super) fn settle_custody(&self, state: State) -> Result<Option<PendingTransaction>> {
+        let (change, ()) = self.change(state, |tx, context| {
+            let is_due = custody::is_due(tx)?;
+            Ok((
+                if is_due {
+                    custody::settle(tx, context)?
+                } else {
+                    Vec::new()
+                },
+                (),
+            ))
+        })?;
+        Ok((!change.tx.is_read_only()).then(|| change.into_transaction([0; 32])))
     }
 
     /// Runs the members' policy script on verified statements about a node's host data.
@@ -230,7 +283,7 @@ impl Decider {
         let none = || AesKey::generate().map_err(ApiError::internal);
         let no_secrets = DecisionSecrets {
             current: Secret::new(1, none()?),
-            next: none()?,
+            next: none()?.into(),
         };
         let stand_in = PlaceholderIssuer::new().map_err(ApiError::internal)?;
         run(&ServiceContext {
@@ -261,7 +314,7 @@ impl Decider {
     fn context<'a>(&'a self, share_seed: &'a [u8; 32], secrets: &'a DecisionSecrets) -> ServiceContext<'a> {
         ServiceContext {
             ledger_secret: &secrets.current,
-            next_secret: &secrets.next,
+            next_secret: secrets.next.key(),
             share_seed,
             identity_endorsement: &self.identity_endorsement,
             issuer: &*self.issuer,

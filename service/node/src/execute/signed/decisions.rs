@@ -1,9 +1,7 @@
 use std::sync::Arc;
 
-use crypto::Digest;
-use governance::NodeEffect;
 use handler::{ApiError, Output, Result};
-use kv::Tx;
+use kv::TxId;
 use ledger::secrets::LedgerSecrets;
 use replication::PendingTransaction;
 
@@ -29,16 +27,15 @@ impl StateDecision for RequestDecision {
         let committed = base.committed.clone();
         Ok(
             match blocking(move || decider.decide(&request, valid, &committed)).await? {
-                Ok(Outcome { tx, output, .. }) if tx.is_read_only() => {
-                    let seen = tx.base().tx_id();
+                Ok(Outcome { change, output, .. }) if change.tx.is_read_only() => {
+                    let seen = change.tx.base().tx_id();
                     DecisionResult::Read((output, None), seen)
                 }
                 Ok(Outcome {
-                    tx,
+                    change,
                     output,
-                    effects,
                     follow_up,
-                }) => DecisionResult::Write(transaction(tx, &effects, output.claims_digest), (output, follow_up)),
+                }) => DecisionResult::Write(change.into_transaction(output.claims_digest), (output, follow_up)),
                 Err((error, seen)) => DecisionResult::Refused(error, seen),
             },
         )
@@ -65,12 +62,24 @@ impl StateDecision for ResolveDecision {
         let created_at = self.created_at;
         let seen = state.tx_id();
         let decided = blocking(move || decider.resolve_again(state, &proposal, &member, created_at)).await??;
-        Ok(match decided {
-            Some((tx, decided)) => {
-                DecisionResult::Write(transaction(tx, &decided.effects, decided.output.claims_digest), ())
-            }
-            None => DecisionResult::Read((), seen),
-        })
+        Ok(write_or_read(decided, seen))
+    }
+}
+
+/// The decision that starts the custody chain or a due epoch without a member's request.
+pub(super) struct SettleDecision(pub(super) Arc<Decider>);
+
+impl StateDecision for SettleDecision {
+    type Value = ();
+
+    async fn decide(&mut self, base: &DecisionBase) -> Result<DecisionResult<()>> {
+        let decider = self.0.clone();
+        let state = base.state.clone();
+        let seen = state.tx_id();
+        Ok(write_or_read(
+            blocking(move || decider.settle_custody(state)).await??,
+            seen,
+        ))
     }
 }
 
@@ -97,14 +106,11 @@ impl StateDecision for CompleteDecision {
     }
 }
 
-fn transaction(tx: Tx, effects: &[NodeEffect], claims_digest: Digest) -> PendingTransaction {
-    let transaction = PendingTransaction::new(tx, claims_digest).with_precedence();
-    effects.iter().fold(transaction, |transaction, effect| match effect {
-        NodeEffect::ChunkLedger => transaction.with_chunk_after(),
-        NodeEffect::Snapshot => transaction.with_snapshot(),
-        NodeEffect::Rekey(secret) => transaction.with_next_secret(secret.clone()),
-        _ => transaction,
-    })
+fn write_or_read(transaction: Option<PendingTransaction>, seen: TxId) -> DecisionResult<()> {
+    match transaction {
+        Some(transaction) => DecisionResult::Write(transaction, ()),
+        None => DecisionResult::Read((), seen),
+    }
 }
 
 /// Runs `run` on a blocking thread, where it can wait for scripts.

@@ -141,7 +141,7 @@ fn put_record(tx: &mut Tx, previous: &Secret, next: &AesKey, next_version: Optio
 
 fn rekey_transaction(around: &DecisionSecrets, base: State) -> PendingTransaction {
     let mut tx = Tx::new(base);
-    put_record(&mut tx, &around.current, &around.next, None);
+    put_record(&mut tx, &around.current, around.next.key(), None);
     PendingTransaction::new(tx, [0; 32]).with_next_secret(around.next.clone())
 }
 
@@ -155,7 +155,7 @@ impl LedgerSecretStore {
         let base = self.state();
         let around = self.for_decision(base.tx_id()).ok()?;
         let at = self.replica.submit(rekey_transaction(&around, base)).await.ok()?;
-        Some((at, around.next))
+        Some((at, around.next.key().clone()))
     }
 
     async fn write(&self, key: &str) -> Result<TxId, SubmitError> {
@@ -285,7 +285,7 @@ async fn rekey_attempts_share_one_prepared_secret() {
     let base = secrets.state();
     let first = secrets.for_decision(base.tx_id()).unwrap();
     for _ in 0..100 {
-        assert!(secrets.for_decision(base.tx_id()).unwrap().next == first.next);
+        assert!(secrets.for_decision(base.tx_id()).unwrap().next.key() == first.next.key());
     }
     assert_eq!(disk.read(Path::new(FILE)).unwrap(), before, "attempts write nothing");
 
@@ -300,8 +300,8 @@ async fn rekey_attempts_share_one_prepared_secret() {
     let at = secrets.write("k").await.unwrap();
     let seen = secrets.for_decision(base.tx_id()).unwrap();
     let later = secrets.for_decision(at).unwrap();
-    let placed = secrets.replica.secrets().contains(&first.next);
-    assert_eq!(placed, later.next != first.next);
+    let placed = secrets.replica.secrets().contains(first.next.key());
+    assert_eq!(placed, later.next.key() != first.next.key());
     assert!(
         seen.current.version() == 1,
         "what is decided on an older state is about the secret of then"
@@ -312,7 +312,28 @@ async fn rekey_attempts_share_one_prepared_secret() {
     secrets.rekey().await.unwrap();
     secrets.end().await;
     let kept = keystore(&disk).unwrap().ledger_secrets().unwrap();
-    assert!(kept.secrets.contains(&first.next) && kept.next.is_some());
+    assert!(kept.secrets.contains(first.next.key()) && kept.next.is_some());
+}
+
+/// The host has seen the shares of a transaction that was ordered, even if a change of primary then discarded it.
+#[tokio::test]
+async fn d64_ordered_secret_is_never_used_for_another_rekey() {
+    let disk = new_disk();
+    let secrets = Keys::new().start(&disk).await.unwrap();
+    let base = secrets.state();
+    let discarded = secrets.for_decision(base.tx_id()).unwrap();
+    discarded.next.spend();
+    let outcome = secrets
+        .replica
+        .submit(rekey_transaction(&discarded, base.clone()))
+        .await;
+    assert!(matches!(outcome, Err(SubmitError::InvalidRekey)), "{outcome:?}");
+
+    let fresh = secrets.for_decision(base.tx_id()).unwrap();
+    assert!(fresh.next.key() != discarded.next.key() && !fresh.next.is_spent());
+    secrets.replica.submit(rekey_transaction(&fresh, base)).await.unwrap();
+    assert!(fresh.next.is_spent(), "ordering a transaction spends its secret");
+    secrets.end().await;
 }
 
 /// If the disk is full when the next secret must be stored, no decision is made and nothing is lost.

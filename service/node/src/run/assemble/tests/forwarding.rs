@@ -13,7 +13,7 @@ use crate::{
     keys::{
         certificates,
         keystore::Keystore,
-        ledger_secrets::{LedgerSecretStore, StoredSecrets},
+        ledger_secrets::{LedgerSecretStore, ReceivedSecrets, StoredSecrets},
     },
     startup::{
         directories, node_record,
@@ -94,6 +94,8 @@ async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Read
         now,
     };
     let node = plan.describe(&identity, primary.service.node().resume, String::new(), TxId::default());
+    // The record then lists the key with which the node receives the secret of each rekey.
+    node.encryption_key.pair().unwrap();
     let record = node_record::node(&config, &identity, &node, &plan.names)
         .unwrap()
         .to_string();
@@ -124,11 +126,15 @@ async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Read
         )],
         TxId::default(),
     );
-    let group = GroupNode::new(
+    let keystore = Keystore::in_memory(disk, config.state_directory.clone()).unwrap();
+    let next = crypto::AesKey::generate().unwrap();
+    let stored = StoredSecrets::new(Arc::new(keystore), LedgerSecrets::clone(&secrets), next);
+    let mut group = GroupNode::new(
         node.node_id.clone(),
         links.open(&identity).unwrap(),
         Participation::Joins,
     );
+    group.secret_opener = Some(ReceivedSecrets::new(&node.node_id, &node.encryption_key, &stored));
     let signer = signer(&identity, Default::default()).unwrap();
     let signing_certificate = signer.node_certificate.clone();
     let joined = ledger
@@ -141,9 +147,6 @@ async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Read
         .wait_for_commit(replica.committed().state.tx_id().seqno)
         .await
         .unwrap();
-    let keystore = Keystore::in_memory(disk, config.state_directory.clone()).unwrap();
-    let next = crypto::AesKey::generate().unwrap();
-    let stored = StoredSecrets::new(Arc::new(keystore), (*joined.secrets()).clone(), next);
     let secrets = LedgerSecretStore::new(joined.clone(), stored);
     let names = plan.names;
     StartedNode {

@@ -1,0 +1,70 @@
+//! Serves the custody chain, and tells clients which chain a response comes from.
+
+use handler::{ApiError, Input, Output, Result};
+use http::{HeaderMap, HeaderValue};
+use kv::{State, Tx};
+use protocol::{
+    consent::code,
+    custody::{self, CustodyHead, CustodyPage},
+};
+
+use crate::api::context::{ApiReply, HandlerResult, NodeContext, with_tx_id};
+
+/// `GET /node/custody`
+pub(crate) fn page(context: &NodeContext, input: &Input) -> HandlerResult<CustodyPage> {
+    let mut tx = context.committed_tx();
+    let page = governance::custody::page(&mut tx, first_entry(input)?)?;
+    with_tx_id(Output::from_body(&page)?, &tx)
+}
+
+/// `GET /node/custody` for anonymous callers under members-only governance.
+pub(crate) fn links(context: &NodeContext, input: &Input) -> HandlerResult {
+    let mut tx = context.committed_tx();
+    let page = governance::custody::links(&mut tx, first_entry(input)?)?;
+    with_tx_id(Output::from_body(&page)?, &tx).map(ApiReply::untyped)
+}
+
+/// Adds the head of the committed custody chain to a response, unless the chain is empty. A forwarded response keeps the
+/// primary's head.
+pub(crate) fn add_head(context: &NodeContext, headers: &mut HeaderMap) {
+    let head = head(context.service.state()).ok().filter(|head| head.length > 0);
+    if let Some(value) = head.and_then(|head| HeaderValue::try_from(head.to_string()).ok()) {
+        headers.entry(custody::HEADER).or_insert(value);
+    }
+}
+
+/// Rejects a request that specifies another head than the committed one, so that a caller whose connection the host has
+/// switched to a copy of the service changes nothing there.
+///
+/// # Errors
+/// 412 `CustodyChanged`
+pub(crate) fn check_expected_head(state: &State, headers: &HeaderMap) -> Result {
+    let Some(expected) = headers.get(custody::HEADER) else {
+        return Ok(());
+    };
+    let head = head(state.clone())?;
+    if *expected == head.to_string() {
+        return Ok(());
+    }
+    let message = format!(
+        "The custody chain ends at {head}, which is not the head in the request's {} header. Verify the chain, then \
+         send the request again.",
+        custody::HEADER
+    );
+    Err(ApiError::new(412, code::CUSTODY_CHANGED, message))
+}
+
+fn head(state: State) -> Result<CustodyHead> {
+    let mut tx = Tx::new(state);
+    // The transaction is never submitted, so it does not need to track its reads.
+    tx.require_exact_base();
+    Ok(custody::tip(&mut tx).map_err(ApiError::internal)?.head)
+}
+
+fn first_entry(input: &Input) -> Result<u64> {
+    let number = input.query.get("from").map_or(Ok(0), str::parse);
+    number.map_err(|_| {
+        let message = "The query parameter 'from' must be the number of an entry, counted from 0.";
+        ApiError::bad_request("InvalidQueryParameterValue", message)
+    })
+}
