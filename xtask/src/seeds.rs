@@ -174,6 +174,12 @@ const SIMULATIONS: &[Simulation] = &[
     Simulation {
         package: "suites",
         suite: "suites",
+        test: "d64_only_accepted_quorums_decrypt_deposits_in_any_copy",
+        length: Length::Whole("CGS_HISTORIES", "50"),
+    },
+    Simulation {
+        package: "suites",
+        suite: "suites",
         test: "responses_match_openapi_description",
         length: Length::Whole("EVERY_PLACE", "1"),
     },

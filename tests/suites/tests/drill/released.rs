@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use suites::chunks::{self, Entry};
+use suites::secrets::LedgerSecrets;
 use suites::{Consortium, KeyFolder, Node, ReadableState, Result, Settings, repository, run, scratch};
 
 /// Requests whose responses differ after a recovery. The proposal list changes because the recovery proposal replaces
@@ -49,6 +51,45 @@ async fn services_from_older_versions_start_from_disk() -> Result<()> {
         node.stop().await?;
         node.verify_ledger()?.expect_success("cgs ledger verify")?;
         println!("{release}: {} responses are as before", before.success_count());
+    }
+    Ok(())
+}
+
+/// An upgraded service replaces the ledger secret once, and does not claim to know who could read its earlier deposits.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ../shared/testdata/compat, unexpired sample certificates"]
+async fn upgraded_service_rekeys_once_and_records_its_first_epoch() -> Result<()> {
+    for release in ["3f34a2b", "b4d24f8", "e77b2ae", "a5c58eb", "afc90b5"] {
+        let stored = unpack(&archive_path(release), &format!("drill-migrated-{release}"))?;
+        let keys = KeyFolder::existing(&stored.join("keys"));
+        let mut node = Node::prepare(&stored, keys.path(), Settings::on_free_port()?)?;
+        let secrets = |entries: &[Entry]| LedgerSecrets::recover(entries, &keys.share_key()?).map(|all| all.count());
+        let before = secrets(&chunks::read(&node.ledger())?)?;
+        for _ in 0..2 {
+            node.start().await?;
+            node.wait_for_log("recorded the holders of the recovery shares")?;
+            node.stop().await?;
+        }
+        let entries = chunks::read(&node.ledger())?;
+        assert_eq!(
+            secrets(&entries)?,
+            before + 3,
+            "{release}: two restarts and one migration"
+        );
+        let mut events = Vec::new();
+        for entry in &entries {
+            let records = entry.public_tables()?.remove("public:cgs.custody").unwrap_or_default();
+            for record in records.values().flatten() {
+                events.push(serde_json::from_slice::<serde_json::Value>(record)?["event"].take());
+            }
+        }
+        let kinds: Vec<&str> = events.iter().filter_map(|event| event["kind"].as_str()).collect();
+        assert_eq!(kinds, ["start", "constitution", "epoch", "restart"], "{release}");
+        assert_eq!(
+            events[0],
+            serde_json::json!({"kind": "start", "strict": false, "upgraded": true})
+        );
+        node.verify_ledger()?.expect_success("cgs ledger verify")?;
     }
     Ok(())
 }

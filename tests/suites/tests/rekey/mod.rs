@@ -1,6 +1,10 @@
 //! Tests ledger rekeying and recovery shares, using only the ledger directory and the members' keys.
 
 mod circle;
+mod decryption;
+mod founded;
+mod histories;
+mod strict;
 
 use std::collections::BTreeSet;
 
@@ -35,8 +39,8 @@ async fn latest_shares_recover_all_secrets_across_rekeys_and_restarts() -> Resul
     let (entries, secrets) = circle.read_all()?;
     assert_eq!(
         secrets.count(),
-        6,
-        "one of the founding, three of rekeys, two of resumes"
+        7,
+        "one of the founding, one of the opening, three of rekeys, two of resumes"
     );
     let under: BTreeSet<_> = written
         .iter()
@@ -92,12 +96,12 @@ async fn removed_share_holder_cannot_decrypt_later_transactions() -> Result<()> 
     let path = format!("/gov/recovery/encrypted-shares/{removed}?{API_VERSION}");
     assert_eq!(circle.api()?.get(&path).await?.status, 404);
 
-    // The old shares together yield the old secret, which only decrypts transactions up to the member's removal.
+    // The old shares together yield the old secret, which only encrypts transactions from the opening to the removal.
     let known = old.unwrap(&[theirs.clone(), accomplice.clone()])?;
     for entry in &entries {
         assert_eq!(
             open_with(known, entry).is_ok(),
-            entry.seqno <= new.seqno,
+            old.seqno < entry.seqno && entry.seqno <= new.seqno,
             "{}",
             entry.id()
         );
@@ -278,7 +282,7 @@ async fn shares_refreshed_during_rekey_unwrap_latest_secret() -> Result<()> {
         }
         rekeys += 2;
         let (entries, secrets) = circle.read_all()?;
-        assert_eq!(secrets.count(), rekeys + 1);
+        assert_eq!(secrets.count(), rekeys + 2, "the founding and the opening add one each");
         let last = entries.last().ok_or("an empty ledger")?;
         assert_eq!(
             circle.unwrap_as_owner(&RecoveryShareSet::last(&entries)?)?,
