@@ -69,6 +69,8 @@ pub struct Connection {
     redirected: Mutex<Option<Arc<Endpoint>>>,
     service: Certificate,
     identity: Option<Identity>,
+    /// Whether the identity only authenticates TLS connections, and does not represent a member or user.
+    is_identity_for_tls_only: bool,
     policy: Option<NodePolicy>,
     token: Option<Token>,
     rollback_detector: Arc<RollbackDetector>,
@@ -107,6 +109,7 @@ impl Connection {
             redirected: Mutex::default(),
             service,
             identity,
+            is_identity_for_tls_only: false,
             policy: None,
             token: None,
             rollback_detector: Arc::default(),
@@ -206,6 +209,12 @@ impl Connection {
         Ok(anonymous.also_at(self.urls())?.continuing(self))
     }
 
+    /// Keeps presenting the identity in TLS handshakes, but otherwise behaves like a connection without one.
+    pub(crate) fn with_identity_for_tls_only(mut self) -> Self {
+        self.is_identity_for_tls_only = true;
+        self
+    }
+
     /// Returns the attestation policy that the nodes must satisfy, if any.
     #[must_use]
     pub fn required(&self) -> Option<&NodePolicy> {
@@ -234,7 +243,8 @@ impl Connection {
     /// # Errors
     /// [`ClientError::NoIdentity`] if the connection has no member key.
     pub fn identity(&self) -> Result<&Identity> {
-        self.identity.as_ref().ok_or(ClientError::NoIdentity)
+        let identity = self.identity.as_ref().filter(|_| !self.is_identity_for_tls_only);
+        identity.ok_or(ClientError::NoIdentity)
     }
 
     /// Returns the highest transaction ID seen in any response so far.

@@ -18,12 +18,13 @@ use crypto::{Certificate, PublicKey};
 use http::{HeaderMap, Method};
 use kv::TxId;
 use net::proxy::Route;
+use protocol::custody;
 use reqwest::{RequestBuilder, Response};
 use serde::de::DeserializeOwned;
 use tower::{Layer, Service};
 
 use crate::{
-    Answer, Body, ClientError, Identity, NodePolicy, Quote, Result, identity::IdentityKey,
+    Answer, Body, ClientError, Identity, NodePolicy, Quote, Result, custody_head, identity::IdentityKey,
     node_attestation::AttestedKeys, tls,
 };
 
@@ -391,6 +392,11 @@ impl Endpoint {
             .seen
             .into_iter()
             .fold(builder, |builder, seen| builder.header(SEEN_HEADER, seen.to_string()));
+        let builder = custody_head::expected(&request.method)
+            .into_iter()
+            .fold(builder, |builder, head| {
+                builder.header(custody::HEADER, head.to_string())
+            });
         match &request.body {
             Body::Empty => builder,
             Body::Json(value) => builder
@@ -405,6 +411,7 @@ impl Endpoint {
         let status = response.status().as_u16();
         let tx_id = header(response.headers(), TRANSACTION_ID_HEADER).and_then(|text| text.parse().ok());
         let retry_after = header(response.headers(), "retry-after").and_then(|text| text.parse().ok());
+        custody_head::record(response.headers());
         let body = self.read_body(response, path).await?;
         Ok(Answer {
             status,

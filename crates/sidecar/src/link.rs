@@ -1,8 +1,9 @@
 //! A clean room's connection to the service.
 //!
-//! The connection maintains the pinned receipt, blocks a service that has been rolled back, and tracks the members who
+//! The connection maintains the pinned receipt, blocks a service that has been rolled back or copied, and tracks the members who
 //! can vouch for a recovered service.
 
+mod custody;
 mod identity;
 
 use std::{
@@ -16,12 +17,16 @@ use std::{
 use client::{
     Answer, Body, ClientError, Connection, LiveService, Names, NodePolicy, Service, ServiceError, ServiceSource,
     pin::{Fork, Pin},
+    with_custody_head,
 };
 use crypto::Certificate;
+use futures_util::future::BoxFuture;
 use http::Method;
+use protocol::{consent::code::CUSTODY_CHANGED, custody::CustodyHead};
 use tokio::sync::Notify;
 
 use crate::{Discovery, Result, Secret, SidecarError};
+use custody::{Continuity, KnownChain};
 use identity::{KnownIdentity, TrustAnchor};
 
 /// Maximum duration of one attempt to connect to the service or check its history.
@@ -30,6 +35,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a lagging node to produce a transaction that the clean room has already seen. After that, the
 /// service is treated as rolled back and requests to it are blocked.
 const MAX_LAG: Duration = Duration::from_secs(3);
+
+/// Delay before a request is repeated because the node's custody chain was not the known chain.
+const LAG_PAUSE: Duration = Duration::from_millis(100);
 
 /// The error code with which a restarted service rejects clean room requests until its members have confirmed the
 /// restart.
@@ -88,6 +96,7 @@ impl Link {
             trust,
             nodes: None,
             state,
+            chain: KnownChain::default(),
             restarted: Notify::new(),
         });
         Ok(Self { live })
@@ -187,26 +196,9 @@ impl Link {
         retry: Retry,
     ) -> Result<Answer> {
         let token = token.map(Secret::as_text).transpose()?;
-        let is_repeated = AtomicBool::new(false);
-        let request = |service: Arc<Service>| {
-            let method = method.clone();
-            let body = body.clone();
-            if is_repeated.swap(true, Relaxed) {
-                tracing::debug!(path, "retrying the request");
-            }
-            async move {
-                let connection = service.connection();
-                let is_repeatable = retry == Retry::Idempotent && method != Method::GET;
-                match token {
-                    Some(token) if is_repeatable => connection.send_repeatable_as(token, method, path, body).await,
-                    Some(token) => connection.send_as(token, method, path, body).await,
-                    None if is_repeatable => connection.send_repeatable(method, path, body).await,
-                    None => connection.send(method, path, body).await,
-                }
-            }
-        };
-        let answer = self.live.send(retry == Retry::Idempotent, request).await?;
-        match answer.success() {
+        // The future is boxed because callers nest it in their own, and the compiler limits the nesting depth of types.
+        let sending: BoxFuture<'_, _> = Box::pin(self.send_to_known_copy((&method, path), &body, token, retry));
+        match sending.await?.success() {
             Err(ClientError::Refused { status, code, message }) if code == RESUMING_CODE => {
                 let message = match self.unconfirmed_members().await {
                     Some(names) => format!("{message} Awaited: {names}."),
@@ -216,6 +208,105 @@ impl Link {
             }
             settled => Ok(settled?),
         }
+    }
+
+    /// Sends a request, and returns a successful response only if its custody chain extends the known chain. A node with
+    /// another head does not process the request, which is then repeated once the node's head has been verified.
+    async fn send_to_known_copy(
+        &self,
+        (method, path): (&Method, &str),
+        body: &Body,
+        token: Option<&str>,
+        retry: Retry,
+    ) -> Result<Answer> {
+        let mut deadline = None;
+        loop {
+            let known = self.source().chain.head();
+            let (answer, reported) = self.send_expecting(known, (method, path), body, token, retry).await?;
+            let refusal = answer.clone().success().err();
+            let is_unprocessed = refusal.as_ref().and_then(ClientError::code) == Some(CUSTODY_CHANGED);
+            if refusal.is_some() && !is_unprocessed {
+                return Ok(answer);
+            }
+            let continuity = match self.check_custody(known, reported).await {
+                Err(SidecarError::Service(ClientError::Unreachable { url, why }))
+                    if !is_unprocessed && method != Method::GET =>
+                {
+                    let request = "the check of its custody chain".into();
+                    let look = None;
+                    return Err(ClientError::OutcomeUnknown {
+                        url,
+                        request,
+                        why,
+                        look,
+                    }
+                    .into());
+                }
+                checked => checked?,
+            };
+            let has_time = Instant::now() < *deadline.get_or_insert_with(|| Instant::now() + MAX_LAG);
+            match continuity {
+                Continuity::Extends if !is_unprocessed || !has_time => return Ok(answer),
+                Continuity::Extends if reported != known => {}
+                Continuity::Extends | Continuity::Behind
+                    if has_time && (is_unprocessed || retry == Retry::Idempotent) =>
+                {
+                    tokio::time::sleep(LAG_PAUSE).await;
+                }
+                _ => {
+                    let fork = Fork::OtherCopy { known, reported };
+                    return self.source().remember_fork(Err(ClientError::Forked { fork }));
+                }
+            }
+        }
+    }
+
+    /// Sends a request for the custody head `known`, with retries. Returns the response and its custody head.
+    async fn send_expecting(
+        &self,
+        known: CustodyHead,
+        (method, path): (&Method, &str),
+        body: &Body,
+        token: Option<&str>,
+        retry: Retry,
+    ) -> Result<(Answer, CustodyHead)> {
+        let is_repeated = AtomicBool::new(false);
+        let reported = &Mutex::new(CustodyHead::default());
+        let request = |service: Arc<Service>| {
+            let method = method.clone();
+            let body = body.clone();
+            if is_repeated.swap(true, Relaxed) {
+                tracing::debug!(path, "retrying the request");
+            }
+            let sending: BoxFuture<'_, _> = Box::pin(async move {
+                let connection = service.connection();
+                let is_repeatable = retry == Retry::Idempotent && method != Method::GET;
+                match token {
+                    Some(token) if is_repeatable => connection.send_repeatable_as(token, method, path, body).await,
+                    Some(token) => connection.send_as(token, method, path, body).await,
+                    None if is_repeatable => connection.send_repeatable(method, path, body).await,
+                    None => connection.send(method, path, body).await,
+                }
+            });
+            async move {
+                let (answer, head) = with_custody_head(known, sending).await;
+                *reported.lock().unwrap_or_else(PoisonError::into_inner) = head;
+                answer
+            }
+        };
+        let answer = self.live.send(retry == Retry::Idempotent, request).await?;
+        Ok((answer, *reported.lock().unwrap_or_else(PoisonError::into_inner)))
+    }
+
+    async fn check_custody(&self, known: CustodyHead, reported: CustodyHead) -> Result<Continuity> {
+        let page = |from: u64| async move {
+            let service = self.live.service().await?;
+            let answer = service.connection().get(&format!("/node/custody?from={from}")).await?;
+            Ok(answer.json("the custody chain")?)
+        };
+        let source = self.source();
+        let checking: BoxFuture<'_, _> = Box::pin(source.chain.check(known, reported, page));
+        source.with_timeout(checking).await
     }
 
     /// Returns the names of the members that have not yet confirmed the service's last restart.
@@ -239,6 +330,7 @@ struct PinnedSource {
     trust: Trust,
     nodes: Option<NodePolicy>,
     state: Mutex<SourceState>,
+    chain: KnownChain,
     restarted: Notify,
 }
 

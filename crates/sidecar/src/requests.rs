@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::prelude::*;
 use client::{API_VERSION, Answer, Body, ClientError, Member, Reason, RefusalCause, Switch};
+use futures_util::future::BoxFuture;
 use http::Method;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -278,18 +279,28 @@ impl CleanRoom {
         })
     }
 
-    /// Fetches the member list, in the format of `GET /gov/service/members`.
+    /// Fetches the member list, in the format of `GET /gov/service/members`. Under members-only governance, the clean
+    /// room must meet its contract's policy.
     ///
     /// # Errors
     /// See [`Self::secret`].
     pub async fn members(&self) -> Result<Committed<Value>> {
         let path = format!("/gov/service/members?{API_VERSION}");
-        parse(
-            &self
-                .link
-                .send((Method::GET, &path), Body::Empty, None, Retry::Idempotent)
-                .await?,
-        )
+        let public = self
+            .link
+            .send((Method::GET, &path), Body::Empty, None, Retry::Idempotent);
+        match public.await {
+            Err(closed) if closed.has_code("SignInNeeded") => {
+                // The future is boxed because callers nest it deeply, and the compiler limits the depth of types.
+                let attested: BoxFuture<'_, _> = Box::pin(self.fetch("members"));
+                match attested.await {
+                    // An older node has no such route.
+                    Err(why) if why.has_code("ResourceNotFound") => Err(closed),
+                    members => members,
+                }
+            }
+            answer => parse(&answer?),
+        }
     }
 
     /// Checks whether the holder of `token` is a registered user of the service.
@@ -507,8 +518,11 @@ impl CleanRoom {
 
     /// Returns the ID of the secret that the member `owner` stored under `name`.
     pub(crate) async fn secret_id(&self, owner: &str, name: &str) -> Result<String> {
-        let members = self.members().await?.value;
-        Ok(format!("{}_{name}", resolve_member_id(owner, &members)?))
+        match self.members().await {
+            // A delegate can receive a secret without being allowed to list the members.
+            Err(why) if why.rejects_evidence() && crypto::is_sha256(owner) => Ok(format!("{owner}_{name}")),
+            members => Ok(format!("{}_{name}", resolve_member_id(owner, &members?.value)?)),
+        }
     }
 
     /// Returns the name of a secret's owner for error messages, or its ID if the name is unknown.

@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 
 use handler::{ApiError, Result, to_js_text};
 use kv::{Tx, TxId};
-use protocol::{Reason, tables::EXECUTION_CONSENT};
+use protocol::{Reason, custody, tables::EXECUTION_CONSENT};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
     authorisation::{Principal, PrincipalKind},
+    principal::is_voting_member,
     proposals::proposals_for,
     records::{self, ACCEPTED_CONTRACTS, JsonFields},
-    terms::Lineage,
+    terms::{Lineage, departures},
 };
 
 const ENABLED: &str = "enabled";
@@ -334,30 +335,59 @@ pub(crate) fn last_consent_change(tx: &mut Tx, contract: &str, option: &str) -> 
 /// # Errors
 /// 500 if the record is invalid.
 pub(crate) fn set_execution_consent(tx: &mut Tx, contract: &str, principal: Principal, enabled: bool) -> Result {
+    if custody::has_level(tx) {
+        // A member that has lost its vote must not cancel its earlier withdrawal by repeating it.
+        let is_voteless = !enabled && !is_voting_member(tx, &principal.id)? && {
+            let lineage = Lineage::read(tx, contract)?;
+            !execution_status(tx, &lineage)?.is_disabled_by(&principal.id)
+        };
+        departures::set_voteless(tx, contract, &principal.id, is_voteless);
+    }
     let mut statuses = StatusMap::read(tx, &EXECUTION_STATUS, contract)?;
     statuses.set(principal, enabled);
     statuses.write(tx, &EXECUTION_STATUS, contract);
     Ok(())
 }
 
-/// Computes a contract's execution status. Only principals with a vote can disable execution (D14). Granted or
-/// withdrawn consent carries over to a replacement contract, and to a party's new ID.
+/// Computes a contract's execution status. Only principals with a vote can disable execution (D14), and their withdrawal
+/// outlasts that vote (D65). Granted or withdrawn consent carries over to a replacement contract, and to a party's new ID.
 fn execution_status(tx: &mut Tx, lineage: &Lineage) -> Result<OptionStatus> {
-    let mut statuses = StatusMap::read(tx, &EXECUTION_STATUS, &lineage.contract)?;
-    for (replaced, in_force) in &lineage.replaced {
-        let mut earlier = StatusMap::read(tx, &EXECUTION_STATUS, replaced)?;
-        earlier.transfer_to_successors(&in_force.former_parties);
-        statuses.inherit_from(earlier);
+    let mut statuses = StatusMap(Vec::new());
+    // Maps an ID to the most recent contract that has a status for it.
+    let mut recorded_under = BTreeMap::new();
+    for (contract, in_force) in lineage.all() {
+        let mut recorded = StatusMap::read(tx, &EXECUTION_STATUS, contract)?;
+        if contract != lineage.contract {
+            recorded.transfer_to_successors(&in_force.former_parties);
+        }
+        for (principal, _) in &recorded.0 {
+            let id = lineage.in_force.current_id(&principal.id);
+            recorded_under.entry(id.to_owned()).or_insert(contract);
+        }
+        statuses.inherit_from(recorded);
     }
     statuses.transfer_to_successors(&lineage.in_force.former_parties);
     let mut disabled_by = Vec::new();
+    let mut departed = Vec::new();
     for principal in statuses.disabled() {
-        if lineage.in_force.requires_consent_from(tx, &principal.id)? {
+        let contract = recorded_under.get(&principal.id).copied().unwrap_or(&lineage.contract);
+        if departures::withdrawal_counts(tx, lineage, contract, &principal.id)? {
+            if !lineage.in_force.requires_consent_from(tx, &principal.id)? {
+                departed.push(principal.id.clone());
+            }
             disabled_by.push(principal);
         }
     }
     let text = "Contract has been disabled by the following member(s)";
-    Ok(OptionStatus::unless_disabled(disabled_by, CONTRACT_DISABLED, text))
+    let mut status = OptionStatus::unless_disabled(disabled_by, CONTRACT_DISABLED, text);
+    if let Some(reason) = status.reason.as_mut().filter(|_| !departed.is_empty()) {
+        reason.message += &format!(
+            " The withdrawal of m[{}] still counts, although that member has left or is no longer a voting party. To \
+             continue without its data, agree on a replacement contract (terms.replaces).",
+            departed.join(",")
+        );
+    }
+    Ok(status)
 }
 
 fn voted_table(option: &str) -> String {

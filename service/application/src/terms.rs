@@ -10,6 +10,7 @@
 
 mod budget;
 mod dates;
+pub(crate) mod departures;
 mod drafts;
 mod owners;
 mod release_blockers;
@@ -38,6 +39,7 @@ pub(crate) use budget::{
     CountedRelease, LowLimit, charge, evaluation_time, low as low_limits, remaining_releases as limits_left,
 };
 pub(crate) use dates::{last_signed, last_signed_date, moment_from_clock, time, time_under};
+pub use departures::VOTELESS_WITHDRAWALS;
 pub(crate) use drafts::{check_author, non_empty_terms, not_party};
 pub use drafts::{check_features, check_proposal};
 pub(crate) use owners::Owners;
@@ -258,11 +260,12 @@ pub(crate) fn effective_parties(tx: &mut Tx, terms: &Terms) -> Result<Vec<String
 
 /// Rejects the release of a secret that a non-party stored before the contract was accepted, unless every voting member
 /// was a party. The secret's owner may have expected the whole consortium to vote on the contract. `table` is the
-/// contract's secrets table.
+/// contract's secrets table. Also rejects the release of a secret whose owner has since [departed](departures).
 ///
 /// # Errors
-/// 403 `NotParty`
+/// 403 `OwnerLeft` or `NotParty`
 pub(crate) fn check_owner(tx: &mut Tx, contract: &str, table: &str, secret: &str) -> Result {
+    departures::check_secret(tx, table, secret)?;
     let in_force = EffectiveTerms::read(tx, contract)?;
     let is_of = |party: &String| {
         secret
@@ -284,6 +287,14 @@ pub(crate) fn check_owner(tx: &mut Tx, contract: &str, table: &str, secret: &str
          (terms.parties). To allow its release, the owner must store it again."
     );
     Err(ApiError::forbidden("NotParty", message))
+}
+
+/// Repeats the public writes with which a member granted or withdrew its consent to execute a contract, for an audit.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub fn replay_execution_consent(tx: &mut Tx, contract: &str, member: &str, enabled: bool) -> Result {
+    crate::option_status::set_execution_consent(tx, contract, protocol::Principal::member(member), enabled)
 }
 
 /// Rejects the use of a consortium-wide resource under a contract to which some voting members are not parties. `item`

@@ -2,7 +2,7 @@
 
 #![allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use client::{Action, ClientError, Issuer};
 use serde_json::{Value, json};
@@ -280,13 +280,7 @@ async fn export(args: &ExportArgs, session: &Session, context: &Context) -> Resu
         None => configured_issuer_url(session.issuer().await?)?,
     };
     check_issuer_url(&issuer).map_err(|why| usage!("{issuer:?} is not a valid issuer URL: {why}"))?;
-    let keys = session.issuer_keys().await?;
-    let discovery = for_issuer(session.issuer_discovery().await?, &issuer);
-    make_directory(&args.directory.join(".well-known"))?;
-    files::write(&args.directory.join(DISCOVERY_PATH), &discovery)?;
-    files::write(&args.directory.join(JWKS_PATH), &keys)?;
-    // GitHub Pages omits paths that start with a dot, such as `.well-known`, unless `.nojekyll` exists.
-    files::save(&args.directory.join(".nojekyll"), "")?;
+    write_site(&args.directory, &issuer, &session.issuer_keys().await?, session).await?;
     let directory = args.directory.display();
     let value = json!({ "issuer": issuer, "directory": args.directory, "files": [DISCOVERY_PATH, JWKS_PATH] });
     context.show(&value, || {
@@ -295,6 +289,17 @@ async fn export(args: &ExportArgs, session: &Session, context: &Context) -> Resu
              first file is served at {issuer}/{DISCOVERY_PATH}"
         )
     })
+}
+
+/// Writes the discovery document for `issuer` and the key set `keys` to `directory`.
+pub(crate) async fn write_site(directory: &Path, issuer: &str, keys: &Value, session: &Session) -> Result {
+    let discovery = for_issuer(session.issuer_discovery().await?, issuer);
+    make_directory(&directory.join(".well-known"))?;
+    files::write(&directory.join(DISCOVERY_PATH), &discovery)?;
+    files::write(&directory.join(JWKS_PATH), keys)?;
+    // GitHub Pages omits paths that start with a dot, such as `.well-known`, unless `.nojekyll` exists.
+    files::save(&directory.join(".nojekyll"), "")?;
+    Ok(())
 }
 
 fn configured_issuer_url(issuer: Issuer) -> Result<String> {

@@ -6,16 +6,17 @@ mod target;
 
 use std::path::PathBuf;
 
-use client::{Action, Ballot, ChangeKind, Proposal, summarize_actions};
+use client::{Action, Ballot, ChangeKind, Proposal, custody::Risk, summarize_actions};
 use serde_json::{Value, json};
 
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result, usage},
+    error::{CliError, Result, argument, usage},
     output::{Table, short},
     support::{
         dates::ChangeDates,
         files,
+        gate::AcceptArgs,
         members::MemberDirectory,
         personal_data,
         review::{self, ReviewArgs},
@@ -75,6 +76,9 @@ pub(crate) struct ShowArgs {
 ///
 /// If you give a reason, it is signed with your vote and is public.
 ///
+/// If the proposal lets other members decrypt your secrets without you, a strict profile votes for it
+/// only with --accept sole-decryptor.
+///
 ///   cgs proposal show
 ///   cgs proposal vote --accept
 ///   cgs proposal vote trial --reject --reason "the second site is missing"
@@ -108,34 +112,63 @@ pub(crate) struct CreateArgs {
     file: PathBuf,
     #[command(flatten)]
     proposing: ProposeOptions,
+    #[command(flatten)]
+    accept: AcceptArgs,
 }
 
 /// The vote of a member: yes, no, or a script.
 #[derive(Debug, clap::Args)]
-#[group(required = true, multiple = false)]
+#[group(required = true, multiple = true)]
 struct Vote {
-    /// Vote yes
-    #[arg(long)]
-    accept: bool,
+    /// Vote yes. With the value sole-decryptor, also accept that others can then decrypt your secrets without you
+    #[arg(long, value_name = "RISK", num_args = 0..=1, default_missing_value = "")]
+    accept: Vec<String>,
     /// Vote no
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["accept", "ballot"])]
     reject: bool,
     /// Vote with a ballot script that exports vote(proposal, proposerId)
     #[arg(long, value_name = "FILE")]
     ballot: Option<PathBuf>,
 }
 
+impl VoteArgs {
+    /// Returns the proposal and the accepted risks. `--accept` takes an optional value, so it also receives the ID in
+    /// `cgs proposal vote --accept ID`.
+    fn target_and_risks(&self) -> Result<(ProposalSelector, AcceptArgs)> {
+        let mut target = self.target.clone();
+        let mut risks = Vec::new();
+        for value in &self.vote.accept {
+            match Risk::from_name(value) {
+                Some(risk) => risks.push(risk),
+                None if self.vote.ballot.is_some() => {
+                    return Err(argument!(
+                        "--ballot cannot be used with --accept, unless --accept specifies a risk"
+                    ));
+                }
+                None if value.is_empty() => {}
+                None if target.id.is_none() => target.id = Some(value.clone()),
+                None => return Err(argument!("--accept {value:?}: expected sole-decryptor, or no value")),
+            }
+        }
+        Ok((target, risks.into()))
+    }
+}
+
 impl Vote {
     fn ballot(&self) -> Result<Ballot> {
         match &self.ballot {
             Some(file) => Ok(Ballot::from_script(files::text(file)?)),
-            None if self.accept => Ok(Ballot::Accept),
-            None => Ok(Ballot::Reject),
+            None if self.reject => Ok(Ballot::Reject),
+            None => Ok(Ballot::Accept),
         }
     }
 }
 
 pub(crate) async fn run(verb: &ProposalCommand, context: &Context) -> Result {
+    if let ProposalCommand::Vote(args) = verb {
+        // Report a wrong argument without needing a profile or the service.
+        args.target_and_risks()?;
+    }
     context
         .online(async |session| match verb {
             ProposalCommand::List => list(session, context).await,
@@ -145,16 +178,14 @@ pub(crate) async fn run(verb: &ProposalCommand, context: &Context) -> Result {
             }
             ProposalCommand::Vote(args) => vote(args, session, context).await,
             ProposalCommand::Withdraw(target) => withdraw(target, session, context).await,
-            ProposalCommand::Create(args) => create(args, session, context).await,
+            ProposalCommand::Create(args) => args.accept.deposit(context, create(args, session, context)).await,
         })
         .await
 }
 
 async fn vote(args: &VoteArgs, session: &Session, context: &Context) -> Result {
-    let proposal = args
-        .target
-        .find(DefaultSelection::AwaitingVote, session, context)
-        .await?;
+    let (target, accept) = args.target_and_risks()?;
+    let proposal = target.find(DefaultSelection::AwaitingVote, session, context).await?;
     let actions = session.proposal_actions(&proposal.id).await?;
     if !args.vote.reject && args.unread.is_required() {
         review::check(&proposal.id, &actions, session, context)?;
@@ -163,7 +194,8 @@ async fn vote(args: &VoteArgs, session: &Session, context: &Context) -> Result {
     if let Ballot::Script(text) = &ballot {
         ballot_script::check(text, &actions, &proposal.proposer_id)?;
     }
-    voting::cast(&proposal.id, &actions, &ballot, &args.reason, session, context).await
+    let casting = voting::cast(&proposal.id, &actions, &ballot, &args.reason, session, context);
+    accept.deposit(context, casting).await
 }
 
 async fn withdraw(target: &ProposalSelector, session: &Session, context: &Context) -> Result {
@@ -192,6 +224,7 @@ async fn create(args: &CreateArgs, session: &Session, context: &Context) -> Resu
         .iter()
         .for_each(|warning| context.remark(warning));
     warn_of_conflicts(&actions, session, context).await?;
+    args.proposing.check_vote(&actions, session).await?;
     let made = session.propose_text(&text).await?;
     voting::finish(made, &actions, args.proposing, session, context).await
 }

@@ -79,7 +79,7 @@ impl CleanRoom {
         // better explanation than the missing file.
         let id = match key.secret_id(self).await {
             Ok(id) => id,
-            Err(why) if places.is_empty() => return Err(why),
+            Err(why) if places.is_empty() || why.rejects_evidence() => return Err(why),
             Err(why) => return find_on_host(places, key, file).await.and(Err(why)),
         };
         let refusal = match self.open_with_services(&id, file, None, version).await {

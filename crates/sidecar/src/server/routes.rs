@@ -271,7 +271,9 @@ async fn user_document(RequestCleanRoom(room): RequestCleanRoom, Path(id): Path<
     reply(room.user_document(&id).await?)
 }
 
-async fn members(State(room): State<CleanRoom>) -> Reply {
+/// The contract matters only under members-only governance, so an invalid prefix header is ignored.
+async fn members(State(room): State<CleanRoom>, requested: Result<RequestCleanRoom, SidecarError>) -> Reply {
+    let room = requested.map_or(room, |RequestCleanRoom(room)| room);
     reply(room.members().await?)
 }
 

@@ -15,7 +15,7 @@ use crate::{
     runtime_options::require_document_consent,
     secrets,
     table_documents::table_key_name,
-    terms::EffectiveTerms,
+    terms::{self, EffectiveTerms, departures},
 };
 
 /// Rejects a new job unless each of its inputs specifies the version that is currently granted, even if the job also
@@ -67,12 +67,12 @@ pub(crate) fn require_approved_versions(tx: &mut Tx, contract: &str, job: &Job) 
 /// table description of the input.
 ///
 /// # Errors
-/// 403 `PartyMissing`, `TableKeyDeleted` or `UserDocumentRuntimeOptionDisabled`; 503 while an owner has not confirmed a
+/// 403 `PartyMissing`, `OwnerLeft`, `TableKeyDeleted` or `UserDocumentRuntimeOptionDisabled`; 503 while an owner has not confirmed a
 /// restart or recovery.
 pub(crate) fn require_consent(tx: &mut Tx, contract: &str, job: &Job) -> Result {
     let in_force = EffectiveTerms::read(tx, contract)?;
     for (name, input) in &job.inputs {
-        // The withdrawals of a member that has left no longer count (D14), so its absence must block the job.
+        // A member that left below format level 3 has no departure record, so its absence must block the job.
         let owner = in_force.current_id(&input.owner);
         if !is_voting_member(tx, owner)? {
             let message = format!(
@@ -82,6 +82,13 @@ pub(crate) fn require_consent(tx: &mut Tx, contract: &str, job: &Job) -> Result 
             return Err(ApiError::forbidden("PartyMissing", message));
         }
         let id = input.secret_id();
+        for holder in terms::lineage(tx, contract)? {
+            let table = secrets::table(&holder);
+            if tx.has(&table, id.as_bytes()) {
+                departures::check_secret(tx, &table, &id)?;
+                break;
+            }
+        }
         if secrets::granted_input(tx, contract, &id)?.is_none() {
             let message = format!(
                 "Member m[{}] has deleted the grant for input {name}. The job's runs and outputs are blocked until \

@@ -128,7 +128,7 @@ pub fn get_owner_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
         issuer: voted_issuer(tx),
         subject: owner_subject(owner, &first, false),
         trusted_host_subject: owner_subject(owner, &first, true),
-        has_signing_key: KEY.current(tx)?.is_some(),
+        has_signing_key: KEY.stored(tx)?.is_some(),
         is_reserved: is_prefix_reserved(tx),
         grants: own_grants(tx, contract, owner)?,
     })

@@ -141,6 +141,33 @@ pub async fn setup_keeps_another_source_of_signing_keys(scene: &Scene) -> Result
     Ok(())
 }
 
+pub async fn strict_setup_replaces_fetched_keys_with_stored_keys(scene: &Scene) -> Result<()> {
+    let Scene { service, birch, .. } = scene;
+    birch.cgs(service, &["profile", "strict"])?;
+    let risks = [
+        "virtual-platform",
+        "sole-decryptor",
+        "existing-contract",
+        "custom-rules",
+    ];
+    let mut options: Vec<&str> = risks.iter().flat_map(|risk| ["--accept", risk]).collect();
+    options.push("--no-store");
+    let script = birch.cgs(service, &birch.setup_arguments(&options))?;
+    // The second run replaces stored keys, as after a rotation.
+    for _ in 0..2 {
+        birch.run_script(&script)?;
+    }
+    let config = birch.vault.api()?.get("/v1/auth/cgs/config").await?.json()?;
+    assert_eq!(config["data"]["jwks_url"], "");
+    assert_eq!(scene.read("birch/patients").await?, birch.data);
+    for description in ["https://other.example/app/oidc/keys", ""] {
+        let tuning = serde_json::json!({ "description": description });
+        birch.write_vault("sys/auth/cgs/tune", &tuning).await?;
+        assert!(birch.run_script(&script).is_err(), "{description}");
+    }
+    Ok(())
+}
+
 /// Cedar has no store and no key service, so its grants are replaced by comparing their texts.
 pub async fn every_grant_of_a_file_reports_its_version(scene: &Scene) -> Result<()> {
     let service = &scene.service;

@@ -10,11 +10,13 @@ use workflows::{
 
 use super::plan::{ConsortiumPlan, TextArgs};
 use crate::{
+    commands::policy::nonce,
     context::{Context, Session},
     error::{CliError, Exit, Result},
     output::{indent_continuation_lines, one_line, short},
     support::{
         draft::TextTarget,
+        gate::AcceptArgs,
         voting::{self, ProposalOutcome, ProposeOptions},
     },
 };
@@ -53,6 +55,8 @@ pub(crate) struct ApplyArgs {
     expect: Option<String>,
     #[command(flatten)]
     proposing: ProposeOptions,
+    #[command(flatten)]
+    accept: AcceptArgs,
 }
 
 struct AppliedEntry<'a> {
@@ -77,6 +81,9 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
             let me = session.connection().identity()?.id();
             let planned = ConsortiumPlan::read(&args.text, session, context).await?;
             check(args, &planned, me, context)?;
+            for entry in &planned.plan.entries {
+                nonce::check_actions(&entry.actions, session, context).await?;
+            }
             let mut applier = Applier {
                 planned: &planned,
                 proposals: EquivalentProposals::new(&planned.plan),
@@ -86,11 +93,14 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
                 context,
             };
             let mut applied = Vec::new();
-            let is_interrupted = tokio::select! {
-                biased;
-                signal = stop_requested() => signal.map(|()| true)?,
-                () = applier.apply_all(&mut applied) => false,
+            let applying = async {
+                tokio::select! {
+                    biased;
+                    signal = stop_requested() => Ok(signal.map(|()| true)?),
+                    () = applier.apply_all(&mut applied) => Ok(false),
+                }
             };
+            let is_interrupted = args.accept.deposit(context, applying).await?;
             let shown = show(&applied, &planned, me, context);
             if is_interrupted {
                 context.note("the last request may also have reached the service. To continue, run the command again");

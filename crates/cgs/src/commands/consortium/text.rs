@@ -195,7 +195,7 @@ fn read_member(name: &str, entry: &Value, around: &EntryContext<'_>, output: Pri
     }
     let entry: MemberEntry = around.read(entry)?;
     let certificate = key_files::read_member_certificate(&entry.cert, output)?;
-    let admission = entry.admission(name, entry.encryption_key.as_deref(), &certificate, output)?;
+    let admission = entry.admission(name, entry.given_share_file()?, &certificate, output)?;
     if let Some(address) = admission
         .args
         .as_ref()

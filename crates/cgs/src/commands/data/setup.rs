@@ -2,6 +2,7 @@
 //! service and storage.
 
 mod azure;
+mod keys;
 mod pins;
 mod s3;
 mod script;
@@ -19,7 +20,9 @@ use super::{
 use crate::{
     context::{Context, Session},
     error::{Result, argument, usage},
+    support::gate::AcceptArgs,
 };
+use keys::{KeyOptions, Verifiers};
 use pins::{PinOptions, Pins};
 pub(super) use s3::minio_role;
 use script::Section;
@@ -43,9 +46,10 @@ pub(crate) struct SetupArgs {
     /// The name under which `mc` knows your MinIO server
     #[arg(long, value_name = "ALIAS", default_value = "minio")]
     minio_alias: String,
-    /// Make Vault fetch the token signing keys from the issuer URL. Use this if Vault cannot reach the service
-    #[arg(long, requires = "vault")]
-    keys_from_issuer: bool,
+    #[command(flatten)]
+    keys: KeyOptions,
+    #[command(flatten)]
+    accept: AcceptArgs,
     #[command(flatten)]
     kek: KekOptions,
 }
@@ -90,6 +94,15 @@ pub(super) async fn run(args: &SetupArgs, session: &Session, context: &Context) 
     };
     let policy = session.policy(contract).await?.claims;
     let tokens = AcceptedTokens::new(issuer, identity, args.pins.read(&policy)?, args.allow_trusted_host)?;
+    let verifiers = Verifiers {
+        has_vault: matches!(kek, Some(Kek::Vault(_))),
+        has_cloud: matches!(kek, Some(Kek::Azure(_))) || matches!(store, Some(Store::S3(_) | Store::AzureBlob(_))),
+    };
+    if !identity.has_signing_key && session.is_strict()? {
+        return Err(token_error(OwnerTokenError::NotReady(missing), context));
+    }
+    let preparing = args.keys.prepare(contract, issuer, verifiers, session, context);
+    let pinned = args.accept.deposit(context, preparing).await?;
 
     let mut sections = Vec::new();
     let mut azure = azure::AzureSetup::new(&tokens);
@@ -99,7 +112,8 @@ pub(super) async fn run(args: &SetupArgs, session: &Session, context: &Context) 
             let service = vault::KeySource {
                 url: profile.url,
                 certificate: profile.service_certificate,
-                prefers_issuer: args.keys_from_issuer,
+                prefers_issuer: args.keys.keys_from_issuer,
+                pinned,
             };
             sections.push(vault::section(key, &service, &tokens));
         }

@@ -1,8 +1,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
+use cli_support::key_files::take;
 use client::{Action, Member};
-use crypto::Certificate;
+use crypto::{Certificate, KeyFile, PeerPublicKey};
 use serde_json::json;
 
 use super::keygen::file_name;
@@ -11,7 +12,9 @@ use crate::{
     error::{Result, bail},
     output::Printer,
     support::{
-        files, key_files,
+        files,
+        gate::AcceptArgs,
+        key_files,
         members::{self, MemberDirectory},
         voting::{self, ProposeOptions},
     },
@@ -22,7 +25,8 @@ use crate::{
 /// Once the proposal is accepted, create an invitation with `cgs member invite`.
 ///
 /// The member receives a recovery share if it has an encryption key. Pass the key with
-/// --encryption-key, or place NAME_enc_pubk.pem next to NAME_cert.pem, as `cgs member keygen` does.
+/// --encryption-key, or place NAME_enc_pubk.pem next to NAME_cert.pem, as `cgs member keygen` does. If
+/// the certificate file itself contains the key, as the web UI's file does, that key is used.
 ///
 /// The certificate must contain an EC key on P-256, P-384 or P-521. You can generate a suitable
 /// certificate with `cgs member keygen` or request one from a key vault. If the file also contains a
@@ -40,6 +44,8 @@ pub(crate) struct MemberAddArgs {
     entry: MemberEntry,
     #[command(flatten)]
     proposing: ProposeOptions,
+    #[command(flatten)]
+    accept: AcceptArgs,
 }
 
 /// What the members agree on about a new one, beside its name.
@@ -67,7 +73,7 @@ pub(crate) struct MemberEntry {
 
 pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
     let certificate = key_files::read_member_certificate(&args.entry.cert, context.output)?;
-    let share_file = args.entry.share_file();
+    let share_file = args.entry.share_file()?;
     let action = args
         .entry
         .admission(&args.name, share_file.as_deref(), &certificate, context.output)?;
@@ -84,7 +90,12 @@ pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
     }
     if let Some(file) = share_file.as_ref().filter(|_| args.entry.encryption_key.is_none()) {
         context.note(format!(
-            "note: found the encryption key {}, so {} will receive a recovery share",
+            "note: found {} {}, so {} will receive a recovery share",
+            if *file == args.entry.cert {
+                "an encryption key in"
+            } else {
+                "the encryption key"
+            },
             file.display(),
             args.name
         ));
@@ -111,23 +122,38 @@ pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
             {
                 context.note(lost);
             }
-            voting::propose(session, context, &[action], args.proposing).await
+            let actions = [action];
+            let proposing = voting::propose(session, context, &actions, args.proposing);
+            args.accept.deposit(context, proposing).await
         })
         .await
 }
 
 impl MemberEntry {
-    /// Returns the file with the recovery share's encryption key: the specified file or, by default, the file next to
-    /// the certificate. Operators get a share only on explicit request, because they also have access to the disks.
-    fn share_file(&self) -> Option<PathBuf> {
+    /// Returns the file with the recovery share's encryption key: the specified file, the certificate file if it contains
+    /// such a key, or the file next to the certificate.
+    fn share_file(&self) -> Result<Option<PathBuf>> {
         let beside = || {
             let base = self.cert.to_str()?.strip_suffix("_cert.pem")?;
-            Some(PathBuf::from(format!("{base}_enc_pubk.pem"))).filter(|file| file.is_file())
+            Some(PathBuf::from(format!("{base}_enc_pubk.pem"))).filter(|file| file.is_file() && self.wants_share())
         };
-        let is_wanted = !self.no_recovery_share && !self.operator;
-        self.encryption_key
-            .clone()
-            .or_else(|| if is_wanted { beside() } else { None })
+        Ok(self.given_share_file()?.map(Path::to_path_buf).or_else(beside))
+    }
+
+    /// Returns the file with the recovery share's encryption key, if it is one of the specified files.
+    pub(crate) fn given_share_file(&self) -> Result<Option<&Path>> {
+        if self.encryption_key.is_some() || !self.wants_share() || !self.cert.is_file() {
+            return Ok(self.encryption_key.as_deref());
+        }
+        let (has_key, _) = take(&self.cert, "a member certificate", |keys| {
+            Ok(has_own_encryption_key(keys))
+        })?;
+        Ok(has_key.then_some(self.cert.as_path()))
+    }
+
+    /// Operators get a share only on explicit request, because they also have access to the disks.
+    fn wants_share(&self) -> bool {
+        !self.no_recovery_share && !self.operator
     }
 
     /// Returns the action that adds the member, with a recovery share encrypted to the key in `share_file` if one is
@@ -155,6 +181,18 @@ impl MemberEntry {
         });
         Ok(Action::new("set_member", files::without_nulls(arguments)))
     }
+}
+
+/// Returns whether a certificate file also contains an encryption key. The key of a certificate does not count, because it
+/// may belong to the CA that issued the member's certificate.
+fn has_own_encryption_key(keys: &KeyFile) -> bool {
+    let key = keys.encryption_key().ok();
+    let key = key.and_then(|pem| PeerPublicKey::from_pem(&pem).ok());
+    key.is_some_and(|key| {
+        keys.certificates()
+            .iter()
+            .all(|certificate| certificate.spki_der() != key.spki_der())
+    })
 }
 
 struct NewMember<'a> {

@@ -6,11 +6,14 @@ use client::{Action, Member, REMOVAL_DAYS};
 use serde_json::{Value, json};
 use workflows::Departure;
 
+use super::shares;
 use crate::{
     context::{Context, Session},
     error::{Result, usage},
     support::{
-        files, key_files,
+        files,
+        gate::AcceptArgs,
+        key_files,
         members::{self, MemberDirectory},
         voting::{self, ProposeOptions},
     },
@@ -21,10 +24,17 @@ use crate::{
 /// If all members vote in favour, including the member being removed, the removal takes effect
 /// immediately. If the member has lost its key, the votes of all other members are enough. The removal
 /// then takes effect after 30 days, unless the member signs any request in the meantime, for example
-/// with `cgs member contest-removal`.
+/// with `cgs member contest-removal`. On a strict service, the other members can decide alone only if
+/// they already hold a quorum of the recovery shares.
 ///
-/// The command first lists the contracts that would stop. If a member is removed without its own vote,
-/// its secrets are deleted and every contract to which it is a party stops permanently.
+/// The command first lists the contracts that would stop. A voting member's secrets are withheld under
+/// every contract once it has left, and its withdrawals of consent keep counting. If a member is removed
+/// without its own vote, its secrets are deleted and every contract to which it is a party stops
+/// permanently.
+///
+/// If you leave, the remaining members may become able to decrypt everything that you have stored. A
+/// strict profile then votes only with --accept sole-decryptor. To stop releases and keep your share,
+/// use `cgs consent withdraw` instead.
 ///
 /// After the removal, the member's votes on open proposals no longer count. The service also generates
 /// a new ledger secret, which cannot be recovered with the removed member's share.
@@ -48,6 +58,8 @@ pub(crate) struct RemoveArgs {
     recovery_keys: Vec<String>,
     #[command(flatten)]
     proposing: ProposeOptions,
+    #[command(flatten)]
+    accept: AcceptArgs,
 }
 
 /// Propose replacing a member's data
@@ -65,6 +77,8 @@ pub(crate) struct SetDataArgs {
     data: PathBuf,
     #[command(flatten)]
     proposing: ProposeOptions,
+    #[command(flatten)]
+    accept: AcceptArgs,
 }
 
 pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
@@ -72,14 +86,17 @@ pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
         .online(async |session| {
             let people = MemberDirectory::new(session.members().await?);
             let member = people.find(&args.who)?;
-            explain_removal(member, &people, session, context).await?;
+            let needs_own_vote = shares::why_removal_needs_own_vote(&[&member.id], &people, session).await?;
+            explain_removal(member, needs_own_vote.as_deref(), &people, session, context).await?;
             let successors = read_successor_keys(&args.recovery_keys, &people, context)?;
             if successors.is_none() {
-                check_holders(member, &people, session, context).await?;
+                check_holders(member, needs_own_vote.is_some(), &people, session, context).await?;
             }
             let arguments = json!({ "member_id": member.id, "recovery_keys": successors });
             let action = Action::new("remove_member", files::without_nulls(arguments));
-            voting::propose(session, context, &[action], args.proposing).await
+            let actions = [action];
+            let proposing = voting::propose(session, context, &actions, args.proposing);
+            args.accept.deposit(context, proposing).await
         })
         .await
 }
@@ -109,7 +126,8 @@ pub(super) async fn set_data(args: &SetDataArgs, context: &Context) -> Result {
             json!({ "member_id": member.id, "member_data": data }),
         )
     };
-    change(context, &args.who, args.proposing, action).await
+    let proposing = change(context, &args.who, args.proposing, action);
+    args.accept.deposit(context, proposing).await
 }
 
 async fn change(
@@ -168,7 +186,13 @@ fn describe_successors(actions: &[Action], people: &MemberDirectory) -> Option<S
 
 /// Rejects a removal that would leave no recovery share holder, and explains what else is needed if only one holder
 /// would remain.
-async fn check_holders(member: &Member, people: &MemberDirectory, session: &Session, context: &Context) -> Result {
+async fn check_holders(
+    member: &Member,
+    needs_own_vote: bool,
+    people: &MemberDirectory,
+    session: &Session,
+    context: &Context,
+) -> Result {
     let holds = |candidate: &Member| candidate.holds_share() || candidate.holds_recovery_secret();
     if !holds(member) {
         return Ok(());
@@ -182,7 +206,7 @@ async fn check_holders(member: &Member, people: &MemberDirectory, session: &Sess
              voting member must take a share. For each of them, add --recovery-key NAME=FILE with the \
              NAME_enc_pubk.pem file from `cgs member keygen`"
         )),
-        [holder] => {
+        [holder] if !needs_own_vote => {
             let threshold = session.service_info().await?.configuration.recovery_threshold;
             if threshold > 1 && others().filter(|other| other.is_counted()).count() > 1 {
                 context.note(format!(
@@ -199,12 +223,20 @@ async fn check_holders(member: &Member, people: &MemberDirectory, session: &Sess
 }
 
 /// Explains the two ways to remove a member (unanimously, or after the waiting period) before the removal is proposed.
-async fn explain_removal(member: &Member, people: &MemberDirectory, session: &Session, context: &Context) -> Result {
+async fn explain_removal(
+    member: &Member,
+    needs_own_vote: Option<&str>,
+    people: &MemberDirectory,
+    session: &Session,
+    context: &Context,
+) -> Result {
     let action = Action::new("remove_member", json!({ "member_id": member.id }));
     let mut text = consequences(&[action], people, session).await?.join("\n");
     if member.decides() {
         let name = people.name(&member.id);
-        let ways = if session.constitution().await? == sandbox::DEFAULT_CONSTITUTION {
+        let ways = if let Some(why) = needs_own_vote {
+            why.to_owned()
+        } else if session.constitution().await? == sandbox::DEFAULT_CONSTITUTION {
             format!(
                 "If all members vote in favour, including {name}, the removal takes effect immediately. If {name} \
                  has lost its key, the votes of all other members are enough. The removal then takes effect after \

@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use client::{ChangeKind, Member, MemberKeys, Removal};
 use serde_json::{Value, json};
 
@@ -46,11 +48,9 @@ pub(crate) async fn run(context: &Context) -> Result {
                     context.note(people.describe_removal(id, removal));
                 }
             }
-            let staying: Vec<&Member> = people
-                .iter()
-                .filter(|member| !removals.contains_key(&member.id))
-                .collect();
-            context.show(&value, || table(&staying, &dates, &keys, session.me()).to_string())
+            context.show(&value, || {
+                table(&people, &removals, &dates, &keys, session.me()).to_string()
+            })
         })
         .await
 }
@@ -63,7 +63,13 @@ fn value(member: &Member, dates: &ChangeDates, removal: Option<&Removal>) -> Val
     value
 }
 
-fn table(members: &[&Member], dates: &ChangeDates, keys: &[MemberKeys], me: Option<&str>) -> Table {
+fn table(
+    people: &MemberDirectory,
+    removals: &BTreeMap<String, Removal>,
+    dates: &ChangeDates,
+    keys: &[MemberKeys],
+    me: Option<&str>,
+) -> Table {
     let mut table = Table::new([
         "MEMBER",
         "NAME",
@@ -74,11 +80,12 @@ fn table(members: &[&Member], dates: &ChangeDates, keys: &[MemberKeys], me: Opti
         "CERTIFICATE",
         "",
     ]);
-    for member in members {
+    for member in people.iter() {
+        let pending = removals.get(&member.id).map_or("", |_| ", removal pending");
         table.row([
             short(&member.id).into(),
             name_in_column(member),
-            member.status.clone(),
+            format!("{}{pending}", member.status),
             dates.format_time(&member.id),
             roles(member),
             member.recovery_role.clone(),

@@ -13,12 +13,13 @@ use workflows::{
 use crate::{
     commands::{
         deployment::{self, CheckedDeployment},
-        member::change,
+        member::{change, shares},
     },
     context::{Context, Session},
     error::Result,
     output::{Table, indent_continuation_lines, one_line, short},
     support::{
+        gate,
         members::MemberDirectory,
         personal_data::CheckedPersonalData,
         review::ReviewText,
@@ -46,6 +47,9 @@ struct ShownProposal<'a> {
     /// The contracts and rights that would end for the members that the proposal removes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     leaving: Vec<String>,
+    /// The recovery shares that new members would receive.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shares: Vec<String>,
     /// The deployments that the proposal would create.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     deployments: Vec<Value>,
@@ -111,6 +115,7 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         effect: None,
         effect_unknown: None,
         leaving: Vec::new(),
+        shares: Vec::new(),
         deployments: Vec::new(),
         judged: Vec::new(),
         readable,
@@ -137,6 +142,10 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         shown
             .leaving
             .extend(voting::decided_removals(&proposal.id, &people, session).await?);
+        let leaving = workflows::departing_voters(&shown.actions, people.iter());
+        let needs_own_vote = shares::why_removal_needs_own_vote(&leaving, &people, session).await?;
+        shown.leaving.extend(needs_own_vote);
+        shown.shares = shares::of_new_members(&shown.actions);
     }
     let findings = match proposal.is_open() {
         true => check_actions(&shown.actions, session).await,
@@ -147,6 +156,9 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
     let warnings = findings.as_deref().unwrap_or_default();
     context.show(&shown, || shown.text(&people, session.me(), warnings, context))?;
     findings?.iter().for_each(|finding| context.note(finding));
+    if proposal.is_open() {
+        gate::warn(&session.ballot_risks(&shown.actions).await?, context);
+    }
     ReviewText::for_proposal(&proposal.id, &json!(shown.actions)).record_read(session, context)?;
     shown
         .actions
@@ -176,10 +188,12 @@ impl ShownProposal<'_> {
         context: &Context,
     ) -> String {
         let mut text = self.head(people).to_string();
-        for line in &self.leaving {
+        for line in self.leaving.iter().chain(&self.shares) {
             text += &format!("\n{line}");
         }
-        text += if self.leaving.is_empty() { "" } else { "\n" };
+        if !self.leaving.is_empty() || !self.shares.is_empty() {
+            text.push('\n');
+        }
         for terms in &self.terms {
             text += &format!("\n{}", terms.text);
         }

@@ -25,12 +25,12 @@ const SUBJECT_ARGUMENTS: [&str; 7] = [
 ];
 
 /// Selects a proposal.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(crate) struct ProposalSelector {
     /// Proposal ID (at least 4 digits), or the name of the contract, document or member that an open proposal concerns
     /// [default: the only proposal waiting for you]
     #[arg(value_name = "ID")]
-    id: Option<String>,
+    pub(super) id: Option<String>,
 }
 
 /// The proposals that a command chooses from if no ID is given.

@@ -7,6 +7,7 @@ use crate::{
     error::{Result, bail, usage},
     support::{
         files::without_nulls,
+        gate::AcceptArgs,
         members,
         voting::{self, ProposeOptions},
     },
@@ -31,6 +32,8 @@ pub(crate) enum ServiceSettingCommand {
         shares: u8,
         #[command(flatten)]
         proposing: ProposeOptions,
+        #[command(flatten)]
+        accept: AcceptArgs,
     },
     /// Renew the service certificate with a new validity period
     ///
@@ -120,7 +123,12 @@ pub(crate) async fn run(setting: &ServiceSettingCommand, context: &Context) -> R
             if matches!(setting, ServiceSettingCommand::CertificateValidity { .. }) {
                 context.remark(&format!("note: {}", workflows::PODS_AFTER_RENEWAL));
             }
-            voting::propose(session, context, &[action], proposing).await
+            let actions = [action];
+            let proposing = voting::propose(session, context, &actions, proposing);
+            match setting {
+                ServiceSettingCommand::RecoveryThreshold { accept, .. } => accept.deposit(context, proposing).await,
+                _ => proposing.await,
+            }
         })
         .await
 }
@@ -149,7 +157,7 @@ impl ServiceSettingCommand {
     /// Returns the proposal action for this setting. `find` resolves a node argument to a node ID.
     fn action(&self, find: impl Fn(&str) -> Result<String>) -> Result<(Action, ProposeOptions)> {
         let (name, arguments, proposing) = match self {
-            Self::RecoveryThreshold { shares, proposing } => (
+            Self::RecoveryThreshold { shares, proposing, .. } => (
                 "set_recovery_threshold",
                 json!({ "recovery_threshold": shares }),
                 proposing,

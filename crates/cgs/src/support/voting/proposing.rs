@@ -48,6 +48,7 @@ pub(crate) async fn propose(
 ) -> Result {
     check_before_proposing(actions, session, context).await?;
     warn_of_conflicts(actions, session, context).await?;
+    proposing.check_vote(actions, session).await?;
     let private = PrivateActions::new(actions)?;
     let made = session.propose_privately(&private).await?;
     finish(made, private.actions(), proposing, session, context).await
@@ -132,6 +133,14 @@ impl ProposeOptions {
     /// Whether the caller asked to vote for its own proposals.
     pub(crate) fn votes(self) -> bool {
         self.vote
+    }
+
+    /// Fails if the caller passed `--vote` and its ballot would be refused, so that no proposal is left behind.
+    pub(crate) async fn check_vote(self, actions: &[Action], session: &Session) -> Result {
+        if self.vote {
+            session.check_vote_for(actions).await?;
+        }
+        Ok(())
     }
 
     /// Votes for a newly created proposal if the caller passed `--vote`.

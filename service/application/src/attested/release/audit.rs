@@ -15,7 +15,7 @@ use crate::{
     option_status::{self, EXECUTION},
     records::JsonFields,
     secrets, software,
-    terms::{self, Lineage},
+    terms::{self, Lineage, departures},
     uptime::Instant,
 };
 
@@ -54,7 +54,8 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
         return Ok(Some(format!("the contract's {option} option did not have consent")));
     }
     if ["secret", RENEWAL_KIND].contains(&text("kind"))
-        && let Some(why) = secrets::owner_obstacle(tx, text("item"))?
+        && let Some(why) =
+            secrets::owner_obstacle(tx, text("item"))?.or_else(|| departures::removed_owner(tx, text("item")))
     {
         return Ok(Some(why.message));
     }

@@ -158,7 +158,7 @@ impl<'a> AzureSetup<'a> {
         }
         self.section.comment(
             "Azure: let the clean rooms of this contract sign in as your application. Run az login first,\n\
-             and publish the output of cgs oidc export at the issuer URL. An existing credential is kept.\n\
+             and publish the token signing keys at the issuer URL. An existing credential is kept.\n\
              For a managed identity, give the same values to az identity federated-credential create.",
         );
         for (subject, suffix) in self.tokens.subjects.iter().zip(["", "-trusted-host"]) {

@@ -174,7 +174,7 @@ fn aws(store: &S3Store, allows_outputs: bool, tokens: &AcceptedTokens) -> Result
     let permissions = json!({ "Version": POLICY_VERSION, "Statement": statements });
 
     let mut section = Section::new("aws");
-    section.comment("AWS: trust the issuer. Publish the output of cgs oidc export at the issuer URL first.");
+    section.comment("AWS: trust the issuer. Publish the token signing keys at the issuer URL first.");
     section.command(format!(
         "aws iam get-open-id-connect-provider --open-id-connect-provider-arn {} >/dev/null 2>&1 ||\n    aws iam \
          create-open-id-connect-provider --url {} --client-id-list {AWS_AUDIENCE}",

@@ -1,5 +1,6 @@
 //! The configuration of Vault or OpenBao: a transit key, a JWT auth method, a policy and a role.
 
+use client::TokenKeys;
 use owner_services::{Kek, TransitKey};
 use protocol::owner_access::TOKEN_SECONDS;
 use serde_json::{Map, Value, json};
@@ -9,13 +10,21 @@ use super::{
     script::{Section, with_input, words},
 };
 
-/// The service from which Vault can fetch the token signing keys.
+/// The source of Vault's token signing keys.
 pub(super) struct KeySource {
     pub(super) url: String,
     /// The service certificate, in PEM.
     pub(super) certificate: String,
     /// Whether Vault uses the issuer's discovery document instead of the service's key set.
     pub(super) prefers_issuer: bool,
+    /// The keys to store in Vault, which then fetches none.
+    pub(super) pinned: Option<TokenKeys>,
+}
+
+impl KeySource {
+    fn served_issuer(&self) -> String {
+        format!("{}/app/oidc", self.url.trim_end_matches('/'))
+    }
 }
 
 pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTokens) -> Section {
@@ -45,16 +54,42 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
     section.command(enable("auth", auth_mount, "jwt"));
     let config = auth_config(service, &tokens.issuer);
     let path = format!("auth/{auth_mount}/config");
-    let source = config.get("jwks_url").and_then(Value::as_str);
-    section.keep_other_key_source(
-        &format!(
-            "vault read -format=json {} 2>/dev/null |\n    sed -nE -e 's/.*_url\": \"(http[^\"]*)\".*/\\1/p' \
-             -e '/BEGIN PUBLIC KEY/p'",
-            words(&[&path])
+    let served_keys = format!("{}/keys", service.served_issuer());
+    let source = if service.prefers_issuer {
+        &tokens.issuer
+    } else {
+        &served_keys
+    };
+    let read_config = format!(
+        "vault read -format=json {} 2>/dev/null |\n    sed -nE -e 's/.*_url\": \"(http[^\"]*)\".*/\\1/p'",
+        words(&[&path])
+    );
+    // Stored keys do not show which service they belong to, so the auth method's description records their source.
+    let find_source = match &service.pinned {
+        Some(_) => format!(
+            "{read_config} -e 's/.*BEGIN PUBLIC KEY.*/stored/p' | uniq |\n    while read -r source; do\n        \
+             [ \"$source\" = stored ] && vault read -field=description {} | grep . || echo \"$source\"\n    done",
+            words(&[&format!("sys/auth/{auth_mount}/tune")])
         ),
-        source.unwrap_or(&tokens.issuer),
+        None => format!("{read_config} -e '/BEGIN PUBLIC KEY/p'"),
+    };
+    section.keep_other_key_source(
+        &find_source,
+        source,
         "Use another --vault-auth-mount, or remove this check if the address belongs to the same service.",
     );
+    if let Some(keys) = &service.pinned {
+        section.comment("Store the verified token signing keys. Repeat this setup after every key rotation.");
+        let description = format!("-description={source}");
+        section.command(words(&[
+            "vault",
+            "auth",
+            "tune",
+            &description,
+            &format!("{auth_mount}/"),
+        ]));
+        section.field("keyIds", keys.ids.clone());
+    }
     section.command(write(&path, &config));
 
     section.comment("Let the clean rooms of this contract unwrap data keys, with a token that lasts five minutes.");
@@ -97,14 +132,17 @@ fn write(path: &str, body: &Value) -> String {
     with_input(&words(&["vault", "write", path, "-"]), body)
 }
 
-/// By default, the keys come from the service itself, so that the owner need not trust whoever hosts the issuer URL.
+/// Keys that are not pinned come from the service itself by default, so that the owner need not trust whoever hosts the
+/// issuer URL.
 fn auth_config(service: &KeySource, issuer: &str) -> Value {
-    let served = format!("{}/app/oidc", service.url.trim_end_matches('/'));
+    let served = service.served_issuer();
     let mut config = Map::from_iter([
         ("bound_issuer".to_owned(), json!(issuer)),
         ("jwt_supported_algs".to_owned(), json!(["RS256"])),
     ]);
-    if service.prefers_issuer {
+    if let Some(keys) = &service.pinned {
+        config.insert("jwt_validation_pubkeys".into(), json!(keys.public_keys));
+    } else if service.prefers_issuer {
         config.insert("oidc_discovery_url".into(), json!(issuer));
         if issuer == served {
             config.insert("oidc_discovery_ca_pem".into(), json!(service.certificate));

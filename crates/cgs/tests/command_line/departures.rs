@@ -1,0 +1,167 @@
+//! Tests that a departure or a smaller quorum widens nobody's access without the owner's knowledge.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a panic is the failure report of a test"
+)]
+
+mod copies;
+mod token_keys;
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::support::{
+    Node, TestUser,
+    clean_room::{CleanRoom, HOST_DATA},
+    open_service, open_service_with, write_keys,
+};
+
+/// Makes a user's profile strict.
+fn make_strict(person: &TestUser, profile: &str) {
+    person.online(profile, async |service| service.make_strict());
+}
+
+/// Has `proposer` run a proposing command with its vote, and `voter` accept the proposal.
+#[track_caller]
+fn agree(proposer: &TestUser, line: &str, voter: &TestUser) {
+    proposer.run_json(&format!("{line} --vote"));
+    voter.run_line("proposal show").expect_exit(0);
+    let voted = voter.run_json("proposal vote --accept");
+    assert_eq!(voted["proposal"]["proposalState"], "Accepted", "{voted:#}");
+}
+
+/// Starts a service on which `member0` has accepted the contract `trial` and its policy.
+fn with_policy() -> (tempfile::TempDir, Node, TestUser) {
+    let (scratch, node, founder) = open_service();
+    founder.write("trial.json", &json!({"purpose": "trial"}));
+    founder.run_json("contract create trial --file trial.json");
+    founder.decide("contract propose trial");
+    founder.decide(&format!("policy propose trial --host-data {HOST_DATA}"));
+    (scratch, node, founder)
+}
+
+fn open_proposals(person: &TestUser) -> usize {
+    person
+        .online("me", async |service| service.open_proposals().await)
+        .len()
+}
+
+#[test]
+fn withdrawal_outlasts_departure_of_warned_member() {
+    let (_scratch, node, founder) = with_policy();
+    let birch = founder.with_member("birch");
+    let room = CleanRoom::connect(&node);
+    assert!(room.may_run("trial"));
+    birch.run_line("consent withdraw trial").expect_exit(0);
+    let warned = birch.run_line("member remove birch --vote").expect_exit(0);
+    assert!(
+        warned.contains("warning: once you give up your vote") && warned.contains("consent withdraw CONTRACT"),
+        "{warned}"
+    );
+    founder.run_line("proposal vote --accept").expect_exit(0);
+    assert_eq!(founder.run_json("member list").as_array().unwrap().len(), 1);
+    assert!(!room.may_run("trial"));
+    let shown = founder.run_line("consent show trial").expect_exit(0);
+    assert!(shown.contains("replacement contract"), "{shown}");
+}
+
+#[test]
+fn strict_profile_signs_no_exposing_ballot_without_acceptance() {
+    let (_scratch, _node, founder) = open_service();
+    let birch = founder.with_member("birch");
+    make_strict(&birch, "birch");
+    birch.write("operator.json", &json!({"identifier": "birch", "isOperator": true}));
+    let removal = json!({"name": "remove_member", "args": {"member_id": birch.run_json("member show")["memberId"]}});
+    birch.write("removal.json", &json!({"actions": [removal]}));
+    write_keys("cedar", &birch.directory);
+    for line in [
+        "member remove birch",
+        "member set-data birch --data operator.json",
+        "proposal create removal.json",
+        "service set recovery-threshold 1",
+        "member add cedar --cert cedar_cert.pem --encryption-key cedar_enc_pubk.pem --recovery-role Owner",
+    ] {
+        let refused = birch.run_line(&format!("{line} --vote")).expect_exit(13);
+        assert!(refused.contains("--accept sole-decryptor"), "{line}: {refused}");
+    }
+    assert_eq!(open_proposals(&founder), 0);
+
+    let lowering = founder.run_json("service set recovery-threshold 1 --vote");
+    let id = lowering["proposal"]["proposalId"].as_str().unwrap();
+    let shown = birch.run_line("proposal show").expect_exit(0);
+    assert!(shown.contains("lets member0 alone decrypt"), "{shown}");
+    fs::write(birch.directory.join("yes.js"), "export const vote = () => true").unwrap();
+    for line in ["--accept", &format!("--accept {id}"), "--ballot yes.js"] {
+        birch.run_line(&format!("proposal vote {line}")).expect_exit(13);
+    }
+    birch.run_line("proposal vote --ballot yes.js --accept").expect_exit(2);
+    birch.run_line("proposal vote --reject --accept").expect_exit(2);
+    let through_library = birch.online("birch", async |service| {
+        Ok(service.vote(id, &client::Ballot::Accept).await)
+    });
+    assert!(matches!(through_library, Err(client::ClientError::Blocked { .. })));
+    let rejected = birch.run_json("proposal vote --reject");
+    assert_eq!(rejected["proposal"]["ballotCount"], 2, "{rejected:#}");
+
+    let removal = founder.run_json("member remove birch --vote");
+    let id = removal["proposal"]["proposalId"].as_str().unwrap();
+    let left = birch.run_line(&format!("proposal vote {id} --accept sole-decryptor"));
+    assert!(left.expect_exit(0).contains("is Accepted"));
+}
+
+#[test]
+fn member_with_pending_removal_is_listed() {
+    let (_scratch, _node, founder) = open_service();
+    founder.with_member("birch");
+    let proposed = founder.run_line("member remove birch --vote").expect_exit(0);
+    assert!(proposed.contains("takes effect after 30 days"), "{proposed}");
+    let listed = founder.run_line("member list").expect_exit(0);
+    let is_row = |line: &str| line.contains(" birch ") && line.contains("Active, removal pending");
+    assert!(listed.lines().any(is_row), "{listed}");
+}
+
+#[test]
+fn strict_service_promises_no_wait_without_quorum() {
+    let (_scratch, _node, founder) = open_service_with(|node| node["command"]["start"]["strict"] = json!(true));
+    let birch = founder.with_member("birch");
+    for line in ["member remove birch --vote", "proposal show"] {
+        let text = founder.run_line(line).expect_exit(0);
+        assert!(
+            text.contains("starts no 30-day wait") && !text.contains("takes effect"),
+            "{text}"
+        );
+    }
+    founder.run_json("proposal withdraw");
+    write_keys("cedar", &founder.directory);
+    agree(&founder, "member add cedar --cert cedar_cert.pem", &birch);
+    founder.welcome("cedar");
+    let text = founder.run_line("member remove cedar").expect_exit(0);
+    assert!(text.contains("takes effect after 30 days"), "{text}");
+}
+
+#[test]
+fn encryption_key_in_certificate_file_receives_share() {
+    let (_scratch, _node, founder) = open_service();
+    write_keys("birch", &founder.directory);
+    let read = |name: &str| fs::read_to_string(founder.directory.join(name)).unwrap();
+    let key = read("birch_enc_pubk.pem");
+    fs::write(founder.directory.join("birch.pem"), read("birch_cert.pem") + &key).unwrap();
+    let proposed = |options: &str| {
+        let made = founder.run_json(&format!("member add birch --cert birch.pem {options}"));
+        let show = format!("proposal show {}", made["proposal"]["proposalId"].as_str().unwrap());
+        let registered: Value = founder.run_json(&show)["actions"][0]["args"]["encryption_pub_key"].take();
+        let digest = registered.as_str().and_then(protocol::custody::recovery_key_digest);
+        (digest, founder.run_line(&show).expect_exit(0))
+    };
+    let (registered, shown) = proposed("");
+    assert_eq!(registered, protocol::custody::recovery_key_digest(&key));
+    assert!(shown.contains("birch receives a recovery share"), "{shown}");
+    for option in ["--no-recovery-share", "--operator"] {
+        let (registered, shown) = proposed(option);
+        assert_eq!(registered, None);
+        assert!(shown.contains("birch receives no recovery share"), "{shown}");
+    }
+}
