@@ -1,6 +1,7 @@
 //! Assesses a service before a member acknowledges its state (D32, D42). The assessment covers the members, the
 //! constitution, the attested software, and what each party can do unilaterally.
 
+mod custody;
 mod expiry;
 mod finding;
 mod findings;
@@ -8,12 +9,15 @@ mod judged;
 mod powers;
 mod protection;
 mod shares;
+mod verification;
 mod verifiers;
 
+pub use custody::EARLIER_HOLDERS;
 pub use expiry::expiry;
 pub use finding::{
-    ACPI, EVIDENCE, Finding, IMAGE, IMAGE_BUILD, LAUNCH_MEASUREMENT, Level, NO_PROTECTION, PRIVATE_KEYS,
-    PROGRAM_ATTESTED, PROGRAM_NOT_ATTESTED, RECOVERY_DRILLS, REMOVED_NODES, SERVICE_CERTIFICATE, TOKEN_AUDIENCE,
+    ACPI, CUSTODY, DEPOSITS, EARLIER_CONSTITUTIONS, EVIDENCE, Finding, IMAGE, IMAGE_BUILD, LAUNCH_MEASUREMENT, Level,
+    NO_PROTECTION, PRIVATE_KEYS, PROGRAM_ATTESTED, PROGRAM_NOT_ATTESTED, QUORUMS, RECOVERY_DRILLS, RECOVERY_KEY,
+    REMOVED_NODES, RISK, SERVICE_CERTIFICATE, SERVICE_KEY, TOKEN_AUDIENCE,
 };
 pub use judged::{Judged, JudgedMember};
 pub use powers::{ALL_BUT_ONE, ANY_PARTY, EACH_MEMBER, HOST_OPERATOR, Power, powers};
@@ -22,7 +26,8 @@ pub use verifiers::{TrustedVerifiers, trusted_verifiers};
 use crypto::Certificate;
 
 use crate::{
-    Invitation, Member, NodePolicy, NodeState, Quote, Result, Service, ServiceInfo,
+    Invitation, Member, Names, NodePolicy, NodeState, Quote, Result, Service, ServiceInfo,
+    custody::{Acknowledge, Acknowledged, CustodyReport},
     invitation::join_policy,
     protection::{Protection, ServiceProtection, TrustedPrograms},
 };
@@ -32,7 +37,8 @@ use crate::{
 pub struct Expectations<'a> {
     /// The constitution bundled with this client.
     pub constitution: &'a str,
-    /// The member's invitation, if it has one.
+    /// The member's invitation. Without it, the invitation that the profile keeps is used until the member is active.
+    /// A difference from that invitation is a failure for a strict profile, and otherwise a warning.
     pub invitation: Option<&'a Invitation>,
     /// Hex-encoded SHA-256 hash of the only executable to accept.
     pub build: Option<&'a str>,
@@ -84,6 +90,12 @@ impl Assessment {
         self.findings.iter().any(|finding| finding.what == LAUNCH_MEASUREMENT)
     }
 
+    fn has_compared_invitation(&self) -> bool {
+        self.findings
+            .iter()
+            .any(|finding| finding.what == finding::INVITED_SERVICE)
+    }
+
     /// Returns the overall outcome, which is determined by the most severe finding.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
@@ -119,17 +131,44 @@ impl Service {
     /// # Errors
     /// The outer error reports a failed request. The inner error lists the differences from the assessed state.
     pub async fn activate(&self, judged: &Judged) -> Result<Result<String, Vec<String>>> {
+        let outcome = self.activate_with(judged, &Acknowledge::default()).await?;
+        Ok(outcome.map(|acknowledged| acknowledged.state_digest))
+    }
+
+    /// Like [`Self::activate`], with the member's choices, and with a result that includes the gate's warnings.
+    ///
+    /// # Errors
+    /// See [`Self::activate`] and [`Self::acknowledge_confirming`]. A strict profile must first have
+    /// [recorded](Self::record_verification) the verification of `judged`.
+    pub async fn activate_with(
+        &self,
+        judged: &Judged,
+        options: &Acknowledge,
+    ) -> Result<Result<Acknowledged, Vec<String>>> {
+        let is_verified = (self.verified_state()?).is_some_and(|verified| verified.changes(judged).is_empty());
+        let prepared = self.prepare_acknowledgement(options, is_verified).await?;
         let digest = self.update_state_digest().await?;
         let constitution = self.constitution().await?;
         let members = self.members().await?;
         let application = self.application().await?;
-        let later = Judged::new(self, &fetch_facts(self).await?, &constitution, application, &members).await?;
+        let mut later = Judged::new(self, &fetch_facts(self).await?, &constitution, application, &members).await?;
+        // The threshold rises when another invited member becomes active. Any other cause is an accepted proposal,
+        // which is reported itself.
+        if later.accepted_proposals == judged.accepted_proposals {
+            later.recovery_threshold = later.recovery_threshold.min(judged.recovery_threshold);
+        }
         let changes = judged.changes(&later);
         if !changes.is_empty() {
             return Ok(Err(changes));
         }
-        self.acknowledge(&digest).await?;
-        Ok(Ok(digest))
+        self.send_acknowledgement(&digest, prepared).await.map(Ok)
+    }
+
+    /// Determines the service's protection from the given programs.
+    pub(crate) async fn protection_trusting(&self, trusted: &TrustedPrograms) -> Result<ServiceProtection> {
+        let facts = fetch_facts(self).await?;
+        let protection = protection::evaluate(self, &facts, trusted).await?;
+        Ok(protection::check_image_build(protection, &self.application().await?).0)
     }
 }
 
@@ -170,12 +209,25 @@ pub async fn assess_requiring(
     expectations: Expectations<'_>,
     required: &TrustedPrograms,
 ) -> Result<(Assessment, ServiceProtection)> {
-    let (mut assessment, protection) = assess_without_verifiers(service, expectations, required).await?;
+    let (assessment, protection, _) = assess_with_custody(service, expectations, required).await?;
+    Ok((assessment, protection))
+}
+
+/// Like [`assess_requiring`], but also returns the details behind the findings about custody.
+///
+/// # Errors
+/// See [`assess`].
+pub async fn assess_with_custody(
+    service: &Service,
+    expectations: Expectations<'_>,
+    required: &TrustedPrograms,
+) -> Result<(Assessment, ServiceProtection, CustodyReport)> {
+    let (mut assessment, protection, report) = assess_without_verifiers(service, expectations, required).await?;
     assessment.findings.extend(trusted_verifiers(service).await?);
     assessment
         .findings
         .sort_by_key(|finding| std::cmp::Reverse(finding.level));
-    Ok((assessment, protection))
+    Ok((assessment, protection, report))
 }
 
 /// Determines only the service's protection, from the programs that its profile trusts.
@@ -183,9 +235,7 @@ pub async fn assess_requiring(
 /// # Errors
 /// Fails if a request fails.
 pub async fn assess_protection(service: &Service) -> Result<ServiceProtection> {
-    let facts = fetch_facts(service).await?;
-    let protection = protection::evaluate(service, &facts, &service.trusted_programs()?).await?;
-    Ok(protection::check_image_build(protection, &service.application().await?).0)
+    service.protection_trusting(&service.trusted_programs()?).await
 }
 
 /// Like [`assess`], but skips [`trusted_verifiers`], which needs one request per contract.
@@ -204,7 +254,7 @@ async fn assess_without_verifiers(
     service: &Service,
     expectations: Expectations<'_>,
     required: &TrustedPrograms,
-) -> Result<(Assessment, ServiceProtection)> {
+) -> Result<(Assessment, ServiceProtection, CustodyReport)> {
     let trusted = service.trusted_programs()?.union(required);
     let facts = fetch_facts(service).await?;
     let constitution = service.constitution().await?;
@@ -212,6 +262,14 @@ async fn assess_without_verifiers(
     let application = service.application().await?;
     let judged = Judged::new(service, &facts, &constitution, application, &members).await?;
     let shipped = constitution == expectations.constitution;
+    let is_strict = service.is_strict()?;
+    let is_active =
+        (members.iter()).any(|member| Some(member.id.as_str()) == service.calling_member() && member.is_active());
+    let kept = (service.gate_state()?.invitation).filter(|_| expectations.invitation.is_none() && !is_active);
+    let expectations = Expectations {
+        invitation: expectations.invitation.or(kept.as_ref().filter(|_| is_strict)),
+        ..expectations
+    };
     let mut findings = findings::run_checks(
         service.connection(),
         &facts,
@@ -221,30 +279,56 @@ async fn assess_without_verifiers(
         &trusted,
         crate::now(),
     )?;
+    if let Some(invitation) = kept.as_ref().filter(|_| !is_strict) {
+        let compared =
+            findings::compare_invitation(invitation, service.connection(), &judged, service.calling_member())?;
+        let differences = compared.into_iter().filter(|finding| finding.level == Level::Failure);
+        findings.extend(differences.map(|finding| Finding::new(Level::Warning, finding.what, finding.text)));
+    }
+    let report = service.custody_report(&trusted).await?;
+    let names = Names::new(&members);
+    findings.extend(custody::findings(&report, &names, is_strict));
+    let upcoming = report.quorums.after_activation.as_ref();
+    let threshold = upcoming.map_or(judged.recovery_threshold, |quorum| quorum.threshold);
+    findings.push(shares::check_recovery_threshold(&Judged {
+        recovery_threshold: threshold,
+        ..judged.clone()
+    }));
     let protection = protection::evaluate(service, &facts, &trusted).await?;
     let (protection, image_build) = protection::check_image_build(protection, &judged.application);
     findings.extend(image_build);
     findings.extend(protection::findings(&protection, &facts, &trusted));
     findings.extend(findings::check_private_keys(service.exposed_records().await)?);
-    findings.push(shares::share_holders(
+    let mut holders = shares::share_holders(
         &members,
-        facts.info.configuration.recovery_threshold,
+        judged.recovery_threshold,
         &constitution,
         expectations.constitution,
-    ));
+    );
+    if upcoming.is_some() && report.quorums.current.is_some() {
+        holders.text.insert_str(0, "until you are active, ");
+    }
+    findings.push(holders);
     let rehearsals = service.recoveries().await?.rehearsals;
     findings.extend(shares::check_recovery_drills(&members, &rehearsals, crate::now()));
     findings.extend(findings::check_audiences(&service.token_audiences().await?));
     let strangers = service.connection().without_identity()?;
     findings.push(findings::check_anonymous_access(&strangers).await);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
-    let threshold = facts.info.configuration.recovery_threshold;
-    let powers = powers(
+    let mut powers = powers(
         &members,
         threshold,
         shipped,
         facts.quote.format == findings::VIRTUAL_EVIDENCE_FORMAT,
     );
+    if report.custody.is_strict {
+        let is_quorum = |member: &Member| member.holds_recovery_secret() || (member.holds_share() && threshold <= 1);
+        let quorums: Vec<&Member> = members.iter().filter(|member| is_quorum(member)).collect();
+        powers::restrict_removals(&mut powers, |name| {
+            quorums.iter().any(|member| names.of(&member.id) == name)
+        });
+    }
+    powers.extend(powers::merge(custody::powers(&report, &names)));
     let mut assessment = Assessment {
         judged,
         constitution,
@@ -258,5 +342,5 @@ async fn assess_without_verifiers(
     {
         host.what += "; read all secrets and modify anything, if a node runs a program other than cgs";
     }
-    Ok((assessment, protection))
+    Ok((assessment, protection, report))
 }

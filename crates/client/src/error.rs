@@ -13,6 +13,8 @@ use kv::TxId;
 use ledger::receipt::ReceiptError;
 use signer::SignerError;
 
+use crate::custody::Refusal;
+
 pub use reference::{RefusalCause, plain_reason, script_trace};
 
 /// Error code that the service returns when it does not know whether a write was committed.
@@ -216,6 +218,12 @@ pub enum ClientError {
         /// Name of the member that owns the key.
         owner: String,
     },
+    /// The profile's checks found risks that its owner has not accepted, so the request was not sent (D63).
+    #[error("{refusal}")]
+    Blocked {
+        /// The findings.
+        refusal: Refusal,
+    },
     /// The reason given with a vote is invalid.
     #[error("invalid vote reason: {why}. Use a single line of 1 to 1000 characters. The reason is public.")]
     VoteReason {
@@ -378,6 +386,14 @@ pub enum Fork {
     /// are responding.
     #[error("responses are alternating between two copies of the service")]
     Alternates,
+    /// A response's custody chain does not extend the chain of an earlier response.
+    #[error("another copy of the service responded, whose custody chain {reported} does not extend {known}")]
+    OtherCopy {
+        /// The head of the known chain.
+        known: protocol::custody::CustodyHead,
+        /// The head in the response, which is the empty chain if the response had none.
+        reported: protocol::custody::CustodyHead,
+    },
 }
 
 fn retry_advice(command: Option<&str>) -> String {

@@ -79,6 +79,7 @@ impl Service {
                 ballot,
                 reason,
             } => {
+                self.check_ballot(proposal, ballot).await?;
                 let member = self.connection().identity()?.id();
                 let path = format!("{}/ballots/{member}:submit", proposal_path(proposal)?);
                 self.sign_for(&path, "ballot", Some(proposal), reason, ballot.as_bytes())
@@ -117,7 +118,7 @@ impl Service {
         Ok((format!("/gov/{path}?{API_VERSION}"), Body::Cose(message)))
     }
 
-    async fn submit(&self, request: MemberRequest<'_>) -> Result<Answer> {
+    pub(crate) async fn submit(&self, request: MemberRequest<'_>) -> Result<Answer> {
         let (path, body) = self.sign(request).await?;
         self.connection().post(&path, body).await
     }
@@ -171,8 +172,10 @@ impl Service {
     /// Acknowledges a state digest, which makes an Accepted member Active.
     ///
     /// # Errors
-    /// See [`Self::service_info`].
+    /// See [`Self::service_info`]. Returns [`ClientError::Blocked`] if the profile is strict and the member is not yet
+    /// active, because that requires [`Self::activate`].
     pub async fn acknowledge(&self, state_digest: &str) -> Result<()> {
+        self.check_not_activating().await?;
         let payload = json!({ "stateDigest": state_digest }).to_string();
         self.submit(MemberRequest::Acknowledgement(&payload)).await.map(|_| ())
     }

@@ -10,6 +10,7 @@ use signer::{ExternalKey, KeyReference, OpenKey, SignerError};
 use tokio::sync::oneshot;
 
 use crate::{ClientError, Result, files, now};
+pub(crate) use passphrase::passphrase_without_prompt;
 pub use passphrase::{Prompt, ask_passphrases_with, keep_passphrase, passphrase_for};
 pub use token::Token;
 
@@ -104,7 +105,7 @@ impl Identity {
         Self::with_key(certificate, IdentityKey::External(key))
     }
 
-    fn with_key(certificate: Certificate, key: IdentityKey) -> Result<Self> {
+    pub(crate) fn with_key(certificate: Certificate, key: IdentityKey) -> Result<Self> {
         if certificate.public_key()? != *key.public() {
             let why = "the key does not match the certificate".into();
             return Err(CryptoError::Key {
@@ -339,7 +340,7 @@ pub(crate) fn read_key_file(path: &Path, what: &'static str) -> Result<KeyFile> 
 // Operations that can block for seconds, such as waiting for the user to touch a hardware token.
 
 /// Runs `work` on a detached thread, so that neither a cancelled caller nor process exit has to wait for it.
-async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+pub(crate) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     let (sender, receiver) = oneshot::channel();
     let thread = thread::Builder::new().name("cgs-key".into()).spawn(move || {
         // Sending fails if the caller has stopped waiting, which is harmless.

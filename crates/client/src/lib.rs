@@ -36,10 +36,13 @@ mod application;
 pub mod assessment;
 pub mod backup;
 mod ballot;
+mod ballot_guard;
 mod changes;
 mod concurrent;
 mod connection;
 mod consensus;
+pub mod custody;
+mod custody_head;
 mod endpoint;
 mod error;
 mod files;
@@ -67,6 +70,7 @@ pub mod resume;
 mod rollback_file;
 mod service;
 mod tls;
+mod token_keys;
 mod types;
 mod witnesses;
 mod writes;
@@ -95,6 +99,7 @@ pub use ballot::Ballot;
 pub use changes::{Change, ChangeKind};
 pub use connection::Connection;
 pub use consensus::{Acknowledgement, Consensus, NodeRole};
+pub use custody_head::with_custody_head;
 pub use error::{Advise, ClientError, RefusalCause, Result, advise_with, plain_reason, script_trace};
 pub use governance::{API_VERSION, MAX_REASON_CHARS, MemberRequest};
 pub use governance::{Effect, Write};
@@ -121,6 +126,7 @@ pub use registry::{ExposedRecord, NodeRecord, TokenIssuer, TokenIssuers, TokenKe
 pub use request_filter::{RequestFilter, with_request_filter};
 pub use service::{PinPolicy, Service};
 pub use signer::{ExternalKey, KeyReference, SignerError};
+pub use token_keys::{OutdatedTokenKeys, TokenKeys};
 pub use types::{
     AppVersion, Contract, ContractState, Deployment, HistoricalState, Member, Network, NodeState, Proposal, Quote,
     Resume, ServiceConfiguration, ServiceInfo, Vote,

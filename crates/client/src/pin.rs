@@ -16,6 +16,9 @@ use ledger::receipt::{LeafComponents, Receipt};
 use serde::{Deserialize, Serialize};
 
 pub use crate::error::Fork;
+
+/// The file next to the pin that stores the head of the custody chain that the profile has verified.
+pub(crate) const CUSTODY_HEAD_FILE: &str = "custody.json";
 use crate::{Result, files};
 
 const PIN_DESCRIPTION: &str = "a pinned receipt";
@@ -195,8 +198,9 @@ impl PinFile {
         }
     }
 
-    /// Removes the stored pin.
+    /// Removes the stored pin, and the custody head that pins the same history.
     pub(crate) fn forget(&self) -> Result<()> {
+        files::remove(&self.path.with_file_name(CUSTODY_HEAD_FILE))?;
         files::remove(&self.path)
     }
 

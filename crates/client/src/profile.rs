@@ -31,6 +31,8 @@ const ROLLBACK_FILE: &str = "rollback.json";
 
 const SERVICE_FILE: &str = "service.json";
 
+const LOCK_FILE: &str = "profile.lock";
+
 const CURRENT_PROFILE_FILE: &str = "current";
 
 const MAX_PROFILE_NAME_CHARS: usize = 128;
@@ -200,8 +202,7 @@ impl Profiles {
     /// # Errors
     /// [`ClientError::Name`] or [`ClientError::File`].
     pub fn save(&self, name: &str, profile: &Profile) -> Result<()> {
-        let directory = self.profile_dir(name)?;
-        files::create_private_directory(&directory)?;
+        let directory = self.create_directory(name)?;
         let before: Option<Profile> = files::read_optional_json(&directory.join(PROFILE_FILE), "a profile")?;
         match before {
             Some(before) if !before.has_service_of(profile).unwrap_or(false) => {
@@ -210,6 +211,7 @@ impl Profiles {
                 self.rollback_file(name)?.record(false)?;
                 self.pin_file(name)?.forget()?;
                 self.forget(name, SERVICE_FILE)?;
+                self.forget_gate_state(name)?;
             }
             Some(before) if before.url != profile.url => self.retire_node_urls(name, &before)?,
             _ => {}
@@ -352,6 +354,18 @@ impl Profiles {
 
     pub(crate) fn rollback_file(&self, name: &str) -> Result<RollbackFile> {
         Ok(RollbackFile::new(self.profile_dir(name)?.join(ROLLBACK_FILE)))
+    }
+
+    /// Creates a profile's directory if necessary, and returns its path.
+    pub(crate) fn create_directory(&self, name: &str) -> Result<PathBuf> {
+        let directory = self.profile_dir(name)?;
+        files::create_private_directory(&directory)?;
+        Ok(directory)
+    }
+
+    /// Excludes other processes from updating a profile's stored values until the returned file is dropped.
+    pub(crate) fn lock(&self, name: &str) -> Result<std::fs::File> {
+        files::lock(&self.profile_dir(name)?.join(LOCK_FILE))
     }
 
     fn profile_dir(&self, name: &str) -> Result<PathBuf> {

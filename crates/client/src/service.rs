@@ -17,6 +17,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use crate::{
     Action, Answer, Body, ClientError, Connection, Profiles, Result,
     connection::{LagBackoff, MAX_ADDRESSES, MAX_LAG},
+    custody::GateContext,
     endpoint::{authority, base_url},
     known_service::KnownService,
     pin::{Fork, Pin, PinFile},
@@ -61,6 +62,7 @@ pub struct Service {
     max_lag: Duration,
     /// The `remove_…` actions of the accepted proposals that have been examined, by proposal ID. They never change.
     examined_proposals: Mutex<BTreeMap<String, Vec<Action>>>,
+    gate: GateContext,
 }
 
 /// The on-disk state of the profile from which a service was opened.
@@ -85,7 +87,16 @@ impl Service {
             is_open: AtomicBool::new(false),
             max_lag: MAX_LAG,
             examined_proposals: Mutex::default(),
+            gate: GateContext::default(),
         }
+    }
+
+    pub(crate) fn with_gate_context(self, gate: GateContext) -> Self {
+        Self { gate, ..self }
+    }
+
+    pub(crate) fn gate_context(&self) -> &GateContext {
+        &self.gate
     }
 
     pub(crate) fn examined_proposals(&self) -> &Mutex<BTreeMap<String, Vec<Action>>> {

@@ -23,7 +23,7 @@ pub const IMAGE_BUILD: &str = "image: build";
 /// Name of the finding about the ACPI tables, which a launch measurement does not cover.
 pub const ACPI: &str = "ACPI";
 
-/// Name of the finding that only an audit can verify the nodes that are no longer recorded.
+/// Name of the finding that only an audit can verify the removed nodes of this copy of the ledger.
 pub const REMOVED_NODES: &str = "earlier nodes";
 
 /// Name of the finding about the attestation evidence of a node.
@@ -40,6 +40,30 @@ pub const SERVICE_CERTIFICATE: &str = "service certificate";
 
 /// Name of the finding about the audiences that user tokens must have.
 pub const TOKEN_AUDIENCE: &str = "token audience";
+
+/// Name of the findings that a service keeps no complete custody chain, or that its custody could not be checked.
+pub const CUSTODY: &str = "custody";
+
+/// Name of the finding about the groups that can decrypt a new deposit.
+pub const QUORUMS: &str = "who can decrypt";
+
+/// Name of the findings about the groups that can decrypt the caller's existing deposits.
+pub const DEPOSITS: &str = "your deposits";
+
+/// Name of the findings that stop a strict profile's deposits until they are accepted.
+pub const RISK: &str = "risk";
+
+/// Name of the finding that compares the caller's registered recovery key with its own.
+pub const RECOVERY_KEY: &str = "recovery key";
+
+/// Name of the finding that lists the constitutions that are no longer in force.
+pub const EARLIER_CONSTITUTIONS: &str = "earlier rules";
+
+/// Name of the finding that the service key may have reached another program.
+pub const SERVICE_KEY: &str = "service key";
+
+/// Name of the finding that compares the service key with the invitation. Every comparison with an invitation has it.
+pub(super) const INVITED_SERVICE: &str = "invitation: service";
 
 // Fixed parts of the findings' messages, which `Finding::subject` uses to separate the facts at the start of a message
 // from the rest.

@@ -11,10 +11,9 @@ use text_diff::one_line;
 use super::{
     Expectations, Judged, ServiceFacts, expiry,
     finding::{
-        EVIDENCE, FOR_ANY_AUDIENCE, Finding, LAUNCH_MEASUREMENT, Level, PRIVATE_KEYS, RENEWABLE, SERVICE_CERTIFICATE,
-        TOKEN_AUDIENCE,
+        EVIDENCE, FOR_ANY_AUDIENCE, Finding, INVITED_SERVICE, LAUNCH_MEASUREMENT, Level, PRIVATE_KEYS, RENEWABLE,
+        SERVICE_CERTIFICATE, TOKEN_AUDIENCE,
     },
-    shares,
 };
 use crate::{
     API_VERSION, Body, ClientError, Connection, ExposedRecord, Invitation, NodePolicy, Result, Resume,
@@ -40,7 +39,6 @@ pub(super) fn run_checks(
         check_constitution(judged, expectations.constitution),
         check_build(judged, expectations.build),
         check_resume_mode(judged, facts.node.resume.as_ref()),
-        shares::check_recovery_threshold(judged),
     ];
     findings.extend(check_node_key(facts)?);
     if let Some(tls) = &facts.tls
@@ -112,8 +110,8 @@ fn check_evidence(
         );
     }
     if facts.quote.is_virtual() {
-        let text = "the node runs without a TEE (virtual platform), so its host can read and modify everything. Use it \
-                    only for testing, never for real secrets";
+        let text = "the node runs without a TEE (virtual platform), so its host can read and modify everything. Provide \
+                    real data only if you trust whoever administers that host";
         return Ok(Finding::new(Level::NotVerifiable, what, text));
     }
     let Some(tls) = &facts.tls else {
@@ -315,7 +313,7 @@ pub(super) fn check_private_keys(exposed: Result<Vec<ExposedRecord>>) -> Result<
     }))
 }
 
-fn compare_invitation(
+pub(super) fn compare_invitation(
     invitation: &Invitation,
     connection: &Connection,
     judged: &Judged,
@@ -324,7 +322,7 @@ fn compare_invitation(
     let service = Certificate::from_pem(&invitation.service_certificate)?;
     let mut findings = vec![
         Finding::from_comparison(
-            "invitation: service",
+            INVITED_SERVICE,
             &service.public_key()?.id(),
             &connection.service().public_key()?.id(),
         ),

@@ -35,7 +35,7 @@ impl Power {
         self.what.trim_end_matches(VIRTUAL_PLATFORM_SUFFIX).split("; ")
     }
 
-    fn new(who: impl Into<String>, what: impl Into<String>) -> Self {
+    pub(super) fn new(who: impl Into<String>, what: impl Into<String>) -> Self {
         Self {
             who: who.into(),
             what: what.into(),
@@ -114,7 +114,24 @@ pub fn powers(members: &[Member], recovery_threshold: u64, shipped: bool, is_vir
     merge(powers)
 }
 
-fn merge(powers: Vec<Power>) -> Vec<Power> {
+/// Corrects `powers` for a strict service, on which members can remove another member only if they already form a
+/// recovery quorum. `is_quorum` says whether the party with a given name is such a quorum alone.
+pub(super) fn restrict_removals(powers: &mut Vec<Power>, is_quorum: impl Fn(&str) -> bool) {
+    for power in powers.iter_mut() {
+        if power.what == OTHER_OF_TWO {
+            power.who = power
+                .parties()
+                .filter(|name| is_quorum(name))
+                .collect::<Vec<_>>()
+                .join(", ");
+        } else if power.what == ALL_OTHERS {
+            power.what += ", provided that they already form a recovery quorum";
+        }
+    }
+    powers.retain(|power| !power.who.is_empty());
+}
+
+pub(super) fn merge(powers: Vec<Power>) -> Vec<Power> {
     let mut merged: Vec<Power> = Vec::new();
     for power in powers {
         match merged.iter_mut().find(|known| known.what == power.what) {
@@ -227,6 +244,18 @@ mod tests {
         assert!(!of(1).iter().any(|power| power.what.contains("remove")));
         assert!(has_power(&of(2), "m0, m1", "the other voting member"));
         assert!(has_power(&of(3), "all voting members but one together", "key is lost"));
+    }
+
+    #[test]
+    fn d63_one_of_two_members_removes_the_other_only_if_it_is_a_quorum() {
+        let members = ["a", "b"].map(|name| member(name, "Active", json!({})));
+        let removers = |quorum: &str| {
+            let mut powers = powers(&members, 2, true, false);
+            restrict_removals(&mut powers, |name| name == quorum);
+            powers.retain(|power| power.what == OTHER_OF_TWO);
+            powers.into_iter().map(|power| power.who).collect::<Vec<_>>()
+        };
+        assert_eq!((removers("a"), removers("nobody")), (vec!["a".to_owned()], vec![]));
     }
 
     #[test]

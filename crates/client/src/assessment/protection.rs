@@ -130,8 +130,9 @@ pub(super) fn findings(
     }
     if protection.level == Protection::ProgramAttested {
         let text = "this check cannot detect a founder that created the service on an unprotected node, kept the keys \
-                    and removed that node's records. Before you provide real data, check every node since the service \
-                    was created: run `cgs audit report` with the same --image or --expect-host-data";
+                    and removed that node's records. To check every node that this ledger records, run `cgs audit \
+                    report` with the same --image or --expect-host-data. An audit does not cover a node that the \
+                    founder admitted to a copy of the service from an old disk";
         findings.push(Finding::new(Level::Warning, REMOVED_NODES, text));
     }
     let test_build = protection.test_build_warning();

@@ -47,6 +47,15 @@ pub fn keep_passphrase(file: &Path, passphrase: Zeroizing<String>) {
 /// # Errors
 /// A message explaining why no passphrase is available and how to provide one.
 pub fn passphrase_for(file: &Path) -> Result<Zeroizing<String>, String> {
+    find_passphrase(file, PROMPT.get())
+}
+
+/// Like [`passphrase_for`], but never prompts.
+pub(crate) fn passphrase_without_prompt(file: &Path) -> Result<Zeroizing<String>, String> {
+    find_passphrase(file, None)
+}
+
+fn find_passphrase(file: &Path, prompt: Option<&Prompt>) -> Result<Zeroizing<String>, String> {
     if let Some(kept) = PASSPHRASE_CACHE
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
@@ -64,7 +73,7 @@ pub fn passphrase_for(file: &Path) -> Result<Zeroizing<String>, String> {
         return Ok(Zeroizing::new(passphrase));
     }
     let how = format!("save it in a file that only you can read, and set {PASSPHRASE_FILE} to that file's path");
-    match PROMPT.get() {
+    match prompt {
         Some(prompt) => prompt(file).map_err(|why| format!("{why}; {how}")),
         None => Err(how),
     }

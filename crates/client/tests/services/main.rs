@@ -12,6 +12,7 @@ mod common;
 
 mod addresses;
 mod attested_nodes;
+mod custody;
 mod external_key;
 mod follow;
 mod live;

@@ -8,6 +8,7 @@ const STATUS: &str = "/app/contracts/c/runtimeoptions/execution/status";
 const GIVE: &str = "/app/contracts/c/runtimeoptions/execution/enable?if_unchanged_since=2.7";
 const WITHDRAW: &str = "/app/contracts/c/runtimeoptions/execution/disable";
 const GIVE_DOCUMENT: &str = "/app/contracts/c/userdocuments/d/runtimeoptions/telemetry/enable?if_unchanged_since=2.7";
+const CUSTODY: &str = "/node/custody?from=0";
 const PUT: &str = "/app/contracts/c/secrets/s?if_unchanged_since=2.7";
 
 /// Returns the responses of a node at transaction 2.7 that responds to every write with `status`.
@@ -38,7 +39,7 @@ async fn d56_only_requests_that_widen_access_are_conditional() {
     service.put_secret("c", "s", "v").await.unwrap();
     service.put_new_secret("c", "s", "v").await.unwrap();
     service.put_encoded_secret("c", "s", "dg==", true).await.unwrap();
-    assert_eq!(server.take_requested_paths(), [STATUS, PUT].repeat(3));
+    assert_eq!(server.take_requested_paths(), [STATUS, CUSTODY, PUT].repeat(3));
 }
 
 #[tokio::test]

@@ -1,0 +1,180 @@
+//! Presents a custody report as the findings and powers of an assessment.
+
+use std::collections::BTreeMap;
+
+use super::{
+    finding::{CUSTODY, DEPOSITS, EARLIER_CONSTITUTIONS, Finding, Level, QUORUMS, RECOVERY_KEY, RISK, SERVICE_KEY},
+    powers::Power,
+};
+use crate::{
+    Names,
+    custody::{
+        Concern, CustodyReport, DepositReaders, Means, Quorum, RecoveryKeyStatus, RiskFinding, TRANSFERABLE_KEY,
+    },
+};
+
+/// The [`Power`] holder label for the members that held enough shares before the service kept a custody chain.
+pub const EARLIER_HOLDERS: &str = "earlier share holders such as the founder";
+
+/// Returns the findings about custody. Only a strict profile's wrong recovery key affects the verdict.
+pub(super) fn findings(report: &CustodyReport, names: &Names, is_strict: bool) -> Vec<Finding> {
+    let mut findings = vec![Finding::new(Level::Warning, SERVICE_KEY, TRANSFERABLE_KEY)];
+    findings.extend(report.risks.iter().filter_map(|risk| describe_risk(risk, is_strict)));
+    if report.custody.recovery_key == RecoveryKeyStatus::Confirmed {
+        let text = "you hold the recovery key that is registered for you";
+        findings.push(Finding::new(Level::Good, RECOVERY_KEY, text));
+    }
+    if report.custody.head.is_some() && !report.custody.is_complete {
+        let text = "the service is older than its custody chain, so its first constitution and its earlier share \
+                    holders are unknown. Whatever was stored before the upgrade may be readable by the founder alone";
+        findings.push(Finding::new(Level::Warning, CUSTODY, text));
+    }
+    let quorums = &report.quorums;
+    let upcoming = quorums.after_activation.as_ref();
+    if let Some(quorum) = upcoming.or(quorums.current.as_ref()) {
+        let when = if upcoming.is_some() {
+            "once you are active, "
+        } else {
+            ""
+        };
+        let text = format!(
+            "{when}a new deposit can be decrypted by {}",
+            describe_quorum(quorum, names)
+        );
+        findings.push(Finding::new(Level::Note, QUORUMS, text));
+    }
+    findings.extend(describe_deposits(&quorums.deposits, names));
+    findings.extend(describe_constitutions(report));
+    findings
+}
+
+/// Returns the powers to decrypt that do not follow from the current threshold.
+pub(super) fn powers(report: &CustodyReport, names: &Names) -> Vec<Power> {
+    let mut powers = Vec::new();
+    if report.custody.head.is_none() {
+        let what = "possibly decrypt all secrets from a copy of the ledger, because this service does not replace its \
+                    ledger secret when members join";
+        powers.push(Power::new(EARLIER_HOLDERS, what));
+    } else if !report.custody.is_complete {
+        let what = "possibly decrypt the secrets that were stored before the service was upgraded";
+        powers.push(Power::new(EARLIER_HOLDERS, what));
+    }
+    for decryptor in &report.quorums.sole_decryptors {
+        let how = match decryptor.means {
+            Means::OwnShare => continue,
+            Means::OnlyVoter => "by lowering the recovery threshold",
+            Means::UnconfirmedKeys => "if it holds the unconfirmed recovery keys",
+            Means::MembershipChange => "after invited members become active or operators leave",
+            Means::Removal => "after removing the other voting member",
+        };
+        let what = format!("decrypt all secrets from a copy of the ledger, {how}");
+        powers.push(Power::new(names.of(&decryptor.member), what));
+    }
+    let mut readable: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for deposit in &report.quorums.deposits {
+        for reader in &deposit.sole_readers {
+            readable.entry(reader).or_default().push(label(deposit));
+        }
+    }
+    for (reader, deposits) in readable {
+        let what = format!(
+            "decrypt these deposits of yours from a copy of the ledger: {}",
+            deposits.join(", ")
+        );
+        powers.push(Power::new(names.of(reader), what));
+    }
+    powers
+}
+
+fn describe_risk(risk: &RiskFinding, is_strict: bool) -> Option<Finding> {
+    let (level, what) = match risk.concern {
+        // Other findings report these.
+        Concern::VirtualPlatform
+        | Concern::UnattestedProgram
+        | Concern::TransferableKey
+        | Concern::UnwitnessedRestarts => return None,
+        Concern::WrongRecoveryKey if is_strict => (Level::Failure, RECOVERY_KEY),
+        Concern::WrongRecoveryKey | Concern::UnconfirmedRecoveryKey => (Level::Warning, RECOVERY_KEY),
+        Concern::OldService | Concern::Unchecked => (Level::Warning, CUSTODY),
+        _ => (Level::Warning, RISK),
+    };
+    let accepted = if risk.is_accepted {
+        ", which you have accepted"
+    } else {
+        ""
+    };
+    Some(Finding::new(level, what, format!("{risk}{accepted}")))
+}
+
+fn describe_quorum(quorum: &Quorum, names: &Names) -> String {
+    let list = |ids: &[String]| ids.iter().map(|id| names.of(id)).collect::<Vec<_>>().join(", ");
+    let participants = list(&quorum.participants);
+    let shares = match quorum.participants.len() as u64 {
+        held if held == 0 || held < quorum.threshold => None,
+        1 => Some(format!("{participants} alone")),
+        held if held == quorum.threshold => Some(format!("{participants} together")),
+        _ => Some(format!("any {} of {participants}", quorum.threshold)),
+    };
+    let owners = quorum.owners.iter().map(|id| format!("{} alone", names.of(id)));
+    let groups: Vec<String> = shares.into_iter().chain(owners).collect();
+    if groups.is_empty() {
+        "nobody until enough share holders are active".to_owned()
+    } else {
+        groups.join(", or by ")
+    }
+}
+
+/// Returns one finding for each set of deposits that the same groups can decrypt.
+fn describe_deposits(deposits: &[DepositReaders], names: &Names) -> Vec<Finding> {
+    let mut by_readers: BTreeMap<(Level, String), Vec<String>> = BTreeMap::new();
+    for deposit in deposits {
+        let recorded = deposit.quorums.iter().map(|quorum| describe_quorum(quorum, names));
+        let unrecorded = deposit
+            .is_unrecorded
+            .then(|| "an earlier quorum, possibly the founder alone".to_owned());
+        let readers = unrecorded
+            .into_iter()
+            .chain(recorded)
+            .collect::<Vec<_>>()
+            .join(", or by ");
+        let key = if deposit.is_unrecorded || !deposit.sole_readers.is_empty() {
+            let advice = "A rekey cannot change this. Encrypt the data with a new key, and deposit that key";
+            (Level::Warning, format!("{readers}. {advice}"))
+        } else {
+            (Level::Note, readers)
+        };
+        by_readers.entry(key).or_default().push(label(deposit));
+    }
+    let describe = |((level, readers), labels): ((Level, String), Vec<String>)| {
+        Finding::new(
+            level,
+            DEPOSITS,
+            format!("{} can be decrypted by {readers}", labels.join(", ")),
+        )
+    };
+    by_readers.into_iter().map(describe).collect()
+}
+
+fn describe_constitutions(report: &CustodyReport) -> Option<Finding> {
+    let all = report.custody.constitutions.as_slice();
+    let earlier = match all.split_last() {
+        Some((current, earlier)) if current.seqno.is_some() => earlier,
+        _ => all,
+    };
+    let described = earlier.iter().map(|constitution| {
+        let kind = if constitution.is_released {
+            "a default"
+        } else {
+            "NOT a default"
+        };
+        format!("{} ({kind} constitution)", constitution.digest)
+    });
+    let is_released = earlier.iter().all(|constitution| constitution.is_released);
+    let level = if is_released { Level::Note } else { Level::Warning };
+    let text = described.collect::<Vec<_>>().join(", ");
+    (!earlier.is_empty()).then(|| Finding::new(level, EARLIER_CONSTITUTIONS, text))
+}
+
+fn label(deposit: &DepositReaders) -> String {
+    format!("{}/{}", deposit.contract, deposit.name)
+}

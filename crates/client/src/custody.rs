@@ -1,0 +1,40 @@
+//! Who can obtain a deposited secret, and the gate that checks this before anything is sent (D63).
+//!
+//! [`Service::check_deposit`](crate::Service::check_deposit) runs before every secret, grant and sealed text. A strict
+//! profile refuses the deposit until its owner has accepted each [`Risk`] that was found. Every other caller receives the
+//! same findings as warnings, through [`with_gate`].
+//!
+//! An acceptance covers only the [causes](RiskFinding::causes) that existed when it was given, so a later weakening
+//! needs a new acceptance.
+
+mod acceptance;
+mod acknowledgement;
+mod cache;
+mod chain;
+mod consortium;
+mod constitutions;
+mod context;
+mod contract;
+mod decisions;
+mod finding;
+mod gate;
+mod recovery_key;
+mod report;
+mod risks;
+mod state;
+mod survey;
+
+pub use acceptance::Acceptance;
+pub use acknowledgement::{Acknowledge, Acknowledged};
+pub(crate) use cache::GateContext;
+pub use chain::Custody;
+pub use consortium::{Means, SoleDecryptor};
+pub use constitutions::is_released_constitution;
+pub use finding::{Concern, Refusal, RiskFinding};
+pub(crate) use gate::collects_warnings;
+pub use gate::{Clearance, with_gate};
+pub use protocol::custody::Risk;
+pub use recovery_key::{RecoveryKey, RecoveryKeyStatus};
+pub use report::{ConstitutionRecord, CustodyReport, CustodySummary, DepositReaders, KeyCustody, Quorum, Quorums};
+pub(crate) use risks::TRANSFERABLE_KEY;
+pub(crate) use state::Verification;

@@ -1,0 +1,273 @@
+//! Acknowledgements in which a member confirms its recovery key and signs the risks that it accepts.
+
+use protocol::custody::Risk;
+use serde::Serialize;
+use serde_json::json;
+
+use super::{
+    acceptance::{Acceptance, SignedFields},
+    consortium::registered_key,
+    finding::{Concern, Refusal, RiskFinding},
+    recovery_key::{RecoveryKey, RecoveryKeyStatus},
+    risks::{check_recovery_key, failed_verification},
+    state::{AcceptedRisks, Verification},
+    survey::{Refusals, Survey, unchecked},
+};
+use crate::{ClientError, Member, MemberKeys, MemberRequest, Result, Service, protection::TrustedPrograms};
+
+/// What a member adds to an acknowledgement. By default, it confirms only the recovery key next to its signing key.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Acknowledge {
+    acceptance: Acceptance,
+    requires_all_shares: bool,
+    recovery_key: Option<RecoveryKey>,
+}
+
+impl Acknowledge {
+    /// Accepts risks, in addition to those that the member has already accepted.
+    #[must_use]
+    pub fn accept(self, acceptance: Acceptance) -> Self {
+        Self { acceptance, ..self }
+    }
+
+    /// Requires that every recovery quorum includes this member, now and after later activations.
+    #[must_use]
+    pub fn require_all_shares(self, requires_all_shares: bool) -> Self {
+        Self {
+            requires_all_shares,
+            ..self
+        }
+    }
+
+    /// Compares the registered recovery key with this key, instead of the [profile's](crate::Profile::recovery_key_file).
+    #[must_use]
+    pub fn recovery_key(self, key: RecoveryKey) -> Self {
+        Self {
+            recovery_key: Some(key),
+            ..self
+        }
+    }
+}
+
+/// The result of an acknowledgement.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Acknowledged {
+    /// The state digest that the member signed.
+    pub state_digest: String,
+    /// How the registered recovery key compares with the member's own.
+    pub recovery_key: RecoveryKeyStatus,
+    /// The findings that the member has not accepted. The [blocking](RiskFinding::is_blocking) ones will stop a strict
+    /// profile's deposits.
+    pub warnings: Vec<RiskFinding>,
+    /// Whether the profile is strict and the member has no spare key. The caller must then create and register one,
+    /// because the other members of a strict service may be unable to replace a member whose key is lost.
+    pub needs_spare_key: bool,
+}
+
+/// An acknowledgement that has passed the profile's checks.
+#[derive(Debug)]
+pub(crate) struct PreparedAcknowledgement {
+    fields: SignedFields,
+    /// All that the member has accepted, or `None` if the checks could not be completed.
+    accepted: Option<AcceptedRisks>,
+    outcome: Acknowledged,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Payload<'a> {
+    state_digest: &'a str,
+    #[serde(flatten)]
+    fields: &'a SignedFields,
+}
+
+type Preparation<'a> = std::pin::Pin<Box<dyn Future<Output = Result<PreparedAcknowledgement>> + Send + 'a>>;
+
+impl Service {
+    /// Like [`Self::acknowledge`], but also confirms the member's recovery key and signs the risks that it accepts.
+    ///
+    /// # Errors
+    /// [`ClientError::Blocked`] if a strict profile holds another recovery key, or would activate the member without a
+    /// passed verification, or if the service would not record that all shares are required.
+    pub async fn acknowledge_confirming(&self, state_digest: &str, options: &Acknowledge) -> Result<Acknowledged> {
+        self.check_not_activating().await?;
+        let prepared = self.prepare_acknowledgement(options, false).await?;
+        self.send_acknowledgement(state_digest, prepared).await
+    }
+
+    /// Accepts current findings for all later deposits. An active member signs the acceptance, so that its other
+    /// profiles inherit it. For any other caller, only this profile stores it.
+    ///
+    /// # Errors
+    /// See [`Self::acknowledge_confirming`].
+    pub async fn accept_risks(&self, acceptance: &Acceptance) -> Result<()> {
+        if !self.is_active_member().await? {
+            let findings = self.custody_report(&TrustedPrograms::default()).await?.risks;
+            return self.accept_in_profile(&findings, acceptance).await;
+        }
+        let options = Acknowledge::default().accept(acceptance.clone());
+        let prepared = self.prepare_acknowledgement(&options, false).await?;
+        let digest = self.update_state_digest().await?;
+        self.send_acknowledgement(&digest, prepared).await.map(drop)
+    }
+
+    /// Refuses an acknowledgement that would activate a strict profile's member without [`Self::activate_with`].
+    pub(crate) async fn check_not_activating(&self) -> Result<()> {
+        if self.is_strict()? && !self.is_active_member().await? {
+            return block(&[not_verified()]);
+        }
+        Ok(())
+    }
+
+    async fn is_active_member(&self) -> Result<bool> {
+        let members = self.members().await?;
+        Ok((members.iter()).any(|member| Some(member.id.as_str()) == self.calling_member() && member.is_active()))
+    }
+
+    /// Runs the checks for an acknowledgement. `is_verified` says whether it concerns the state that the profile's
+    /// last verification assessed. If the profile is not strict and the member has asked for nothing, a check that
+    /// cannot be completed is only a warning.
+    pub(crate) async fn prepare_acknowledgement(
+        &self,
+        options: &Acknowledge,
+        is_verified: bool,
+    ) -> Result<PreparedAcknowledgement> {
+        let is_strict = self.is_strict()?;
+        match self.check_acknowledgement(options, is_verified, is_strict).await {
+            Err(why) if !is_strict && *options == Acknowledge::default() => Ok(PreparedAcknowledgement {
+                fields: SignedFields::default(),
+                accepted: None,
+                outcome: Acknowledged {
+                    state_digest: String::new(),
+                    recovery_key: RecoveryKeyStatus::Unconfirmed,
+                    warnings: vec![unchecked("your recovery key", &why)],
+                    needs_spare_key: false,
+                },
+            }),
+            prepared => prepared,
+        }
+    }
+
+    /// The future is boxed to limit the nesting depth of its callers' types.
+    fn check_acknowledgement<'a>(
+        &'a self,
+        options: &'a Acknowledge,
+        is_verified: bool,
+        is_strict: bool,
+    ) -> Preparation<'a> {
+        Box::pin(async move {
+            let id = self.connection().identity()?.id();
+            let mut survey = self.survey(self.custody().await?, Refusals::Report).await?;
+            let is_joining = !survey.caller.as_ref().is_some_and(Member::is_active);
+            if is_strict && is_joining {
+                let verification = survey.state.verification;
+                block(check_verification(verification, is_verified, &options.acceptance).as_slice())?;
+            }
+            let key = match &survey.caller {
+                Some(caller) => {
+                    let confirmation = survey.custody.confirmations.get(id);
+                    let given = options.recovery_key.as_ref();
+                    self.recovery_key_status(caller, confirmation, given, is_strict && is_joining)?
+                }
+                None => RecoveryKeyStatus::NoShare,
+            };
+            let key_finding = check_recovery_key(key);
+            if is_strict {
+                block(key_finding.as_slice())?;
+            }
+            if options.requires_all_shares {
+                block(check_all_shares(&survey, key).as_slice())?;
+            }
+
+            survey.project(key, options.requires_all_shares);
+            let mut warnings = survey.findings(None);
+            let accepted = (self.extend_accepted_risks(&survey, &warnings, &options.acceptance)).await?;
+            warnings.retain(|finding| !Acceptance::default().covers(finding, &accepted.causes));
+            warnings.extend(key_finding);
+
+            let mut fields = SignedFields::from_accepted(&accepted);
+            let registered = survey.caller.as_ref().and_then(registered_key);
+            fields.confirmation.recovery_key = registered.filter(|_| key == RecoveryKeyStatus::Confirmed);
+            fields.confirmation.require_all_shares = options.requires_all_shares;
+            let lacks_spare = |keys: &MemberKeys| keys.member_id == id && keys.spare_key.is_none();
+            let outcome = Acknowledged {
+                state_digest: String::new(),
+                recovery_key: key,
+                warnings,
+                needs_spare_key: is_strict && self.members_keys().await?.iter().flatten().any(lacks_spare),
+            };
+            Ok(PreparedAcknowledgement {
+                fields,
+                accepted: Some(accepted),
+                outcome,
+            })
+        })
+    }
+
+    pub(crate) async fn send_acknowledgement(
+        &self,
+        state_digest: &str,
+        prepared: PreparedAcknowledgement,
+    ) -> Result<Acknowledged> {
+        let fields = &prepared.fields;
+        let payload = json!(Payload { state_digest, fields }).to_string();
+        self.submit(MemberRequest::Acknowledgement(&payload)).await?;
+        if let Some(accepted) = prepared.accepted {
+            self.update_gate_state(|state| {
+                // From now on, the member votes on the changes that would contradict its invitation.
+                state.invitation = None;
+                state.accepted = Some(accepted);
+            })?;
+        }
+        Ok(Acknowledged {
+            state_digest: state_digest.to_owned(),
+            ..prepared.outcome
+        })
+    }
+}
+
+fn block(findings: &[RiskFinding]) -> Result<()> {
+    Refusal::from_findings(findings).map_or(Ok(()), |refusal| Err(ClientError::Blocked { refusal }))
+}
+
+fn not_verified() -> RiskFinding {
+    let text = "a strict profile becomes active only after a passed verification. Run `cgs service verify`, and then \
+                `cgs member activate`";
+    RiskFinding::new(Concern::NotVerified, text)
+}
+
+fn check_verification(verification: Verification, is_verified: bool, acceptance: &Acceptance) -> Option<RiskFinding> {
+    let unproven = |concern| {
+        let finding = RiskFinding::new(
+            concern,
+            "the last verification could not prove which software is running",
+        );
+        Some(finding).filter(|finding| !acceptance.covers(finding, &std::collections::BTreeSet::new()))
+    };
+    match verification {
+        Verification::Mismatch => Some(failed_verification()),
+        _ if !is_verified => Some(not_verified()),
+        Verification::Passed => None,
+        Verification::Unproven(Some(Risk::VirtualPlatform)) => unproven(Concern::VirtualPlatform),
+        Verification::Unproven(Some(_)) => unproven(Concern::UnattestedProgram),
+        Verification::Unproven(None) | Verification::Missing => Some(not_verified()),
+    }
+}
+
+/// Checks that the service will honour the caller's choice that every recovery share is required.
+fn check_all_shares(survey: &Survey, key: RecoveryKeyStatus) -> Option<RiskFinding> {
+    let caller = survey.caller.as_ref()?;
+    let confirmation = survey.custody.confirmations.get(&caller.id);
+    let why = if survey.custody.head().is_none() {
+        "the service has not reached format level 3. Ask the operator to upgrade all nodes"
+    } else if key == RecoveryKeyStatus::NoShare || caller.recovery_role == "Owner" {
+        "you are not a recovery participant. Ask to be added again with your NAME_enc_pubk.pem"
+    } else if caller.is_active() && !confirmation.is_some_and(|confirmation| confirmation.require_all_shares) {
+        "you are already active. Propose a higher threshold with `cgs service set recovery-threshold`"
+    } else {
+        return None;
+    };
+    let text = format!("you cannot require all recovery shares: {why}");
+    Some(RiskFinding::new(Concern::CannotRequireAllShares, text))
+}

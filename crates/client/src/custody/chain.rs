@@ -1,0 +1,97 @@
+//! Fetches and verifies a service's custody chain.
+
+use std::collections::BTreeMap;
+
+use protocol::custody::{CustodyChain, CustodyHead, CustodyPage, MemberConfirmation};
+
+use crate::{ClientError, Result, Service, pin::Fork};
+
+const WHAT: &str = "the custody chain";
+
+/// Maximum number of pages to read, which is enough for a million entries.
+const MAX_PAGES: usize = 4096;
+
+/// A service's verified custody chain.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Custody {
+    /// The chain, which is empty below format level 3.
+    pub chain: CustodyChain,
+    /// The members' confirmations by member ID.
+    pub confirmations: BTreeMap<String, MemberConfirmation>,
+    /// Whether the recovery threshold follows the majority of the shares, because nobody has set it.
+    pub threshold_follows: bool,
+}
+
+impl Custody {
+    /// Returns the chain's head, or `None` if the service keeps no chain.
+    #[must_use]
+    pub fn head(&self) -> Option<CustodyHead> {
+        Some(self.chain.head()).filter(|head| head.length > 0)
+    }
+}
+
+impl Service {
+    /// Returns the custody chain (`GET /node/custody`), after checking that it extends every chain that the profile has
+    /// seen since it last accepted a rollback. Entries that this client has already verified are not fetched again.
+    ///
+    /// # Errors
+    /// [`ClientError::Forked`] if the service has an older or a different chain, or [`ClientError::Malformed`] if the
+    /// chain is invalid or withheld from the caller.
+    pub async fn custody(&self) -> Result<Custody> {
+        let stored = self.gate_profile().map(|(profiles, name)| profiles.custody_head(name));
+        let stored = stored.transpose()?.unwrap_or_default();
+        let known = self.gate_cache().chain.clone();
+        let seen = std::cmp::max_by_key(stored, known.head(), |head| head.length);
+        let mut lag = self.lag();
+        let custody = loop {
+            let (custody, reported) = self.extend_chain(known.clone()).await?;
+            if custody.chain.head() == reported && custody.chain.up_to(&stored).is_some() {
+                break custody;
+            }
+            if seen.length == 0 {
+                return Err(ClientError::malformed(WHAT, "its entries do not lead to its head"));
+            }
+            if reported.length >= seen.length || !lag.wait(self.connection()).await {
+                let fork = Fork::OtherCopy { known: seen, reported };
+                return Err(ClientError::Forked { fork });
+            }
+        };
+        let head = custody.chain.head();
+        if let Some((profiles, name)) = self.gate_profile().filter(|_| head != stored) {
+            profiles.advance_custody_head(name, head)?;
+        }
+        let mut cache = self.gate_cache();
+        if cache.chain.head().length < head.length {
+            cache.chain = custody.chain.clone();
+        }
+        Ok(custody)
+    }
+
+    /// Appends the service's further entries to `chain`. Also returns the head that the service reports.
+    async fn extend_chain(&self, chain: CustodyChain) -> Result<(Custody, CustodyHead)> {
+        let mut custody = Custody {
+            chain,
+            ..Custody::default()
+        };
+        for _ in 0..MAX_PAGES {
+            let path = format!("/node/custody?from={}", custody.chain.head().length);
+            let page: CustodyPage = match self.connection().get(&path).await {
+                Err(ClientError::Refused { status: 404, .. }) => return Ok((custody, CustodyHead::default())),
+                answer => answer?.json(WHAT)?,
+            };
+            for entry in &page.entries {
+                (custody.chain.push(entry)).map_err(|why| ClientError::malformed(WHAT, why))?;
+            }
+            if page.entries.is_empty() || custody.chain.head().length >= page.head.length {
+                custody.confirmations = page.confirmations;
+                custody.threshold_follows = page.threshold_follows;
+                return Ok((custody, page.head));
+            }
+        }
+        Err(ClientError::malformed(
+            WHAT,
+            format!("it has more than {MAX_PAGES} pages"),
+        ))
+    }
+}

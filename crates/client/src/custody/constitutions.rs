@@ -1,0 +1,39 @@
+//! The constitutions that have shipped with cgs.
+
+use std::sync::LazyLock;
+
+/// The SHA-256 digests of the default constitutions of the previous releases, oldest first.
+const RELEASED: [&str; 5] = [
+    "35458b64d628e48a09e7ec0f6081c8bd7759e9ef2bf24cca536f301e6a09556a",
+    "8a122c2bdef1c2d52bcb020639081b06bc60a35d8c0c67452bcec0728322104f",
+    "b2d55fb8ea574c243680fdfe3923126d32a956b2889ea20ce28fbc4b5c47ce88",
+    "15391202d99b47c9cade3010569c8061b3b1473e071c6cd53392f3586ac84781",
+    "a3dc6239502b79f55f15282e9097c6cd5e0dbd7e5354c81006c93bcd09f99c53",
+];
+
+macro_rules! concatenate {
+    ($($name:literal)*) => {
+        concat!($(include_str!(concat!("../../../../constitution/", $name, ".js")), "\n"),*)
+    };
+}
+
+/// The digest of this version's default constitution. The client does not depend on the script engine's crate, which
+/// defines that constitution, so a test of the command line compares the two.
+static CURRENT: LazyLock<String> = LazyLock::new(|| {
+    digest(concatenate!(
+        "about" "checks" "records" "roles" "claims" "members" "users" "invitations" "recovery" "service" "rules" "nodes"
+        "certificates" "attestation" "tokens" "publishers" "terms" "parties" "removals" "contracts" "policy" "software"
+        "keys" "actions" "validate" "operators" "resolve" "apply"
+    ))
+});
+
+/// Returns whether a hex-encoded SHA-256 digest identifies the default constitution of this or a previous cgs release.
+#[must_use]
+pub fn is_released_constitution(digest: &str) -> bool {
+    RELEASED.contains(&digest) || *CURRENT == digest
+}
+
+/// Returns the hex-encoded SHA-256 digest of a text.
+pub(super) fn digest(text: &str) -> String {
+    hex::encode(crypto::sha256(text.as_bytes()))
+}

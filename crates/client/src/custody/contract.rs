@@ -1,0 +1,135 @@
+//! Checks that an owner has voted for, or been shown, the contract and the policy under which it deposits.
+
+use protocol::consent::{DelegatedClaims, ReleasePolicy, claims_digest};
+use serde_json::{Map, Value, json};
+
+use super::{
+    constitutions::digest,
+    finding::{Concern, RiskFinding},
+    survey::Survey,
+};
+use crate::{Member, PolicyStatus, Proposal, Result, Service};
+
+/// A contract's state at the time of the check.
+#[derive(Debug, Default)]
+pub(super) struct ContractCheck {
+    pub(super) policy: Option<ReleasePolicy>,
+    pub(super) findings: Vec<RiskFinding>,
+}
+
+impl Service {
+    /// Records that the owner has been shown this content and these parties of a contract.
+    ///
+    /// # Errors
+    /// See [`Profiles::remember`](crate::Profiles::remember).
+    pub fn record_contract_shown(&self, contract: &str, data: &Value, parties: Option<&[String]>) -> Result<()> {
+        self.record_shown(format!("contract {contract}"), contract_cause(contract, data, parties))
+    }
+
+    /// Records that the owner has been shown this policy of a contract, including its scheduled replacement.
+    ///
+    /// # Errors
+    /// See [`Profiles::remember`](crate::Profiles::remember).
+    pub fn record_policy_shown(&self, contract: &str, policy: &PolicyStatus) -> Result<()> {
+        let next = policy.next.as_ref().map(|next| &next.claims);
+        let cause = policy_cause(contract, &policy.present.claims, next, &[]);
+        self.record_shown(format!("policy {contract}"), cause)
+    }
+
+    fn record_shown(&self, subject: String, cause: String) -> Result<()> {
+        if self.gate_state()?.shown.get(&subject) == Some(&cause) {
+            return Ok(());
+        }
+        self.update_gate_state(|state| {
+            state.shown.insert(subject, cause);
+        })
+    }
+
+    /// Checks one contract. Nothing has been decided about a draft, and a strict deposit is released only under the
+    /// terms and policy that it names or that its owner votes for, so a draft causes no finding.
+    pub(super) async fn check_contract(&self, survey: &Survey, id: &str) -> Result<ContractCheck> {
+        let Some(policy) = self.release_policy(id).await? else {
+            return Ok(ContractCheck::default());
+        };
+        let parties = policy.parties();
+        let is_unseen = |cause: &String| !survey.state.shown.values().any(|shown| shown == cause);
+        let mut findings = Vec::new();
+        if policy.accepted {
+            let contract = self.contract(id).await?;
+            let mut votes = contract.final_votes.iter().flatten();
+            let has_voted = votes.any(|vote| vote.vote && Some(vote.member_id.as_str()) == survey.caller_id());
+            let cause = contract_cause(id, &contract.data, parties.as_deref());
+            if !has_voted && is_unseen(&cause) {
+                let text = format!(
+                    "you have neither voted for nor been shown contract {id}. Review it with `cgs contract show {id}`"
+                );
+                findings.push(RiskFinding::caused_by(Concern::ExistingContract, text, [cause]));
+            }
+        }
+        let next = policy.scheduled.as_ref().map(|next| &next.claims);
+        let admits_software = !policy.claims.is_empty() || next.is_some() || !policy.delegates.is_empty();
+        let cause = policy_cause(id, &policy.claims, next, &policy.delegates);
+        if admits_software && is_unseen(&cause) && !self.has_voted_for_policy(id).await? {
+            let delegates = if policy.delegates.is_empty() {
+                ""
+            } else {
+                ", and check its delegates"
+            };
+            let text = format!(
+                "you have neither voted for nor been shown the policy of contract {id}. Review it with `cgs policy \
+                 show {id}`{delegates}"
+            );
+            findings.push(RiskFinding::caused_by(Concern::ExistingContract, text, [cause]));
+        }
+        let is_party = |member: &Member| parties.as_ref().is_none_or(|parties| parties.contains(&member.id));
+        let has_say = survey
+            .caller
+            .as_ref()
+            .is_some_and(|member| member.decides() && is_party(member));
+        if policy.accepted && !has_say {
+            let text = format!(
+                "you are not a party to contract {id}, so others can change its policy without you. A strict \
+                 profile's deposit is then withheld until you store it again, but any other deposit follows the new \
+                 policy. To stop its release, run `cgs secret delete {id} NAME`"
+            );
+            findings.push(RiskFinding::new(Concern::NoSay, text));
+        }
+        Ok(ContractCheck {
+            policy: Some(policy),
+            findings,
+        })
+    }
+
+    /// Returns whether the caller has voted for every proposal that has shaped a contract's policy. Call this after
+    /// reading the policy, so that none of these proposals is missed.
+    async fn has_voted_for_policy(&self, contract: &str) -> Result<bool> {
+        let Some(member) = self.calling_member() else {
+            return Ok(false);
+        };
+        let proposals = self.proposals().await?;
+        let is_unvoted = |proposal: &&Proposal| {
+            let vote = proposal.final_votes.as_ref().and_then(|votes| votes.get(member));
+            proposal.state == "Accepted" && vote != Some(&true)
+        };
+        let unvoted: Vec<&Proposal> = proposals.iter().filter(is_unvoted).collect();
+        let decisions = self.decisions(&unvoted).await?;
+        Ok(!decisions
+            .iter()
+            .flat_map(|decision| &decision.policies)
+            .any(|changed| changed == contract))
+    }
+}
+
+fn contract_cause(contract: &str, data: &Value, parties: Option<&[String]>) -> String {
+    format!("contract:{}", digest(&json!([contract, data, parties]).to_string()))
+}
+
+fn policy_cause(
+    contract: &str,
+    claims: &Map<String, Value>,
+    next: Option<&Map<String, Value>>,
+    delegates: &[DelegatedClaims],
+) -> String {
+    let content = json!([contract, claims_digest(claims), next.map(claims_digest), delegates]);
+    format!("policy:{}", digest(&content.to_string()))
+}

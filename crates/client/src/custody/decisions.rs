@@ -1,0 +1,60 @@
+//! Finds out what accepted proposals have decided. Each proposal is fetched only once for each profile.
+
+use std::collections::BTreeMap;
+
+use protocol::ActionView;
+
+use super::{cache::Decision, constitutions::digest, state::DECISIONS_FILE};
+use crate::{Action, Proposal, Result, Service, concurrent::join_all};
+
+/// The actions that can let other software receive a contract's secrets.
+const POLICY_ACTIONS: [&str; 4] = [
+    "set_clean_room_policy",
+    "set_transparency_ledger",
+    "admit_software",
+    "restore_software",
+];
+
+impl Service {
+    /// Returns the decisions of these accepted proposals.
+    pub(super) async fn decisions(&self, proposals: &[&Proposal]) -> Result<Vec<Decision>> {
+        let unknown = || {
+            let cache = self.gate_cache();
+            let ids = proposals.iter().map(|proposal| proposal.id.as_str());
+            ids.filter(|id| !cache.decisions.contains_key(*id)).collect::<Vec<_>>()
+        };
+        if let Some((profiles, name)) = self.gate_profile().filter(|_| !unknown().is_empty()) {
+            let stored: Option<BTreeMap<String, Decision>> = profiles.recall(name, DECISIONS_FILE)?;
+            self.gate_cache().decisions.extend(stored.into_iter().flatten());
+        }
+        let ids = unknown();
+        let mut requests = Vec::new();
+        for id in &ids {
+            requests.push(self.proposal_actions(id));
+        }
+        let responses = join_all(requests).await;
+        let mut cache = self.gate_cache();
+        for (id, actions) in ids.iter().zip(responses) {
+            cache.decisions.insert((*id).to_owned(), summarise(&actions?));
+        }
+        if let Some((profiles, name)) = self.gate_profile().filter(|_| !ids.is_empty()) {
+            profiles.remember(name, DECISIONS_FILE, &cache.decisions)?;
+        }
+        let decisions = proposals
+            .iter()
+            .filter_map(|proposal| cache.decisions.get(&proposal.id));
+        Ok(decisions.cloned().collect())
+    }
+}
+
+fn summarise(actions: &[Action]) -> Decision {
+    let mut decision = Decision::default();
+    for action in actions.iter().map(ActionView::from) {
+        if action.name == "set_constitution" {
+            decision.constitutions.extend(action.text("constitution").map(digest));
+        } else if POLICY_ACTIONS.contains(&action.name) {
+            decision.policies.extend(action.contract().map(str::to_owned));
+        }
+    }
+    decision
+}

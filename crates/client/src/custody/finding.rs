@@ -1,0 +1,183 @@
+//! The gate's findings, and the refusal that they cause in a strict profile.
+
+use std::fmt;
+
+use protocol::custody::Risk;
+use serde::Serialize;
+
+/// The kind of a [`RiskFinding`]. Findings are reported in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Concern {
+    /// The profile's last verification found a mismatch.
+    FailedVerification,
+    /// The member's registered recovery key is not the key that the member holds.
+    WrongRecoveryKey,
+    /// The member is about to become active, but the profile has no passed verification.
+    NotVerified,
+    /// The service does not enforce the custody rules, because it has not reached their format level.
+    OldService,
+    /// The member requires every recovery share, but the service would not record that choice.
+    CannotRequireAllShares,
+    /// A check could not be completed.
+    Unchecked,
+    /// A node has no TEE.
+    VirtualPlatform,
+    /// The nodes' evidence does not identify a trusted program.
+    UnattestedProgram,
+    /// The service key may have reached another program. This is only a warning.
+    TransferableKey,
+    /// One other member can decrypt a deposit.
+    SoleDecryptor,
+    /// A group that is no longer a quorum could read a key that the service still uses.
+    StaleKey,
+    /// A constitution that cgs never released is or was in force.
+    CustomConstitution,
+    /// An operator's proposals are approved without a vote.
+    AutomaticApproval,
+    /// The host can restart the service from an older disk without the members.
+    UnwitnessedRestarts,
+    /// The contract or its policy was decided without the owner, who has not been shown it.
+    ExistingContract,
+    /// The owner has no vote on the contract. This is only a warning.
+    NoSay,
+    /// The member has not confirmed its recovery key. This is only a warning, but can cause [`Self::SoleDecryptor`].
+    UnconfirmedRecoveryKey,
+}
+
+impl Concern {
+    /// Returns the risk under which an owner can accept the finding.
+    #[must_use]
+    pub fn risk(self) -> Option<Risk> {
+        match self {
+            Self::VirtualPlatform => Some(Risk::VirtualPlatform),
+            Self::UnattestedProgram => Some(Risk::UnattestedProgram),
+            Self::TransferableKey => Some(Risk::UnprovenCustody),
+            Self::SoleDecryptor | Self::StaleKey => Some(Risk::SoleDecryptor),
+            Self::CustomConstitution | Self::AutomaticApproval | Self::UnwitnessedRestarts => Some(Risk::CustomRules),
+            Self::ExistingContract => Some(Risk::ExistingContract),
+            Self::FailedVerification
+            | Self::WrongRecoveryKey
+            | Self::NotVerified
+            | Self::OldService
+            | Self::CannotRequireAllShares
+            | Self::Unchecked
+            | Self::NoSay
+            | Self::UnconfirmedRecoveryKey => None,
+        }
+    }
+
+    /// Returns whether accepting `risk` covers this kind of finding.
+    #[must_use]
+    pub fn is_covered_by(self, risk: Risk) -> bool {
+        let follows_from_virtual = matches!(
+            self,
+            Self::UnattestedProgram | Self::TransferableKey | Self::UnwitnessedRestarts
+        );
+        self.risk() == Some(risk) || (risk == Risk::VirtualPlatform && follows_from_virtual)
+    }
+}
+
+/// A reason why a secret could reach somebody whom its owner has not approved.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct RiskFinding {
+    /// The kind of finding.
+    pub concern: Concern,
+    /// The risk under which the owner can accept the finding, if any.
+    pub risk: Option<Risk>,
+    /// What was found and how to fix it, without a final full stop.
+    pub text: String,
+    /// Stable identifiers of the facts behind the finding, such as one for each member that can decrypt alone.
+    pub causes: Vec<String>,
+    /// Whether the owner has accepted all the causes.
+    #[serde(rename = "accepted")]
+    pub is_accepted: bool,
+}
+
+impl RiskFinding {
+    /// Creates a finding whose only cause is its kind.
+    pub(crate) fn new(concern: Concern, text: impl Into<String>) -> Self {
+        let name = serde_json::json!(concern);
+        let cause = concern.risk().and(name.as_str()).map(str::to_owned);
+        Self::caused_by(concern, text, cause)
+    }
+
+    /// Creates a finding that is accepted only once all of its causes are.
+    pub(crate) fn caused_by(
+        concern: Concern,
+        text: impl Into<String>,
+        causes: impl IntoIterator<Item = String>,
+    ) -> Self {
+        Self {
+            concern,
+            risk: concern.risk(),
+            text: text.into(),
+            causes: causes.into_iter().collect(),
+            is_accepted: false,
+        }
+    }
+
+    /// Returns whether the finding stops a strict profile's deposit.
+    #[must_use]
+    pub fn is_blocking(&self) -> bool {
+        let is_advice = matches!(
+            self.concern,
+            Concern::TransferableKey | Concern::NoSay | Concern::UnconfirmedRecoveryKey
+        );
+        !is_advice && !self.is_accepted
+    }
+}
+
+impl fmt::Display for RiskFinding {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.risk {
+            Some(risk) => write!(formatter, "{} ({risk})", self.text),
+            None => formatter.write_str(&self.text),
+        }
+    }
+}
+
+/// The findings for which a deposit or an acknowledgement was not sent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Refusal {
+    /// The blocking findings, in the order of their [`Concern`]. There is at least one.
+    pub findings: Vec<RiskFinding>,
+}
+
+impl Refusal {
+    /// Returns the refusal that the findings cause, if any of them is blocking.
+    pub(crate) fn from_findings(findings: &[RiskFinding]) -> Option<Self> {
+        let mut findings: Vec<RiskFinding> = findings.iter().filter(|found| found.is_blocking()).cloned().collect();
+        findings.sort_by_key(|finding| finding.concern);
+        (!findings.is_empty()).then_some(Self { findings })
+    }
+
+    /// Returns the fewest risks that cover all the findings that can be accepted.
+    #[must_use]
+    pub fn risks(&self) -> Vec<Risk> {
+        let mut risks: Vec<Risk> = Vec::new();
+        for finding in &self.findings {
+            if !risks.iter().any(|risk| finding.concern.is_covered_by(*risk)) {
+                risks.extend(finding.risk);
+            }
+        }
+        risks
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let texts: Vec<&str> = self.findings.iter().map(|finding| finding.text.as_str()).collect();
+        write!(formatter, "nothing was sent, because {}", texts.join(". Also, "))?;
+        if self.findings.iter().all(|finding| finding.risk.is_some()) {
+            formatter.write_str(". To proceed anyway, pass")?;
+            for risk in self.risks() {
+                write!(formatter, " --accept {risk}")?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,180 @@
+//! The check that runs before a secret, grant or sealed text is sent.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, PoisonError},
+};
+
+use protocol::{consent::ReleasePolicy, custody::CustodyHead};
+
+use super::{
+    acceptance::Acceptance,
+    contract::ContractCheck,
+    finding::{Refusal, RiskFinding},
+    risks::preconditions,
+    survey::{Refusals, unchecked},
+};
+use crate::{ClientError, Result, Service};
+
+tokio::task_local! {
+    static SCOPE: GateScope;
+}
+
+struct GateScope {
+    acceptance: Acceptance,
+    warnings: Mutex<Vec<RiskFinding>>,
+}
+
+/// The gate's permission to send one deposit, with the state that the gate checked.
+#[derive(Debug, Default)]
+pub struct Clearance {
+    is_strict: bool,
+    head: Option<CustodyHead>,
+    policy: Option<ReleasePolicy>,
+    findings: Vec<RiskFinding>,
+}
+
+impl Clearance {
+    /// Returns the custody chain that was checked, which the deposit must name. It is always present for a strict
+    /// profile, and absent if the service keeps no chain or the check failed.
+    #[must_use]
+    pub fn head(&self) -> Option<CustodyHead> {
+        self.head
+    }
+
+    /// Returns whether the profile is strict, so that the deposit must be tied to its policy.
+    #[must_use]
+    pub fn is_strict(&self) -> bool {
+        self.is_strict
+    }
+
+    /// Returns the terms and policy that were checked, unless the check failed or the node cannot tie deposits to them.
+    #[must_use]
+    pub fn release_policy(&self) -> Option<&ReleasePolicy> {
+        self.policy.as_ref()
+    }
+
+    /// Returns the findings that the owner has not accepted.
+    #[must_use]
+    pub fn warnings(&self) -> &[RiskFinding] {
+        &self.findings
+    }
+}
+
+/// Runs `requests`, accepting risks for their deposits only. Also returns the gate's warnings without duplicates, which
+/// are otherwise only logged. Tasks that the future spawns are not affected.
+pub async fn with_gate<T>(acceptance: Acceptance, requests: impl Future<Output = T>) -> (T, Vec<RiskFinding>) {
+    let scope = GateScope {
+        acceptance,
+        warnings: Mutex::default(),
+    };
+    let collecting = async {
+        let output = requests.await;
+        let take =
+            |scope: &GateScope| std::mem::take(&mut *scope.warnings.lock().unwrap_or_else(PoisonError::into_inner));
+        (output, SCOPE.with(take))
+    };
+    SCOPE.scope(scope, collecting).await
+}
+
+impl Service {
+    /// Checks who could obtain a secret, grant or sealed text that is about to be stored under a contract.
+    ///
+    /// # Errors
+    /// For a strict profile, [`ClientError::Blocked`] if a finding has not been accepted, or any error that prevents
+    /// the check. For other callers, these become [warnings](Clearance::warnings), and the only error is that the
+    /// profile's strictness cannot be read.
+    pub async fn check_deposit(&self, contract: &str) -> Result<Clearance> {
+        let is_strict = self.is_strict()?;
+        let mut clearance = match self.examine(Some(contract), is_strict).await {
+            Err(why) if !is_strict => Clearance {
+                findings: vec![unchecked("the service's custody of secrets", &why)],
+                ..Clearance::default()
+            },
+            clearance => clearance?,
+        };
+        refuse_or_warn(&mut clearance.findings, is_strict)?;
+        Ok(clearance)
+    }
+
+    /// Applies the gate's rule to findings about something other than a deposit. Only the acceptance of an enclosing
+    /// [`with_gate`] covers them.
+    ///
+    /// # Errors
+    /// [`ClientError::Blocked`] for a strict profile.
+    pub(crate) fn require_acceptance(&self, mut findings: Vec<RiskFinding>) -> Result<()> {
+        current_acceptance().mark(&mut findings, &BTreeSet::new());
+        refuse_or_warn(&mut findings, self.is_strict()?)
+    }
+
+    /// Returns everything that the gate finds, including accepted findings, without refusing or warning. Without a
+    /// contract, the findings concern the whole service.
+    ///
+    /// # Errors
+    /// See [`Self::custody`].
+    pub async fn deposit_risks(&self, contract: Option<&str>) -> Result<Vec<RiskFinding>> {
+        Ok(self.examine(contract, false).await?.findings)
+    }
+
+    /// The future is boxed because callers nest it in their own, and the compiler limits the nesting depth of types.
+    fn examine<'a>(&'a self, contract: Option<&'a str>, is_strict: bool) -> Examination<'a> {
+        Box::pin(async move {
+            let custody = self.custody().await?;
+            let Some(head) = custody.head() else {
+                return Ok(Clearance {
+                    is_strict,
+                    findings: preconditions(&self.gate_state()?, false),
+                    ..Clearance::default()
+                });
+            };
+            let refusals = if is_strict { Refusals::Fail } else { Refusals::Report };
+            let survey = self.survey(custody, refusals).await?;
+            let mut findings = survey.findings(contract);
+            let checked = match contract {
+                Some(id) => refusals.apply(self.check_contract(&survey, id).await, "the contract", &mut findings)?,
+                None => ContractCheck::default(),
+            };
+            findings.extend(checked.findings);
+            current_acceptance().mark(&mut findings, &self.accepted_risks(&survey)?.causes);
+            Ok(Clearance {
+                is_strict,
+                head: Some(head),
+                policy: checked.policy,
+                findings,
+            })
+        })
+    }
+}
+
+type Examination<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Clearance>> + Send + 'a>>;
+
+fn current_acceptance() -> Acceptance {
+    SCOPE.try_with(|scope| scope.acceptance.clone()).unwrap_or_default()
+}
+
+/// Refuses a strict profile's blocking findings. Otherwise, retains the unaccepted findings and reports them.
+fn refuse_or_warn(findings: &mut Vec<RiskFinding>, is_strict: bool) -> Result<()> {
+    if let Some(refusal) = Refusal::from_findings(findings).filter(|_| is_strict) {
+        return Err(ClientError::Blocked { refusal });
+    }
+    findings.retain(|finding| !finding.is_accepted);
+    findings.iter().for_each(warn);
+    Ok(())
+}
+
+/// Returns whether the current task runs inside [`with_gate`], so that somebody sees its warnings.
+pub(crate) fn collects_warnings() -> bool {
+    SCOPE.try_with(|_| ()).is_ok()
+}
+
+fn warn(finding: &RiskFinding) {
+    let collected = SCOPE.try_with(|scope| {
+        let mut warnings = scope.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        if !warnings.contains(finding) {
+            warnings.push(finding.clone());
+        }
+    });
+    if collected.is_err() {
+        tracing::warn!("{finding}");
+    }
+}

@@ -1,0 +1,125 @@
+//! Compares a member's registered recovery key with the private key that the member holds.
+
+use std::path::{Path, PathBuf};
+
+use crypto::{KeyFile, KeyFileError, Zeroizing};
+use protocol::custody::{MemberConfirmation, recovery_key_digest};
+use serde::Serialize;
+use signer::KeyReference;
+
+use super::consortium::registered_key;
+use crate::{
+    ClientError, Member, Profile, Result, Service,
+    identity::{passphrase_without_prompt, read_key_file},
+    passphrase_for,
+};
+
+const WHAT: &str = "a private key for decrypting recovery shares";
+
+type PassphraseSource = fn(&Path) -> Result<Zeroizing<String>, String>;
+
+/// Identifies a recovery key whose private key the caller holds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecoveryKey {
+    digest: String,
+}
+
+/// How a member's registered recovery key compares with the key that the member holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum RecoveryKeyStatus {
+    /// The member holds the registered key.
+    Confirmed,
+    /// The member has not confirmed the registered key, and no private key was available.
+    Unconfirmed,
+    /// The member holds a different key.
+    Mismatch,
+    /// The caller receives no recovery share.
+    NoShare,
+}
+
+impl RecoveryKey {
+    /// Reads a private key file. The passphrase comes from [`passphrase_for`].
+    ///
+    /// # Errors
+    /// [`ClientError::File`], [`ClientError::Content`] or [`ClientError::Passphrase`].
+    pub fn read(file: &Path) -> Result<Self> {
+        Self::read_with(file, passphrase_for)
+    }
+
+    /// Identifies a key by its PEM-encoded public key. The caller must have derived that from its own private key.
+    ///
+    /// # Errors
+    /// [`ClientError::Malformed`] if `pem` is not a public key.
+    pub fn from_public_pem(pem: &str) -> Result<Self> {
+        let digest = recovery_key_digest(pem).map(|digest| Self { digest });
+        digest.ok_or_else(|| ClientError::malformed("the recovery key", "it is not a PEM public key"))
+    }
+
+    fn read_with(file: &Path, passphrase: PassphraseSource) -> Result<Self> {
+        let invalid = |why| ClientError::key_file(file, WHAT, why);
+        let ask = || passphrase(file);
+        let pem = read_key_file(file, WHAT)?.decryption_key(&ask).map_err(invalid)?;
+        let decrypted = KeyFile::read(file, pem.as_bytes(), &ask).map_err(invalid)?;
+        let public = decrypted.derived_public_keys().pop();
+        let public = public.ok_or_else(|| invalid(KeyFileError::Content("it has no public key".into())))?;
+        Ok(Self {
+            digest: hex::encode(crypto::sha256(&public)),
+        })
+    }
+}
+
+impl Profile {
+    /// Returns the file `NAME_enc_privk.pem` that `cgs member keygen` writes next to the signing key, if it exists. If
+    /// the signing key is in a hardware token or vault, the file is next to the certificate.
+    #[must_use]
+    pub fn recovery_key_file(&self) -> Option<PathBuf> {
+        let key = self.member_key_file.as_ref()?;
+        let (near, suffix) = match &self.member_certificate_file {
+            Some(certificate) if KeyReference::parse(key).is_some() => (certificate, "_cert.pem"),
+            _ => (key, "_privk.pem"),
+        };
+        let name = near.file_name()?.to_str()?.strip_suffix(suffix)?;
+        Some(near.with_file_name(format!("{name}_enc_privk.pem"))).filter(|file| file.exists())
+    }
+}
+
+impl Service {
+    /// Compares the member's registered key with `given`. Without `given`, an earlier confirmation is enough, and
+    /// otherwise the profile's key file is read. Its passphrase is requested only if `can_prompt` is set.
+    pub(super) fn recovery_key_status(
+        &self,
+        member: &Member,
+        confirmation: Option<&MemberConfirmation>,
+        given: Option<&RecoveryKey>,
+        can_prompt: bool,
+    ) -> Result<RecoveryKeyStatus> {
+        let Some(registered) = registered_key(member) else {
+            return Ok(RecoveryKeyStatus::NoShare);
+        };
+        let confirmed = confirmation.and_then(|confirmation| confirmation.recovery_key.as_ref());
+        let held = match given {
+            Some(key) => Some(key.clone()),
+            None if confirmed == Some(&registered) => return Ok(RecoveryKeyStatus::Confirmed),
+            None => self.local_recovery_key(can_prompt)?,
+        };
+        Ok(match held {
+            Some(key) if key.digest == registered => RecoveryKeyStatus::Confirmed,
+            Some(_) => RecoveryKeyStatus::Mismatch,
+            None => RecoveryKeyStatus::Unconfirmed,
+        })
+    }
+
+    fn local_recovery_key(&self, can_prompt: bool) -> Result<Option<RecoveryKey>> {
+        let profile = self.gate_profile().map(|(profiles, name)| profiles.load(name));
+        let Some(file) = profile.transpose()?.and_then(|profile| profile.recovery_key_file()) else {
+            return Ok(None);
+        };
+        if can_prompt {
+            return RecoveryKey::read(&file).map(Some);
+        }
+        let key = RecoveryKey::read_with(&file, passphrase_without_prompt);
+        Ok((key.inspect_err(|why| tracing::debug!(%why, "the recovery key stays unconfirmed"))).ok())
+    }
+}

@@ -1,0 +1,238 @@
+//! A report of who can decrypt what, for `cgs service verify` and the web UI.
+
+use protocol::{
+    custody::{CustodyHead, Epoch},
+    stale_keys::StaleKey,
+};
+use serde::Serialize;
+
+use super::{
+    acceptance::Acceptance,
+    consortium::SoleDecryptor,
+    constitutions::is_released_constitution,
+    finding::{Concern, RiskFinding},
+    recovery_key::RecoveryKeyStatus,
+    risks::check_recovery_key,
+    survey::{Refusals, Survey},
+};
+use crate::{Result, Service, protection::TrustedPrograms};
+
+/// The custody of the caller's secrets. For an invited member, the report anticipates its activation.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct CustodyReport {
+    /// The service's keys and the history of its rules.
+    pub custody: CustodySummary,
+    /// The groups that can decrypt.
+    pub quorums: Quorums,
+    /// What the gate finds, apart from the findings about individual contracts.
+    pub risks: Vec<RiskFinding>,
+}
+
+/// A service's keys and the history of its rules.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct CustodySummary {
+    /// The custody chain that was verified, or `None` below format level 3.
+    pub head: Option<CustodyHead>,
+    /// Whether the service was created as a strict service.
+    #[serde(rename = "strict")]
+    pub is_strict: bool,
+    /// Whether the chain covers the service's whole history.
+    #[serde(rename = "complete")]
+    pub is_complete: bool,
+    /// Which programs can have received the service key.
+    pub service_key: KeyCustody,
+    /// Every known constitution. Those in the chain come last, in the order in which they took effect.
+    pub constitutions: Vec<ConstitutionRecord>,
+    /// The keys that a group which is no longer a quorum could read.
+    pub stale_keys: Vec<StaleKey>,
+    /// How the caller's registered recovery key compares with its own.
+    pub recovery_key: RecoveryKeyStatus,
+}
+
+/// Which programs can have received a service key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum KeyCustody {
+    /// Any program that the members of any copy of the service have admitted.
+    Transferable,
+}
+
+/// A constitution that is or was in force.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct ConstitutionRecord {
+    /// The hex-encoded SHA-256 of its source code.
+    pub digest: String,
+    /// The sequence number at which it took effect, or `None` if that was before the chain began.
+    pub seqno: Option<u64>,
+    /// Whether it is the default constitution of a cgs release.
+    #[serde(rename = "released")]
+    pub is_released: bool,
+}
+
+/// The groups that can decrypt a copy of the ledger.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Quorums {
+    /// The groups that can decrypt everything stored so far, or `None` if the chain has no epoch.
+    pub current: Option<Quorum>,
+    /// The groups that will be able to decrypt once the caller is active, or `None` if it is not an invited member or
+    /// the service keeps no chain.
+    pub after_activation: Option<Quorum>,
+    /// The other members that could decrypt a new deposit alone.
+    pub sole_decryptors: Vec<SoleDecryptor>,
+    /// The IDs of the members whose recovery key is unconfirmed or registered twice.
+    pub unconfirmed_keys: Vec<String>,
+    /// The groups that can decrypt each of the caller's deposits.
+    pub deposits: Vec<DepositReaders>,
+}
+
+/// The groups that can decrypt one ledger secret: any `threshold` of the participants, or any one owner.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Quorum {
+    /// The number of participants that must cooperate.
+    pub threshold: u64,
+    /// The IDs of the members that hold one share each.
+    pub participants: Vec<String>,
+    /// The IDs of the members that hold the whole secret.
+    pub owners: Vec<String>,
+}
+
+/// The groups that can decrypt one of the caller's deposits.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct DepositReaders {
+    /// The contract under which the deposit was stored.
+    pub contract: String,
+    /// The deposit's name.
+    pub name: String,
+    /// Whether the deposit is older than the chain, so that the founder may be able to decrypt it alone.
+    #[serde(rename = "unrecorded")]
+    pub is_unrecorded: bool,
+    /// The quorums of the epoch in which the deposit was stored and of all later epochs, without duplicates.
+    pub quorums: Vec<Quorum>,
+    /// The IDs of the other members whose own recovery key decrypts the deposit.
+    pub sole_readers: Vec<String>,
+}
+
+impl From<&Epoch> for Quorum {
+    fn from(epoch: &Epoch) -> Self {
+        let ids = |owner: bool| {
+            let holders = epoch.holders.iter().filter(|holder| holder.owner == owner);
+            holders.map(|holder| holder.member.clone()).collect()
+        };
+        Self {
+            threshold: epoch.threshold,
+            participants: ids(false),
+            owners: ids(true),
+        }
+    }
+}
+
+type Reporting<'a> = std::pin::Pin<Box<dyn Future<Output = Result<CustodyReport>> + Send + 'a>>;
+
+impl Service {
+    /// Reports the custody of the caller's secrets, trusting `programs` in addition to the profile's. The future is boxed
+    /// to limit the nesting depth of its callers' types.
+    pub(crate) fn custody_report<'a>(&'a self, programs: &'a TrustedPrograms) -> Reporting<'a> {
+        Box::pin(async move {
+            let mut survey = self
+                .survey_trusting(self.custody().await?, Refusals::Report, programs)
+                .await?;
+            let mut key = RecoveryKeyStatus::NoShare;
+            if let Some(caller) = &survey.caller {
+                let confirmation = survey.custody.confirmations.get(&caller.id);
+                key = self.recovery_key_status(caller, confirmation, None, false)?;
+                if !caller.is_active() {
+                    survey.project(key, false);
+                }
+            }
+            let mut risks = survey.findings(None);
+            // This report is part of the next verification, which replaces the result of the last one.
+            risks.retain(|finding| finding.concern != Concern::FailedVerification);
+            let has_chain = survey.custody.head().is_some();
+            risks.extend(check_recovery_key(key).filter(|_| has_chain || key == RecoveryKeyStatus::Mismatch));
+            Acceptance::default().mark(&mut risks, &self.accepted_risks(&survey)?.causes);
+            let can_deposit = self.connection().has_token() || (survey.caller.is_some() && !survey.is_projected);
+            let deposits = if can_deposit && survey.is_open {
+                Refusals::Report.apply(self.deposit_readers(&survey).await, "your deposits", &mut risks)?
+            } else {
+                Vec::new()
+            };
+            Ok(CustodyReport {
+                quorums: quorums(&survey, deposits),
+                custody: summarise(survey, key),
+                risks,
+            })
+        })
+    }
+
+    async fn deposit_readers(&self, survey: &Survey) -> Result<Vec<DepositReaders>> {
+        let mut all = Vec::new();
+        for deposit in self.deposits().await? {
+            let readers = survey.custody.chain.readers(deposit.seqno);
+            let mut quorums: Vec<Quorum> = Vec::new();
+            for quorum in readers.epochs.iter().map(|epoch| Quorum::from(*epoch)) {
+                if !quorums.contains(&quorum) {
+                    quorums.push(quorum);
+                }
+            }
+            let others = (readers.sole_readers().into_iter()).filter(|id| Some(*id) != survey.caller_id());
+            all.push(DepositReaders {
+                contract: deposit.contract,
+                name: deposit.name,
+                is_unrecorded: readers.is_unrecorded,
+                quorums,
+                sole_readers: others.map(str::to_owned).collect(),
+            });
+        }
+        Ok(all)
+    }
+}
+
+fn quorums(survey: &Survey, deposits: Vec<DepositReaders>) -> Quorums {
+    let has_chain = survey.custody.head().is_some();
+    let unconfirmed = survey.consortium.doubtful_keys().into_iter().map(str::to_owned);
+    Quorums {
+        current: survey.custody.chain.current_epoch().map(Quorum::from),
+        after_activation: (has_chain && survey.is_projected).then(|| Quorum::from(&survey.consortium.epoch())),
+        sole_decryptors: if has_chain {
+            survey.sole_decryptors()
+        } else {
+            Vec::new()
+        },
+        unconfirmed_keys: unconfirmed.collect(),
+        deposits,
+    }
+}
+
+fn summarise(survey: Survey, recovery_key: RecoveryKeyStatus) -> CustodySummary {
+    let chain = &survey.custody.chain;
+    let record = |seqno, digest: &str| ConstitutionRecord {
+        digest: digest.to_owned(),
+        seqno,
+        is_released: is_released_constitution(digest),
+    };
+    let mut unrecorded = survey.proposed_constitutions;
+    unrecorded.retain(|digest| chain.constitutions().all(|(_, recorded)| recorded != digest));
+    unrecorded.sort();
+    unrecorded.dedup();
+    let unrecorded = unrecorded.iter().map(|digest| record(None, digest));
+    let recorded = chain.constitutions().map(|(seqno, digest)| record(Some(seqno), digest));
+    CustodySummary {
+        head: survey.custody.head(),
+        is_strict: chain.is_strict(),
+        is_complete: chain.is_complete(),
+        service_key: KeyCustody::Transferable,
+        constitutions: unrecorded.chain(recorded).collect(),
+        stale_keys: survey.stale_keys,
+        recovery_key,
+    }
+}

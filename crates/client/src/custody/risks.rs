@@ -1,0 +1,148 @@
+//! Derives the findings about a whole service from its survey.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::stale_keys::StaleKey;
+
+use super::{
+    consortium::Means,
+    constitutions::is_released_constitution,
+    finding::{Concern, RiskFinding},
+    recovery_key::RecoveryKeyStatus,
+    state::{GateState, Verification},
+    survey::Survey,
+};
+use crate::{Names, REMOVAL_DAYS, profile::abbreviate_id};
+
+/// The standing warning about every service key.
+pub(crate) const TRANSFERABLE_KEY: &str = "the service key is transferable: a founder that kept an old disk could \
+    have given it to another program, which could then impersonate the service. An audit does not cover this, because \
+    it would have happened in another copy of the ledger";
+
+/// The cause of the keys that become stale when the caller receives its first share. An invited member can accept it
+/// before the service reports these keys.
+pub(super) const KEYS_BEFORE_JOINING: &str = "stale-key:before-joining";
+
+/// Returns the findings that do not need the service's state.
+pub(super) fn preconditions(state: &GateState, has_level: bool) -> Vec<RiskFinding> {
+    let mut findings = Vec::new();
+    if state.verification == Verification::Mismatch {
+        findings.push(failed_verification());
+    }
+    if !has_level {
+        let text = "the service has not reached format level 3, so it does not replace its ledger secret when members \
+                    join, and earlier share holders such as the founder may be able to decrypt every secret alone. Ask \
+                    the operator to upgrade all nodes";
+        findings.push(RiskFinding::new(Concern::OldService, text));
+    }
+    findings
+}
+
+pub(super) fn failed_verification() -> RiskFinding {
+    let text = "the last verification found that the service does not match what you expected. Resolve the mismatch \
+                and run `cgs service verify` again";
+    RiskFinding::new(Concern::FailedVerification, text)
+}
+
+pub(super) fn check_recovery_key(status: RecoveryKeyStatus) -> Option<RiskFinding> {
+    match status {
+        RecoveryKeyStatus::Mismatch => Some(RiskFinding::new(
+            Concern::WrongRecoveryKey,
+            "the recovery key that is registered for you is not the key that you hold, so somebody else may receive \
+             your recovery share. Ask to be added again with your own NAME_enc_pubk.pem",
+        )),
+        RecoveryKeyStatus::Unconfirmed => Some(RiskFinding::new(
+            Concern::UnconfirmedRecoveryKey,
+            "your recovery key is unconfirmed, so it counts as a key that any other member may hold. To confirm it, \
+             run `cgs service acknowledge` with the private key available",
+        )),
+        RecoveryKeyStatus::Confirmed | RecoveryKeyStatus::NoShare => None,
+    }
+}
+
+impl Survey {
+    /// Returns the findings about the service. Given a contract, keys that only other contracts use are ignored.
+    pub(super) fn findings(&self, contract: Option<&str>) -> Vec<RiskFinding> {
+        let has_level = match self.is_open {
+            true => self.custody.chain.current_epoch().is_some(),
+            false => self.custody.head().is_some(),
+        };
+        let mut findings = preconditions(&self.state, has_level);
+        findings.extend(self.setup.iter().cloned());
+        // Without a TEE, the host has the service key anyway.
+        if !findings.iter().any(|found| found.concern == Concern::VirtualPlatform) {
+            findings.push(RiskFinding::new(Concern::TransferableKey, TRANSFERABLE_KEY));
+        }
+        if self.custody.head().is_some() {
+            findings.extend(self.check_decryptors());
+        }
+        let stale_keys = self.stale_keys.iter();
+        let stale_keys = stale_keys.filter(|key| contract.is_none_or(|contract| key.is_relevant_to(contract)));
+        findings.extend(stale_keys.map(|key| self.describe_stale_key(key)));
+        findings.extend(self.check_constitutions());
+        findings.sort_by_key(|finding| finding.concern);
+        findings
+    }
+
+    fn check_decryptors(&self) -> Vec<RiskFinding> {
+        let names = Names::new(&self.members);
+        let list = |ids: &[&str]| ids.iter().map(|id| names.of(id)).collect::<Vec<_>>().join(", ");
+        let decryptors = self.sole_decryptors();
+        let mut by_means: BTreeMap<Means, Vec<&str>> = BTreeMap::new();
+        for decryptor in &decryptors {
+            by_means.entry(decryptor.means).or_default().push(&decryptor.member);
+        }
+        let doubtful = list(&self.consortium.doubtful_keys());
+        let describe = |(means, ids): (&Means, &Vec<&str>)| {
+            let how = match means {
+                Means::OwnShare => "with a copy of the ledger and one recovery key. Give more members a share, or \
+                                    raise the recovery threshold"
+                    .to_owned(),
+                Means::OnlyVoter => "by lowering the recovery threshold, which needs nobody else's vote".to_owned(),
+                Means::UnconfirmedKeys => format!(
+                    "by holding the unconfirmed or duplicate recovery keys of: {doubtful}. Members confirm their keys \
+                     with `cgs service acknowledge`"
+                ),
+                Means::MembershipChange => "once operators leave or invited members become active, whose recovery \
+                                            keys are still unconfirmed. Wait for the invited members, or raise the \
+                                            recovery threshold"
+                    .to_owned(),
+                Means::Removal => format!(
+                    "by removing the other voting member, which takes {REMOVAL_DAYS} days and can be done unnoticed \
+                     on a copy of the service. Add a third voting member, or use a strict service"
+                ),
+            };
+            let each = if ids.len() > 1 { "each of " } else { "" };
+            let text = format!("{each}{} could decrypt your deposits alone, {how}", list(ids));
+            let causes = ids.iter().map(|id| format!("sole-decryptor:{id}"));
+            RiskFinding::caused_by(Concern::SoleDecryptor, text, causes)
+        };
+        by_means.iter().map(describe).collect()
+    }
+
+    fn describe_stale_key(&self, key: &StaleKey) -> RiskFinding {
+        let cause = match self.joined_at() {
+            Some(joined) if key.seqno <= joined => KEYS_BEFORE_JOINING.to_owned(),
+            _ => format!("stale-key:{}", serde_json::json!([key.kind, key.contract, key.seqno])),
+        };
+        let text = format!(
+            "{key} is stale: a group that is no longer a recovery quorum could read it. {}",
+            key.remedy().trim_end_matches('.')
+        );
+        RiskFinding::caused_by(Concern::StaleKey, text, [cause])
+    }
+
+    fn check_constitutions(&self) -> Option<RiskFinding> {
+        let recorded = self.custody.chain.constitutions().map(|(_, digest)| digest);
+        let all = recorded.chain(self.proposed_constitutions.iter().map(String::as_str));
+        let custom: BTreeSet<&str> = all.filter(|digest| !is_released_constitution(digest)).collect();
+        let digests: Vec<_> = custom.iter().map(|digest| abbreviate_id(digest)).collect();
+        let text = format!(
+            "the service has had a constitution that this cgs version does not know as a released one ({}), and its \
+             effects can outlast it. Review it with `cgs proposal list` and `cgs constitution show`",
+            digests.join(", ")
+        );
+        let causes = custom.iter().map(|digest| format!("constitution:{digest}"));
+        (!custom.is_empty()).then(|| RiskFinding::caused_by(Concern::CustomConstitution, text, causes))
+    }
+}

@@ -1,0 +1,237 @@
+//! Reads everything about a service on which the gate's findings depend.
+
+use protocol::{custody::Epoch, stale_keys::StaleKey};
+
+use super::{
+    cache::SetupVersion,
+    chain::Custody,
+    consortium::{Consortium, SoleDecryptor},
+    finding::{Concern, RiskFinding},
+    recovery_key::RecoveryKeyStatus,
+    state::GateState,
+};
+use crate::{
+    ClientError, Member, Proposal, Result, Service, Switch,
+    protection::{Protection, TrustedPrograms},
+};
+
+/// The options under which an operator's proposal needs no vote.
+const AUTOMATIC_APPROVALS: [&str; 4] = [
+    "autoapprove-constitution-proposal",
+    "autoapprove-cleanroompolicy-proposal",
+    "autoapprove-deploymentspec-proposal",
+    "autoapprove-deploymentinfo-proposal",
+];
+
+/// A service's state, as it concerns the caller's deposits.
+#[derive(Debug)]
+pub(super) struct Survey {
+    pub(super) state: GateState,
+    pub(super) custody: Custody,
+    pub(super) is_open: bool,
+    pub(super) members: Vec<Member>,
+    /// The caller, unless it is a user or anonymous.
+    pub(super) caller: Option<Member>,
+    pub(super) consortium: Consortium,
+    /// Whether `consortium` anticipates the caller's activation.
+    pub(super) is_projected: bool,
+    /// The digests of the constitutions that proposals have set, if the chain does not cover the whole history.
+    pub(super) proposed_constitutions: Vec<String>,
+    pub(super) stale_keys: Vec<StaleKey>,
+    /// The findings about the nodes and the options, and about requests that the service refused.
+    pub(super) setup: Vec<RiskFinding>,
+}
+
+/// How to treat a refused request to the application, which a service that is restarting does not serve.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Refusals {
+    Fail,
+    Report,
+}
+
+impl Refusals {
+    /// Returns the result of a request. A refusal that is to be reported is added to `findings`.
+    pub(super) fn apply<T: Default>(self, result: Result<T>, what: &str, findings: &mut Vec<RiskFinding>) -> Result<T> {
+        match result {
+            Err(why @ ClientError::Refused { .. }) if self == Self::Report => {
+                findings.push(unchecked(what, &why));
+                Ok(T::default())
+            }
+            result => result,
+        }
+    }
+}
+
+/// Reports that `what` could not be checked.
+pub(super) fn unchecked(what: &str, why: &ClientError) -> RiskFinding {
+    let why = why.to_string();
+    let text = format!("{what} could not be checked: {}", why.trim_end_matches('.'));
+    RiskFinding::new(Concern::Unchecked, text)
+}
+
+impl Survey {
+    /// Anticipates the caller's acknowledgement.
+    pub(super) fn project(&mut self, key: RecoveryKeyStatus, requires_all_shares: bool) {
+        if let Some(caller) = &self.caller {
+            let confirms_key = key == RecoveryKeyStatus::Confirmed;
+            (self.consortium).acknowledge(&caller.id, confirms_key, requires_all_shares);
+            self.is_projected = !caller.is_active();
+        }
+    }
+
+    pub(super) fn caller_id(&self) -> Option<&str> {
+        self.caller.as_ref().map(|caller| caller.id.as_str())
+    }
+
+    pub(super) fn sole_decryptors(&self) -> Vec<SoleDecryptor> {
+        let recorded = self.custody.chain.current_epoch().filter(|_| !self.is_projected);
+        self.consortium.sole_decryptors(self.caller_id(), recorded)
+    }
+
+    /// Returns the sequence number at which the caller first received a share.
+    pub(super) fn joined_at(&self) -> Option<u64> {
+        let id = self.caller_id()?;
+        let has_caller = |epoch: &Epoch| epoch.holders.iter().any(|holder| holder.member == id);
+        let first = self.custody.chain.epochs().find(|(_, epoch)| has_caller(epoch));
+        first.map(|(seqno, _)| seqno)
+    }
+}
+
+impl Service {
+    /// Reads the rest of the state after `custody`. If the chain grows in between, the service refuses the deposit that
+    /// names its previous head.
+    pub(super) async fn survey(&self, custody: Custody, refusals: Refusals) -> Result<Survey> {
+        self.survey_trusting(custody, refusals, &TrustedPrograms::default())
+            .await
+    }
+
+    /// Like [`Self::survey`], but trusts `programs` in addition to the profile's.
+    pub(super) async fn survey_trusting(
+        &self,
+        custody: Custody,
+        refusals: Refusals,
+        programs: &TrustedPrograms,
+    ) -> Result<Survey> {
+        let state = self.gate_state()?;
+        let (info, members, proposals) = tokio::join!(self.service_info(), self.members(), self.proposals());
+        let (info, members, proposals) = (info?, members?, proposals?);
+        let accepted: Vec<&Proposal> = (proposals.iter())
+            .filter(|proposal| proposal.state == "Accepted")
+            .collect();
+        let is_open = info.status == "Open";
+        let mut setup = self
+            .check_setup(&custody, accepted.len(), is_open, refusals, programs)
+            .await?;
+
+        let is_authenticated = self.calling_member().is_some() || self.connection().has_token();
+        let stale_keys = if is_open && is_authenticated && custody.head().is_some() {
+            refusals.apply(self.stale_keys().await, "the service's keys", &mut setup)?
+        } else {
+            Vec::new()
+        };
+        let unrecorded = if custody.chain.is_complete() {
+            &[][..]
+        } else {
+            &accepted
+        };
+        let decisions = self.decisions(unrecorded).await?;
+        let caller = members
+            .iter()
+            .find(|member| Some(member.id.as_str()) == self.calling_member());
+        Ok(Survey {
+            state,
+            is_open,
+            caller: caller.cloned(),
+            consortium: Consortium::new(
+                &members,
+                &custody.confirmations,
+                info.configuration.recovery_threshold,
+                custody.threshold_follows,
+                custody.chain.is_strict(),
+            ),
+            is_projected: false,
+            proposed_constitutions: decisions.into_iter().flat_map(|made| made.constitutions).collect(),
+            stale_keys,
+            setup,
+            members,
+            custody,
+        })
+    }
+
+    /// Checks the nodes, the resume mode and the automatic approvals.
+    async fn check_setup(
+        &self,
+        custody: &Custody,
+        accepted_proposals: usize,
+        is_open: bool,
+        refusals: Refusals,
+        programs: &TrustedPrograms,
+    ) -> Result<Vec<RiskFinding>> {
+        let trusted = (self.gate_profile()).map(|(profiles, name)| profiles.trusted_programs(name));
+        let trusted = trusted.transpose()?.unwrap_or_default().union(programs);
+        let version = SetupVersion {
+            head: custody.chain.head(),
+            accepted_proposals,
+            trusted: serde_json::json!(trusted),
+            node: self.connection().peer().map(|certificate| certificate.id()),
+        };
+        if let Some((_, findings)) = (self.gate_cache().setup.as_ref()).filter(|(cached, _)| *cached == version) {
+            return Ok(findings.clone());
+        }
+        let (protection, node, approvals) = tokio::join!(
+            self.protection_trusting(&trusted),
+            self.node_state(),
+            self.automatic_approvals(is_open)
+        );
+        let protection = protection?;
+        let mut findings = Vec::new();
+        match protection.level {
+            Protection::None => findings.push(RiskFinding::new(
+                Concern::VirtualPlatform,
+                format!(
+                    "the service's host can read every secret ({})",
+                    protection.explanation()
+                ),
+            )),
+            Protection::MemoryEncrypted => findings.push(RiskFinding::new(
+                Concern::UnattestedProgram,
+                format!(
+                    "the service's program is not attested ({}). Pass --image or --expect-host-data to `cgs login`",
+                    protection.explanation()
+                ),
+            )),
+            Protection::ProgramAttested => {}
+        }
+        if !(node?.resume).is_some_and(|resume| matches!(resume.mode.as_str(), "witnessed" | "recovery")) {
+            let text = "the host can restart the service from an older disk without the members' confirmation";
+            findings.push(RiskFinding::new(Concern::UnwitnessedRestarts, text));
+        }
+        let is_complete = approvals.is_ok() && is_open && custody.head().is_some();
+        for option in refusals.apply(approvals, "the service's options", &mut findings)? {
+            let text = format!(
+                "an operator can decide without a vote while {option} is enabled. Propose `cgs option disable {option}`"
+            );
+            findings.push(RiskFinding::caused_by(
+                Concern::AutomaticApproval,
+                text,
+                [option.to_owned()],
+            ));
+        }
+        if is_complete {
+            self.gate_cache().setup = Some((version, findings.clone()));
+        }
+        Ok(findings)
+    }
+
+    async fn automatic_approvals(&self, is_open: bool) -> Result<Vec<&'static str>> {
+        let mut enabled = Vec::new();
+        if is_open {
+            for option in AUTOMATIC_APPROVALS {
+                if self.service_option(option).await?.status == Switch::Enabled {
+                    enabled.push(option);
+                }
+            }
+        }
+        Ok(enabled)
+    }
+}
