@@ -47,6 +47,7 @@ mod key_age;
 pub mod key_broker;
 mod languages;
 pub mod log;
+pub mod member_list;
 pub mod oidc;
 mod option_status;
 pub mod permissions;

@@ -1,0 +1,233 @@
+//! Tests signed consent and the conditions of deposits against real nodes and the default constitution.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a panic is the failure report of a test"
+)]
+
+use std::{
+    fs,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use client::{Connection, Identity, Service, Switch};
+use crypto::{Certificate, PublicKey, SigningKey};
+use protocol::consent::{DepositState, SIGNED_CONSENT};
+use serde_json::json;
+use signer::{ExternalKey, SignerError};
+
+use crate::support::{
+    Node, TestUser,
+    clean_room::{CleanRoom, HOST_DATA},
+    open_service,
+};
+
+const PUT: &str = "secret put study key --value synthetic --accept virtual-platform --accept sole-decryptor \
+     --accept existing-contract";
+
+/// A service with the founder and Birch, whose profile is strict.
+struct Study {
+    founder: TestUser,
+    birch: TestUser,
+    room: CleanRoom,
+    _node: Node,
+    _scratch: tempfile::TempDir,
+}
+
+impl Study {
+    fn new() -> Self {
+        let (scratch, node, founder) = open_service();
+        founder.write("study.json", &json!({"purpose": "study"}));
+        let birch = founder.with_member("birch");
+        birch.online("birch", async |service| service.make_strict());
+        birch
+            .run_line("service verify --accept virtual-platform")
+            .expect_exit(0);
+        Self {
+            room: CleanRoom::connect(&node),
+            founder,
+            birch,
+            _node: node,
+            _scratch: scratch,
+        }
+    }
+
+    /// Has the founder propose with its vote, and Birch accept.
+    #[track_caller]
+    fn agree(&self, line: &str) {
+        self.founder.run_json(&format!("{line} --vote"));
+        self.birch.run_line("proposal show").expect_exit(0);
+        let voted = self.birch.run_json("proposal vote --accept");
+        assert_eq!(voted["proposal"]["proposalState"], "Accepted", "{voted:#}");
+    }
+
+    /// Returns the status of a request for Birch's secret, and checks that Birch's list of deposits agrees.
+    #[track_caller]
+    fn release(&self, contract: &str) -> u16 {
+        let (owner, deposits) = self.birch.online("birch", async |service| {
+            let owner = service.connection().identity()?.id().to_owned();
+            Ok((owner, service.deposits().await?))
+        });
+        let path = format!("/app/contracts/{contract}/secrets/{owner}_key");
+        let status = self.room.request_status(&path);
+        assert_eq!(deposits[0].withheld.is_some(), status == 403, "{deposits:?}");
+        status
+    }
+}
+
+fn policy(contract: &str, host_data: &str) -> String {
+    format!("policy propose {contract} --host-data {host_data}")
+}
+
+#[test]
+fn sole_party_cannot_change_who_receives_a_strict_deposit() {
+    let study = Study::new();
+    let Study { founder, birch, .. } = &study;
+    founder.run_json("contract create study --file study.json --party member0 --until 2098-01-01");
+    founder.decide("contract propose study");
+    birch.run_line(PUT).expect_exit(0);
+    for change in [
+        &policy("study", HOST_DATA),
+        &policy("study", &"ab".repeat(32)),
+        "contract extend study --until 2099-01-01",
+    ] {
+        founder.decide(change);
+        assert_eq!(study.release("study"), 403, "{change}");
+        birch.run_line(PUT).expect_exit(0);
+        assert_eq!(study.release("study"), 200, "{change}");
+    }
+    let refused = birch.run_line("consent withdraw study").expect_exit(4);
+    assert!(refused.contains("cgs secret delete study"), "{refused}");
+
+    founder.run_json("contract create next --file study.json --party member0 --replaces study");
+    founder.decide("contract propose next");
+    founder.decide(&policy("next", HOST_DATA));
+    assert_eq!(study.release("next"), 403);
+    birch.run_line("secret delete study key").expect_exit(0);
+    assert_eq!(study.release("next"), 404);
+}
+
+#[test]
+fn strict_deposit_follows_its_owners_votes() {
+    let study = Study::new();
+    let Study { founder, birch, .. } = &study;
+    founder.run_json("contract create study --file study.json --until 2098-01-01");
+    birch.run_line(PUT).expect_exit(0);
+    study.agree("contract propose study");
+    for change in [
+        &policy("study", HOST_DATA),
+        &policy("study", &"ab".repeat(32)),
+        "contract extend study --until 2099-01-01",
+        &format!("policy replace study --host-data {HOST_DATA}"),
+    ] {
+        study.agree(change);
+        assert_eq!(study.release("study"), 200, "{change}");
+    }
+    founder.run_json("contract create next --file study.json --replaces study");
+    study.agree("contract propose next");
+    study.agree(&policy("next", HOST_DATA));
+    assert_eq!(study.release("next"), 200);
+}
+
+/// The founder's key in a mock device, which calls `on_consent` before it signs a consent message.
+struct Device<F> {
+    key: SigningKey,
+    on_consent: F,
+}
+
+impl<F> std::fmt::Debug for Device<F> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("Device")
+    }
+}
+
+impl<F: Fn() -> signer::Result<()> + Send + Sync> ExternalKey for Device<F> {
+    fn public(&self) -> &PublicKey {
+        self.key.public()
+    }
+
+    fn sign(&self, message: &[u8]) -> signer::Result<Vec<u8>> {
+        if String::from_utf8_lossy(message).contains("serviceKey") {
+            (self.on_consent)()?;
+        }
+        Ok(self.key.sign(message).unwrap())
+    }
+}
+
+fn with_device<T>(
+    node: &Node,
+    founder: &TestUser,
+    on_consent: impl Fn() -> signer::Result<()> + Send + Sync + 'static,
+    work: impl AsyncFnOnce(&Service) -> client::Result<T>,
+) -> T {
+    founder.online("me", async |service| {
+        let key = fs::read_to_string(node.directory.join("member0_privk.pem")).unwrap();
+        let key = SigningKey::from_pem(&key).unwrap();
+        let certificate: Certificate = service.connection().identity()?.certificate().clone();
+        let identity = Identity::with_external_key(certificate, Arc::new(Device { key, on_consent }))?;
+        let connection = Connection::new(&node.url, service.connection().service().clone(), Some(identity))?;
+        work(&Service::without_pin(connection)).await
+    })
+}
+
+#[test]
+fn consent_is_signed_but_a_withdrawal_does_not_depend_on_the_key() {
+    let (_scratch, node, founder) = open_service();
+    founder.write("study.json", &json!({"purpose": "study"}));
+    founder.run_json("contract create study --file study.json");
+    founder.decide("contract propose study");
+    founder.online("me", async |service| {
+        service.put_secret("study", "key", "synthetic").await?;
+        service.set_consent("study", Switch::Disabled).await?;
+        service.set_consent("study", Switch::Enabled).await
+    });
+    let unplugged = || {
+        Err(SignerError::Unreachable {
+            key: "the token".into(),
+            why: "it was unplugged".into(),
+        })
+    };
+    with_device(&node, &founder, unplugged, async |service| {
+        service.set_consent("study", Switch::Disabled).await?;
+        service.delete_secret("study", "key").await?;
+        let restored = service.set_consent("study", Switch::Enabled).await;
+        assert!(matches!(restored, Err(client::ClientError::Signer(_))), "{restored:?}");
+        assert_eq!(service.contract_consent("study").await?.status.status, Switch::Disabled);
+        assert_eq!(service.deposits().await?[0].state, DepositState::Deleted);
+        Ok(())
+    });
+    founder.run_line("ledger backup copy").expect_exit(0);
+    let show = format!("ledger show copy/ledger --table {SIGNED_CONSENT}");
+    let shown = founder.run_line(&show).expect_exit(0);
+    assert_eq!(shown.matches("\"request\"").count(), 2, "{shown}");
+}
+
+#[test]
+fn deposit_passes_the_gate_again_while_the_custody_chain_changes() {
+    for (changes, attempts, code) in [(1, 2, None), (usize::MAX, 6, Some("CustodyChanged"))] {
+        let (_scratch, node, founder) = open_service();
+        let other = TestUser::new(&founder.directory, founder.profiles.parent().unwrap().to_str().unwrap());
+        let count = Arc::new(AtomicUsize::new(0));
+        let signed = count.clone();
+        let amend = move || {
+            let attempt = signed.fetch_add(1, Ordering::SeqCst);
+            if attempt < changes {
+                let amended = format!("{}\n// {attempt}\n", sandbox::DEFAULT_CONSTITUTION);
+                fs::write(other.directory.join("amended.js"), amended).unwrap();
+                other.decide("constitution propose amended.js");
+            }
+            Ok(())
+        };
+        with_device(&node, &founder, amend, async |service| {
+            let stored = service.put_secret("study", "key", "synthetic").await;
+            assert_eq!(stored.as_ref().err().and_then(client::ClientError::code), code);
+            assert_eq!(service.deposits().await?.len(), usize::from(code.is_none()));
+            Ok(())
+        });
+        assert_eq!(count.load(Ordering::SeqCst), attempts);
+    }
+}
