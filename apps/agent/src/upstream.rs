@@ -158,7 +158,16 @@ impl Upstream {
     /// # Errors
     /// See [`Self::app`].
     pub(crate) async fn get(&self, path: &str) -> Result<Answer, Failure> {
-        error_for_status(self.link()?.send(Method::GET, path, Body::Empty, None).await?)
+        let link = self.link()?;
+        let mut answer = link.send(Method::GET, path, Body::Empty, None).await?;
+        // Under members-only governance, as on every strict service, a user must present its token here too.
+        if answer.status == 401
+            && (self.caller.is_some() || self.forwarded.is_some())
+            && let Some(token) = self.token().await?
+        {
+            answer = link.send(Method::GET, path, Body::Empty, Some(&token)).await?;
+        }
+        error_for_status(answer)
     }
 
     /// Signs and submits a member request, and returns the service's response unchanged.

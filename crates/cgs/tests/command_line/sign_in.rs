@@ -66,7 +66,7 @@ impl Issuer {
 }
 
 /// Runs the guide's commands for an issuer, and asserts that each proposal is accepted.
-fn vote(founder: &TestUser, issuer: &str) {
+pub(crate) fn vote(founder: &TestUser, issuer: &str) {
     let commands = guide(issuer);
     assert_eq!(commands.len(), 2, "{commands:?}");
     for command in commands {

@@ -221,7 +221,7 @@ fn stale_key_stops_every_interface_and_is_in_the_inbox() {
     let inbox = consortium.birch.run_line("inbox").expect_exit(0);
     assert!(inbox.contains("replace: the CA key of contract study"), "{inbox}");
     assert!(inbox.contains("cgs ca rotate study --compromised"), "{inbox}");
-    consortium.assert_only_acceptance_passes(STUDY_DEPOSITS, "sole-decryptor", "One member alone");
+    consortium.assert_only_acceptance_passes(STUDY_DEPOSITS, "sole-decryptor", "Stale key");
 }
 
 #[test]
@@ -363,4 +363,33 @@ fn vote_that_lets_one_other_member_decrypt_needs_acceptance() {
         .founder
         .online("me", async |service| service.proposal(id).await);
     assert_eq!(decided.state, "Accepted");
+}
+
+#[test]
+fn user_of_strict_agent_reads_governance_and_passes_the_gate() {
+    let consortium = with_study();
+    let founder = &consortium.founder;
+    let keys = json!({"issuer": "https://login.microsoftonline.com/{tenantid}/v2.0"});
+    let issuer = crate::sign_in::Issuer::with_published_keys(founder, &keys);
+    crate::sign_in::vote(founder, "Microsoft Entra ID");
+    succeed(founder, &["profile strict"]);
+    let claims =
+        json!({"iss": "https://sts.windows.net/72f98/", "aud": "4711a", "oid": "8a384", "tid": "72f98", "ver": "1.0"});
+    let bearer = format!("authorization: Bearer {}", issuer.token(&claims));
+    let headers = ["x-ms-auth-mode: FromAuthHeader", &bearer];
+    let server = Server::start(Interface::Agent, founder, "me");
+    let client = server.client("user");
+    let members = client.call("GET", "/members", &json!({}), &headers);
+    assert_eq!(members.status, 200, "{members:#?}");
+    let refused = client.call(
+        "PUT",
+        "/contracts/study/secrets/key",
+        &json!({ "value": SECRET }),
+        &headers,
+    );
+    assert!(
+        refused.status == 403 && refused.text.contains("sole-decryptor"),
+        "{refused:#?}"
+    );
+    assert!(!founder.run_line("secret list study").expect_exit(0).contains("_key"));
 }
