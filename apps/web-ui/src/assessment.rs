@@ -289,7 +289,6 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
         }
         Property::Restart => describe_restart_mode(&assessment.judged.resume).into(),
         Property::Membership => "The invitation matches your key.".into(),
-        Property::Recovery => describe_recovery(assessment),
         Property::Connection => "You are connected directly to the node that was checked.".into(),
         // These findings can begin with the name of a member or contract, or with a digest.
         Property::Deposits | Property::Risks | Property::EarlierRules => {
@@ -304,6 +303,7 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
             "Some private keys were published and cannot be removed from the ledger. Replace these keys: {subject}."
         ),
         Property::Quorums
+        | Property::Recovery
         | Property::RecoveryKey
         | Property::ServiceKey
         | Property::Custody
@@ -353,19 +353,6 @@ fn describe_restart_mode(mode: &str) -> &'static str {
         }
         "recovery" => "Restarting the service requires the members' recovery shares.",
         _ => "The service does not report how it restarts.",
-    }
-}
-
-fn describe_recovery(assessment: &Assessment) -> String {
-    let members = || assessment.members.iter();
-    let owners = members().filter(|member| member.holds_recovery_secret()).count();
-    let holders = members().filter(|member| member.holds_share()).count();
-    let needed = assessment.judged.recovery_threshold;
-    match (owners, holders) {
-        (0, 0) => "No member holds a recovery share, so losing the disk means losing all secrets.".into(),
-        (0, _) if needed <= 1 => "One recovery share is enough to restore the service and read all secrets.".into(),
-        (0, _) => format!("Restoring the service requires {needed} of the {holders} recovery shares."),
-        _ => "A single member can restore the service and read all secrets.".into(),
     }
 }
 
@@ -579,7 +566,7 @@ mod tests {
             &[
                 ("application", Level::Note, "as the node reports"),
                 ("invitation: version", Level::Good, "1.2.0, as promised"),
-                ("recovery", Level::Good, ""),
+                ("recovery", Level::Good, "requires 2 of the 3 recovery shares"),
             ],
         );
         let texts: Vec<String> = checks(&promised).into_iter().map(|check| check.text).collect();
@@ -588,7 +575,7 @@ mod tests {
             [
                 "No protection.",
                 "cgs 1.2.0, as specified in the invitation.",
-                "Restoring the service requires 2 of the 3 recovery shares."
+                "Requires 2 of the 3 recovery shares."
             ]
         );
     }

@@ -8,7 +8,7 @@ use askama::Template;
 use axum::extract::Path;
 use client::{
     InboxItem, InboxKind, Service,
-    custody::{Acceptance, Risk, RiskFinding},
+    custody::{Acceptance, Concern, RiskFinding},
 };
 use http::StatusCode;
 use serde::Deserialize;
@@ -58,17 +58,21 @@ pub(crate) fn risks_url(contract: Option<&str>) -> String {
     }
 }
 
-/// Returns a short name for a risk. A finding without a risk cannot be accepted.
-pub(crate) fn risk_label(risk: Option<Risk>) -> &'static str {
-    match risk {
-        Some(Risk::VirtualPlatform) => "No TEE",
-        Some(Risk::UnattestedProgram) => "Unverified program",
-        Some(Risk::UnprovenCustody) => "Service key",
-        Some(Risk::SoleDecryptor) => "One member alone",
-        Some(Risk::CustomRules) => "Rules",
-        Some(Risk::ExistingContract) => "Contract",
-        Some(_) => "Risk",
-        None => "Failed check",
+/// Returns a short name for the kind of a finding.
+fn label(finding: &RiskFinding) -> &'static str {
+    match finding.concern {
+        Concern::FailedVerification | Concern::NotVerified | Concern::Unchecked => "Failed check",
+        Concern::WrongRecoveryKey | Concern::UnconfirmedRecoveryKey => "Your recovery key",
+        Concern::OldService => "Old version",
+        Concern::VirtualPlatform => "No TEE",
+        Concern::UnattestedProgram => "Unverified program",
+        Concern::TransferableKey => "Service key",
+        Concern::SoleDecryptor => "One member alone",
+        Concern::StaleKey => "Stale key",
+        Concern::CustomConstitution | Concern::AutomaticApproval => "Rules",
+        Concern::UnwitnessedRestarts => "Restarts",
+        Concern::ExistingContract | Concern::NoSay => "Contract",
+        _ => "Risk",
     }
 }
 
@@ -100,6 +104,11 @@ impl RisksPage<'_> {
         self.is_strict && is_acceptable(&self.blocking)
     }
 
+    /// A strict profile could store no key in a service that has not been upgraded.
+    fn can_become_strict(&self) -> bool {
+        !self.is_strict && self.blocking.iter().all(|one| one.concern != Concern::OldService)
+    }
+
     fn has_exposed_deposit(&self) -> bool {
         self.tasks.iter().any(|item| item.kind == InboxKind::ExposedDeposit)
     }
@@ -126,7 +135,10 @@ impl ApprovalPage for RisksPage<'_> {
             .with_digest(&self.seen)
             .with_consequence(ACCEPTANCE_CONSEQUENCE);
         let strict = FormAction::new(STRICT_URL, "make the profile strict");
-        let offered = [self.can_accept().then_some(accept), (!self.is_strict).then_some(strict)];
+        let offered = [
+            self.can_accept().then_some(accept),
+            self.can_become_strict().then_some(strict),
+        ];
         offered.into_iter().flatten().collect()
     }
 }
@@ -177,7 +189,8 @@ async fn accept(visit: PageContext, contract: Option<&str>, Form(form): Form<Acc
     }
     check_seen("The list of risks", &form.seen, &blocking)?;
     if !is_acceptable(&blocking) {
-        let why = "A failed check cannot be accepted. Check the service again from the start page.";
+        let why =
+            "One of these findings cannot be accepted. Resolve it, and check the service again from the start page.";
         return Err(Refusal::changed(why));
     }
     if form.agreed.is_empty() {

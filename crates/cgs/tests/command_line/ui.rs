@@ -11,7 +11,7 @@ use std::{
 
 use serde_json::json;
 
-use crate::support::{TestUser, open_service};
+use crate::support::{TestUser, open_service, write_keys};
 
 const URL_ENCODED: &str = "application/x-www-form-urlencoded";
 
@@ -218,4 +218,69 @@ fn login_link_is_single_use_and_starts_with_key_creation() {
                 .starts_with("HTTP/1.1 200")
         );
     });
+}
+
+#[test]
+fn inbox_lists_exposed_deposit_until_it_has_a_new_value() {
+    let (_scratch, _node, me) = open_service();
+    me.write("trial.json", &json!({"purpose": "test"}));
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
+    let put = |owner: &TestUser, value: &str| {
+        let line = format!("secret put trial key --value {value} --replace");
+        owner.run_line(&line).expect_exit(0);
+    };
+    write_keys("birch", &me.directory);
+    me.decide("member add birch --cert birch_cert.pem --no-recovery-share");
+    let birch = me.welcome("birch");
+    put(&birch, "old");
+    put(&me, "own");
+    // With a second share holder, the founder can no longer decrypt new deposits alone.
+    write_keys("cedar", &me.directory);
+    me.run_line("member add cedar --cert cedar_cert.pem --encryption-key cedar_enc_pubk.pem --vote")
+        .expect_exit(0);
+    birch.run_line("proposal show").expect_exit(0);
+    birch.run_line("proposal vote --accept").expect_exit(0);
+    me.welcome("cedar");
+
+    let exposed = |owner: &TestUser| {
+        owner
+            .run_line("inbox")
+            .expect_exit(0)
+            .contains("replace: your secret key")
+    };
+    let inbox = birch.run_line("inbox").expect_exit(0);
+    let page = with_web_ui(&birch, &[], |address| Browser::open(address).get("/ui/risks"));
+    for text in [inbox, page] {
+        for words in ["member0 can decrypt alone", "A rekey cannot protect it", "--replace"] {
+            assert!(text.contains(words), "{words}: {text}");
+        }
+    }
+    assert!(!exposed(&me));
+    put(&birch, "old");
+    assert!(exposed(&birch), "the same value is still exposed");
+    put(&birch, "new");
+    assert!(!exposed(&birch));
+}
+
+#[test]
+fn inbox_asks_to_update_pinned_token_keys_after_rotation() {
+    let (_scratch, _node, me) = open_service();
+    me.decide("oidc enable");
+    me.run_line("oidc generate-key").expect_exit(0);
+    let pin = || {
+        me.online("me", async |service| {
+            service.record_pinned_token_keys("trial", &service.verified_token_keys("trial").await?)
+        });
+    };
+    pin();
+    assert_eq!(me.run_json("inbox"), json!([]));
+    me.decide("oidc rotate");
+    me.run_line("oidc generate-key").expect_exit(0);
+    let inbox = me.run_line("inbox").expect_exit(0);
+    assert!(
+        inbox.contains("update: the token keys") && inbox.contains("data setup trial"),
+        "{inbox}"
+    );
+    pin();
+    assert_eq!(me.run_json("inbox"), json!([]));
 }
