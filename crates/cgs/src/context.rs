@@ -3,7 +3,7 @@ pub(crate) mod rollback_notice;
 use std::{fmt::Display, ops::Deref, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
-use client::{ContractState, LiveService, PinPolicy, ProfileSource, Profiles, Service, recovery::Recovered};
+use client::{ContractState, LiveService, PinPolicy, ProfileSource, Profiles, Service, SpareKey, recovery::Recovered};
 use serde::Serialize;
 
 use crate::{
@@ -114,7 +114,7 @@ impl Context {
         Err(CliError::usage(match profiles.names()?.as_slice() {
             [] => {
                 format!(
-                    "no profiles found in {directory}. To create one, run `cgs login NAME --url … --service-cert …`"
+                    "no profiles found in {directory}. To create one, run `cgs login NAME --strict --url … --service-cert …`"
                 )
             }
             names => format!(
@@ -178,10 +178,14 @@ impl Context {
         self.run(source, profile, work).await
     }
 
-    /// Like [`Self::online`], but without the member's identity, for a member who has lost their key.
-    pub(crate) async fn online_without_key<T>(&self, work: impl AsyncFnOnce(&Session) -> Result<T>) -> Result<T> {
+    /// Like [`Self::online`], but with a spare key instead of the member's key, which may be lost.
+    pub(crate) async fn online_with_spare_key<T>(
+        &self,
+        spare: &SpareKey,
+        work: impl AsyncFnOnce(&Session) -> Result<T>,
+    ) -> Result<T> {
         let profile = self.profile()?;
-        let source = ProfileSource::new(self.profiles()?, &profile, self.pin).without_identity();
+        let source = ProfileSource::new(self.profiles()?, &profile, self.pin).with_spare_key(spare);
         self.run(source, profile, work).await
     }
 

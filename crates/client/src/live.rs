@@ -22,7 +22,7 @@ use std::{
 
 pub use nodes::NODES_INTERVAL;
 
-use crate::{Answer, ClientError, PinPolicy, Profiles, Result, Service};
+use crate::{Answer, ClientError, PinPolicy, Profiles, Result, Service, SpareKey};
 
 /// Maximum number of attempts per request.
 const MAX_ATTEMPTS: u32 = 4;
@@ -393,6 +393,7 @@ pub struct ProfileSource {
     name: String,
     policy: PinPolicy,
     has_identity: bool,
+    spare_key: Option<SpareKey>,
 }
 
 impl ProfileSource {
@@ -404,6 +405,7 @@ impl ProfileSource {
             name: name.to_owned(),
             policy,
             has_identity: true,
+            spare_key: None,
         }
     }
 
@@ -415,13 +417,25 @@ impl ProfileSource {
             ..self
         }
     }
+
+    /// Opens the service with a member's spare key instead of the profile's key. The service has no identity, but can
+    /// read the members' records even under members-only governance.
+    #[must_use]
+    pub fn with_spare_key(self, spare: &SpareKey) -> Self {
+        Self {
+            spare_key: Some(spare.clone()),
+            ..self
+        }
+    }
 }
 
 impl ServiceSource for ProfileSource {
     type Error = ClientError;
 
     async fn open(&self, _: Option<Arc<Service>>) -> Result<Service> {
-        if self.has_identity {
+        if let Some(spare) = &self.spare_key {
+            Service::open_with_spare_key(&self.profiles, &self.name, self.policy, spare).await
+        } else if self.has_identity {
             Service::open(&self.profiles, &self.name, self.policy).await
         } else {
             Service::open_without_identity(&self.profiles, &self.name, self.policy).await

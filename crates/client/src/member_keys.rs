@@ -5,7 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use crypto::{PublicKey, SigningKey, Zeroizing};
+use crypto::{
+    PublicKey, SigningKey, Zeroizing,
+    issue::{Validity, member_certificate},
+};
 use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -13,7 +16,7 @@ use signer::{ExternalKey, KeyReference};
 
 use crate::{
     API_VERSION, Body, ClientError, Identity, Profiles, Result, Service,
-    identity::{IdentityKey, read_key_file},
+    identity::{IdentityKey, read_key_file, run_blocking},
     passphrase_for,
     witnesses::key_id,
 };
@@ -77,8 +80,8 @@ struct KeyChangeStatement<'a> {
     new: Value,
 }
 
-/// A member's second key, which can replace a lost or stolen signing key and signs nothing else.
-#[derive(Debug)]
+/// A member's second key, which can replace a lost or stolen signing key and signs no other request.
+#[derive(Debug, Clone)]
 pub struct SpareKey(IdentityKey);
 
 impl SpareKey {
@@ -113,6 +116,29 @@ impl SpareKey {
     #[must_use]
     pub fn public(&self) -> &PublicKey {
         self.0.public()
+    }
+
+    /// Returns a temporary TLS identity for this key. Under members-only governance, it lets the key's holder read the
+    /// records that a key change needs.
+    pub(crate) async fn tls_identity(&self) -> Result<Identity> {
+        let key = self.0.clone();
+        let certify = move || {
+            let failure = std::cell::Cell::new(None);
+            let sign = |data: &[u8]| match &key {
+                IdentityKey::Local(key) => key.sign(data).ok(),
+                IdentityKey::External(key) => key.sign(data).map_err(|why| failure.set(Some(why))).ok(),
+            };
+            let validity = Validity {
+                from: crate::now() - 3600,
+                days: 1,
+            };
+            let certificate = member_certificate(key.public(), "spare key", None, validity, sign);
+            match failure.take() {
+                Some(why) => Err(why.into()),
+                None => Identity::with_key(certificate?, key.clone()),
+            }
+        };
+        run_blocking(certify).await
     }
 }
 

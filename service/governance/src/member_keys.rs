@@ -275,6 +275,23 @@ pub fn get(tx: &mut Tx, member_id: &str) -> Result<Output<MemberKeys>> {
     Ok(json_response(&read_one(tx, &id)?))
 }
 
+/// Returns whether a DER certificate is for the current spare key of a member.
+///
+/// # Errors
+/// Fails if a member's record cannot be read.
+pub fn certifies_spare_key(tx: &mut Tx, certificate: &[u8]) -> Result<bool> {
+    let Ok(key) = Certificate::from_der(certificate).and_then(|certificate| certificate.public_key()) else {
+        return Ok(false);
+    };
+    let key = Some(key.to_pem());
+    for (id, _) in members::all(tx)? {
+        if spare_key(tx, &id)? == key {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 fn read_one(tx: &mut Tx, member_id: &str) -> Result<MemberKeys, GovernanceError> {
     let last = last_change(tx, member_id)?;
     let SpareKeys { present, next } = spare_keys(tx, member_id)?;

@@ -4,7 +4,7 @@ use crypto::Certificate;
 
 use super::{Service, StoredProfile};
 use crate::{
-    ClientError, PinPolicy, Profile, Profiles, Result, Witnesses,
+    ClientError, Connection, PinPolicy, Profile, Profiles, Result, SpareKey, Witnesses,
     known_service::KnownService,
     now,
     pin::Pin,
@@ -79,6 +79,21 @@ impl Service {
         service.apply_pin_policy(policy).await.map(|()| service)
     }
 
+    /// Like [`Self::open_without_identity`], but presents a member's spare key, which members-only governance admits.
+    pub(crate) async fn open_with_spare_key(
+        profiles: &Profiles,
+        name: &str,
+        policy: PinPolicy,
+        spare: &SpareKey,
+    ) -> Result<Self> {
+        let profile = profiles.load(name)?;
+        let known = profiles.known_service(name, &profile)?;
+        let connection = Connection::new(&profile.url, profile.service()?, Some(spare.tls_identity().await?))?;
+        let connection = connection.requiring_if_given(profile.nodes.as_ref())?;
+        let service = Self::from_connection(profiles, name, connection.with_identity_for_tls_only(), &known)?;
+        service.apply_pin_policy(policy).await.map(|()| service)
+    }
+
     /// Creates the service client for a profile without sending any request.
     pub(crate) fn from_profile(
         profiles: &Profiles,
@@ -86,13 +101,17 @@ impl Service {
         profile: &Profile,
         known: &KnownService,
     ) -> Result<Self> {
+        Self::from_connection(profiles, name, profile.connection()?, known)
+    }
+
+    fn from_connection(profiles: &Profiles, name: &str, connection: Connection, known: &KnownService) -> Result<Self> {
         let stored = StoredProfile {
             profiles: profiles.clone(),
             name: name.to_owned(),
             pin: profiles.pin_file(name)?,
             known: known.clone(),
         };
-        let connection = profile.connection()?.also_at(&known.addresses)?;
+        let connection = connection.also_at(&known.addresses)?;
         known.preferred.iter().for_each(|url| connection.prefer(url));
         Ok(Self {
             stored: Some(stored),

@@ -82,7 +82,9 @@ pub(crate) async fn run(args: &MemberRenewArgs, context: &Context) -> Result {
     };
     let spare = read_spare(spare).await?;
     context
-        .online_without_key(async |session| renew(args, Some(&spare), session, context).await)
+        .online_with_spare_key(&spare, async |session| {
+            renew(args, Some(&spare), session, context).await
+        })
         .await
 }
 

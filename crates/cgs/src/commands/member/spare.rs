@@ -58,6 +58,9 @@ pub(crate) struct MemberSpareArgs {
     /// Encrypt the key file with a passphrase
     #[arg(long, conflicts_with = "key")]
     passphrase: bool,
+    /// The key file whose passphrase also protects the new key.
+    #[arg(skip)]
+    passphrase_of: Option<PathBuf>,
 }
 
 impl MemberSpareArgs {
@@ -65,6 +68,19 @@ impl MemberSpareArgs {
     pub(super) fn in_file(passphrase: bool) -> Self {
         Self {
             passphrase,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the arguments for creating a spare key without a prompt. If the signing key is in a file, the spare key
+    /// goes next to it and gets the same passphrase, which this command has already obtained.
+    pub(crate) fn beside(signing_key: Option<&Path>) -> Self {
+        let file = signing_key.filter(|key| KeyReference::parse(key).is_none());
+        Self {
+            dir: file.and_then(Path::parent).map(Path::to_owned).unwrap_or_default(),
+            passphrase_of: file
+                .filter(|file| key_files::has_passphrase(file) == Some(true))
+                .map(Path::to_owned),
             ..Self::default()
         }
     }
@@ -78,11 +94,13 @@ pub(crate) async fn run(args: &MemberSpareArgs, context: &Context) -> Result {
     };
     let earlier = read_spare(earlier).await?;
     context
-        .online_without_key(async |session| register_and_report(args, Some(&earlier), session, context).await)
+        .online_with_spare_key(&earlier, async |session| {
+            register_and_report(args, Some(&earlier), session, context).await
+        })
         .await
 }
 
-pub(super) struct RegisteredSpareKey {
+pub(crate) struct RegisteredSpareKey {
     pub(super) keys: MemberKeys,
     pub(super) file: PathBuf,
     is_new: bool,
@@ -130,18 +148,17 @@ async fn register_and_report(
 }
 
 /// Generates a spare key, or opens the specified key, and registers it with the service.
-pub(super) async fn create_and_register(
+pub(crate) async fn create_and_register(
     args: &MemberSpareArgs,
     earlier: Option<&SpareKey>,
-    session: &Session,
+    service: &Service,
 ) -> Result<RegisteredSpareKey> {
-    let service = &session.service;
     let keys = service.members_keys().await?;
     let keys =
         keys.ok_or_else(|| CliError::usage("this service runs a cgs version that does not support spare keys"))?;
     let me = match earlier {
         Some(earlier) => find_owner(&keys, earlier)?.to_owned(),
-        None => session.me().ok_or(ClientError::NoIdentity)?.to_owned(),
+        None => service.connection().identity()?.id().to_owned(),
     };
     let has_spare = keys.iter().any(|keys| keys.member_id == me && keys.spare_key.is_some());
     if has_spare && earlier.is_none() && !args.lost {
@@ -239,7 +256,10 @@ fn open_or_generate_spare(args: &MemberSpareArgs, name: &str) -> Result<(SpareKe
     });
     let mut files = names.map(|number| args.dir.join(format!("{name}{number}_spare_privk.pem")));
     let file = files.find(|file| !file.exists()).unwrap_or_default();
-    let passphrase = args.passphrase.then(|| key_files::new_passphrase(&file)).transpose()?;
+    let passphrase = match &args.passphrase_of {
+        Some(signing_key) => Some(client::passphrase_for(signing_key).map_err(CliError::usage)?),
+        None => args.passphrase.then(|| key_files::new_passphrase(&file)).transpose()?,
+    };
     make_directory(&args.dir)?;
     key_files::write_private(&file, &key.to_pem()?, passphrase.as_deref().map(String::as_str))?;
     Ok((SpareKey::new(key), file, true))
