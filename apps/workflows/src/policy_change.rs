@@ -65,6 +65,20 @@ impl PolicyChange {
         }
     }
 
+    /// Creates a change that admits a guest image with the given launch measurement and host data.
+    #[must_use]
+    pub fn for_guest(measurement: &str, host_data: &str) -> Self {
+        let claims = [
+            (LAUNCH_MEASUREMENT, json!([measurement])),
+            (HOST_DATA, json!([host_data])),
+            (IS_DEBUGGABLE, json!([false])),
+        ];
+        Self {
+            claims: Map::from_iter(claims.map(|(claim, values)| (claim.to_owned(), values))),
+            ..Self::for_host_data(host_data)
+        }
+    }
+
     /// Creates a change that admits the trusted host of `operator`.
     #[must_use]
     pub fn for_trusted_host(operator: &TrustedOperator) -> Self {
@@ -227,6 +241,52 @@ impl PolicyChange {
         Self { claims, ..self }
     }
 
+    /// Adds the claim that requires fresh evidence (D28), if the sidecar can supply it. `present` is the current policy.
+    ///
+    /// An addition to existing claims of the same kind stays as it is, because the requirement would also apply to the
+    /// clean rooms that are already admitted.
+    #[must_use]
+    pub fn requiring_nonce(mut self, present: &Map<String, Value>) -> Self {
+        let Some(kind) = EvidenceKind::named(&self.kind) else {
+            return self;
+        };
+        let is_whole_policy = match self.operation {
+            Operation::Add => kind.part(present).is_empty(),
+            Operation::Remove => false,
+            Operation::Replace => true,
+        };
+        if is_whole_policy && !is_azure_container(kind, &self.claims) {
+            self.claims
+                .extend(nonce_claim(kind).map(|claim| (claim, json!([true]))));
+        }
+        self
+    }
+
+    /// Returns a warning if the clean rooms that this change admits could present recorded evidence.
+    #[must_use]
+    pub fn nonce_warning(&self, present: &Map<String, Value>) -> Option<String> {
+        if self.operation == Operation::Remove {
+            return None;
+        }
+        let policy = self.apply_to(present.clone());
+        let mut changed = EvidenceKind::of_policies().filter(|kind| !kind.part(&self.claims).is_empty());
+        changed.find_map(|kind| {
+            let claim = nonce_claim(kind)?;
+            if accepts(&policy, &claim, &json!(true)) && !accepts(&policy, &claim, &json!(false)) {
+                return None;
+            }
+            let condition = if is_azure_container(kind, &policy) {
+                "If the container runs `cgs sidecar` with access to /dev/sev-guest"
+            } else {
+                "To prevent this"
+            };
+            Some(format!(
+                "the policy does not require fresh evidence, so a clean room's recorded request can be replayed. \
+                 {condition}, set the claim {claim} to true"
+            ))
+        })
+    }
+
     #[must_use]
     pub fn apply_to(&self, mut policy: Map<String, Value>) -> Map<String, Value> {
         change_policy(&mut policy, self.operation.name(), &self.claims);
@@ -241,6 +301,23 @@ impl PolicyChange {
             json!({ "contractId": contract, "type": change, "policyType": self.kind, "claims": self.claims });
         Action::new("set_clean_room_policy", arguments)
     }
+}
+
+/// Returns the claim with which a policy requires fresh evidence of this kind. A trusted host always needs a nonce, so
+/// its policy needs no claim.
+fn nonce_claim(kind: &EvidenceKind) -> Option<String> {
+    let fresh = kind.with_nonce(&attestation::Claims::new());
+    let claim = fresh
+        .keys()
+        .next()
+        .filter(|_| kind.name != Platform::TrustedHost.name());
+    claim.cloned()
+}
+
+/// Returns whether the claims admit containers on Azure. Their sidecar normally obtains evidence from Azure's agent,
+/// which cannot include a nonce.
+fn is_azure_container(kind: &EvidenceKind, claims: &Map<String, Value>) -> bool {
+    kind.name == Kind::Caci.name() && !claims.contains_key(LAUNCH_MEASUREMENT)
 }
 
 /// Returns whether `policy` already accepts all the given values for `claim`.
@@ -283,6 +360,36 @@ mod tests {
 
     fn read(file: Value) -> Result<PolicyChange, String> {
         PolicyChange::read(claims(file), "snp-cvm")
+    }
+
+    #[test]
+    fn nonce_is_required_only_where_every_admitted_sidecar_can_supply_it() {
+        const NONCE: &str = "container-nonce-bound";
+        let none = Map::new();
+        let guest = PolicyChange::for_guest("aa", "bb");
+        assert!(guest.nonce_warning(&none).unwrap().contains(NONCE));
+        let fresh = guest.clone().requiring_nonce(&none);
+        assert_eq!(fresh.claims[NONCE], json!([true]));
+        assert_eq!(fresh.nonce_warning(&none), None);
+        assert_eq!(guest.nonce_warning(&fresh.claims), None);
+
+        let azure = PolicyChange::for_host_data("cc").with_default_claims();
+        assert_eq!(azure.clone().requiring_nonce(&none), azure);
+        assert!(azure.nonce_warning(&none).unwrap().contains("/dev/sev-guest"));
+        assert_eq!(guest.clone().requiring_nonce(&azure.claims), guest);
+        let with = |operation| PolicyChange {
+            operation,
+            ..guest.clone()
+        };
+        assert_eq!(
+            with(Operation::Replace).requiring_nonce(&azure.claims).claims,
+            fresh.claims
+        );
+        assert!(with(Operation::Replace).nonce_warning(&fresh.claims).is_some());
+        assert_eq!(with(Operation::Remove).requiring_nonce(&none).claims, guest.claims);
+
+        let machine = read(json!({"pcr4": ["a"]})).unwrap().requiring_nonce(&azure.claims);
+        assert_eq!(machine.claims["machine-nonce-bound"], json!([true]));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! `cgs policy`: attestation policies for clean rooms.
 
+pub(crate) mod nonce;
 mod propose;
 mod show;
 
@@ -89,6 +90,9 @@ pub(crate) enum PolicyCommand {
 /// the data there: the operator can run any program and read whatever the clean room receives. A trusted
 /// host receives only the data and secrets that their owners store with --allow-trusted-host. The
 /// operator creates its key pair with `cgs room keygen`.
+///
+/// With a strict profile, a new policy from --evidence requires fresh evidence, except for containers on
+/// Azure, whose sidecar usually cannot supply it. Other policies that do not require it get a warning.
 ///
 ///   cgs policy propose trial \
 ///       --host-data 2c7b0a1d3f5e4c6b8a9d0e1f2a3b4c5d6e7f8091a2b3c4d5e6f708192a3b4c5d
@@ -346,8 +350,9 @@ async fn run_cancel_replacement(contract: &str, session: &Session, context: &Con
 }
 
 async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -> Result {
-    let mut action =
-        read_complete_policy(&args.claims, &args.kind, Operation::Replace, context.output)?.action(&args.contract);
+    let change = read_complete_policy(&args.claims, &args.kind, Operation::Replace, context.output)?;
+    let is_generated = args.claims.source.file.is_none();
+    let mut action = nonce::secure(change, is_generated, &Map::new(), session, context)?.action(&args.contract);
     let from = args.from.as_deref().map(terms::parse_moment).transpose()?;
     let from = from.map(|from| from.to_string());
     session.require_accepted(&args.contract).await?;
@@ -373,9 +378,10 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
 
 impl InitialPolicyArgs {
     /// Returns the actions that set the attestation policy, or an empty list if no policy was given.
-    pub(crate) fn actions(&self, contract: &str, context: &Context) -> Result<Vec<Action>> {
-        let parts = self.parts(context.output)?;
-        Ok(parts.into_iter().map(|part| part.action(contract)).collect())
+    pub(crate) fn actions(&self, contract: &str, session: &Session, context: &Context) -> Result<Vec<Action>> {
+        let secure = |part| nonce::secure(part, self.policy.is_none(), &Map::new(), session, context);
+        let parts = self.parts(context.output)?.into_iter();
+        parts.map(|part| Ok(secure(part)?.action(contract))).collect()
     }
 
     /// Returns the attestation policy given in the arguments, as one part per kind of evidence, or an empty list if no

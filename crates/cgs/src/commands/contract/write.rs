@@ -37,7 +37,7 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
     if contract.seal != workflows::Seal::None {
         deployment::warn_if_undeployable(id, &contract.data, context);
     }
-    let policy = args.policy.actions(id, context)?;
+    let policy = args.policy.actions(id, session, context)?;
     if !policy.is_empty() && contract.terms.is_none() {
         bail!(
             "{id} has no terms, so it must be accepted before its attestation policy can be proposed. Once it is \

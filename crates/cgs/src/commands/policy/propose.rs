@@ -14,7 +14,7 @@ use workflows::{
     },
 };
 
-use super::{Claims, ProposeArgs};
+use super::{Claims, ProposeArgs, nonce};
 use crate::{
     commands::attestation::{self, SupportingFiles},
     context::{Context, Session},
@@ -34,6 +34,12 @@ pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context
         wanted.change.adapt_to(&voted)
     } else {
         vec![wanted.change]
+    };
+    let is_generated = args.claims.source.file.is_none();
+    let secure = |change| nonce::secure(change, is_generated, &voted, session, context);
+    let changes = match operation {
+        Operation::Remove => changes,
+        _ => changes.into_iter().map(secure).collect::<Result<_>>()?,
     };
     let actions = actions(&args.contract, &voted, changes, context);
     voting::propose(session, context, &actions, args.proposing).await

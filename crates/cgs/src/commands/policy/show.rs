@@ -18,8 +18,8 @@ use crate::{
 
 pub(super) async fn run(contract: &str, session: &Session, context: &Context) -> Result {
     let status = session.policy_status(contract).await?;
-    let policy = status.present;
-    let next = status.next;
+    let policy = status.present.clone();
+    let next = status.next.clone();
     if policy.claims.is_empty() && policy.proposal_ids.is_empty() {
         note_missing_contract(contract, session, context).await?;
     }
@@ -61,6 +61,7 @@ pub(super) async fn run(contract: &str, session: &Session, context: &Context) ->
     context.show(&value, || {
         context.complete(&(text(contract, &policy, &delegates) + &later))
     })?;
+    session.record_policy_shown(contract, &status)?;
     let next = next.iter().map(|next| &next.claims);
     let voted = std::iter::once(&policy.claims).chain(next);
     voted.for_each(|policy| remark_claims(policy, context));
