@@ -4,6 +4,7 @@ pub(crate) mod dates;
 pub(crate) mod draft;
 pub(crate) mod expected_programs;
 pub(crate) mod files;
+pub(crate) mod gate;
 pub(crate) mod history;
 pub(crate) mod job_metrics;
 pub(crate) mod job_runner;

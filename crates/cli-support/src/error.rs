@@ -86,6 +86,10 @@ pub fn client_exit_code(error: &ClientError) -> Exit {
         ClientError::ServiceChanged { .. } => Exit::ServiceChanged,
         ClientError::Forked { .. } => Exit::Forked,
         ClientError::NotProven { .. } | ClientError::ServiceLives { .. } => Exit::NotAsExpected,
+        ClientError::Blocked { refusal } if refusal.verdict() == client::assessment::Verdict::NotVerifiable => {
+            Exit::NotVerifiable
+        }
+        ClientError::Blocked { .. } => Exit::NotAsExpected,
         ClientError::Receipt { .. } | ClientError::OtherReceipt { .. } => Exit::ProofFailed,
         _ => Exit::Failed,
     }

@@ -16,6 +16,7 @@ use crate::{
     support::{
         draft::{AtVersion, Base, OutputFile, TextTarget},
         files::Source,
+        gate::AcceptArgs,
         review::ReviewArgs,
         terms::{ExpiryAndLimitArgs, TermsArgs},
         voting::{Choice, ProposeOptions},
@@ -73,6 +74,8 @@ pub(crate) enum ContractCommand {
         /// Treat the draft as plain text instead of validating it as YAML
         #[arg(long)]
         text: bool,
+        #[command(flatten)]
+        risks: AcceptArgs,
     },
     Update(UpdateArgs),
     /// Delete a draft that was never accepted
@@ -201,7 +204,7 @@ impl From<ListedState> for ContractState {
 ///
 /// The terms are voted on together with the contract text, and the service enforces them. To see the
 /// terms in plain language, run `cgs contract show`. If the terms list parties, only those parties can
-/// edit the draft.
+/// edit the draft. A sealed text is checked like a secret before it is sent (see `cgs secret put --help`).
 ///
 ///   cgs contract create trial --file trial.json
 ///   cgs contract create trial --file trial.json --party ada --party birch --until 2027-06-30 \
@@ -217,6 +220,8 @@ pub(crate) struct CreateArgs {
     source: Source,
     #[command(flatten)]
     terms: TermsArgs,
+    #[command(flatten)]
+    risks: AcceptArgs,
 }
 
 /// Update a draft contract from a file
@@ -242,6 +247,8 @@ pub(crate) struct UpdateArgs {
     base: Base,
     #[command(flatten)]
     terms: TermsArgs,
+    #[command(flatten)]
+    risks: AcceptArgs,
 }
 
 /// Propose extending an accepted contract
@@ -328,21 +335,21 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                     None => read::show(id, output, session, context).await,
                 },
                 ContractCommand::Versions { id } => target(id).list_versions().await,
-                ContractCommand::Edit { id, text } => target(id).edit(*text).await,
+                ContractCommand::Edit { id, text, risks } => risks.deposit(context, target(id).edit(*text)).await,
                 ContractCommand::Delete { id, at } => target(id).remove(at).await,
                 ContractCommand::Diff(args) => read::diff(args, session, context).await,
                 ContractCommand::Text { id, file } => write::save_sealed(id, file, session, context).await,
                 ContractCommand::VerifyText { .. } => Ok(()),
                 ContractCommand::Create(args) => {
                     let given = write::details(&args.terms, session, context).await?;
-                    target(&args.id).with_details(given).write(&args.source, None).await
+                    let draft = target(&args.id).with_details(given);
+                    args.risks.deposit(context, draft.write(&args.source, None)).await
                 }
                 ContractCommand::Update(args) => {
                     let given = write::details(&args.terms, session, context).await?;
-                    target(&args.id)
-                        .with_details(given)
-                        .write(&args.source, Some(&args.base))
-                        .await
+                    let draft = target(&args.id).with_details(given);
+                    let update = draft.write(&args.source, Some(&args.base));
+                    args.risks.deposit(context, update).await
                 }
                 ContractCommand::Spending { id } => read::spending(id, session, context).await,
                 ContractCommand::Evidence { id, to } => evidence::save(id, to, session, context).await,

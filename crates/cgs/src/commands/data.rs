@@ -116,8 +116,13 @@ pub(crate) enum DataCommand {
     /// Print the configuration that lets a contract's clean rooms use your key service and storage
     ///
     /// Prints a shell script for your profile's store, and for the key service that you select with the
-    /// same options as for `cgs data grant`. The command changes nothing. Review the script, and run it as
+    /// same options as for `cgs data grant`. The command changes no service. Review the script, and run it as
     /// an administrator of those services. With --output json, the policies are also given as fields.
+    ///
+    /// A strict profile runs the same checks as for a deposit, and stores the verified token signing keys
+    /// in Vault. Repeat the setup after the keys are rotated. AWS, Azure and MinIO fetch the keys from the
+    /// issuer URL, so a strict profile needs either --host-keys, if you control that URL, or --accept
+    /// sole-decryptor.
     ///
     ///   cgs data setup trial > setup.sh
     ///   cgs data setup trial --vault https://vault.example:8200 --transit-key trial --pin-software
@@ -128,7 +133,7 @@ pub(crate) enum DataCommand {
     ///
     /// Stores a copy of the key as a secret, which is released only to clean rooms that meet the contract's
     /// attestation policy. You keep the key and can continue to encrypt with it. To remove the copy, use
-    /// `cgs secret delete`.
+    /// `cgs secret delete`. The checks that `cgs secret put --help` describes also apply to a grant.
     ///
     /// To stop the storage provider from swapping files, clean rooms accept only the latest version that
     /// you have encrypted under this name so far, and any version that you encrypt later. Run this command

@@ -9,6 +9,7 @@ mod node;
 mod release_files;
 mod standalone_images;
 mod status;
+mod strict;
 
 use std::path::PathBuf;
 

@@ -326,6 +326,7 @@ impl DevEnvironment {
             &founders,
             &local_service::NODE_ARGS,
             false,
+            |_| {},
         )?;
         let node = self.node.insert(node);
         let url = node.url();
@@ -366,6 +367,7 @@ impl DevEnvironment {
                 .then(|| contract(sample::CONTRACT, sample_budgets.as_slice())),
         );
         agreed.agree(&contracts, CONTRACT).await?;
+        agreed.accept_risks().await?;
         Ok(agreed)
     }
 

@@ -27,16 +27,21 @@ use crate::{
 /// match --image, the --expect-* options or the invitation. If you provide none of them, cgs asks the
 /// service on first use which policy the members voted for, and checks the evidence against it.
 ///
-///   cgs login ada --url https://10.0.0.5:8080 --service-cert service_cert.pem \
+/// A strict profile refuses to join a service that it has not verified, or to send a key that others
+/// could obtain, until you accept the risk. Other profiles only warn. The profile keeps the invitation,
+/// and `cgs service verify` compares the service with it.
+///
+///   cgs login ada --strict --url https://10.0.0.5:8080 --service-cert service_cert.pem \
 ///       --member-cert ada_cert.pem --member-key ada_privk.pem
-///   cgs login ada --invitation invitation.json --member-cert ada_cert.pem --member-key ada_privk.pem
+///   cgs login ada --strict --invitation invitation.json \
+///       --member-cert ada_cert.pem --member-key ada_privk.pem
 ///
 /// With --image, cgs computes the expected launch measurement from a node image that you trust, and
 /// `cgs service verify` can then confirm that the nodes run it. On Azure, pass the digest of the
 /// container policy with --expect-host-data instead. In both cases, you can omit --service-cert for a
 /// new profile, and cgs obtains the certificate from the attested node.
 ///
-///   cgs login ada --url https://10.0.0.5:8080 --image node-0.1.0-amd64.guest.json \
+///   cgs login ada --strict --url https://10.0.0.5:8080 --image node-0.1.0-amd64.guest.json \
 ///       --member-cert ada_cert.pem --member-key ada_privk.pem
 ///
 /// If the key is protected by a passphrase, each command prompts for it. In scripts, set
@@ -45,9 +50,9 @@ use crate::{
 /// To use a key in a PKCS#11 token or Azure Key Vault, pass its URI. The certificate is read from the
 /// same place unless you pass --member-cert.
 ///
-///   cgs login ada --url https://10.0.0.5:8080 --service-cert service_cert.pem \
+///   cgs login ada --strict --url https://10.0.0.5:8080 --service-cert service_cert.pem \
 ///       --member-cert ada_cert.pem --member-key 'pkcs11:token=cgs;object=ada'
-///   cgs login ada --invitation invitation.json \
+///   cgs login ada --strict --invitation invitation.json \
 ///       --member-key https://ada.vault.azure.net/certificates/ada
 ///
 /// When you update an existing profile, any settings that you omit are kept. If the service has moved,
@@ -96,6 +101,9 @@ pub(crate) struct LoginArgs {
     /// requirements
     #[arg(long)]
     replace: bool,
+    /// Make the profile strict. It stays strict at later logins
+    #[arg(long)]
+    strict: bool,
 }
 
 impl LoginArgs {
@@ -176,7 +184,9 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
 
 async fn log_in(args: &LoginArgs, given: &TrustedPrograms, context: &Context) -> Result {
     let (Some(url), None) = (&args.url, &args.service_cert) else {
-        return create_profile(args, profile(args, given, None, context)?, given, context).await;
+        let invitation = args.invitation.as_deref().map(Invitation::read).transpose()?;
+        let profile = profile(args, given, invitation.clone(), None, context)?;
+        return create_profile(args, profile, invitation.as_ref(), given, context).await;
     };
     let is_new = matches!(context.profiles()?.load(&args.name), Err(ClientError::NoProfile { .. }));
     let starts_afresh = (is_new && !given.is_empty()) || (args.replace && !given.images.is_empty());
@@ -184,7 +194,8 @@ async fn log_in(args: &LoginArgs, given: &TrustedPrograms, context: &Context) ->
         return update_profile(args, url, given, context).await;
     }
     let certificate = attested_service_certificate(url, given).await?;
-    create_profile(args, profile(args, given, Some(&certificate), context)?, given, context).await?;
+    let profile = profile(args, given, None, Some(&certificate), context)?;
+    create_profile(args, profile, None, given, context).await?;
     context.note(format!(
         "note: the service certificate {} came from the attested node. Anyone can create a service with the same \
          program, so compare this fingerprint with the other members",
@@ -194,7 +205,13 @@ async fn log_in(args: &LoginArgs, given: &TrustedPrograms, context: &Context) ->
 }
 
 /// Saves a profile whose service certificate was given or attested, after checking that the service is usable.
-async fn create_profile(args: &LoginArgs, mut profile: Profile, given: &TrustedPrograms, context: &Context) -> Result {
+async fn create_profile(
+    args: &LoginArgs,
+    mut profile: Profile,
+    invitation: Option<&Invitation>,
+    given: &TrustedPrograms,
+    context: &Context,
+) -> Result {
     let mut earlier_programs = TrustedPrograms::default();
     if let Some(before) = existing_profile(args, context, &profile)? {
         earlier_programs = context.profiles()?.trusted_programs(&args.name)?;
@@ -249,7 +266,21 @@ async fn create_profile(args: &LoginArgs, mut profile: Profile, given: &TrustedP
     }
     let profiles = context.profiles()?;
     let selected = profiles.current()?;
-    profiles.save(&args.name, &profile)?;
+    if args.strict {
+        profiles.save_strict(&args.name, &profile)?;
+    } else {
+        profiles.save(&args.name, &profile)?;
+    }
+    if let Some(invitation) = invitation {
+        profiles.keep_invitation(&args.name, invitation)?;
+    }
+    let is_strict = profiles.is_strict(&args.name)?;
+    if !is_strict && member.is_some() {
+        context.note(format!(
+            "note: this profile is not strict, so it only warns about risks to your keys. To make it refuse, run: {}",
+            context.follow_up().command_as(&args.name, "profile strict")
+        ));
+    }
     profiles.set_trusted_programs(&args.name, &args.trusted_programs(given, earlier_programs))?;
     note_default_profile_change(context, selected.as_deref(), &args.name);
     let members = if answer.is_ok() {
@@ -258,7 +289,8 @@ async fn create_profile(args: &LoginArgs, mut profile: Profile, given: &TrustedP
         Vec::new()
     };
     let status = answer.map_or_else(|error| error.to_string(), |network| network.service_status);
-    let value = json!({ "profile": args.name, "url": profile.url, "memberId": member, "service": status });
+    let value =
+        json!({ "profile": args.name, "url": profile.url, "memberId": member, "service": status, "strict": is_strict });
     context.show(&value, || {
         let who = match (member, &profile.token_file) {
             (Some(id), _) => Names::new(&members).of(id).to_owned(),
@@ -333,8 +365,13 @@ async fn update_profile(args: &LoginArgs, url: &str, given: &TrustedPrograms, co
         }
     };
     profiles.set_trusted_programs(name, &programs)?;
+    if args.strict {
+        profiles.make_strict(name)?;
+    }
+    let is_strict = profiles.is_strict(name)?;
     note_default_profile_change(context, selected.as_deref(), name);
-    let value = json!({ "profile": name, "url": profile.url, "memberId": member, "service": status });
+    let value =
+        json!({ "profile": name, "url": profile.url, "memberId": member, "service": status, "strict": is_strict });
     context.show(&value, || {
         let next = context.follow_up().command_as(name, next);
         format!(
@@ -409,13 +446,13 @@ async fn fetch_initial_node_policy(profile: &Profile, context: &Context) -> Resu
 fn profile(
     args: &LoginArgs,
     given: &TrustedPrograms,
+    invitation: Option<Invitation>,
     attested: Option<&Certificate>,
     context: &Context,
 ) -> Result<Profile> {
     let promised = args.node_policy(given);
-    let (url, service_certificate, nodes) = match (&args.invitation, &args.url, &args.service_cert, attested) {
-        (Some(file), ..) => {
-            let invitation = Invitation::read(file)?;
+    let (url, service_certificate, nodes) = match (invitation, &args.url, &args.service_cert, attested) {
+        (Some(invitation), ..) => {
             // The member's own expectation replaces the invitation's values, but not its minimum firmware versions.
             let nodes = match (promised, invitation.nodes) {
                 (Some(own), Some(NodePolicy { minimum_tcb, .. })) => Some(NodePolicy { minimum_tcb, ..own }),

@@ -12,7 +12,8 @@ mod rehearse;
 mod renew;
 pub(crate) mod rollback;
 mod share_key;
-mod spare;
+pub(crate) mod shares;
+pub(crate) mod spare;
 
 use std::path::PathBuf;
 
@@ -75,9 +76,9 @@ pub(crate) enum MemberCommand {
 ///
 /// The new member then runs:
 ///
-///   cgs login NAME --invitation FILE --member-cert ... --member-key ...
-///   cgs service verify --invitation FILE
-///   cgs member activate --spare
+///   cgs login NAME --strict --invitation FILE --member-cert ... --member-key ...
+///   cgs service verify
+///   cgs member activate
 ///
 /// Example:
 ///   cgs member invite ada --file ada-invitation.json
@@ -134,7 +135,13 @@ async fn invite(args: &InviteArgs, context: &Context) -> Result {
                     people.name(&member.id),
                     args.file.display()
                 )
-            })
+            })?;
+            context.note(format!(
+                "the new member logs in with: cgs login NAME --strict --invitation {} --member-cert FILE --member-key \
+                 FILE",
+                crypto::shell_path(args.file.file_name().map_or(args.file.as_path(), std::path::Path::new))
+            ));
+            Ok(())
         })
         .await
 }

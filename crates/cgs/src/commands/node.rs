@@ -15,7 +15,7 @@ use crate::{commands::ledger::backup, context::Context, error::Result};
 /// it. If they contain only leftovers from a previous service, such as its certificate, you must pass
 /// --new-service to create a new one. Press Ctrl-C or send SIGTERM to stop the node cleanly.
 ///
-///   cgs node init my-service
+///   cgs node init my-service --strict
 ///   cd my-service && cgs node check node.json
 ///   cgs node --config node.json
 ///   cgs node list

@@ -1,4 +1,5 @@
 use clap::Subcommand;
+use serde::Serialize;
 use serde_json::json;
 
 use crate::{
@@ -16,6 +17,26 @@ pub(crate) enum ProfileCommand {
     ///   cgs profile list
     #[command(verbatim_doc_comment)]
     List,
+    /// Show a profile's service, identity and strictness
+    ///
+    ///   cgs profile show
+    #[command(verbatim_doc_comment)]
+    Show {
+        /// Profile name [default: the selected profile]
+        name: Option<String>,
+    },
+    /// Make a profile strict
+    ///
+    /// A strict profile refuses to send a secret, a grant or a sealed text while there is a risk that you
+    /// have not accepted. `cgs service verify` lists the risks. This cannot be undone, and does not change
+    /// the service or your earlier deposits.
+    ///
+    ///   cgs profile strict
+    #[command(verbatim_doc_comment)]
+    Strict {
+        /// Profile name [default: the selected profile]
+        name: Option<String>,
+    },
     /// Select the default profile for all terminals
     ///
     /// To use a different profile in one terminal, set CGS_PROFILE, which takes precedence.
@@ -41,11 +62,24 @@ pub(crate) enum ProfileCommand {
 }
 
 pub(crate) fn run(verb: &ProfileCommand, context: &Context) -> Result {
+    let chosen = |name: &Option<String>| name.clone().map_or_else(|| context.profile(), Ok);
     match verb {
+        ProfileCommand::Show { name } => show(&chosen(name)?, context),
+        ProfileCommand::Strict { name } => make_strict(&chosen(name)?, context),
         ProfileCommand::List => list(context),
         ProfileCommand::Use { name } => select(name, context),
         ProfileCommand::Remove { name } => remove(name, context),
     }
+}
+
+fn make_strict(name: &str, context: &Context) -> Result {
+    let profiles = context.profiles()?;
+    profiles.load(name)?;
+    profiles.make_strict(name)?;
+    context.show(&json!({ "name": name, "strict": true }), || {
+        let next = context.follow_up().command_as(name, "service verify");
+        format!("profile {name} is now strict\nnext: {next}")
+    })
 }
 
 fn select(name: &str, context: &Context) -> Result {
@@ -91,28 +125,68 @@ fn remove(name: &str, context: &Context) -> Result {
     Ok(())
 }
 
-fn list(context: &Context) -> Result {
-    let profiles = context.profiles()?;
-    let current = context.profile().ok();
-    let mut table = Table::new(["", "NAME", "SERVICE", "MEMBER", "CERTIFICATE"]);
-    let mut values = Vec::new();
-    for name in profiles.names()? {
-        let profile = profiles.load(&name)?;
-        let is_current = current.as_deref() == Some(name.as_str());
-        let file = profile
-            .member_certificate_file
-            .as_ref()
-            .map(|file| file.display().to_string());
-        let member = NameCache::read(profiles, &name, &profile).me.map(|me| me.name);
-        values.push(json!({
-            "name": name, "url": profile.url, "memberCertificate": file, "memberName": member, "current": is_current,
-        }));
-        let mark = if is_current { "*" } else { "" };
-        let dash = |text: Option<String>| text.unwrap_or_else(|| "-".into());
-        table.row([mark.into(), name, profile.url, dash(member), dash(file)]);
+/// A profile as `list` and `show` describe it.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ProfileSummary {
+    name: String,
+    url: String,
+    member_certificate: Option<String>,
+    member_name: Option<String>,
+    current: bool,
+    strict: bool,
+}
+
+impl ProfileSummary {
+    const HEAD: [&str; 6] = ["", "NAME", "SERVICE", "MEMBER", "CERTIFICATE", "STRICT"];
+
+    fn read(name: &str, context: &Context) -> Result<Self> {
+        let profiles = context.profiles()?;
+        let profile = profiles.load(name)?;
+        Ok(Self {
+            name: name.to_owned(),
+            member_name: NameCache::read(profiles, name, &profile).me.map(|me| me.name),
+            member_certificate: profile.member_certificate_file.map(|file| file.display().to_string()),
+            url: profile.url,
+            current: context.profile().is_ok_and(|current| current == name),
+            strict: profiles.is_strict(name)?,
+        })
     }
-    if values.is_empty() {
+
+    fn row(&self) -> [String; 6] {
+        [
+            if self.current { "*" } else { "" },
+            &self.name,
+            &self.url,
+            self.member_name.as_deref().unwrap_or("-"),
+            self.member_certificate.as_deref().unwrap_or("-"),
+            if self.strict { "yes" } else { "no" },
+        ]
+        .map(str::to_owned)
+    }
+}
+
+fn show(name: &str, context: &Context) -> Result {
+    let summary = ProfileSummary::read(name, context)?;
+    context.show(&summary, || {
+        let mut table = Table::pairs();
+        for (head, value) in ProfileSummary::HEAD.iter().zip(summary.row()).skip(1) {
+            table.pair(&head.to_lowercase(), value);
+        }
+        table.to_string()
+    })
+}
+
+fn list(context: &Context) -> Result {
+    let mut table = Table::new(ProfileSummary::HEAD);
+    let mut summaries = Vec::new();
+    for name in context.profiles()?.names()? {
+        let summary = ProfileSummary::read(&name, context)?;
+        table.row(summary.row());
+        summaries.push(summary);
+    }
+    if summaries.is_empty() {
         context.note("no profiles found. To create one, run `cgs login`");
     }
-    context.show(&values, || table.to_string())
+    context.show(&summaries, || table.to_string())
 }

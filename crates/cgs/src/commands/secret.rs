@@ -19,7 +19,7 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Result, bail},
     output::one_line,
-    support::{dates::ChangeDates, files, history::note_missing_contract, members::MemberDirectory},
+    support::{dates::ChangeDates, files, gate::AcceptArgs, history::note_missing_contract, members::MemberDirectory},
 };
 
 /// Length of the shortest commonly used key, in bytes.
@@ -60,7 +60,11 @@ pub(crate) enum SecretCommand {
 /// The secret is released only to clean rooms that meet the contract's attestation policy. The service
 /// never returns it to a member or user, including you, so keep a copy of any key that you will need
 /// again. The host of a node without a TEE (the `virtual` platform) can read the secret. So can a group
-/// of members with enough recovery shares and a copy of the ledger.
+/// of members with enough recovery shares and a copy of the ledger. `cgs service verify` lists them.
+///
+/// Before it sends anything, the command checks who else could obtain the secret. A strict profile
+/// refuses with exit code 12 or 13 unless you have accepted each risk, and other profiles print warnings.
+/// A strict profile's secret is released only under the current policy, or one that you vote for.
 ///
 /// The value is read from a file, standard input or a hidden prompt. It is stored exactly as given,
 /// including any trailing newline.
@@ -98,6 +102,8 @@ pub(crate) struct PutArgs {
     /// Also release the secret to the trusted hosts in the contract's policy, where no hardware protects it
     #[arg(long)]
     allow_trusted_host: bool,
+    #[command(flatten)]
+    risks: AcceptArgs,
 }
 
 impl PutArgs {
@@ -126,7 +132,7 @@ impl fmt::Debug for SecretArgument {
 pub(crate) async fn run(verb: &SecretCommand, context: &Context) -> Result {
     context
         .online(async |session| match verb {
-            SecretCommand::Put(args) => put(args, session, context).await,
+            SecretCommand::Put(args) => args.risks.deposit(context, put(args, session, context)).await,
             SecretCommand::List { contract } => list(contract, session, context).await,
             SecretCommand::Delete { contract, name } => delete(contract, name, session, context).await,
         })
@@ -152,6 +158,10 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
         context.note(format!(
             "note: you already have a secret named {name} in {contract}; {effect}"
         ));
+    }
+    if args.is_typed() {
+        // Refuse before the owner has typed the value.
+        session.check_deposit(contract).await?;
     }
     let value = value(args, context)?;
     let allowed_before = session.trusted_host_secrets(contract).await?;

@@ -1,5 +1,6 @@
 //! `cgs service`: shows and changes the service's state and settings.
 
+mod pod_authority;
 mod recover;
 mod rehearse;
 pub(crate) mod set;
@@ -45,20 +46,15 @@ pub(crate) enum ServiceCommand {
     ///   cgs service open
     #[command(verbatim_doc_comment)]
     Open,
-    /// Sign an acknowledgement of the service state that you last verified
-    ///
-    /// Use this command to confirm a recovered service, or run it regularly to sign a checkpoint.
-    /// Transactions that precede a checkpoint cannot be rewritten without invalidating your signature. Run
-    /// `cgs service verify` first. `cgs member activate` signs the same acknowledgement.
-    ///
-    ///   cgs service acknowledge
-    #[command(verbatim_doc_comment)]
-    Acknowledge,
+    Acknowledge(activate::AcknowledgeArgs),
     Recover(recover::ServiceRecoverArgs),
     Rehearse(rehearse::ServiceRehearseArgs),
     #[command(subcommand)]
     Set(set::ServiceSettingCommand),
     /// Propose rotating the secret that encrypts future private writes, and issuing new recovery shares
+    ///
+    /// The service does this automatically whenever the share holders, their recovery keys or the threshold
+    /// change. A rekey does not protect earlier writes from anyone who could already decrypt them.
     ///
     ///   cgs service rekey --vote
     #[command(verbatim_doc_comment)]
@@ -77,6 +73,15 @@ pub(crate) enum ServiceCommand {
     ///   cgs service pod-authority > pods.pem
     #[command(verbatim_doc_comment)]
     PodAuthority,
+    /// Propose a new CA for pods
+    ///
+    /// The proposal contains the new certificate. Once it is accepted, pods need that certificate in their
+    /// init data, and the previous CA is no longer used. Rotate the CA if `cgs inbox` reports that its key is
+    /// stale.
+    ///
+    ///   cgs service rotate-pod-authority --vote
+    #[command(verbatim_doc_comment)]
+    RotatePodAuthority(ProposeOptions),
 }
 
 pub(crate) async fn run(verb: &ServiceCommand, context: &Context) -> Result {
@@ -85,13 +90,18 @@ pub(crate) async fn run(verb: &ServiceCommand, context: &Context) -> Result {
         ServiceCommand::Verify(args) => verify::run(args, context).await,
         ServiceCommand::Certificate => print_certificate(context),
         ServiceCommand::Open => context.online(async |session| open(session, context).await).await,
-        ServiceCommand::Acknowledge => activate::run(&activate::MemberActivateArgs::default(), context).await,
+        ServiceCommand::Acknowledge(args) => activate::acknowledge(args, context).await,
         ServiceCommand::Recover(args) => recover::run(args, context).await,
         ServiceCommand::Rehearse(args) => rehearse::run(args, context).await,
         ServiceCommand::Set(setting) => set::run(setting, context).await,
         ServiceCommand::PodAuthority => {
             context
                 .online(async |session| pod_authority(session, context).await)
+                .await
+        }
+        ServiceCommand::RotatePodAuthority(proposing) => {
+            context
+                .online(async |session| pod_authority::rotate(*proposing, session, context).await)
                 .await
         }
         ServiceCommand::Rekey(proposing) => trigger("trigger_ledger_rekey", *proposing, context).await,

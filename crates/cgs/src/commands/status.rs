@@ -53,6 +53,7 @@ pub(crate) async fn run(_: &StatusArgs, context: &Context) -> Result {
                 nodes,
                 inbox,
                 resume,
+                is_strict: session.is_strict()?,
             };
             context.show(&status.value(context), || status.text(context))?;
             for fault in status.nodes.faults() {
@@ -77,6 +78,8 @@ struct Status<'a> {
     inbox: Inbox,
     /// Status of the members' confirmation of the last restart.
     resume: Option<resume::Status>,
+    /// Whether the profile is strict.
+    is_strict: bool,
 }
 
 impl Status<'_> {
@@ -123,6 +126,7 @@ impl Status<'_> {
             },
             "me": {
                 "profile": self.session.profile,
+                "strict": self.is_strict,
                 "memberId": self.session.me(),
                 "name": self.me().map(|me| self.people.name(&me.id)),
                 "status": self.me().map(|me| &me.status),
@@ -152,9 +156,10 @@ impl Status<'_> {
         {
             table.pair("restart", awaited);
         }
+        let profile = if self.is_strict { "strict profile" } else { "profile" };
         table.pair(
             "you",
-            format!("{} (profile {})", self.describe_caller(), self.session.profile),
+            format!("{} ({profile} {})", self.describe_caller(), self.session.profile),
         );
         let awaiting = match self.inbox.items.len() {
             0 => "empty".to_owned(),

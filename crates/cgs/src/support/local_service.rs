@@ -172,12 +172,13 @@ pub(crate) struct LocalNode {
 
 impl LocalNode {
     /// Starts the first node of a new service with `arguments`, such as [`NODE_ARGS`]. If `outlives` is set, the node keeps
-    /// running after this process exits.
+    /// running after this process exits. `configure` can change the node's configuration.
     pub(crate) fn start_new_service(
         directory: PathBuf,
         founders: &[Founder<'_>],
         arguments: &[&str],
         outlives: bool,
+        configure: fn(&mut Value),
     ) -> Result<Self> {
         make_directory(&directory)?;
         let mut members = Vec::new();
@@ -202,6 +203,7 @@ impl LocalNode {
                 start.remove("constitution_files");
             }
             extend(configuration, "/command/start", json!({ "members": members }));
+            configure(configuration);
         })
     }
 

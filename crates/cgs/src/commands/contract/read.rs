@@ -83,6 +83,9 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     } else if let Some(status) = &status {
         terms::describe_obstacle(&mut terms, status, &people);
     }
+    let parties_in_force = status
+        .as_ref()
+        .and_then(|status| status.terms.as_ref()?.parties.clone());
     let has_more = |status: &TermsStatus| status.next_policy.is_some() || status.reason.is_some();
     let status = status.filter(|status| voted.is_some() || has_more(status));
     if let Some(status) = &status {
@@ -116,6 +119,9 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     } else if let Some(warning) = workflows::policy_lint::describe_trusted_hosts(&session.policy(id).await?.claims) {
         context.note(format!("warning: {warning}"));
     }
+    let stored = now.whole.get("data").unwrap_or(&now.data);
+    let parties = parties_in_force.or_else(|| voted.and_then(terms::parties));
+    session.record_contract_shown(id, stored, parties.as_deref())?;
     let text = draft::text(&now);
     if is_open_seal {
         text.record_read(session, context)

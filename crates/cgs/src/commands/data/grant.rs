@@ -23,7 +23,7 @@ use crate::{
     commands::secret,
     context::{Context, Session},
     error::{CliError, Result, usage},
-    support::{files, new_file::InterruptibleWork},
+    support::{files, gate::AcceptArgs, new_file::InterruptibleWork},
 };
 
 /// Arguments of `cgs data grant`.
@@ -43,6 +43,8 @@ pub(crate) struct GrantArgs {
     replace: bool,
     #[command(flatten)]
     services: ServiceOptions,
+    #[command(flatten)]
+    risks: AcceptArgs,
     /// Whether the grant is part of `cgs table publish`.
     #[arg(skip)]
     is_signing: bool,
@@ -109,6 +111,7 @@ impl GrantArgs {
             },
             replace: false,
             services,
+            risks: AcceptArgs::default(),
             is_signing: true,
         }
     }
@@ -158,13 +161,15 @@ impl GrantArgs {
         })
     }
 
-    /// Decides where the key and the file are. The service is not changed.
+    /// Passes the deposit gate, and decides where the key and the file are. The service is not changed.
     pub(super) async fn choose_services(
         &self,
         grant: &PreparedGrant,
         session: &Session,
         context: &Context,
     ) -> Result<ChosenServices> {
+        // A refusal must come before the owner's key service is asked, and before a table is proposed.
+        session.check_deposit(&self.contract).await?;
         self.services.choose(&self.data(grant), session, context).await
     }
 
@@ -207,6 +212,10 @@ impl GrantArgs {
 }
 
 pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) -> Result {
+    args.risks.deposit(context, grant(args, session, context)).await
+}
+
+async fn grant(args: &GrantArgs, session: &Session, context: &Context) -> Result {
     let GrantArgs { contract, name, .. } = args;
     let table = signed_table::signed_description(contract, name, session).await?;
     let replaced = match table {

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     context::{Context, Session},
     error::{Result, usage},
-    support::{files, members::MemberDirectory},
+    support::{files, gate::AcceptArgs, members::MemberDirectory},
 };
 
 /// Arguments of `cgs table publish`.
@@ -33,16 +33,24 @@ pub(crate) struct SignArgs {
     since: Option<PathBuf>,
     #[command(flatten)]
     services: ServiceOptions,
+    #[command(flatten)]
+    risks: AcceptArgs,
 }
 
 /// Signs a table as its owner: proposes the table description, stores the data key and accepts the proposal.
 pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -> Result {
+    let risks = args.risks.clone();
+    risks.deposit(context, publish(args, session, context)).await
+}
+
+async fn publish(args: SignArgs, session: &Session, context: &Context) -> Result {
     let SignArgs {
         contract,
         table: file,
         key,
         since,
         services,
+        risks: _,
     } = args;
     let table = read(&file)?;
     let name = data_name(&table);

@@ -6,6 +6,7 @@ use client::Profiles;
 
 use super::machine::{self, Machine};
 use crate::{
+    commands::node::init::make_strict,
     error::{CliError, Result},
     support::{
         local_service::{Founder, LocalNode, WorkingDirectory},
@@ -57,7 +58,7 @@ impl Environment {
         self.nodes.first().ok_or_else(no_node)
     }
 
-    /// Starts the first node of a new service, and returns the service certificate once the node responds.
+    /// Starts the first node of a new, strict service, and returns the service certificate once the node responds.
     pub(super) async fn start_node(&mut self, founder: Founder<'_>) -> Result<String> {
         let directory = self.directory().join("node");
         let arguments = self.machine.node_arguments();
@@ -66,6 +67,7 @@ impl Environment {
             &[founder],
             &arguments,
             self.stays,
+            |configuration| _ = make_strict(configuration),
         )?);
         self.nodes.last_mut().ok_or_else(no_node)?.wait_until_ready().await
     }

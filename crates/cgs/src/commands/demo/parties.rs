@@ -55,7 +55,7 @@ impl Organisation {
         Ok(Action::new("set_member", member))
     }
 
-    /// Saves the organisation's profile and connects to the service, as `cgs login` does.
+    /// Saves the organisation's profile and connects to the service, as `cgs login --strict` does.
     pub(super) async fn log_in(
         &self,
         files: &MemberFiles,
@@ -63,11 +63,13 @@ impl Organisation {
         profiles: &Profiles,
         timeline: Timeline,
     ) -> Result<Party> {
+        let service = local_service::log_in(self.login, files, service, profiles).await?;
+        service.make_strict()?;
         Ok(Party {
             login: self.login,
             name: self.name,
             id: files.id.clone(),
-            service: local_service::log_in(self.login, files, service, profiles).await?,
+            service,
             timeline,
         })
     }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use client::{
     Action, Ballot, ClientError, Contract, ContractState, Invitation, Proposal, Service, Switch, TxId,
-    assessment::{Assessment, Expectations, Level, Verdict, assess},
+    assessment::{Assessment, Expectations, Level, Verdict, assess_with_custody},
+    custody::{Acknowledge, Risk},
+    protection::TrustedPrograms,
 };
 use protocol::terms::key;
 use serde_json::{Value, json};
@@ -19,7 +21,11 @@ use super::{
     state::Scenario,
 };
 use crate::{
-    commands::{member::MemberFiles, receipt, service::verify},
+    commands::{
+        member::{MemberFiles, spare},
+        receipt,
+        service::verify,
+    },
     error::{CliError, Result},
     output::short,
     support::local_service::{Founder, run_cgs, vote_for, wait_until_open},
@@ -92,7 +98,7 @@ impl<'a> Scenario<'a> {
         let helio = HELIO
             .log_in(&of_helio, (&url, &certificate), profiles, timeline)
             .await?;
-        accept_state(&helio, &assess_service(&helio, None).await?).await?;
+        accept_state(&helio, &of_helio, &assess_service(&helio, None).await?).await?;
         helio
             .print_step("verifies and acknowledges the new service, becoming its first active member")
             .await?;
@@ -105,7 +111,9 @@ impl<'a> Scenario<'a> {
             .print_step(format!("adds {ada} and {birch} as members and sends them invitations"))
             .await?;
         timeline
-            .summarise(format!("Helio starts a service at {url} and invites Ada and Birch."))
+            .summarise(format!(
+                "Helio starts a strict service at {url} and invites Ada and Birch."
+            ))
             .await?;
         let ada = join(&ADA, &of_ada, &helio, environment, timeline).await?;
         let birch = join(&BIRCH, &of_birch, &helio, environment, timeline).await?;
@@ -386,6 +394,7 @@ async fn join(
     let invitation = Invitation::read(&file)?;
     let service = (invitation.url.as_str(), invitation.service_certificate.as_str());
     let joined = party.log_in(files, service, &environment.profiles, timeline).await?;
+    environment.profiles.keep_invitation(party.login, &invitation)?;
     let assessment = assess_service(&joined, Some(&invitation)).await?;
     let judged = if party.login == ADA.login {
         format!("verifies the service before joining:\n{}", findings(&assessment))
@@ -393,24 +402,23 @@ async fn join(
         "also verifies the service, with the same result".into()
     };
     joined.print_step(judged).await?;
-    environment
-        .profiles
-        .remember(party.login, verify::ASSESSMENT_FILE, &assessment.judged)?;
-    let digest = accept_state(&joined, &assessment).await?;
+    let digest = accept_state(&joined, files, &assessment).await?;
     joined
         .print_step(format!("joins by acknowledging the verified state {}…", short(&digest)))
         .await?;
     Ok(joined)
 }
 
+/// Verifies the service like `cgs service verify --accept virtual-platform`.
 async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> Result<Assessment> {
     let expectations = Expectations {
         constitution: sandbox::DEFAULT_CONSTITUTION,
         invitation,
         build: None,
     };
-    let assessment = assess(service, expectations).await?;
-    if assessment.verdict() == Verdict::NotAsExpected {
+    let (assessment, _, report) = assess_with_custody(service, expectations, &TrustedPrograms::default()).await?;
+    let verdict = service.record_verification(&assessment, &report, invitation, &[Risk::VirtualPlatform]);
+    if verdict.await? != Verdict::Verified {
         return Err(CliError::Demo(format!(
             "the service does not match the invitation: {:?}",
             assessment.findings
@@ -441,11 +449,17 @@ fn findings(assessment: &Assessment) -> String {
     lines.join("\n")
 }
 
-async fn accept_state(service: &Service, assessment: &Assessment) -> Result<String> {
-    service.activate(&assessment.judged).await?.map_err(|changes| {
+/// Activates a member and registers its spare key, like `cgs member activate`. Returns the acknowledged state's digest.
+async fn accept_state(service: &Service, files: &MemberFiles, assessment: &Assessment) -> Result<String> {
+    let activated = service
+        .activate_with(&assessment.judged, &Acknowledge::default())
+        .await?;
+    let acknowledged = activated.map_err(|changes| {
         CliError::Demo(format!(
             "the service state changed after it was verified: {}",
             changes.join("; ")
         ))
-    })
+    })?;
+    spare::create_and_register(&spare::MemberSpareArgs::beside(Some(&files.key)), None, service).await?;
+    Ok(acknowledged.state_digest)
 }

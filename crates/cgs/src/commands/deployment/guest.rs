@@ -5,8 +5,10 @@ use std::{collections::BTreeSet, path::PathBuf};
 use client::Action;
 use crypto::{shell_path, shell_word};
 use measurement::machines::{GuestImage, GuestRole, PortForward, QemuLaunch};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
+use workflows::policy_change::PolicyChange;
 
+use super::strict::StrictArgs;
 use crate::{
     context::Context,
     error::{CliError, Result, argument},
@@ -35,10 +37,11 @@ const MIN_CLEAN_ROOM_MEMORY: u32 = 2048;
 ///   cgs deployment guest node.guest.json --policy join.json
 ///   cgs proposal create join.json
 ///
-/// A clean room is bound to one service and one contract. Its policy is an attestation policy:
+/// A clean room is bound to one service and one contract. Its policy is an attestation policy, which
+/// requires fresh evidence if you pass --strict:
 ///
 ///   cgs deployment guest clean-room.guest.json --service-cert service_cert.pem --contract study \
-///       --disk room.img --policy policy.json > start.sh
+///       --strict --disk room.img --policy policy.json > start.sh
 ///   cgs policy propose study --file policy.json
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
@@ -66,6 +69,8 @@ pub(crate) struct GuestArgs {
     /// Also write the policy to this file
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
+    #[command(flatten)]
+    strictness: StrictArgs,
 }
 
 pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
@@ -75,7 +80,11 @@ pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
     let options = launch.options(&image).map_err(failed)?;
     let measurement = image.measurement(args.processors).map_err(failed)?;
     let host_data = hex::encode(launch.host_data.unwrap_or_default());
-    let policy = policy(image.role(), &measurement, &host_data);
+    let policy = policy(image.role(), &measurement, &host_data, args.strictness.strict);
+    if image.role() == GuestRole::Node {
+        let delivery = "create its data disk from the directory that contains this file";
+        args.strictness.configure_node(delivery, context)?;
+    }
     if let Some(file) = &args.policy {
         files::write(file, &policy)?;
         let file = shell_path(file);
@@ -133,6 +142,11 @@ impl GuestArgs {
                     "--service-cert and --contract apply only to clean rooms, but this manifest describes a node"
                 ));
             }
+            (GuestRole::CleanRoom, _) if self.strictness.node_config.is_some() => {
+                return Err(argument!(
+                    "--node-config applies only to nodes, but this manifest describes a clean room"
+                ));
+            }
             (GuestRole::CleanRoom, None) => {
                 return Err(argument!(
                     "a clean room is bound to one service and one contract. Add --service-cert and --contract"
@@ -159,17 +173,19 @@ impl GuestArgs {
 }
 
 /// Returns the proposal that admits a node, or the attestation policy that admits a clean room.
-fn policy(role: GuestRole, measurement: &str, host_data: &str) -> Value {
+fn policy(role: GuestRole, measurement: &str, host_data: &str, is_strict: bool) -> Value {
     match role {
         GuestRole::Node => json!({"actions": [
             Action::new("add_snp_measurement", json!({"measurement": measurement})),
             Action::new("add_snp_host_data", json!({"host_data": host_data, "security_policy": ""})),
         ]}),
-        GuestRole::CleanRoom => json!({
-            "x-ms-sevsnpvm-launchmeasurement": [measurement],
-            "x-ms-sevsnpvm-hostdata": [host_data],
-            "x-ms-sevsnpvm-is-debuggable": [false],
-        }),
+        GuestRole::CleanRoom => {
+            let mut change = PolicyChange::for_guest(measurement, host_data);
+            if is_strict {
+                change = change.requiring_nonce(&Map::new());
+            }
+            change.claims.into()
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use deployment::node::{NodeDeployment, NodeImage};
 use serde_json::json;
 
+use super::strict::StrictArgs;
 use crate::{
     context::Context,
     error::{Result, usage},
@@ -20,6 +21,7 @@ use crate::{
 ///
 ///   cgs deployment node
 ///   cgs deployment node --release-images cgs-0.1.0-amd64.images.json --to azure
+///   cgs deployment node --strict --node-config my-service/node.json --to azure
 ///
 /// With --to, the command writes these files:
 ///
@@ -37,6 +39,8 @@ pub(crate) struct NodeDeploymentArgs {
     /// Write the templates, the container policy and the proposal to this directory
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
+    #[command(flatten)]
+    strictness: StrictArgs,
 }
 
 pub(super) fn run(args: &NodeDeploymentArgs, context: &Context) -> Result {
@@ -50,6 +54,8 @@ pub(super) fn run(args: &NodeDeploymentArgs, context: &Context) -> Result {
         })?,
     };
     let generated = image.generate().map_err(|why| usage!("{why}"))?;
+    args.strictness
+        .configure_node("upload the file to its share", context)?;
     let written = match &args.to {
         Some(directory) => write(directory, &generated)?,
         None => Vec::new(),
@@ -70,7 +76,7 @@ pub(super) fn run(args: &NodeDeploymentArgs, context: &Context) -> Result {
             table.pair("files", names.join("\n"));
         }
         format!(
-            "{}\n\nMembers pass this option to `cgs login` or `cgs service verify`:\n  --expect-host-data {}",
+            "{}\n\nMembers pass this option to `cgs login --strict` or `cgs service verify`:\n  --expect-host-data {}",
             table.to_string().trim_end(),
             generated.host_data
         )

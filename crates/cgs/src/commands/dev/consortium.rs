@@ -1,6 +1,9 @@
 //! Opens the local service of `cgs dev`, and has its parties accept their contracts.
 
-use client::{Action, Profiles, Service};
+use client::{
+    Action, Profiles, Service,
+    custody::{Acceptance, Risk},
+};
 use serde_json::{Value, json};
 
 use super::{jobs, room};
@@ -102,6 +105,15 @@ impl DevConsortium {
             async { first.generate_signing_key().await.map(drop) },
             async { first.generate_authority_key(workload).await.map(drop) },
         )?;
+        Ok(())
+    }
+
+    /// Has every party accept the risks of a local test service, so that their commands do not warn about them.
+    pub(super) async fn accept_risks(&self) -> Result {
+        let acceptance = Acceptance::of_risks(&[Risk::VirtualPlatform, Risk::SoleDecryptor]);
+        for party in &self.parties {
+            party.service.accept_risks(&acceptance).await?;
+        }
         Ok(())
     }
 

@@ -1,18 +1,24 @@
-//! Activates the caller's membership.
+//! Activates the caller's membership, or acknowledges a later state.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use client::assessment;
+use client::custody::{Acknowledge, Acknowledged, RecoveryKey};
 use serde_json::json;
 use signer::KeyReference;
 
 use super::{rollback, spare};
 use crate::{
-    commands::service::verify,
     context::{Context, Session},
     error::{CliError, Result},
-    support::{files::extend, key_files::has_passphrase},
+    support::{
+        files::extend,
+        gate::{self, AcceptArgs},
+        key_files::has_passphrase,
+    },
 };
+
+const KEEP_DATA_KEYS_NOTE: &str = "note: keep your own copy of every data key. The service never returns a key, and \
+    if a member loses both its signing key and its spare key, the others may have to create a new service";
 
 /// Become an active member by acknowledging the service state that you verified
 ///
@@ -20,36 +26,81 @@ use crate::{
 /// nothing relevant has changed since then, and signs a digest of the current state. Once you are
 /// active, your vote counts.
 ///
-/// Use --spare to also create a spare key, which can replace your signing key if it is lost or stolen
-/// (see `cgs member spare-key`). If your signing key has a passphrase or is stored in a token or key
-/// vault, the spare key is protected with a passphrase.
+/// The command also compares the recovery key that was registered for you with your own, and signs the
+/// result together with the risks that you accept. A strict profile exits with 13 if the keys differ,
+/// and requires a verification that passed. Other profiles print a warning.
+///
+/// A spare key can replace your signing key if it is lost or stolen (see `cgs member spare-key`). A
+/// strict profile always creates one, next to your signing key and with the same passphrase. With
+/// --spare, any profile creates one in the current directory, and asks for a passphrase unless your
+/// signing key is in an unencrypted file.
 ///
 ///   cgs service verify
-///   cgs member activate --spare
+///   cgs member activate
+///   cgs member activate --require-all-shares
 ///
-/// To acknowledge a later state, run both commands again.
-#[derive(Debug, Default, clap::Args)]
+/// To acknowledge a later state, run `cgs service acknowledge`.
+#[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct MemberActivateArgs {
     /// Also create a spare key if you do not have one. Store the file, NAME_spare_privk.pem, separately from your
     /// signing key
     #[arg(long)]
     spare: bool,
+    /// Require every recovery share, including yours, to decrypt the ledger for as long as you are a member. If any
+    /// share is lost, the service cannot be recovered
+    #[arg(long)]
+    require_all_shares: bool,
+    #[command(flatten)]
+    confirming: AcknowledgeArgs,
+}
+
+/// Sign an acknowledgement of the service state that you last verified
+///
+/// Use this command to confirm a recovered service, or run it regularly to sign a checkpoint.
+/// Transactions that precede a checkpoint cannot be rewritten without invalidating your signature. Run
+/// `cgs service verify` first. `cgs member activate` signs the same acknowledgement.
+///
+/// The acknowledgement also confirms that the recovery key registered for you is your own. Until you
+/// have done so, other members must assume that somebody else holds your share. Risks that you accept
+/// here apply to all your later deposits, unless the service becomes weaker.
+///
+///   cgs service acknowledge
+///   cgs service acknowledge --accept custom-rules
+#[derive(Debug, Clone, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct AcknowledgeArgs {
+    /// The private key for your recovery share [default: NAME_enc_privk.pem next to your signing key]
+    #[arg(long, value_name = "FILE")]
+    encryption_key: Option<PathBuf>,
+    #[command(flatten)]
+    risks: AcceptArgs,
+}
+
+pub(crate) async fn acknowledge(args: &AcknowledgeArgs, context: &Context) -> Result {
+    let args = MemberActivateArgs {
+        spare: false,
+        require_all_shares: false,
+        confirming: args.clone(),
+    };
+    run(&args, context).await
 }
 
 pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            let digest = accept(session, context).await?;
+            let acknowledged = accept(args, session).await?;
+            let digest = &acknowledged.state_digest;
             // The membership is already active at this point, so it must be reported even if creating the spare key
             // fails.
-            let spare = if args.spare {
-                create_first_spare_key(session, context).await
+            let spare = if args.spare || acknowledged.needs_spare_key {
+                create_first_spare_key(args.spare, session, context).await
             } else {
                 Ok(None)
             };
             let file = spare.as_ref().ok().and_then(Option::as_ref).map(|spare| &spare.file);
-            let mut value = json!({ "memberId": session.me(), "stateDigest": digest });
+            let mut value =
+                json!({ "memberId": session.me(), "stateDigest": digest, "recoveryKey": acknowledged.recovery_key });
             if let Some(file) = file {
                 extend(&mut value, "", json!({ "spareKey": file }));
             }
@@ -65,6 +116,10 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
             context.show(&value, || {
                 context.complete(&format!("acknowledged state {digest}\nnext: {next}"))
             })?;
+            gate::warn(&acknowledged.warnings, context);
+            if acknowledged.needs_spare_key {
+                context.note(KEEP_DATA_KEYS_NOTE);
+            }
             rollback::remind(session, context).await;
             match spare? {
                 Some(spare) => spare.remarks().for_each(|remark| context.note(remark)),
@@ -75,8 +130,13 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
         .await
 }
 
-/// Creates a spare key and registers it with the service, unless the member already has one.
-async fn create_first_spare_key(session: &Session, context: &Context) -> Result<Option<spare::RegisteredSpareKey>> {
+/// Creates a spare key and registers it with the service, unless the member already has one. Only a member that asked
+/// for the key is prompted for a passphrase.
+async fn create_first_spare_key(
+    is_requested: bool,
+    session: &Session,
+    context: &Context,
+) -> Result<Option<spare::RegisteredSpareKey>> {
     let keys = session.members_keys().await?.unwrap_or_default();
     let has_spare = keys
         .iter()
@@ -85,10 +145,20 @@ async fn create_first_spare_key(session: &Session, context: &Context) -> Result<
         return Ok(None);
     }
     let key_file = context.profiles()?.load(&session.profile)?.member_key_file;
-    let is_protected = !key_file.is_some_and(|file| is_unencrypted_key_file(&file));
-    spare::create_and_register(&spare::MemberSpareArgs::in_file(is_protected), None, session)
-        .await
-        .map(Some)
+    let key_file = key_file.as_deref();
+    let place = if is_requested {
+        spare::MemberSpareArgs::in_file(!key_file.is_some_and(is_unencrypted_key_file))
+    } else {
+        spare::MemberSpareArgs::beside(key_file)
+    };
+    let spare = spare::create_and_register(&place, None, session).await?;
+    if !is_requested && key_file.is_some_and(|key| KeyReference::parse(key).is_some()) {
+        context.note(format!(
+            "warning: {} has no passphrase, and whoever has the file can replace the key in your token or vault",
+            spare.file.display()
+        ));
+    }
+    Ok(Some(spare))
 }
 
 /// Returns whether the key is in a file without a passphrase, so that anyone with the file can use it.
@@ -109,17 +179,28 @@ async fn advise_spare_key(session: &Session, context: &Context) {
     }
 }
 
-async fn accept(session: &Session, context: &Context) -> Result<String> {
-    let judged = context
-        .profiles()?
-        .recall::<assessment::Judged>(&session.profile, verify::ASSESSMENT_FILE)?
-        .ok_or_else(|| {
+async fn accept(args: &MemberActivateArgs, session: &Session) -> Result<Acknowledged> {
+    let Some(judged) = session.verified_state()? else {
+        return Err(if session.is_strict()? {
+            CliError::NotAsExpected(
+                "nothing was acknowledged, because the service has not been verified, or did not match your \
+                 invitation or your recovery key. Run `cgs service verify` and review its output"
+                    .into(),
+            )
+        } else {
             CliError::usage(
                 "you have not verified the service yet. Run `cgs service verify` (with --invitation FILE, if you \
                  have one) and review its output",
             )
-        })?;
-    session.activate(&judged).await?.map_err(|changes| {
+        });
+    };
+    let mut request = Acknowledge::default()
+        .accept(args.confirming.risks.acceptance())
+        .require_all_shares(args.require_all_shares);
+    if let Some(file) = &args.confirming.encryption_key {
+        request = request.recovery_key(RecoveryKey::read(file)?);
+    }
+    session.activate_with(&judged, &request).await?.map_err(|changes| {
         CliError::NotAsExpected(format!(
             "nothing was acknowledged, because the service has changed since you verified it: {}. Run `cgs service \
              verify` again",

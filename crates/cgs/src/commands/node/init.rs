@@ -31,13 +31,22 @@ const DEFAULT_FOUNDER: &str = "member0";
 /// Name of the file that holds the pinned service certificate.
 const SERVICE_CERT_FILE: &str = "service_cert.pem";
 
+pub(crate) const TRANSFERABLE_KEY_WARNING: &str = "warning: the service key is transferable, even on a strict service. \
+    A founder that keeps a disk from before the others joined can give the key to another program, and no audit can \
+    detect this";
+
 /// Create a configuration for a new service, or for a node that joins an existing service
+///
+/// Pass --strict for every new service, because it cannot be set later. A strict service hides its
+/// governance from unauthenticated callers, replaces keys that too few members could read, and removes
+/// a member without its vote only if the others can already decrypt the ledger.
 ///
 /// In an interactive terminal, you are prompted for the founding member's name unless you pass
 /// --founder.
 ///
-///   cgs node init my-service --founder ada --address 10.0.0.5:8080
-///   cgs node init my-service --address 0.0.0.0:8080 --published-address cgs.example.com:8080
+///   cgs node init my-service --strict --founder ada --address 10.0.0.5:8080
+///   cgs node init my-service --strict --address 0.0.0.0:8080 \
+///       --published-address cgs.example.com:8080
 ///   cgs node init second-node --address 10.0.0.6:8080 --join 10.0.0.5:8080 \
 ///       --service-cert service_cert.pem
 #[derive(Debug, clap::Args)]
@@ -55,6 +64,9 @@ pub(crate) struct NodeInitArgs {
     /// The founding member's name [default: member0]
     #[arg(long, value_name = "NAME", value_parser = founder_name)]
     founder: Option<String>,
+    /// Create a strict service, which implies --members-only
+    #[arg(long, conflicts_with = "join")]
+    strict: bool,
     /// Hide members, proposals and contracts from unauthenticated callers. They can still verify the service
     #[arg(long, conflicts_with = "join")]
     members_only: bool,
@@ -161,6 +173,9 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
     {
         start.insert("members_only_governance".into(), args.members_only.into());
     }
+    if args.strict {
+        make_strict(&mut configuration);
+    }
     let text = args.render(configuration);
     let readme = README.replace("ADDRESS", published).replace("FOUNDER", &founder.file);
     let member = json!({ "identifier": founder.name }).to_string() + "\n";
@@ -183,6 +198,12 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
             founder.file,
         )
     })?;
+    context.note(if args.strict {
+        TRANSFERABLE_KEY_WARNING
+    } else {
+        "note: this service will not be strict, which cannot be changed after its first start. To create a strict \
+         service, pass --strict"
+    });
     let unverifiable = node::config::Config::parse(&text).map(|config| config.unverifiable_addresses());
     for warning in unverifiable.unwrap_or_default() {
         context.note(format!(
@@ -190,6 +211,17 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
         ));
     }
     Ok(())
+}
+
+/// Makes the service that `configuration` creates strict. Returns `false` if it has no settings for a new service.
+pub(crate) fn make_strict(configuration: &mut Value) -> bool {
+    let start = configuration.pointer_mut("/command/start");
+    let Some(start) = start.and_then(Value::as_object_mut) else {
+        return false;
+    };
+    start.insert("strict".into(), true.into());
+    start.insert("members_only_governance".into(), true.into());
+    true
 }
 
 /// Returns the configuration for a node whose published address is the same as its bind address.

@@ -4,8 +4,9 @@ use client::{
     Invitation,
     assessment::{
         Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, RECOVERY_DRILLS, Verdict,
-        assess_requiring,
+        assess_with_custody,
     },
+    custody::{Concern, CustodyReport, Risk},
     protection::{Protection, ServiceProtection},
 };
 use serde_json::json;
@@ -16,23 +17,28 @@ use crate::{
     output::{Table, pluralise, short},
     support::{
         expected_programs::{ExpectedPrograms, ProgramArgs},
+        gate::risk_parser,
         members::name_in_column,
     },
 };
 
-/// File in the profile that stores the assessed state.
-pub(crate) const ASSESSMENT_FILE: &str = "judged.json";
 /// The evidence format reported by nodes that run without a TEE.
 const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 
 /// Verify a service before you trust it
 ///
 /// This command shows the software that the service runs and its attestation evidence, any differences
-/// from the default constitution, the members, and who can do what without a vote. With --invitation,
-/// it also compares the service with your invitation. Use --verbose to see every check that passed.
+/// from the default constitution, the members, and who can do what without a vote. It also compares
+/// the service with the invitation that you logged in with. Use --verbose to see every check that passed.
+///
+/// The report lists the groups of members that can decrypt the ledger now and after your activation, the
+/// groups that can decrypt each of your deposits, earlier constitutions and stale keys. The service key
+/// is transferable: a founder that kept an old disk could have given it to another program. Neither this
+/// command nor an audit can detect that.
 ///
 /// The verified state is saved to your profile, and `cgs member activate` acknowledges exactly that
-/// state.
+/// state. A strict profile refuses deposits after a mismatch, and while the report lists a risk that you
+/// have not accepted. An acceptance covers only what this report shows, and not a later weakening.
 ///
 /// The report gives one of three protection levels. The level covers every node, and every node that
 /// the join policy would admit:
@@ -47,12 +53,14 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 ///       A node has no TEE, or its evidence is invalid or was recorded earlier.
 ///
 /// The level affects the exit code only if you have supplied an image. Scripts can read it from the
-/// `protection` field of the JSON output.
+/// `protection` field of the JSON output. It describes only the nodes, so also read `custody`, `quorums`
+/// and `risks`.
 ///
+///   cgs service verify
 ///   cgs service verify --invitation ada-invitation.json
 ///   cgs service verify --image node-0.1.0-amd64.guest.json --processors 4
 ///   cgs service verify --expect-build 5d41402a...
-///   cgs service verify --accept virtual-platform     # for testing without a TEE
+///   cgs service verify --accept virtual-platform     # trust the host of a node without a TEE
 ///
 /// Exit codes:
 ///    0  The service was verified
@@ -69,16 +77,10 @@ pub(crate) struct ServiceVerifyArgs {
     expect_build: Option<String>,
     #[command(flatten)]
     programs: ProgramArgs,
-    /// Exit with code 0 despite this finding (can be repeated)
-    #[arg(long, value_enum, value_name = "FINDING")]
-    accept: Vec<AcceptedRisk>,
-}
-
-/// Findings that can be accepted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum AcceptedRisk {
-    /// The node runs without a TEE, so its host can read and modify everything
-    VirtualPlatform,
+    /// Accept this risk for your activation and your deposits; can be repeated. With virtual-platform, a node without a
+    /// TEE no longer causes exit code 12
+    #[arg(long, value_name = "RISK", value_parser = risk_parser())]
+    accept: Vec<Risk>,
 }
 
 fn digest(text: &str) -> Result<String, String> {
@@ -104,7 +106,7 @@ async fn verify(args: &ServiceVerifyArgs, expected: &ExpectedPrograms, session: 
         invitation: invitation.as_ref(),
         build: args.expect_build.as_deref(),
     };
-    let (mut assessment, protection) = assess_requiring(session, expectations, &expected.trusted).await?;
+    let (mut assessment, protection, report) = assess_with_custody(session, expectations, &expected.trusted).await?;
     let judged = &assessment.judged;
     if judged.platform != VIRTUAL_PLATFORM
         && let Some(text) = expected.explain_mismatch(&judged.measurement, &judged.application)
@@ -116,57 +118,45 @@ async fn verify(args: &ServiceVerifyArgs, expected: &ExpectedPrograms, session: 
         };
         assessment.findings.insert(0, finding);
     }
-    print(
-        &assessment,
-        &protection,
-        is_accepted(&assessment, &args.accept),
-        context,
-    )?;
-    match assessment.verdict() {
-        Verdict::NotAsExpected => {
-            // Discard any assessment that a previous run saved in the profile. Otherwise, the member could still use it
-            // to activate its membership.
-            context.profiles()?.forget(&session.profile, ASSESSMENT_FILE)?;
-            Err(CliError::Verdict(Exit::NotAsExpected))
-        }
-        verdict => {
-            context
-                .profiles()?
-                .remember(&session.profile, ASSESSMENT_FILE, &assessment.judged)?;
-            if verdict == Verdict::Verified || is_accepted(&assessment, &args.accept) {
-                Ok(())
-            } else {
-                Err(CliError::Verdict(Exit::NotVerifiable))
-            }
-        }
+    // Record the result before printing it, so that a closed pipe cannot hide a mismatch from the profile.
+    let outcome = session
+        .record_verification(&assessment, &report, invitation.as_ref(), &args.accept)
+        .await?;
+    print(&assessment, &protection, &report, outcome == Verdict::Verified, context)?;
+    match outcome {
+        Verdict::Verified => Ok(()),
+        Verdict::NotVerifiable => Err(CliError::Verdict(Exit::NotVerifiable)),
+        Verdict::NotAsExpected => Err(CliError::Verdict(Exit::NotAsExpected)),
     }
 }
 
-/// Whether the caller has explicitly accepted every finding that could not be verified.
-fn is_accepted(assessment: &Assessment, accepted: &[AcceptedRisk]) -> bool {
-    let mut unverified = assessment
-        .findings
-        .iter()
-        .filter(|finding| finding.level == Level::NotVerifiable);
-    let is_virtual = assessment.judged.platform == VIRTUAL_PLATFORM;
-    let accepts_evidence = is_virtual && accepted.contains(&AcceptedRisk::VirtualPlatform);
-    unverified.all(|finding| finding.what == EVIDENCE && accepts_evidence)
-}
-
-fn print(assessment: &Assessment, protection: &ServiceProtection, is_accepted: bool, context: &Context) -> Result {
+fn print(
+    assessment: &Assessment,
+    protection: &ServiceProtection,
+    report: &CustodyReport,
+    has_passed: bool,
+    context: &Context,
+) -> Result {
     let difference = constitution_difference(assessment);
     let value = json!({
         "verdict": verdict(assessment.verdict()),
         "protection": protection.level,
         "nodes": protection.nodes,
         "protectionLimits": protection.limits,
+        "custody": report.custody,
+        "quorums": report.quorums,
+        "risks": report.risks,
         "findings": assessment.findings,
         "constitutionDifference": difference,
         "members": assessment.members,
         "alone": assessment.powers,
         "judged": assessment.judged,
     });
-    context.show(&value, || text(assessment, is_accepted, &difference, context.verbose))
+    context.show(&value, || {
+        let concerns: Vec<Concern> = report.risks.iter().map(|finding| finding.concern).collect();
+        let headline = headline(assessment, &concerns, has_passed);
+        format!("{headline}\n\n{}", details(assessment, &difference, context.verbose))
+    })
 }
 
 /// Returns a diff between the default constitution and the service's constitution, or an empty string if they are
@@ -221,7 +211,64 @@ fn describe_findings(findings: &[Finding], verbose: bool) -> String {
     }
 }
 
-fn text(assessment: &Assessment, is_accepted: bool, difference: &str, verbose: bool) -> String {
+/// Summarises the verification, starting with its weakest result.
+fn headline(assessment: &Assessment, concerns: &[Concern], has_passed: bool) -> String {
+    let protection = assessment.protection();
+    let is_virtual = assessment.judged.platform == VIRTUAL_PLATFORM;
+    let weakness = weakest_custody(concerns);
+    let verdict = match (assessment.verdict(), weakness) {
+        (Verdict::NotVerifiable, _) if has_passed && is_virtual => {
+            "accepted. The node runs without a TEE, so its host can read your data and change everything".into()
+        }
+        (Verdict::NotVerifiable, _) if has_passed => "accepted, although the software cannot be verified".into(),
+        (Verdict::NotVerifiable, _) if is_virtual => {
+            "NOT verifiable, because the node runs without a TEE. To trust its host, pass --accept virtual-platform"
+                .into()
+        }
+        (Verdict::Verified, _) if protection < Protection::ProgramAttested => {
+            "verified, but the expected values do not prove that the service runs cgs (see the warnings below)".into()
+        }
+        (Verdict::Verified, Some(weakness)) => format!("verified, but {weakness} (see the warnings below)"),
+        (other, _) => verdict(other).to_owned(),
+    };
+    let custody = weakness.map(|weakness| format!("\ncustody: {weakness}"));
+    format!(
+        "verdict: {verdict}\nprotection: {protection}{}",
+        custody.unwrap_or_default()
+    )
+}
+
+/// Describes the most serious of the concerns that are not about the nodes' protection. Accepting a risk does not remove
+/// it, so accepted concerns count too.
+fn weakest_custody(concerns: &[Concern]) -> Option<&'static str> {
+    const BY_SEVERITY: [(Concern, &str); 9] = [
+        (
+            Concern::WrongRecoveryKey,
+            "the recovery key registered for you is not your own",
+        ),
+        (
+            Concern::SoleDecryptor,
+            "one other member could decrypt your deposits alone",
+        ),
+        (
+            Concern::OldService,
+            "the founder may be able to decrypt your deposits alone",
+        ),
+        (Concern::StaleKey, "a key in use was readable by too few members"),
+        (Concern::Unchecked, "the custody of your deposits could not be checked"),
+        (Concern::CustomConstitution, "the service has had a custom constitution"),
+        (Concern::AutomaticApproval, "an operator's proposals need no vote"),
+        (
+            Concern::UnwitnessedRestarts,
+            "the host can restart the service without the members",
+        ),
+        (Concern::TransferableKey, "the service key is transferable"),
+    ];
+    let weakest = BY_SEVERITY.iter().find(|(concern, _)| concerns.contains(concern));
+    weakest.map(|(_, summary)| *summary)
+}
+
+fn details(assessment: &Assessment, difference: &str, verbose: bool) -> String {
     let findings = describe_findings(&assessment.findings, verbose);
     let mut members = Table::new(["MEMBER", "NAME", "STATUS", "RECOVERY", "VOTES"]);
     for member in &assessment.members {
@@ -238,23 +285,7 @@ fn text(assessment: &Assessment, is_accepted: bool, difference: &str, verbose: b
         "" => String::new(),
         difference => format!("\nDifferences from the default constitution:\n{difference}"),
     };
-    let protection = assessment.protection();
-    let verdict = match assessment.verdict() {
-        Verdict::NotVerifiable if is_accepted => {
-            "accepted for testing. The node runs without a TEE, so its software cannot be verified"
-        }
-        Verdict::NotVerifiable if assessment.judged.platform == VIRTUAL_PLATFORM => {
-            "NOT verifiable, because the node runs without a TEE. For testing, pass --accept virtual-platform"
-        }
-        Verdict::Verified if protection < Protection::ProgramAttested => {
-            "verified, but the expected values do not prove that the service runs cgs (see the warnings below)"
-        }
-        other => verdict(other),
-    };
-    format!(
-        "verdict: {verdict}\nprotection: {protection}\n\n{findings}\n{members}\nWhat each party can do \
-         alone:\n{alone}\n{rules}"
-    )
+    format!("{findings}\n{members}\nWhat each party can do alone:\n{alone}\n{rules}")
 }
 
 /// Describes what each party can do alone.
@@ -342,7 +373,9 @@ mod tests {
                 powers: Vec::new(),
             }
         };
-        let accepted = [AcceptedRisk::VirtualPlatform];
+        let accepted = [Risk::VirtualPlatform];
+        let is_accepted =
+            |assessment: &Assessment, risks: &[Risk]| assessment.verdict_accepting(risks) == Verdict::Verified;
         assert!(is_accepted(&assessment(VIRTUAL_PLATFORM, Level::Warning), &accepted));
         assert!(!is_accepted(&assessment(VIRTUAL_PLATFORM, Level::Warning), &[]));
         assert!(!is_accepted(
@@ -350,6 +383,14 @@ mod tests {
             &accepted
         ));
         assert!(!is_accepted(&assessment("AMD_SEV_SNP_v1", Level::Warning), &accepted));
+    }
+
+    #[test]
+    fn sole_decryptor_outweighs_a_transferable_key() {
+        let weakest = |concerns: &[Concern]| weakest_custody(concerns).unwrap_or_default();
+        assert!(weakest(&[Concern::TransferableKey, Concern::SoleDecryptor]).contains("decrypt your deposits alone"));
+        assert!(weakest(&[Concern::UnattestedProgram, Concern::TransferableKey]).contains("transferable"));
+        assert_eq!(weakest(&[Concern::VirtualPlatform]), "");
     }
 
     #[test]

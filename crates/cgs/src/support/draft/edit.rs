@@ -37,6 +37,10 @@ impl TextTarget<'_> {
             Form::detect(&read.data)
         };
         let is_sealed = read.seal == Seal::Open;
+        if is_sealed {
+            // Refuse before the member has spent time in the editor.
+            self.session.check_deposit(id).await?;
+        }
         let file = EditedFile::create(id, form.extension(), &files::editable(&read.data).0, is_sealed)?;
         let mut editing = EditSession {
             target: self,
