@@ -33,6 +33,36 @@ fn dev_exits_with_workload_exit_code() {
     assert!(said.contains("sh failed (exit status: 7)"), "{said}");
 }
 
+#[test]
+fn demo_leaves_strict_profiles_of_a_strict_service() {
+    let scratch = tempfile::tempdir().unwrap();
+    run_demo(scratch.path(), &["demo", "--dir", "kept"]);
+    let profiles = TestUser::new(scratch.path(), "nobody").run_json("profile list --profile-dir kept/profiles");
+    let strictness: Vec<_> = profiles
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|profile| &profile["strict"])
+        .collect();
+    assert_eq!(strictness, [true; 3]);
+    let configuration = fs::read(scratch.path().join("kept/node/node.json")).unwrap();
+    let configuration: serde_json::Value = serde_json::from_slice(&configuration).unwrap();
+    assert_eq!(configuration["command"]["start"]["strict"], true);
+}
+
+#[test]
+fn dev_parties_deposit_without_warnings() {
+    let scratch = tempfile::tempdir().unwrap();
+    let person = TestUser::new(scratch.path(), "profiles");
+    let put = "cgs --profile-dir \"$HERE/dev/profiles\" secret put trial key --file \"$HERE/value\"";
+    fs::write(scratch.path().join("value"), "synthetic").unwrap();
+    let said = person
+        .paste(&format!("HERE=$PWD cgs dev --dir dev -- sh -c '{put}'"))
+        .expect_exit(0);
+    assert!(said.contains("stored in trial"), "{said}");
+    assert!(!said.to_lowercase().contains("warn"), "{said}");
+}
+
 /// Runs the demo to completion with its temporary files under `scratch`, and returns its output.
 fn run_demo(scratch: &Path, arguments: &[&str]) -> String {
     let person = TestUser::new(scratch, "profiles");
@@ -61,6 +91,7 @@ fn demo_summary_fits_on_one_screen() {
     let said = run_demo(scratch.path(), &["demo"]);
     let story = [
         "without a trusted execution environment",
+        "starts a strict service",
         "Contract accepted",
         "Keys released",
         "15 of 20 sepsis cases",

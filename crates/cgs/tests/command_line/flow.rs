@@ -115,7 +115,10 @@ fn d42_mismatch_with_invitation_is_reported() {
     let accepted = founder
         .run_line("service verify --accept virtual-platform")
         .expect_exit(0);
-    assert!(accepted.contains("verdict: accepted for testing"), "{accepted}");
+    assert!(
+        accepted.contains("verdict: accepted. The node runs without a TEE, so its host can read"),
+        "{accepted}"
+    );
     founder
         .run_line(&format!(
             "service verify --accept virtual-platform --expect-build {other}"

@@ -95,6 +95,14 @@ fn policies_are_accepted_and_bind_a_clean_room_to_its_service_and_contract() {
         .expect_exit(0);
     founder.decide("contract propose study");
     founder.decide("policy propose study --file p.json");
+
+    let nonce = "container-nonce-bound";
+    assert!(launch["policy"].get(nonce).is_none());
+    assert_eq!(
+        room("node/service_cert.pem --strict", "study")["policy"][nonce],
+        json!([true])
+    );
+    founder.decide("policy replace study --file p.json");
 }
 
 #[test]

@@ -60,6 +60,10 @@ fn secret_is_replaced_only_with_replace_flag() {
 #[test]
 fn secrets_are_read_from_file_or_stdin_and_never_shown() {
     let (_scratch, node, person) = with_policy();
+    // Without this acceptance, the command would warn that the node has no TEE.
+    person
+        .run_line("service verify --accept virtual-platform")
+        .expect_exit(0);
     let mut command = person.command(&["secret", "put", "trial", "piped", "--output", "json"]);
     let mut child = command
         .stdin(Stdio::piped())

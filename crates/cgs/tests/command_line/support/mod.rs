@@ -15,6 +15,7 @@
 pub mod clean_room;
 #[path = "../../../../../tests/suites/src/ports.rs"]
 mod ports;
+pub mod recorder;
 pub mod shell;
 
 use std::{

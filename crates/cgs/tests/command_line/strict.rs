@@ -1,0 +1,88 @@
+//! Tests strict services and profiles against real nodes.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "a panic is the failure report of a test"
+)]
+
+mod gate;
+mod interfaces;
+mod joining;
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::support::{Node, TestUser, open_service_with, recorder::Recorder, write_keys};
+
+const BIRCH_KEYS: &str = "--member-cert birch_cert.pem --member-key birch_privk.pem";
+
+/// A strict service whose founder has the profile `me`, which is not strict. Birch reaches it through a recorder.
+struct Consortium {
+    founder: TestUser,
+    birch: TestUser,
+    recorder: Recorder,
+    node: Node,
+    _scratch: TempDir,
+}
+
+impl Consortium {
+    fn found() -> Self {
+        let (scratch, node, founder) = open_service_with(|node| node["command"]["start"]["strict"] = true.into());
+        succeed(
+            &founder,
+            &["service verify --accept virtual-platform", "service acknowledge"],
+        );
+        write_keys("birch", scratch.path());
+        let [certificate, key] = ["birch_cert.pem", "birch_privk.pem"].map(|file| scratch.path().join(file));
+        founder.write("text.json", &json!("Counts of people."));
+        Self {
+            recorder: Recorder::start(&node.directory, &node.url, &certificate, &key),
+            birch: TestUser::new(scratch.path(), "profiles-birch"),
+            founder,
+            node,
+            _scratch: scratch,
+        }
+    }
+
+    /// Adds Birch with the `options` of `cgs member add`, and writes its invitation.
+    fn invite(&self, options: &str) {
+        self.founder
+            .decide(&format!("member add birch --cert birch_cert.pem {options}"));
+        let invite = format!("member invite birch --file birch.json --url {}", self.recorder.url);
+        let said = self.founder.run_line(&invite).expect_exit(0);
+        assert!(said.contains("--strict --invitation birch.json"), "{said}");
+    }
+
+    fn log_in(&self, options: &str) {
+        let login = format!("login birch {options} --invitation birch.json {BIRCH_KEYS}");
+        succeed(&self.birch, &[&login]);
+    }
+
+    /// Has Birch join with a strict profile, and accept only that the node has no TEE.
+    fn join(&self, options: &str) {
+        self.invite(options);
+        self.log_in("--strict");
+        succeed(
+            &self.birch,
+            &["service verify --accept virtual-platform", "member activate"],
+        );
+    }
+
+    /// Has the founder, while it is the only member, put a constitution in force that cgs never released.
+    fn amend_constitution(&self) {
+        let amended = format!("{}\n// amended\n", sandbox::DEFAULT_CONSTITUTION);
+        std::fs::write(self.founder.directory.join("amended.js"), amended).unwrap();
+        self.founder.decide("constitution propose amended.js");
+    }
+}
+
+#[track_caller]
+fn succeed(person: &TestUser, lines: &[&str]) {
+    for line in lines {
+        let output = person.run_line(line);
+        assert_eq!(output.code, 0, "{line}: {output:#?}");
+    }
+}

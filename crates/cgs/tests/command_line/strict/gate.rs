@@ -1,0 +1,256 @@
+//! Checks, for each refusal of the deposit gate and each command that deposits, that the secret never leaves the client.
+
+use std::{collections::BTreeSet, fs};
+
+use client::custody::Risk;
+use serde_json::json;
+
+use super::{BIRCH_KEYS, Consortium, succeed};
+use crate::support::{CommandOutput, write_keys};
+
+const SECRET: &str = "synthetic-secret-of-birch";
+
+/// A command that sends `secret` to the service.
+struct Deposit {
+    command: String,
+    secret: String,
+}
+
+impl Consortium {
+    /// Has the founder create and accept the contract `study`, while it is the only member.
+    pub(super) fn decide_study_alone(&self) {
+        succeed(
+            &self.founder,
+            &["contract create study --file text.json --budget privacy:8"],
+        );
+        self.founder.decide("contract propose study");
+    }
+
+    /// Prepares every command that deposits into an existing contract or draft.
+    fn deposits_into_contracts(&self) -> Vec<Deposit> {
+        let Self { founder, birch, .. } = self;
+        let file = |name: &str| birch.directory.join(name);
+        let table = json!({
+            "data": "birch/visits", "budget": "privacy", "person": {"column": "email", "kind": "email"},
+            "rows": "one", "columns": {"ward": {"type": "text", "choices": ["heart"]}},
+        });
+        birch.write("visits.json", &json!({ "table": table }));
+        birch.write("secret.json", &json!({ "purpose": SECRET }));
+        succeed(birch, &["data keygen"]);
+        let key_file = fs::read_to_string(file("data.key")).unwrap();
+        let key = key_file
+            .lines()
+            .find(|line| line.starts_with("AGE-SECRET-KEY"))
+            .unwrap();
+        let sealed = "--file text.json --sealed --party member0 --party birch";
+        let version = founder.run_json(&format!("contract create memo {sealed}"))["version"].clone();
+        succeed(founder, &[&format!("contract create minutes {sealed}")]);
+        let version = version.as_str().unwrap();
+        let update = format!("cgs contract update memo --file secret.json --version {version}");
+        [
+            ("cgs secret put study plain --file secret.json", SECRET),
+            ("cgs secret put study encoded --file secret.json --base64", SECRET),
+            ("cgs data grant study patients", key),
+            ("cgs table publish study visits.json", key),
+            (&update, SECRET),
+            ("EDITOR='cp secret.json' cgs contract edit minutes", SECRET),
+        ]
+        .map(|(command, secret)| Deposit {
+            command: command.to_owned(),
+            secret: secret.to_owned(),
+        })
+        .into()
+    }
+
+    /// Prepares every command that deposits.
+    fn deposits(&self) -> Vec<Deposit> {
+        let mut deposits = self.deposits_into_contracts();
+        deposits.push(Deposit {
+            command: "cgs contract create own --file secret.json --sealed --party member0 --party birch".to_owned(),
+            secret: SECRET.to_owned(),
+        });
+        deposits
+    }
+
+    fn attempt(&self, deposit: &Deposit, accepted: &[Risk]) -> CommandOutput {
+        let options: Vec<String> = accepted.iter().map(|risk| format!("--accept {risk}")).collect();
+        self.recorder.clear();
+        let output = self.birch.paste(&format!("{} {}", deposit.command, options.join(" ")));
+        assert!(self.recorder.received() > 0, "{}: {output:#?}", deposit.command);
+        output
+    }
+
+    /// Asserts that no deposit reaches the recorder, and that each refusal has this exit code and mentions `fix`.
+    fn assert_refused(&self, deposits: &[Deposit], accepted: &[Risk], code: i32, fix: &str) {
+        for deposit in deposits {
+            let Deposit { command, secret } = deposit;
+            let output = self.attempt(deposit, accepted);
+            assert!(
+                !self.recorder.has_seen(secret),
+                "{command} sent the secret: {output:#?}"
+            );
+            assert!(
+                output.code == code && output.err.contains(fix),
+                "{command}: {output:#?}"
+            );
+            assert!(output.out.is_empty() && !output.err.contains(secret), "{output:#?}");
+        }
+        let documents = self.founder.run_json("user-document list");
+        assert_eq!(documents, json!([]), "a refused table must not be proposed");
+    }
+
+    /// The control: the recorder does see each deposit that passes the gate.
+    fn assert_sent(&self, deposits: &[Deposit], accepted: &[Risk]) {
+        for deposit in deposits {
+            let output = self.attempt(deposit, accepted);
+            assert_eq!(output.code, 0, "{}: {output:#?}", deposit.command);
+            assert!(self.recorder.has_seen(&deposit.secret), "{}", deposit.command);
+        }
+    }
+
+    /// Asserts that accepting `risk` is necessary and, together with all other risks, sufficient.
+    fn assert_only_acceptance_lifts(&self, deposits: &[Deposit], risk: Risk, code: i32) {
+        let others: Vec<Risk> = Risk::ALL.into_iter().filter(|other| *other != risk).collect();
+        self.assert_refused(deposits, &others, code, &format!("--accept {risk}"));
+        self.assert_sent(deposits, &Risk::ALL);
+    }
+}
+
+#[test]
+fn failed_verification_stops_every_deposit_until_one_passes() {
+    let consortium = Consortium::found();
+    consortium.decide_study_alone();
+    consortium.join("");
+    let deposits = consortium.deposits();
+    let other_build = format!("service verify --expect-build {}", "0".repeat(64));
+    consortium.birch.run_line(&other_build).expect_exit(13);
+    consortium.assert_refused(&deposits, &Risk::ALL, 13, "service verify");
+    succeed(&consortium.birch, &["service verify --accept virtual-platform"]);
+    consortium.assert_sent(&deposits, &[Risk::ExistingContract]);
+}
+
+#[test]
+fn node_without_tee_stops_every_deposit_of_a_profile_that_was_made_strict() {
+    let consortium = Consortium::found();
+    consortium.decide_study_alone();
+    consortium.invite("");
+    consortium.log_in("");
+    let birch = &consortium.birch;
+    birch.run_line("service verify").expect_exit(12);
+    succeed(birch, &["member activate", "profile strict"]);
+    consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::VirtualPlatform, 12);
+}
+
+#[test]
+fn founder_with_the_only_share_stops_every_deposit() {
+    let consortium = Consortium::found();
+    consortium.decide_study_alone();
+    consortium.join("--no-recovery-share");
+    consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::SoleDecryptor, 13);
+}
+
+#[test]
+fn recovery_key_of_somebody_else_stops_every_deposit() {
+    let consortium = Consortium::found();
+    consortium.decide_study_alone();
+    write_keys("other", &consortium.founder.directory);
+    consortium.invite("--encryption-key other_enc_pubk.pem");
+    consortium.log_in("");
+    let steps = [
+        "service verify --accept virtual-platform",
+        "member activate",
+        "profile strict",
+    ];
+    succeed(&consortium.birch, &steps);
+    consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::SoleDecryptor, 13);
+}
+
+#[test]
+fn stale_ca_key_stops_deposits_into_its_contract() {
+    let consortium = Consortium::found();
+    consortium.decide_study_alone();
+    consortium.founder.decide("ca enable study");
+    consortium
+        .founder
+        .online("me", async |service| service.generate_authority_key("study").await);
+    consortium.join("");
+    let mut deposits = consortium.deposits();
+    deposits.retain(|deposit| deposit.command.contains(" study "));
+    assert_eq!(deposits.len(), 4);
+    consortium.assert_only_acceptance_lifts(&deposits, Risk::SoleDecryptor, 13);
+}
+
+#[test]
+fn earlier_constitution_stops_every_deposit() {
+    let consortium = Consortium::found();
+    consortium.amend_constitution();
+    consortium.founder.decide("constitution propose node/constitution.js");
+    consortium.decide_study_alone();
+    consortium.join("");
+    consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::CustomRules, 13);
+}
+
+#[test]
+fn unseen_contract_stops_deposits_until_it_and_its_policy_are_shown() {
+    let consortium = Consortium::found();
+    consortium.decide_study_alone();
+    let policy = format!("policy propose study --host-data {}", "ab".repeat(32));
+    consortium.founder.decide(&policy);
+    consortium.join("");
+    let mut deposits = consortium.deposits_into_contracts();
+    deposits.retain(|deposit| deposit.command.contains(" study "));
+    let fix = "--accept existing-contract";
+    consortium.assert_refused(&deposits, &[], 13, fix);
+    succeed(&consortium.birch, &["contract show study"]);
+    consortium.assert_refused(&deposits[..1], &[], 13, fix);
+    succeed(&consortium.birch, &["policy show study"]);
+    consortium.assert_sent(&deposits, &[]);
+}
+
+#[test]
+fn other_profiles_deposit_with_each_warning_once() {
+    let consortium = Consortium::found();
+    consortium.decide_study_alone();
+    consortium.invite("--no-recovery-share");
+    consortium.log_in("");
+    consortium.birch.run_line("service verify").expect_exit(12);
+    succeed(&consortium.birch, &["member activate"]);
+    for deposit in consortium.deposits() {
+        let output = consortium.attempt(&deposit, &[]);
+        assert!(
+            output.code == 0 && consortium.recorder.has_seen(&deposit.secret),
+            "{output:#?}"
+        );
+        for risk in [Risk::VirtualPlatform, Risk::SoleDecryptor] {
+            assert!(output.err.contains(risk.name()), "{risk}: {output:#?}");
+            assert!(!output.out.contains(risk.name()), "{output:#?}");
+        }
+        assert!(!output.err.contains(Risk::CustomRules.name()), "{output:#?}");
+        let distinct: BTreeSet<&str> = output.err.lines().collect();
+        assert_eq!(distinct.len(), output.err.lines().count(), "{output:#?}");
+    }
+}
+
+#[test]
+fn second_profile_inherits_only_signed_acceptances() {
+    let consortium = Consortium::found();
+    consortium.decide_study_alone();
+    consortium.join("--no-recovery-share");
+    let birch = &consortium.birch;
+    let put = |profile: &str, options: &str| {
+        birch.run_line(&format!(
+            "--profile {profile} secret put study key --file text.json --accept existing-contract {options}"
+        ))
+    };
+    succeed(
+        birch,
+        &[&format!("login laptop --strict --invitation birch.json {BIRCH_KEYS}")],
+    );
+    put("birch", "--accept sole-decryptor").expect_exit(0);
+    for profile in ["birch", "laptop"] {
+        let said = put(profile, "").expect_exit(13);
+        assert!(said.contains("--accept sole-decryptor"), "{said}");
+    }
+    succeed(birch, &["--profile birch service acknowledge --accept sole-decryptor"]);
+    put("laptop", "").expect_exit(0);
+}

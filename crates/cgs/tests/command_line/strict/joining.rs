@@ -1,0 +1,211 @@
+//! Tests creating a strict service, and joining it with a strict profile.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{BIRCH_KEYS, Consortium, succeed};
+use crate::support::{TestUser, write_keys};
+
+const VERIFY: &str = "service verify --accept virtual-platform";
+
+fn status(person: &TestUser) -> Value {
+    person.run_json("status")["me"].clone()
+}
+
+#[test]
+fn node_init_sets_strictness_only_on_request_and_warns_of_the_transferable_key() {
+    let scratch = tempfile::tempdir().unwrap();
+    let person = TestUser::new(scratch.path(), "profiles");
+    let init = |name: &str, option: &str| {
+        let said = person.run_line(&format!("node init {name} {option}")).expect_exit(0);
+        let text = fs::read_to_string(scratch.path().join(name).join("node.json")).unwrap();
+        (
+            serde_json::from_str::<Value>(&text).unwrap()["command"]["start"].clone(),
+            said,
+        )
+    };
+    let (start, said) = init("strict", "--strict");
+    assert!(start["strict"] == true && start["members_only_governance"] == true);
+    assert!(said.contains("service key is transferable"), "{said}");
+    let (start, said) = init("plain", "");
+    assert!(start.get("strict").is_none() && said.contains("--strict"), "{said}");
+    person
+        .run_line("node init more --strict --join 127.0.0.1:1")
+        .expect_exit(2);
+}
+
+#[test]
+fn strict_member_joins_only_after_a_passed_verification_and_then_deposits() {
+    let consortium = Consortium::found();
+    let Consortium { founder, birch, .. } = &consortium;
+    consortium.invite("");
+    consortium.log_in("--strict");
+    birch.run_line("member activate").expect_exit(13);
+    birch.run_line("service verify").expect_exit(12);
+    let said = birch.run_line("member activate").expect_exit(12);
+    assert!(said.contains("--accept virtual-platform"), "{said}");
+    assert_eq!(status(birch)["status"], "Accepted");
+
+    let report = birch.run_json(VERIFY);
+    assert!(
+        report["custody"].is_object() && !report["quorums"].is_null(),
+        "{report:#}"
+    );
+    let activated = birch.run_line("member activate --output json");
+    assert!(activated.err.contains("copy of every data key"), "{activated:#?}");
+    let activated = activated.json(0);
+    assert_eq!(activated["recoveryKey"], "confirmed");
+    assert!(birch.directory.join(activated["spareKey"].as_str().unwrap()).exists());
+    let me = status(birch);
+    assert!(me["status"] == "Active" && me["strict"] == true, "{me}");
+
+    succeed(
+        founder,
+        &["contract create study --file text.json --party member0 --party birch"],
+    );
+    founder.decide_with(birch, "study");
+    fs::write(
+        birch.directory.join("claims.json"),
+        json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]}).to_string(),
+    )
+    .unwrap();
+    let said = birch
+        .run_line("policy propose study --file claims.json --vote")
+        .expect_exit(0);
+    assert!(said.contains("does not require fresh evidence"), "{said}");
+    succeed(founder, &["proposal show", "proposal vote --accept"]);
+    succeed(birch, &["secret put study key --file text.json"]);
+    let said = birch.run_line(VERIFY).expect_exit(0);
+    let deposit = said.lines().find(|line| line.contains("deposits"));
+    assert!(deposit.is_some() && said.contains("transferable"), "{said}");
+}
+
+#[test]
+fn strict_activation_refuses_a_recovery_key_of_somebody_else() {
+    let consortium = Consortium::found();
+    let birch = &consortium.birch;
+    write_keys("other", &birch.directory);
+    consortium.invite("--encryption-key other_enc_pubk.pem");
+    consortium.log_in("--strict");
+    assert!(birch.run_line(VERIFY).expect_exit(13).contains("is not your own"));
+    // Without the private key, the verification cannot find the mismatch, so the activation must.
+    let [own, safe] = ["birch_enc_privk.pem", "safe.pem"].map(|file| birch.directory.join(file));
+    fs::rename(own, safe).unwrap();
+    succeed(birch, &[VERIFY]);
+    let said = birch
+        .run_line("member activate --encryption-key safe.pem --accept sole-decryptor")
+        .expect_exit(13);
+    assert!(said.contains("recovery key"), "{said}");
+    assert_eq!(status(birch)["status"], "Accepted");
+    assert!(!birch.directory.join("birch_spare_privk.pem").exists());
+}
+
+#[test]
+fn missing_recovery_key_is_confirmed_by_a_later_acknowledgement() {
+    let consortium = Consortium::found();
+    let birch = &consortium.birch;
+    fs::rename(
+        birch.directory.join("birch_enc_privk.pem"),
+        birch.directory.join("safe.pem"),
+    )
+    .unwrap();
+    consortium.invite("");
+    consortium.log_in("--strict");
+    succeed(birch, &[VERIFY]);
+    assert_eq!(birch.run_json("member activate")["recoveryKey"], "unconfirmed");
+    succeed(birch, &[VERIFY]);
+    let acknowledged = birch.run_json("service acknowledge --encryption-key safe.pem");
+    assert_eq!(acknowledged["recoveryKey"], "confirmed");
+}
+
+#[test]
+fn profile_keeps_its_invitation_and_its_strictness() {
+    let consortium = Consortium::found();
+    let birch = &consortium.birch;
+    consortium.invite("");
+    consortium.amend_constitution();
+    consortium.log_in("--strict");
+    birch.run_line(VERIFY).expect_exit(13);
+    birch.run_line("member activate").expect_exit(13);
+    assert_eq!(status(birch)["status"], "Accepted");
+
+    let again = format!("login birch --url {}", consortium.recorder.url);
+    assert_eq!(birch.run_json(&again)["strict"], true);
+    birch.run_line(VERIFY).expect_exit(13);
+    succeed(birch, &[&format!("login plain --invitation birch.json {BIRCH_KEYS}")]);
+    let listed = birch.run_json("profile list");
+    assert!(listed[0]["strict"] == true && listed[1]["strict"] == false, "{listed}");
+    succeed(birch, &["profile strict plain"]);
+    assert_eq!(birch.run_json("profile show")["strict"], true);
+    birch.run_line("profile strict absent").expect_exit(1);
+}
+
+#[test]
+fn only_a_strict_profile_is_warned_of_a_policy_file_without_a_nonce() {
+    let consortium = Consortium::found();
+    let founder = &consortium.founder;
+    fs::create_dir(founder.directory.join("agreed")).unwrap();
+    founder.write("agreed/text.json", &json!({ "purpose": "counts" }));
+    let mut claims = json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)], "x-ms-sevsnpvm-is-debuggable": [false]});
+    let is_warned = |contract: &str, claims: &Value| {
+        founder.write("agreed/policy.json", claims);
+        let text = format!(
+            "cgs: 1\ncontracts:\n  {contract}:\n    file: text.json\n    party: member0\n    policy: policy.json\n"
+        );
+        fs::write(founder.directory.join("agreed/consortium.yaml"), text).unwrap();
+        founder
+            .run_line("apply agreed")
+            .expect_exit(0)
+            .contains("does not require fresh evidence")
+    };
+    assert!(!is_warned("first", &claims));
+    succeed(founder, &["profile strict"]);
+    assert!(is_warned("second", &claims));
+    claims["container-nonce-bound"] = json!([true]);
+    assert!(!is_warned("third", &claims));
+}
+
+#[test]
+fn require_all_shares_binds_later_activations() {
+    let consortium = Consortium::found();
+    let Consortium { founder, birch, .. } = &consortium;
+    consortium.invite("");
+    consortium.log_in("--strict");
+    succeed(birch, &[VERIFY, "member activate --require-all-shares"]);
+    write_keys("cedar", &founder.directory);
+    succeed(founder, &["member add cedar --cert cedar_cert.pem --vote"]);
+    succeed(birch, &["proposal show", "proposal vote --accept"]);
+    founder.welcome("cedar");
+    let service = founder.online("me", async |service| service.service_info().await);
+    assert_eq!(service.configuration.recovery_threshold, 3);
+}
+
+#[test]
+fn spare_key_replaces_a_lost_signing_key_although_governance_is_members_only() {
+    let consortium = Consortium::found();
+    consortium.join("");
+    let directory = &consortium.birch.directory;
+    fs::remove_file(directory.join("birch_privk.pem")).unwrap();
+    let birch = TestUser::new(directory, "profiles-new-laptop");
+    let url = &consortium.node.url;
+    succeed(
+        &birch,
+        &[&format!(
+            "login birch --strict --url {url} --service-cert node/service_cert.pem"
+        )],
+    );
+    let assert_outsider = |line: &str| assert!(birch.run_line(line).expect_exit(4).contains("SignInNeeded"));
+    assert_outsider("member list");
+    assert_outsider("member renew --spare-key node/member0_privk.pem");
+
+    let replaced = birch.run_json("member spare-key --spare-key birch_spare_privk.pem");
+    assert_outsider("member renew --spare-key birch_spare_privk.pem");
+    let spare = replaced["spareKey"].as_str().unwrap();
+    succeed(&birch, &[&format!("member renew --spare-key {spare}")]);
+    let me = status(&birch);
+    assert!(
+        me["name"] == "birch" && me["status"] == "Active" && me["strict"] == true,
+        "{me}"
+    );
+}
