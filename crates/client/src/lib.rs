@@ -68,6 +68,7 @@ mod registry;
 mod request_filter;
 pub mod resume;
 mod rollback_file;
+mod same_copy;
 mod service;
 mod tls;
 mod token_keys;

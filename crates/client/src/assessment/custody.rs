@@ -139,7 +139,11 @@ fn describe_deposits(deposits: &[DepositReaders], names: &Names) -> Vec<Finding>
             .join(", or by ");
         let key = if deposit.is_unrecorded || !deposit.sole_readers.is_empty() {
             let advice = "A rekey cannot change this. Encrypt the data with a new key, and deposit that key";
-            (Level::Warning, format!("{readers}. {advice}"))
+            let alone = deposit.sole_readers.iter();
+            let alone: Vec<String> = alone
+                .map(|id| format!(". {} needs nobody else", names.of(id)))
+                .collect();
+            (Level::Warning, format!("{readers}{}. {advice}", alone.concat()))
         } else {
             (Level::Note, readers)
         };

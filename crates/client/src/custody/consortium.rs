@@ -128,6 +128,7 @@ impl Consortium {
         Epoch {
             threshold: self.threshold,
             holders: active.filter_map(|seat| seat.share.clone()).collect(),
+            ..Epoch::default()
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::ActionView;
 
 use super::{cache::Decision, constitutions::digest, state::DECISIONS_FILE};
-use crate::{Action, Proposal, Result, Service, concurrent::join_all};
+use crate::{Action, Proposal, Result, Service, concurrent::join_all, same_copy};
 
 /// The actions that can let other software receive a contract's secrets.
 const POLICY_ACTIONS: [&str; 4] = [
@@ -33,17 +33,20 @@ impl Service {
             requests.push(self.proposal_actions(id));
         }
         let responses = join_all(requests).await;
-        let mut cache = self.gate_cache();
+        let mut fetched = BTreeMap::new();
         for (id, actions) in ids.iter().zip(responses) {
-            cache.decisions.insert((*id).to_owned(), summarise(&actions?));
+            fetched.insert((*id).to_owned(), summarise(&actions?));
         }
-        if let Some((profiles, name)) = self.gate_profile().filter(|_| !ids.is_empty()) {
-            profiles.remember(name, DECISIONS_FILE, &cache.decisions)?;
+        let mut cache = self.gate_cache();
+        let find = |proposal: &&Proposal| fetched.get(&proposal.id).or(cache.decisions.get(&proposal.id)).cloned();
+        let decisions = proposals.iter().filter_map(find).collect();
+        if !fetched.is_empty() && same_copy::is_consistent() {
+            cache.decisions.extend(fetched);
+            if let Some((profiles, name)) = self.gate_profile() {
+                profiles.remember(name, DECISIONS_FILE, &cache.decisions)?;
+            }
         }
-        let decisions = proposals
-            .iter()
-            .filter_map(|proposal| cache.decisions.get(&proposal.id));
-        Ok(decisions.cloned().collect())
+        Ok(decisions)
     }
 }
 

@@ -9,12 +9,16 @@ use protocol::{consent::ReleasePolicy, custody::CustodyHead};
 
 use super::{
     acceptance::Acceptance,
+    chain::Custody,
     contract::ContractCheck,
     finding::{Refusal, RiskFinding},
     risks::preconditions,
     survey::{Refusals, unchecked},
 };
-use crate::{ClientError, Result, Service};
+use crate::{ClientError, Result, Service, pin::Fork, same_copy};
+
+/// Maximum number of times that the gate starts again because the responses do not all come from the same chain.
+const MAX_ATTEMPTS: u32 = 5;
 
 tokio::task_local! {
     static SCOPE: GateScope;
@@ -116,32 +120,48 @@ impl Service {
         Ok(self.examine(contract, false).await?.findings)
     }
 
-    /// The future is boxed because callers nest it in their own, and the compiler limits the nesting depth of types.
+    /// Examines one copy of the service, and starts again if its chain changes meanwhile. The future is boxed because
+    /// callers nest it in their own, and the compiler limits the nesting depth of types.
     fn examine<'a>(&'a self, contract: Option<&'a str>, is_strict: bool) -> Examination<'a> {
         Box::pin(async move {
-            let custody = self.custody().await?;
-            let Some(head) = custody.head() else {
-                return Ok(Clearance {
-                    is_strict,
-                    findings: preconditions(&self.gate_state()?, false),
-                    ..Clearance::default()
-                });
-            };
-            let refusals = if is_strict { Refusals::Fail } else { Refusals::Report };
-            let survey = self.survey(custody, refusals).await?;
-            let mut findings = survey.findings(contract);
-            let checked = match contract {
-                Some(id) => refusals.apply(self.check_contract(&survey, id).await, "the contract", &mut findings)?,
-                None => ContractCheck::default(),
-            };
-            findings.extend(checked.findings);
-            current_acceptance().mark(&mut findings, &self.accepted_risks(&survey)?.causes);
-            Ok(Clearance {
-                is_strict,
-                head: Some(head),
-                policy: checked.policy,
-                findings,
-            })
+            let mut attempts = 0;
+            loop {
+                attempts += 1;
+                let custody = self.custody().await?;
+                let Some(known) = custody.head() else {
+                    return Ok(Clearance {
+                        is_strict,
+                        findings: preconditions(&self.gate_state()?, false),
+                        ..Clearance::default()
+                    });
+                };
+                match same_copy::watch(known, self.examine_chain(custody, contract, is_strict)).await {
+                    (clearance, None) | (clearance @ Err(_), _) => return clearance,
+                    (_, Some(_)) if attempts < MAX_ATTEMPTS => {}
+                    (_, Some(reported)) => {
+                        let fork = Fork::OtherCopy { known, reported };
+                        return Err(ClientError::Forked { fork });
+                    }
+                }
+            }
+        })
+    }
+
+    async fn examine_chain(&self, custody: Custody, contract: Option<&str>, is_strict: bool) -> Result<Clearance> {
+        let refusals = if is_strict { Refusals::Fail } else { Refusals::Report };
+        let survey = self.survey(custody, refusals).await?;
+        let mut findings = survey.findings(contract);
+        let checked = match contract {
+            Some(id) => refusals.apply(self.check_contract(&survey, id).await, "the contract", &mut findings)?,
+            None => ContractCheck::default(),
+        };
+        findings.extend(checked.findings);
+        current_acceptance().mark(&mut findings, &self.accepted_risks(&survey)?.causes);
+        Ok(Clearance {
+            is_strict,
+            head: survey.custody.head(),
+            policy: checked.policy,
+            findings,
         })
     }
 }

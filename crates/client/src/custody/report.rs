@@ -118,7 +118,7 @@ pub struct DepositReaders {
     pub is_unrecorded: bool,
     /// The quorums of the epoch in which the deposit was stored and of all later epochs, without duplicates.
     pub quorums: Vec<Quorum>,
-    /// The IDs of the other members whose own recovery key decrypts the deposit.
+    /// The IDs of the other members that can decrypt the deposit alone, with their own key or as the only voter.
     pub sole_readers: Vec<String>,
 }
 

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     ClientError, Member, Proposal, Result, Service, Switch,
     protection::{Protection, TrustedPrograms},
+    same_copy,
 };
 
 /// The options under which an operator's proposal needs no vote.
@@ -112,6 +113,13 @@ impl Service {
         refusals: Refusals,
         programs: &TrustedPrograms,
     ) -> Result<Survey> {
+        let head = custody.chain.head();
+        same_copy::watch(head, self.read_survey(custody, refusals, programs))
+            .await
+            .0
+    }
+
+    async fn read_survey(&self, custody: Custody, refusals: Refusals, programs: &TrustedPrograms) -> Result<Survey> {
         let state = self.gate_state()?;
         let (info, members, proposals) = tokio::join!(self.service_info(), self.members(), self.proposals());
         let (info, members, proposals) = (info?, members?, proposals?);
@@ -206,7 +214,7 @@ impl Service {
             let text = "the host can restart the service from an older disk without the members' confirmation";
             findings.push(RiskFinding::new(Concern::UnwitnessedRestarts, text));
         }
-        let is_complete = approvals.is_ok() && is_open && custody.head().is_some();
+        let is_complete = approvals.is_ok() && is_open && custody.head().is_some() && same_copy::is_consistent();
         for option in refusals.apply(approvals, "the service's options", &mut findings)? {
             let text = format!(
                 "an operator can decide without a vote while {option} is enabled. Propose `cgs option disable {option}`"
