@@ -170,6 +170,7 @@ mod tests {
             CustodyEvent::Epoch(Epoch {
                 threshold: *threshold,
                 holders: members.iter().map(holder).collect(),
+                ..Epoch::default()
             })
         });
         let start = CustodyEvent::Start {
