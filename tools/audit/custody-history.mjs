@@ -41,7 +41,7 @@ export class CustodyHistory {
       const holders = event.holders.map(({ member, key, owner }) => ({
         member, key, owner, alone: isQuorum(event, (other) => other.key === key),
       }));
-      this.#summary.epochs.push({ transaction, threshold: event.threshold, holders });
+      this.#summary.epochs.push({ transaction, threshold: event.threshold, holders, voters: [...event.voters] });
     }
   }
 }

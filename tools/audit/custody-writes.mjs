@@ -8,7 +8,7 @@ import { issueShares } from "./effects.mjs";
 import { compareWrites, take } from "./expected-writes.mjs";
 import { recordConfirmation } from "./member-confirmations.mjs";
 import { isAcknowledged } from "./recovery-confirmations.mjs";
-import { epochOf, raiseThreshold } from "./share-holders.mjs";
+import { sharesOf, raiseThreshold } from "./share-holders.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import {
   CUSTODY, CUSTODY_TIP, DEPARTURES, MEMBERS_ACKS, MEMBERS_INFO, MEMBER_CONFIRMATIONS, NODE_SECRETS, RECOVERY_SHARES, RESUMES,
@@ -65,7 +65,7 @@ function acknowledge(draft, member, request, taken) {
   if (!isActivation || jsonOf(draft.get(SERVICE_INFO, ONLY)).status !== "Open") {
     return;
   }
-  const { holders } = epochOf(draft);
+  const { holders } = sharesOf(draft);
   if (holders.some((holder) => holder.member === textOf(member))) {
     if (draft.has(THRESHOLD_FOLLOWS, ONLY)) {
       raiseThreshold(draft, Math.floor(holders.filter(({ owner }) => !owner).length / 2) + 1);

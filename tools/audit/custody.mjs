@@ -1,9 +1,9 @@
 // The rules that keep the ledger secret in step with the membership, from format level 3 and under any constitution.
 //
-// After an accepted proposal, an acknowledgement or a key renewal, the service compares the share holders, their recovery keys
-// and the threshold with the latest epoch. If the service is open and they differ, that transaction replaces the ledger secret and
-// appends an epoch to the custody chain (custody-chain.mjs). After an upgrade, and after a recovery during which a recovery key
-// was renewed, the primary does the same in a transaction of its own.
+// After an accepted proposal, an acknowledgement or a key renewal, the service compares the share holders, their recovery keys,
+// the threshold and the voters with the latest epoch. If the service is open and they differ, that transaction replaces the ledger
+// secret and appends an epoch to the custody chain (custody-chain.mjs). So does a proposal that changes an existing member or the
+// rules. After an upgrade, and after a recovery that made a rekey due, the primary does the same in a transaction of its own.
 //
 // Each function writes to a draft. `entry` is the audited transaction, and `taken` is described in effects.mjs.
 
@@ -13,10 +13,10 @@ import { append, hasCustodyLevel, isQuorum, isStarted, isStrict, latestEpoch, pu
 import { issueShares, rekey } from "./effects.mjs";
 import { sha256 } from "./ledger.mjs";
 import { decides, hasVote } from "./resumes.mjs";
-import { epochOf, raiseThreshold, recoveryKeyDigest } from "./share-holders.mjs";
+import { sharesOf, raiseThreshold, recoveryKeyDigest } from "./share-holders.mjs";
 import { ONLY, jsonOf, textOf } from "./state.mjs";
 import {
-  CONSTITUTION, DEPARTURES, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CONFIRMATIONS, SERVICE_INFO, SERVICE_OPTIONS,
+  CONSTITUTION, DEPARTURES, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CONFIRMATIONS, SERVICE_INFO, SERVICE_OPTIONS, THRESHOLD_FOLLOWS,
 } from "./tables.mjs";
 
 const RECOVERY_STATES = ["Recovering", "WaitingForRecoveryShares"];
@@ -43,7 +43,7 @@ export function settleEpoch(draft, entry, taken) {
   }
   const latest = latestEpoch(draft);
   applyRequiredShares(draft, latest);
-  const epoch = epochOf(draft);
+  const epoch = currentEpoch(draft);
   if (!isDeepStrictEqual(epoch, latest) || tipOf(draft).rekeyDue) {
     append(draft, entry, { kind: "epoch", ...epoch });
     rekey(draft, taken);
@@ -54,8 +54,8 @@ export function settleEpoch(draft, entry, taken) {
 // The transaction that completes a recovery cannot record a second ledger secret, so it only notes that a rekey is due.
 export function noteCompletedRecovery(draft) {
   const latest = latestEpoch(draft);
-  if (latest !== undefined && !isDeepStrictEqual(epochOf(draft), latest)) {
-    putTip(draft, { ...tipOf(draft), rekeyDue: true });
+  if (latest !== undefined && !isDeepStrictEqual(currentEpoch(draft), latest)) {
+    requireRekey(draft);
   }
 }
 
@@ -67,14 +67,17 @@ export function readMembership(draft, entry) {
   const status = statusOf(draft);
   return {
     members: draft.entries(MEMBERS_INFO),
+    keys: draft.entries(MEMBERS_KEYS),
     constitution: draft.get(CONSTITUTION, ONLY),
-    recovery: RECOVERY_STATES.includes(status) ? { status, epoch: epochOf(draft) } : undefined,
+    thresholdFollows: draft.has(THRESHOLD_FOLLOWS, ONLY),
+    recovery: RECOVERY_STATES.includes(status) ? { status, shares: sharesOf(draft) } : undefined,
   };
 }
 
 // Records what an accepted proposal has changed; throws with the text that the proposal fails with.
-export function concludeProposal({ draft, entry, taken }, { members, constitution, recovery }, votes) {
-  if (recovery !== undefined && !isDeepStrictEqual(epochOf(draft), recovery.epoch)) {
+export function concludeProposal({ draft, entry, taken }, membership, votes) {
+  const { members, constitution, recovery } = membership;
+  if (recovery !== undefined && !isDeepStrictEqual(sharesOf(draft), recovery.shares)) {
     throw new Error(
       `the service is ${recovery.status}: the holders of recovery shares cannot be changed before the recovery is complete`,
     );
@@ -97,6 +100,9 @@ export function concludeProposal({ draft, entry, taken }, { members, constitutio
   checkStrictRules(draft);
   if (draft.get(CONSTITUTION, ONLY) !== constitution) {
     recordConstitution(draft, entry);
+  }
+  if (hasOtherRules(draft, membership)) {
+    requireRekey(draft);
   }
   settleEpoch(draft, entry, taken);
 }
@@ -121,14 +127,42 @@ export function checkDistinctKeys(draft) {
 
 function checkStrictRules(draft) {
   checkDistinctKeys(draft);
-  if (isStrict(draft) && !isForMembersOnly(draft)) {
+  if (isStrict(draft) && !hasOption(draft, "members-only-governance")) {
     throw new Error("a strict service cannot disable members-only governance");
   }
 }
 
-function isForMembersOnly(draft) {
+// Whether a proposal has replaced anything that determines who could obtain shares later. A new invitation replaces nothing.
+function hasOtherRules(draft, { members, keys, constitution, thresholdFollows }) {
+  const parsed = (binary) => {
+    const { status, member_data: data = null, recovery_role: role = null } = jsonOf(binary) ?? {};
+    return [status, data, role];
+  };
+  return (
+    members.some(([id, record]) => !isDeepStrictEqual(parsed(record), parsed(draft.get(MEMBERS_INFO, id)))) ||
+    keys.some(([id, key]) => draft.get(MEMBERS_KEYS, id) !== key) ||
+    draft.get(CONSTITUTION, ONLY) !== constitution ||
+    draft.has(THRESHOLD_FOLLOWS, ONLY) !== thresholdFollows
+  );
+}
+
+// The first epoch rekeys in any case.
+function requireRekey(draft) {
+  const tip = tipOf(draft);
+  if (tip.epoch !== undefined && !tip.rekeyDue) {
+    putTip(draft, { ...tip, rekeyDue: true });
+  }
+}
+
+// There are no voters if an operator can replace the constitution without their votes.
+function currentEpoch(draft) {
+  const members = hasOption(draft, "autoapprove-constitution-proposal") ? [] : draft.entries(MEMBERS_INFO);
+  return { ...sharesOf(draft), voters: members.filter(([, info]) => decides(jsonOf(info))).map(([id]) => textOf(id)) };
+}
+
+function hasOption(draft, option) {
   try {
-    return jsonOf(draft.get(SERVICE_OPTIONS, "members-only-governance")).status === "enabled";
+    return jsonOf(draft.get(SERVICE_OPTIONS, option)).status === "enabled";
   } catch {
     return false;
   }
@@ -137,7 +171,7 @@ function isForMembersOnly(draft) {
 // If a participant has joined since the latest epoch and any participant requires all shares, the threshold follows their number.
 function applyRequiredShares(draft, latest) {
   const participantsOf = (epoch) => (epoch?.holders ?? []).filter(({ owner }) => !owner).map(({ member }) => member);
-  const [current, earlier] = [epochOf(draft), latest].map(participantsOf);
+  const [current, earlier] = [sharesOf(draft), latest].map(participantsOf);
   const requiresAll = (member) => jsonOf(draft.get(MEMBER_CONFIRMATIONS, member))?.requireAllShares === true;
   if (current.some((member) => !earlier.includes(member)) && current.some(requiresAll)) {
     raiseThreshold(draft, current.length);

@@ -129,3 +129,16 @@ test("the format level cannot fall", () => {
     assert.equal(found.length > 0, isReported, String(level));
   }
 });
+
+test("a change of the voters, an existing member or the rules starts an epoch, but an invitation does not", () => {
+  const changes = [
+    [(draft) => put(draft, MEMBERS_INFO, "cedar", { status: "Active" }), ["epoch"]],
+    [(draft) => put(draft, MEMBERS_INFO, "ada", { status: "Active", member_data: { name: "Ada" } }), ["epoch"]],
+    [(draft) => put(draft, CONSTITUTION, ONLY, "// other rules"), ["constitution", "epoch"]],
+    [(draft) => put(draft, SERVICE_OPTIONS, "autoapprove-constitution-proposal", { status: "enabled" }), ["epoch"]],
+    [(draft) => put(draft, MEMBERS_INFO, "cedar", { status: "Accepted" }), []],
+  ];
+  for (const [change, kinds] of changes) {
+    assert.deepEqual(kindsIn(accept(service(false), {}, change)), kinds);
+  }
+});

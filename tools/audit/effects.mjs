@@ -122,7 +122,8 @@ export function rekey(draft, taken) {
   const stored = draft.written(SECRETS, ONLY);
   taken(SECRETS, ONLY, (binary) => {
     const { next_version, previous_ledger_secret: previous } = jsonOf(binary);
-    const isLinked = next_version === undefined && Boolean(previous) && (previous.previous_secret_stored_version ?? undefined) === stored;
+    const link = previous?.previous_secret_stored_version ?? undefined;
+    const isLinked = next_version === undefined && Boolean(previous) && link === stored;
     return isLinked ? undefined : `a record that is not linked to the one at ${stored}`;
   });
   sendToNodes(draft, taken);

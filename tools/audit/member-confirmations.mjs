@@ -7,7 +7,7 @@
 import { hasCustodyLevel, isQuorum } from "./custody-chain.mjs";
 import { check } from "./expected-writes.mjs";
 import { hasVote } from "./resumes.mjs";
-import { epochOf, recoveryKeyDigest } from "./share-holders.mjs";
+import { sharesOf, recoveryKeyDigest } from "./share-holders.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
 import { MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CONFIRMATIONS } from "./tables.mjs";
 
@@ -43,7 +43,7 @@ function checkMayRequireAllShares(draft, member, isActivation) {
   const role = info.recovery_role ?? (draft.has(MEMBERS_KEYS, member) ? "Participant" : "NonParticipant");
   check(hasVote(info) && role === "Participant", "all shares required by a member without a vote or a share");
   const isOther = (holder) => holder.member !== textOf(member) && !holder.owner;
-  check(isActivation || !isQuorum(epochOf(draft), isOther), "all shares required by an active member that a quorum does not need");
+  check(isActivation || !isQuorum(sharesOf(draft), isOther), "all shares required by an active member that a quorum does not need");
 }
 
 function confirmationOf(draft, member) {

@@ -164,7 +164,8 @@ function describeCustody({ complete, rekeyDue, epochs, constitutions }) {
   const period = epochs.length === 0 ? "its transactions" : `the transactions up to ${epochs[0].transaction}`;
   const unreleased = constitutions.filter(({ released }) => !released);
   return [
-    "decryption: an epoch's holders can decrypt the ledger from its start until the next epoch",
+    "decryption: a quorum of an epoch can decrypt everything that was stored before the next epoch",
+    "  its voters can together choose other share holders, also on a copy of a disk from that epoch",
     ...(complete ? [] : [`  the ledger does not record who can decrypt ${period}, and this may include the founder alone`]),
     ...epochs.map((epoch) => `  epoch from ${epoch.transaction}: ${describeEpoch(epoch)}`),
     ...(rekeyDue ? ["WARNING: the ledger ends before a rekey that was due"] : []),
@@ -173,11 +174,12 @@ function describeCustody({ complete, rekeyDue, epochs, constitutions }) {
   ];
 }
 
-function describeEpoch({ threshold, holders }) {
+function describeEpoch({ threshold, holders, voters }) {
   const name = ({ member }) => quoted(String(member).slice(0, 12));
   const participants = `${Number(threshold)} of ${holders.filter(({ owner }) => !owner).map(name).join(", ")}`;
   const alone = holders.filter((holder) => holder.alone).map((holder) => `${name(holder)} alone`);
-  return [...(alone.length < holders.length ? [participants] : []), ...alone].join("; or ");
+  const quorum = [...(alone.length < holders.length ? [participants] : []), ...alone].join("; or ");
+  return `${quorum} (voters: ${voters.map((member) => name({ member })).join(", ") || "none needed"})`;
 }
 
 function describeConsentChanges({ signed, unsigned }) {

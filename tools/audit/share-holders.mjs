@@ -22,7 +22,7 @@ export function checkHolders(draft) {
 }
 
 // The threshold and the holders, as an epoch of the custody chain lists them.
-export function epochOf(draft) {
+export function sharesOf(draft) {
   const { participants, owners, threshold } = holdersOf(draft);
   const holderOf = (id) => {
     const key = recoveryKeyDigest(textOf(draft.get(MEMBERS_KEYS, id)));

@@ -25,8 +25,7 @@ export class SignedConsent {
   #withdrawals = new Map();
 
   check(entry, state, report) {
-    const changes = [...STATUS_TABLES, DELETED_SECRETS].flatMap((table) =>
-      [...(entry.tables.get(table) ?? [])].map(([key, value]) => ({ table, key: textOf(key), record: jsonOf(value ?? undefined) ?? {} })));
+    const changes = [...STATUS_TABLES, DELETED_SECRETS].flatMap((table) => changesTo(table, entry));
     const messages = [...(entry.tables.get(SIGNED_CONSENT) ?? [])];
     let isSigned = messages.length > 0;
     for (const [member, record] of messages) {
@@ -71,6 +70,11 @@ export class SignedConsent {
   }
 }
 
+function changesTo(table, entry) {
+  const writes = [...(entry.tables.get(table) ?? [])];
+  return writes.map(([key, value]) => ({ table, key: textOf(key), record: jsonOf(value ?? undefined) ?? {} }));
+}
+
 function payloadOf(request) {
   try {
     return JSON.parse(parseRequest(Buffer.from(request, "base64")).payload);
@@ -91,5 +95,6 @@ function isSignedChange({ table, key, record }, member, { contractId, item, acti
   const [before, after] = [statusesAt(table, key, state), rowsOf(record)];
   const isOwn = ([id, , kind]) => id === member && kind !== "user";
   const ofOthers = (rows) => rows.filter((row) => !isOwn(row));
-  return isDeepStrictEqual(ofOthers(after), ofOthers(before)) && isDeepStrictEqual(after.filter(isOwn), [[member, STATUSES.get(action.kind)]]);
+  const signed = [member, STATUSES.get(action.kind)];
+  return isDeepStrictEqual(ofOthers(after), ofOthers(before)) && isDeepStrictEqual(after.filter(isOwn), [signed]);
 }
