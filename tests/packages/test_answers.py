@@ -93,6 +93,7 @@ def test_a_faulty_room_charges_once_and_answers_once(installed: tools.Installed,
     budget = "privacy of people: 200; only approved analyses"
     with tools.trial(["--data", "ada/patients=patients.tsv", "--budget", budget], tmp_path) as trial:
         tools.run(["bash", "-c", AGREEMENT], tmp_path, trial.settings)
+        trial.hide_governance(tmp_path)
         program = tools.REPOSITORY / "packages/answers/tests/faulty_room.py"
         words: list[str | Path] = [installed.python, program, trial.settings["CGS_AGENT_URL"], "begin", "answer"]
         found = json.loads(tools.run(words, tmp_path, trial.settings).splitlines()[-1])

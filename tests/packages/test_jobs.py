@@ -129,6 +129,7 @@ def parties(installed: tools.Installed, tmp_path_factory: pytest.TempPathFactory
     (directory / "claims.csv").write_text("amount\n10\n20\n")
     data = ["--data", "ada/patients=patients.csv", "--data", "birch/claims=claims.csv"]
     with tools.trial(["--jobs", *data, "--budget", "privacy of people: 8"], directory) as trial:
+        trial.hide_governance(directory)
         yield Consortium(trial, directory)
 
 

@@ -160,6 +160,16 @@ class Trial:
     settings: dict[str, str]
     """Variables by which programs find it."""
 
+    def hide_governance(self, directory: Path) -> None:
+        """Enables members-only governance, under which the clean rooms of every strict service run."""
+        first, *others = (member["name"] for member in self.about["members"])
+        enable: list[str | Path] = ["option", "enable", "members-only-governance", "--vote"]
+        voted = run([CGS, "--profile", first, *enable], directory, self.settings)
+        for name in others:
+            run([CGS, "--profile", name, "proposal", "show"], directory, self.settings)
+            voted = run([CGS, "--profile", name, "proposal", "vote", "--accept"], directory, self.settings)
+        assert "is Accepted" in voted, voted
+
 
 @contextmanager
 def trial(words: list[str | Path], directory: Path) -> Iterator[Trial]:

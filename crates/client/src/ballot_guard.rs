@@ -10,10 +10,15 @@ use std::pin::Pin;
 use serde::Deserialize;
 
 use crate::{
-    Action, Ballot, Names, Result, Service,
+    Action, Ballot, ClientError, Names, Result, Service,
     custody::{Concern, RiskFinding, collects_warnings},
+    pin::Fork,
+    same_copy,
 };
 use shares::{Exposure, Shares};
+
+/// How often the members are read if the custody chain grows in the meantime.
+const MAX_ATTEMPTS: u32 = 3;
 
 #[derive(Deserialize)]
 struct BallotPayload {
@@ -32,24 +37,43 @@ impl Service {
         let Some(me) = identity.filter(|_| actions.iter().any(shares::is_relevant)) else {
             return Ok(Vec::new());
         };
-        let members = self.members().await?;
-        let custody = self.custody().await?;
-        let before = Shares {
-            members,
-            threshold: self.service_info().await?.configuration.recovery_threshold,
-            // A service without a chain does not report this, so assume the default.
-            threshold_follows: custody.threshold_follows || custody.head().is_none(),
-        };
+        let before = self.current_shares().await?;
         let after = before.after(actions);
         let exposure = before.exposure(&after, me.id());
         Ok(Vec::from_iter(exposure.map(|exposure| finding(&exposure, &after))))
+    }
+
+    /// Reads the members and the threshold from the copy of the service whose custody chain the profile follows. An old
+    /// copy's members could make a proposal look harmless.
+    async fn current_shares(&self) -> Result<Shares> {
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let custody = self.custody().await?;
+            let known = custody.chain.head();
+            let reading = async { tokio::try_join!(self.members(), self.service_info()) };
+            let (read, other) = same_copy::watch(known, Box::pin(reading)).await;
+            let (members, info) = read?;
+            let Some(reported) = other else {
+                return Ok(Shares {
+                    members,
+                    threshold: info.configuration.recovery_threshold,
+                    // A service without a chain does not report this, so assume the default.
+                    threshold_follows: custody.threshold_follows || custody.head().is_none(),
+                });
+            };
+            if attempts == MAX_ATTEMPTS {
+                let fork = Fork::OtherCopy { known, reported };
+                return Err(ClientError::Forked { fork });
+            }
+        }
     }
 
     /// Checks that the caller may vote for a proposal with these actions. Every ballot passes this check when it is
     /// signed, so call it only to fail before the proposal is created.
     ///
     /// # Errors
-    /// For a strict profile, [`ClientError::Blocked`](crate::ClientError::Blocked) unless the call runs
+    /// For a strict profile, [`ClientError::Blocked`] unless the call runs
     /// [with](crate::custody::with_gate) an acceptance of every [risk](Self::ballot_risks), or any error that prevents
     /// the check. Other callers receive the risks as warnings.
     pub async fn check_vote_for(&self, actions: &[Action]) -> Result<()> {

@@ -412,6 +412,7 @@ impl Endpoint {
         let tx_id = header(response.headers(), TRANSACTION_ID_HEADER).and_then(|text| text.parse().ok());
         let retry_after = header(response.headers(), "retry-after").and_then(|text| text.parse().ok());
         custody_head::record(response.headers());
+        crate::same_copy::record(status, response.headers());
         let body = self.read_body(response, path).await?;
         Ok(Answer {
             status,

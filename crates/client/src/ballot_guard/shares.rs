@@ -108,6 +108,7 @@ impl Shares {
         Epoch {
             threshold: self.threshold,
             holders: holders.collect(),
+            ..Epoch::default()
         }
     }
 

@@ -157,7 +157,12 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
     context.show(&shown, || shown.text(&people, session.me(), warnings, context))?;
     findings?.iter().for_each(|finding| context.note(finding));
     if proposal.is_open() {
-        gate::warn(&session.ballot_risks(&shown.actions).await?, context);
+        match session.ballot_risks(&shown.actions).await {
+            Ok(risks) => gate::warn(&risks, context),
+            Err(why) => context.note(format!(
+                "warning: could not check who could then decrypt your secrets: {why}"
+            )),
+        }
     }
     ReviewText::for_proposal(&proposal.id, &json!(shown.actions)).record_read(session, context)?;
     shown
