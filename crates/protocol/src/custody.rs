@@ -1,8 +1,8 @@
 //! The custody chain: a permanent, hash-linked record of who could decrypt the ledger, and under which constitutions.
 //!
-//! Every change of the share holders, their recovery keys or the threshold replaces the ledger secret and starts an
-//! [`Epoch`]. Each secret decrypts all earlier secrets, so a record can be read by a quorum of the epoch in which it was
-//! written, or of any later epoch ([`CustodyChain::readers`]).
+//! Every change of the share holders, their recovery keys, the threshold or the rules that decide them replaces the
+//! ledger secret and starts an [`Epoch`]. Each secret decrypts all earlier secrets, so a record can be read by a quorum
+//! of the epoch in which it was written, or of any later epoch ([`CustodyChain::readers`]).
 
 mod chain;
 mod confirmation;
@@ -49,8 +49,7 @@ pub enum CustodyEvent {
         /// The hex-encoded SHA-256 of its source code.
         digest: String,
     },
-    /// The ledger secret was replaced, and shares of the new secret were issued to different holders or keys, or with a
-    /// different threshold.
+    /// The ledger secret was replaced because the share holders, or the rules that decide them, have changed.
     Epoch(Epoch),
     /// The service restarted from a disk.
     Restart,

@@ -11,7 +11,7 @@ use kv::{Tx, UNIT_KEY};
 use protocol::custody::{self, CustodyEvent, CustodyPage, CustodyRecord, CustodyTip, Epoch};
 
 use crate::{
-    GovernanceError, NodeEffect, Result, ServiceContext, recovery_shares,
+    GovernanceError, NodeEffect, Result, ServiceContext, members, recovery_shares,
     rekey::rekey,
     secret_chain::is_rekeyed,
     service::{self, ServiceStatus},
@@ -22,8 +22,11 @@ pub(crate) use membership::{Membership, check_distinct_keys, may_remove_absent_m
 /// Label used to derive an entry's nonce from the transaction's random seed.
 const NONCE_LABEL: &[u8] = b"custody nonce";
 
+/// The service option that lets an operator replace the constitution without a vote.
+const DELEGATED_CONSTITUTION: &str = "autoapprove-constitution-proposal";
+
 /// Returns whether the primary must call [`settle`] without a member's request. This is the case once after an upgrade
-/// to format level 3, and after a recovery during which a member renewed its recovery key.
+/// to format level 3, and after a recovery during which a recovery key or the rules changed.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -39,8 +42,8 @@ pub fn is_due(tx: &mut Tx) -> Result<bool> {
     })
 }
 
-/// Rekeys the ledger and starts an epoch if the share holders, their recovery keys or the threshold differ from the
-/// latest epoch. Every transaction that can change them calls this function last.
+/// Rekeys the ledger and starts an epoch if the share holders, their recovery keys, the threshold or the voters differ
+/// from the latest epoch, or if a rekey is due. Every transaction that can change them calls this function last.
 ///
 /// The rekey is deferred while the service is not open. Opening always rekeys, because a copy of the unopened service
 /// has the same first secret, and could issue shares of it to other holders.
@@ -54,7 +57,7 @@ pub fn settle(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Vec<NodeEffec
     }
     let latest = latest_epoch(tx)?;
     confirmations::apply_required_shares(tx, latest.as_ref())?;
-    let epoch = recovery_shares::epoch(tx)?;
+    let epoch = current_epoch(tx)?;
     if latest.as_ref() == Some(&epoch) && custody::tip(tx)?.is_settled() {
         return Ok(Vec::new());
     }
@@ -82,14 +85,10 @@ pub(crate) fn record_recovery(tx: &mut Tx, service_certificate: &str) -> Result 
 /// Notes that a rekey is due if a recovery has issued shares to keys other than the latest epoch's. The transaction that
 /// completes a recovery already records one ledger secret, and cannot record a second.
 pub(crate) fn note_completed_recovery(tx: &mut Tx) -> Result {
-    let Some(latest) = latest_epoch(tx)? else {
-        return Ok(());
-    };
-    if latest != recovery_shares::epoch(tx)? {
-        let tip = custody::tip(tx)?;
-        CustodyTip { rekey_due: true, ..tip }.put(tx);
+    match latest_epoch(tx)? {
+        Some(latest) if latest != current_epoch(tx)? => require_rekey(tx),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Starts the chain in a service's first transaction.
@@ -164,6 +163,28 @@ fn record_constitution(tx: &mut Tx, nonce: &Digest) -> Result {
 fn append(tx: &mut Tx, event: CustodyEvent, nonce: &Digest) -> Result {
     let nonce = hex::encode(nonce);
     Ok(custody::append(tx, &CustodyRecord { event, nonce })?)
+}
+
+/// Makes the next call of [`settle`] on an open service rekey. The first epoch always does.
+fn require_rekey(tx: &mut Tx) -> Result {
+    let tip = custody::tip(tx)?;
+    if tip.is_settled() {
+        CustodyTip { rekey_due: true, ..tip }.put(tx);
+    }
+    Ok(())
+}
+
+/// Returns the epoch that describes the state.
+fn current_epoch(tx: &mut Tx) -> Result<Epoch> {
+    let (threshold, holders) = recovery_shares::holders(tx)?;
+    let mut members = members::all(tx)?;
+    let is_delegated = service::has_option(tx, DELEGATED_CONSTITUTION);
+    members.retain(|(_, info)| info.is_voting_member() && !is_delegated);
+    Ok(Epoch {
+        threshold,
+        holders,
+        voters: members.into_iter().map(|(id, _)| id).collect(),
+    })
 }
 
 fn latest_epoch(tx: &mut Tx) -> Result<Option<Epoch>> {

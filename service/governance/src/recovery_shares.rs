@@ -9,7 +9,7 @@ use ledger::{
     shares::{RecoveryShares, expected_proof},
     tables,
 };
-use protocol::custody::{Epoch, Holder, recovery_key_digest};
+use protocol::custody::{Holder, recovery_key_digest};
 use serde_json::{Value, json};
 
 use crate::{
@@ -123,8 +123,8 @@ pub(crate) fn check(tx: &mut Tx) -> Result {
         .try_for_each(|(id, key)| encrypt(id, key, &[]).map(drop))
 }
 
-/// Returns the holders and the threshold for which [`issue`] would issue shares.
-pub(crate) fn epoch(tx: &mut Tx) -> Result<Epoch> {
+/// Returns the threshold and the holders for which [`issue`] would issue shares.
+pub(crate) fn holders(tx: &mut Tx) -> Result<(u64, Vec<Holder>)> {
     let active = ShareHolders::load(tx)?;
     let threshold = u64::try_from(active.threshold(service::recovery_threshold(tx)?)).unwrap_or(u64::MAX);
     let mut holders = Vec::new();
@@ -136,7 +136,7 @@ pub(crate) fn epoch(tx: &mut Tx) -> Result<Epoch> {
         }
     }
     holders.sort_by(|one, other| one.member.cmp(&other.member));
-    Ok(Epoch { threshold, holders })
+    Ok((threshold, holders))
 }
 
 /// Derives a separate seed for each ledger secret. A transaction can issue shares twice, before and after a rekey, and

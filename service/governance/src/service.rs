@@ -133,9 +133,9 @@ pub(crate) fn raise_threshold_to(tx: &mut Tx, shares: usize) -> Result {
     Ok(())
 }
 
-/// Returns whether members-only governance is enabled after the writes of `tx`.
-pub(crate) fn is_for_members_only(tx: &mut Tx) -> bool {
-    let option = tx.get(crate::OPTIONS_OF_SERVICE, crate::MEMBERS_ONLY.as_bytes());
+/// Returns whether a service option is enabled after the writes of `tx`.
+pub(crate) fn has_option(tx: &mut Tx, name: &str) -> bool {
+    let option = tx.get(protocol::tables::SERVICE_OPTIONS, name.as_bytes());
     option.is_some_and(|option| is_enabled(&option))
 }
 

@@ -99,11 +99,17 @@ pub struct Readers<'a> {
 }
 
 impl<'a> Readers<'a> {
-    /// Returns the IDs of the members that can decrypt the record alone, according to the recorded epochs.
+    /// Returns the IDs of the members that can decrypt the record alone, with their own share or as the only voter.
     #[must_use]
     pub fn sole_readers(&self) -> BTreeSet<&'a str> {
         let holders = self.epochs.iter().flat_map(|epoch| epoch.sole_readers());
-        holders.map(|holder| holder.member.as_str()).collect()
+        let alone = self.epochs.iter().filter(|epoch| epoch.voters.len() == 1);
+        let voters = alone.flat_map(|epoch| &epoch.voters);
+        holders
+            .map(|holder| &holder.member)
+            .chain(voters)
+            .map(String::as_str)
+            .collect()
     }
 }
 
@@ -201,7 +207,7 @@ impl CustodyChain {
         // A copy of a service that has not opened yet can be opened for other holders.
         let epochs = self.readers(seqno).epochs;
         let current = self.current_epoch();
-        seqno <= first || current.is_some_and(|current| !epochs.iter().all(|epoch| current.keeps_quorums_of(epoch)))
+        seqno <= first || current.is_some_and(|current| !epochs.iter().all(|epoch| current.keeps_readers_of(epoch)))
     }
 
     fn first_event(&self) -> Option<&CustodyEvent> {

@@ -5,13 +5,17 @@ use std::collections::BTreeSet;
 use crypto::PeerPublicKey;
 use serde::{Deserialize, Serialize};
 
-/// The share holders and the threshold for the ledger secrets of one period.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The share holders, the threshold and the voters for the ledger secrets of one period.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Epoch {
     /// The number of participants' shares that reconstruct the secret.
     pub threshold: u64,
     /// The holders, ordered by member ID.
     pub holders: Vec<Holder>,
+    /// The IDs of the voting members, in order. Together they can choose other holders, also on a copy of a disk from
+    /// this epoch. Empty if an operator can replace the constitution without their votes.
+    #[serde(default)]
+    pub voters: Vec<String>,
 }
 
 /// An active member that holds a recovery share.
@@ -51,6 +55,15 @@ impl Epoch {
     pub fn duplicate(&self) -> Option<&Holder> {
         let mut keys = BTreeSet::new();
         self.holders.iter().find(|holder| !keys.insert(&holder.key))
+    }
+
+    /// Returns whether every group that could obtain the secrets of `earlier`, with its shares or with its votes, can also
+    /// obtain the secrets of this epoch.
+    #[must_use]
+    pub fn keeps_readers_of(&self, earlier: &Self) -> bool {
+        let still_decide = self.voters.iter().all(|voter| earlier.voters.contains(voter));
+        let are_quorum = self.is_quorum(|holder| earlier.voters.contains(&holder.member));
+        self.keeps_quorums_of(earlier) && (still_decide || are_quorum)
     }
 
     /// Returns whether every set of recovery keys that is a quorum of `earlier` is also a quorum of this epoch.

@@ -19,7 +19,7 @@ pub struct CustodyTip {
     /// The number of the latest epoch's entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<u64>,
-    /// Whether a recovery has issued shares to keys other than the latest epoch's, so that a rekey must follow.
+    /// Whether the holders or the rules have changed during a recovery, so that a rekey must follow it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rekey_due: bool,
 }

@@ -12,6 +12,7 @@ fn epoch(threshold: u64, keys: &str) -> Epoch {
     Epoch {
         threshold,
         holders: keys.chars().enumerate().map(holder).collect(),
+        voters: Vec::new(),
     }
 }
 
@@ -60,6 +61,26 @@ fn key_is_stale_once_a_group_that_could_read_it_is_no_quorum() {
     assert!(chain.is_stale(30), "the rekey itself is encrypted with the old secret");
     assert!(!chain.is_stale(31), "two of two are still two of three");
     assert!(!chain.is_stale(41));
+}
+
+#[test]
+fn only_voter_reads_what_its_epoch_stored() {
+    let with_voters = |voters: &[&str]| {
+        let voters = voters.iter().map(|voter| (*voter).to_owned()).collect();
+        CustodyEvent::Epoch(Epoch {
+            voters,
+            ..epoch(2, "ab")
+        })
+    };
+    let events = [
+        with_voters(&["m0"]),
+        with_voters(&["m0", "m1"]),
+        with_voters(&["m0", "m1", "m2"]),
+    ];
+    let chain = CustodyChain::load(&mut Tx::new(state(events))).unwrap();
+    assert_eq!(Vec::from_iter(chain.readers(11).sole_readers()), ["m0"]);
+    assert!(chain.is_stale(11), "on a copy, the only voter can lower the threshold");
+    assert!(!chain.is_stale(21) && chain.readers(21).sole_readers().is_empty());
 }
 
 #[test]

@@ -34,7 +34,12 @@ pub(crate) fn start_epoch(tx: &mut Tx, threshold: u64, holders: usize) {
         owner: false,
     };
     let holders = (0..holders).map(holder).collect();
-    append(tx, CustodyEvent::Epoch(Epoch { threshold, holders }));
+    let epoch = Epoch {
+        threshold,
+        holders,
+        ..Epoch::default()
+    };
+    append(tx, CustodyEvent::Epoch(epoch));
 }
 
 /// Raises the service to format level 3, with the founder as the only share holder.

@@ -76,7 +76,7 @@ impl DepositWorld {
         let record = CustodyRecord {
             event: CustodyEvent::Epoch(Epoch {
                 threshold: 1,
-                holders: Vec::new(),
+                ..Epoch::default()
             }),
             nonce: String::new(),
         };

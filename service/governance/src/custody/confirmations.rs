@@ -12,11 +12,12 @@ use protocol::{
 };
 use serde_json::json;
 
+use super::current_epoch;
 use crate::{
     Result,
     envelope::SignedRequest,
     members::{self, RecoveryRole},
-    recovery_shares, service, stored,
+    service, stored,
 };
 
 /// Records the [`Confirmation`] in an acknowledgement, if it contains one. `is_activation` says whether the
@@ -69,7 +70,7 @@ pub(crate) fn confirm_renewed_key(tx: &mut Tx, member: &str) -> Result {
 /// Raises the threshold to the number of participants if one has joined since the `latest` epoch, and any participant
 /// requires all shares.
 pub(super) fn apply_required_shares(tx: &mut Tx, latest: Option<&Epoch>) -> Result {
-    let current = recovery_shares::epoch(tx)?;
+    let current = current_epoch(tx)?;
     let participants = participants(&current);
     let earlier = latest.map(self::participants).unwrap_or_default();
     if participants.iter().all(|member| earlier.contains(member)) {
@@ -105,7 +106,7 @@ fn check_may_require_all_shares(tx: &mut Tx, member: &str, is_activation: bool) 
     if !is_voting_participant {
         return refuse("only a member with a vote and a recovery share can require all shares.");
     }
-    let epoch = recovery_shares::epoch(tx)?;
+    let epoch = current_epoch(tx)?;
     if !is_activation && epoch.is_quorum(|holder| holder.member != member && !holder.owner) {
         return refuse("the member is already active, so the members must first vote to raise the recovery threshold.");
     }

@@ -6,13 +6,13 @@ use bytes::Bytes;
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
 use protocol::{
-    custody::{self, Epoch, recovery_key_digest},
+    custody::{self, Holder, recovery_key_digest},
     tables::{DEPARTURES, MEMBER_CONFIRMATIONS},
 };
 
-use super::{latest_epoch, nonce, record_constitution, settle, start_if_upgraded};
+use super::{latest_epoch, nonce, record_constitution, require_rekey, settle, start_if_upgraded};
 use crate::{
-    GovernanceError, NodeEffect, Result, ServiceContext,
+    GovernanceError, MEMBERS_ONLY, NodeEffect, Result, ServiceContext,
     members::{self, MemberInfo},
     recovery_shares,
     service::{self, ServiceStatus},
@@ -22,9 +22,12 @@ use crate::{
 /// The members, share holders and constitution before a proposal is applied.
 pub(crate) struct Membership {
     members: Vec<(String, MemberInfo)>,
+    /// The members' recovery keys, including those of members that are not active yet.
+    keys: Vec<(Bytes, Bytes)>,
     constitution: Option<Bytes>,
-    /// The status and the share holders, if a recovery is in progress.
-    recovery: Option<(ServiceStatus, Epoch)>,
+    threshold_follows: bool,
+    /// The status, the threshold and the share holders, if a recovery is in progress.
+    recovery: Option<(ServiceStatus, (u64, Vec<Holder>))>,
 }
 
 impl Membership {
@@ -35,12 +38,14 @@ impl Membership {
         }
         let status = service::status(tx)?;
         let recovery = match status.is_recovering() {
-            true => Some((status, recovery_shares::epoch(tx)?)),
+            true => Some((status, recovery_shares::holders(tx)?)),
             false => None,
         };
         Ok(Some(Self {
             members: members::all(tx)?,
+            keys: tx.entries(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS),
             constitution: tx.get(tables::CONSTITUTION, &UNIT_KEY),
+            threshold_follows: tx.has(service::THRESHOLD_FOLLOWS, &UNIT_KEY),
             recovery,
         }))
     }
@@ -57,7 +62,7 @@ impl Membership {
         context: &ServiceContext<'_>,
     ) -> Result<Vec<NodeEffect>> {
         if let Some((status, holders)) = &self.recovery
-            && *holders != recovery_shares::epoch(tx)?
+            && *holders != recovery_shares::holders(tx)?
         {
             return Err(GovernanceError::Status {
                 status: format!("{status:?}"),
@@ -78,13 +83,31 @@ impl Membership {
             }
         }
         check_distinct_keys(tx)?;
-        if custody::is_strict(tx)? && !service::is_for_members_only(tx) {
+        if custody::is_strict(tx)? && !service::has_option(tx, MEMBERS_ONLY) {
             return Err(GovernanceError::StrictMembersOnly);
         }
         if self.constitution != tx.get(tables::CONSTITUTION, &UNIT_KEY) {
             record_constitution(tx, &nonce(context))?;
         }
+        if self.has_other_rules(tx)? {
+            require_rekey(tx)?;
+        }
         settle(tx, context)
+    }
+
+    /// Returns whether a proposal has replaced anything that determines who could obtain shares later. A copy of the disk
+    /// still has the previous roles, invitations and rules, so it must not have the secret that encrypts later deposits.
+    /// A new invitation replaces nothing.
+    fn has_other_rules(&self, tx: &mut Tx) -> Result<bool> {
+        for (id, before) in &self.members {
+            if members::info(tx, id)?.as_ref() != Some(before) {
+                return Ok(true);
+            }
+        }
+        let keys = tx.entries(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS);
+        Ok(!self.keys.iter().all(|key| keys.contains(key))
+            || self.constitution != tx.get(tables::CONSTITUTION, &UNIT_KEY)
+            || self.threshold_follows != tx.has(service::THRESHOLD_FOLLOWS, &UNIT_KEY))
     }
 }
 

@@ -1,7 +1,8 @@
 //! Tests the rules that a node enforces for custody, whatever its constitution allows.
 
 use serde_json::{Value, json};
-use suites::{API_VERSION, Result, action};
+use suites::secrets::LedgerSecrets;
+use suites::{API_VERSION, Member, Result, action};
 
 use super::founded::{Founded, RecoveryKey};
 
@@ -185,6 +186,40 @@ async fn d63_strict_service_shows_strangers_only_the_links() -> Result<()> {
     let option = json!({"option": "members-only-governance", "status": "disabled"});
     let failure = service.failure(&[action("set_cgs_runtime_options", &option)]).await;
     assert!(failure.contains("cannot disable members-only governance"), "{failure}");
+    Ok(())
+}
+
+/// The founder could lower the threshold or activate an invited member on a copy, although no share holder has changed.
+#[tokio::test]
+async fn d75_change_of_voters_or_invitations_starts_an_epoch() -> Result<()> {
+    let [ada, invited, other] = keys()?;
+    let mut service = Founded::open("strict-voters", &ada).await?;
+    let epochs = async |service: &Founded| -> Result<Vec<Value>> {
+        let events = service.events().await?.into_iter();
+        Ok(events.filter(|event| event["kind"] == "epoch").collect())
+    };
+    let set_member = |member: &Member, key: Option<&str>| -> Result<Value> {
+        let certificate = std::fs::read_to_string(&member.certificate_file)?;
+        Ok(action(
+            "set_member",
+            &json!({"cert": certificate, "encryption_pub_key": key}),
+        ))
+    };
+    let member = service.invite(&invited).await?;
+    assert_eq!(epochs(&service).await?.len(), 1, "an invitation replaces nothing");
+    service.pass(&[set_member(&member, Some(&other.public))?]).await?;
+    assert_eq!(epochs(&service).await?.len(), 2);
+
+    let voter = Member::create(&service.directory, "voter")?;
+    service.pass(&[set_member(&voter, None)?]).await?;
+    service.acknowledge(&voter, json!({})).await?.expect_status(204)?;
+    let [_, before, after] = &epochs(&service).await?[..] else {
+        return Err("a voter without a share started no epoch".into());
+    };
+    assert_eq!(before["holders"], after["holders"]);
+    assert_eq!(after["voters"].as_array().map(Vec::len), Some(2));
+    let entries = service.node.read_ledger()?;
+    assert_eq!(LedgerSecrets::recover(&entries, &ada.private)?.count(), 4);
     Ok(())
 }
 
