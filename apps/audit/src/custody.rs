@@ -92,12 +92,12 @@ pub(crate) fn is_automatic_rekey(entry: &Entry<'_>) -> bool {
 }
 
 /// Describes and replays the transaction with which the primary starts the chain after an upgrade, or replaces the
-/// ledger secret after a recovery during which members renewed their recovery keys.
+/// ledger secret after a recovery during which a recovery key or the rules changed.
 pub(crate) fn describe_automatic_rekey(base: ReplayBase<'_>, entry: &Entry<'_>) -> Description {
     let title = if base.record(CUSTODY_TIP, &UNIT_KEY).is_none() {
         "The service started its custody chain after an upgrade."
     } else {
-        "The service replaced its ledger secret, because recovery keys were renewed during the recovery."
+        "The service replaced its ledger secret, because a recovery key or the rules changed during the recovery."
     };
     let mut description = Description::new(Kind::Custody, title);
     description.is_important = true;
@@ -192,6 +192,8 @@ fn summarise(epoch: &Epoch, transaction: String, members: &Members) -> EpochSumm
         transaction,
         threshold: epoch.threshold,
         holders: holders.collect(),
+        voters: epoch.voters.clone(),
+        voter_names: epoch.voters.iter().map(|id| members.display_name(id)).collect(),
     }
 }
 

@@ -27,6 +27,12 @@ pub struct EpochSummary {
     /// The number of participants' shares that decrypt the ledger.
     pub threshold: u64,
     pub holders: Vec<ShareHolder>,
+    /// The IDs of the voting members, who can together choose other holders, also on a copy of a disk from this epoch.
+    /// Empty if an operator can replace the constitution without their votes.
+    pub voters: Vec<String>,
+    /// The voters' display names at the time.
+    #[serde(skip)]
+    pub voter_names: Vec<String>,
 }
 
 /// A member that held a recovery share.
@@ -90,7 +96,7 @@ impl CustodySummary {
 }
 
 impl EpochSummary {
-    /// States which members could decrypt the ledger, for example `2 of “Ada” (…), “Birch” (…)`.
+    /// States which members could decrypt the ledger, and which members could choose other holders.
     #[must_use]
     pub fn describe(&self) -> String {
         let names = |is_listed: fn(&ShareHolder) -> bool| {
@@ -103,7 +109,11 @@ impl EpochSummary {
         }
         let sole_readers = self.holders.iter().filter(|holder| holder.alone);
         groups.extend(sole_readers.map(|holder| format!("{} alone", holder.name)));
-        groups.join("; or ")
+        let voters = match &self.voter_names[..] {
+            [] => "none needed".into(),
+            names => names.join(", "),
+        };
+        format!("{} (voters: {voters})", groups.join("; or "))
     }
 }
 

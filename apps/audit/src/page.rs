@@ -279,6 +279,8 @@ mod tests {
                 transaction: "2.5".into(),
                 threshold: 2,
                 holders: vec![holder("Ada", false), holder("<Birch>", false), holder("Cedar", true)],
+                voters: Vec::new(),
+                voter_names: vec!["Ada".into()],
             }],
             constitutions: vec![crate::ConstitutionSummary {
                 transaction: "2.1".into(),

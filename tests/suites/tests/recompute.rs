@@ -14,6 +14,7 @@ use world::World;
 
 mod actions;
 mod ballots;
+mod custody;
 mod deck;
 mod forgery;
 mod growth;

@@ -60,7 +60,8 @@ fn new_service_reports_its_first_epoch_and_its_unreleased_constitution() {
     let [epoch] = &summary.epochs[..] else {
         panic!("{summary:?}")
     };
-    assert_eq!(epoch.describe(), format!("“ada” ({}) alone", &world.member_id()[..12]));
+    let ada = format!("“ada” ({})", &world.member_id()[..12]);
+    assert_eq!(epoch.describe(), format!("{ada} alone (voters: {ada})"));
     let [warning] = &summary.warnings()[..] else {
         panic!("{summary:?}")
     };

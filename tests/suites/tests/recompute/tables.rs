@@ -77,18 +77,18 @@ const UNGOVERNED_TABLES: [(&str, &[&str]); 6] = [
 ];
 
 /// Tables whose records only `cgs audit report` verifies.
-const SINGLE_AUDIT_TABLES: [&str; 6] = [
+const SINGLE_AUDIT_TABLES: [&str; 5] = [
     "public:ccf.gov.nodes.endorsed_certificates",
     "public:ccf.internal.signatures",
-    "public:cgs.resumes",
     "public:contracts",
     "public:events-",
     "public:scoped_events-",
 ];
 
 /// The crates that define table name constants.
-const CRATES: [&str; 5] = [
+const CRATES: [&str; 6] = [
     "crates/ledger",
+    "crates/protocol",
     "service/governance",
     "service/application",
     "service/node",
@@ -117,6 +117,7 @@ async fn both_audits_guard_every_governed_table() -> Result<()> {
         .iter()
         .flat_map(|(_, tables)| tables.iter().copied())
         .collect();
+    let mut unexpected = Vec::new();
     for (seqno, table) in (first..).zip(&tables) {
         let expected = match table.as_str() {
             table if free.contains(&table) => (false, false),
@@ -124,11 +125,14 @@ async fn both_audits_guard_every_governed_table() -> Result<()> {
             _ => (true, true),
         };
         let found = (report.contains(&seqno), second.contains(&seqno));
-        assert_eq!(
-            found, expected,
-            "{table}: whether `cgs audit report` and tools/audit name a write without a decision"
-        );
+        if found != expected {
+            unexpected.push((table, found));
+        }
     }
+    assert!(
+        unexpected.is_empty(),
+        "whether `cgs audit report` and tools/audit name a write without a decision: {unexpected:#?}"
+    );
     Ok(())
 }
 
