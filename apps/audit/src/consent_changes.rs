@@ -1,6 +1,6 @@
 //! Reads, describes and checks changes of consent to contracts and user documents.
 
-use application::terms::{VOTELESS_WITHDRAWALS, replay_execution_consent};
+use application::{replay_execution_consent, terms::VOTELESS_WITHDRAWALS};
 use kv::Tx;
 use ledger::entry::Entry;
 use serde_json::{Value, json};

@@ -88,7 +88,7 @@ pub use attested::{
     ResolvedDependency, VerifiedEvidence,
 };
 pub use authorisation::{authorise, authorise_write, require_active_member};
-pub use option_status::OptionStatus;
+pub use option_status::{OptionStatus, replay_execution_consent};
 pub use records::{
     ACCEPTED_CONTRACTS, Application, CHARGES, CONTRACTS, DELETED_SECRETS, QUESTIONS, RELEASES, RESULT_STEPS, RESULTS,
     USER_IDENTITIES, app_version,

@@ -349,6 +349,14 @@ pub(crate) fn set_execution_consent(tx: &mut Tx, contract: &str, principal: Prin
     Ok(())
 }
 
+/// Repeats the public writes with which a member granted or withdrew its consent to execute a contract, for an audit.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub fn replay_execution_consent(tx: &mut Tx, contract: &str, member: &str, enabled: bool) -> Result {
+    set_execution_consent(tx, contract, Principal::member(member), enabled)
+}
+
 /// Computes a contract's execution status. Only principals with a vote can disable execution (D14), and their withdrawal
 /// outlasts that vote (D65). Granted or withdrawn consent carries over to a replacement contract, and to a party's new ID.
 fn execution_status(tx: &mut Tx, lineage: &Lineage) -> Result<OptionStatus> {

@@ -52,3 +52,8 @@ pub(crate) fn is_voting_member(tx: &mut Tx, member: &str) -> Result<bool> {
     let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?;
     Ok(info.is_some_and(|info| info.get("member_data").is_none_or(protocol::is_counted)))
 }
+
+/// Returns the ID of a secret's owner, which never contains an underscore.
+pub(crate) fn owner_of(id: &str) -> &str {
+    id.split_once('_').map_or(id, |(owner, _)| owner)
+}

@@ -289,14 +289,6 @@ pub(crate) fn check_owner(tx: &mut Tx, contract: &str, table: &str, secret: &str
     Err(ApiError::forbidden("NotParty", message))
 }
 
-/// Repeats the public writes with which a member granted or withdrew its consent to execute a contract, for an audit.
-///
-/// # Errors
-/// 500 if a record is invalid.
-pub fn replay_execution_consent(tx: &mut Tx, contract: &str, member: &str, enabled: bool) -> Result {
-    crate::option_status::set_execution_consent(tx, contract, protocol::Principal::member(member), enabled)
-}
-
 /// Rejects the use of a consortium-wide resource under a contract to which some voting members are not parties. `item`
 /// describes the resource in the error message.
 ///

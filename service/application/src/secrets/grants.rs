@@ -5,6 +5,7 @@ use protocol::owner_access::{KEY_LINE, OUTPUTS_FIELD, STORE_LINE, code, grant_li
 use serde_json::{Map, Value};
 
 use super::CLEAN_ROOM;
+pub(crate) use crate::principal::owner_of;
 
 /// Prefix of a data key in a grant.
 const AGE_KEY_LINE: &str = "AGE-SECRET-KEY-1";
@@ -52,11 +53,6 @@ pub(crate) fn output_location(grant: &str) -> Option<String> {
     let is_allowed = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'?' | b'#');
     let is_plain = location.len() <= MAX_LOCATION_BYTES && location.bytes().all(is_allowed) && !host.contains('@');
     is_plain.then(|| location.to_owned())
-}
-
-/// Returns the ID of a secret's owner, which never contains an underscore.
-pub(crate) fn owner_of(id: &str) -> &str {
-    id.split_once('_').map_or(id, |(owner, _)| owner)
 }
 
 /// Refuses to release a grant as a plain secret if its key is held by the owner's key service. The clean room could not

@@ -21,7 +21,7 @@ use serde_json::json;
 
 use super::Lineage;
 use crate::{
-    principal::{is_registered, is_voting_member},
+    principal::{is_registered, is_voting_member, owner_of},
     records::{self, ACCEPTED_CONTRACTS, MEMBERS_INFO, USERS_CERTS},
 };
 
@@ -147,7 +147,7 @@ fn voteless_key(contract: &str, member: &str) -> String {
 
 /// Returns a secret's owner and the transaction of its latest departure, if it has ever departed.
 fn owner_departure<'a>(tx: &mut Tx, secret: &'a str) -> Option<(&'a str, TxId)> {
-    let owner = crate::secrets::grants::owner_of(secret);
+    let owner = owner_of(secret);
     Some((owner, departure(tx, owner)?))
 }
 

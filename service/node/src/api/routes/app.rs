@@ -9,8 +9,8 @@ use application::{
     dry_run::{DryRun, DryRunResult},
     events, evidence,
     history::{HistoryEndpoint, LedgerHistory, TypedLedgerHandler},
-    inbox, invitations, log, oidc, permissions, proposals, release_policy, runtime_options, secrets, signing,
-    stale_keys, user_proposals,
+    inbox, invitations, log, member_list, oidc, permissions, proposals, release_policy, runtime_options, secrets,
+    signing, stale_keys, user_proposals,
 };
 use handler::{Caller, Input, Output, ResponseSchema};
 use kv::Tx;
@@ -356,6 +356,13 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             .summary("Issues a certificate to an attested clean room."),
         read_post("/contracts/{contractId}/ca/status", ca::get_status)
             .summary("Returns a contract's certificate authority."),
+        attested(Post, "/contracts/{contractId}/members", |tx, caller, input, context| {
+            member_list::list_members(tx, caller, input, context, governance::members::list)
+        })
+        .auth(OPTIONAL_AUTH)
+        .after_restart(Authenticated)
+        .optional_evidence()
+        .summary("Lists the members for an attested clean room, also under members-only governance."),
         attested(Post, "/contracts/{contractId}/ca/info", ca::get_info)
             .auth(OPTIONAL_AUTH)
             .after_restart(Authenticated)
