@@ -219,19 +219,91 @@ def test_sql_reports_lines_that_are_not_read_as_rows(query, content, count, note
     assert note in log and "Bern" not in log
 
 
+LATE_CSV = "amount\n" + "0\n" * MANY + "0.40\n" * MANY
+LATE_JSON = '{"amount": 0}\n' * MANY + '{"amount": 0.40}\n' * MANY
+TOTAL = "SELECT round(sum(amount))::INTEGER"
+
+
 @pytest.mark.parametrize(
-    ("source", "warns"),
+    ("file_format", "script"),
     [
-        ("'inputs/claims.csv'", True),
-        ("read_csv('inputs/claims.csv') -- sample_size = -1", True),
-        ("read_csv('inputs/claims.csv', sample_size = -1)", False),
-        ("read_csv('inputs/claims.csv', all_varchar = true)", False),
-        ("claims -- read_csv('inputs/claims.csv')", False),
+        ("csv", f"{TOTAL} FROM read_csv('inputs/claims.csv' -- sample_size = 1 )\n)"),
+        ("csv", f"/* é */ {TOTAL} FROM READ_CSV_AUTO(['inputs/claims.csv'], header := true,)"),
+        ("csv", f"{TOTAL} FROM read_csv('inputs/claims.csv', sample_size => -1)"),
+        ("csv", f"{TOTAL} FROM read_csv('inputs/claims.csv', columns = {{amount: 'DOUBLE'}})"),
+        ("csv", f"{TOTAL} FROM'inputs/claims.csv'WHERE claims.amount > 0; -- é"),
+        ("csv", f'{TOTAL} FROM range(1) JOIN "inputs/claims.csv" AS c ON c.amount > 0'),
+        ("csv", f"{TOTAL} FROM range(1), 'inputs/claims.csv' c(amount)"),
+        ("csv", f"{TOTAL} FROM c: 'inputs/claims.csv' WHERE c.amount > 0"),
+        ("csv", f'{TOTAL} FROM "inputs/claims".csv'),
+        ("csv", f"{TOTAL} FROM (TABLE 'inputs/claims.csv')"),
+        ("csv", "SELECT round(avg::DOUBLE * count)::INTEGER FROM (SUMMARIZE 'inputs/claims.csv')"),
+        ("csv", f"{TOTAL} FROM (PIVOT 'inputs/claims.csv' ON amount > 0 USING sum(amount)) t(_, amount)"),
+        ("csv", f"BEGIN; CREATE VIEW v AS FROM 'inputs/*.csv'; COMMIT; {TOTAL} FROM query_table('v')"),
+        ("csv", f"CREATE MACRO m(path) AS TABLE FROM read_csv(path); {TOTAL} FROM m('inputs/claims.csv')"),
+        ("csv", f"CREATE TABLE t (amount DOUBLE); COPY t FROM 'inputs/claims.csv'; {TOTAL} FROM t"),
+        ("csv", f"{TOTAL} FROM 'inputs/claims.csv' TABLESAMPLE 100% WHERE claims.amount > 0"),
+        ("csv.gz", f"{TOTAL} FROM 'inputs/claims.csv.gz' WHERE claims.amount > 0"),
+        ("tsv", f"{TOTAL} FROM 'inputs/claims.tsv'"),
+        ("json", f"{TOTAL} FROM read_json_auto('inputs/claims.json')"),
+        ("json", f"CREATE TABLE t (amount DOUBLE); COPY t FROM 'inputs/claims.json'; {TOTAL} FROM t"),
+        ("jsonl", f"{TOTAL} FROM 'inputs/claims.jsonl'"),
+        ("ndjson", f"{TOTAL} FROM read_ndjson('inputs/claims.ndjson')"),
+        ("ndjson", f"{TOTAL} FROM (SELECT json.amount::DOUBLE amount FROM read_ndjson_objects('inputs/*'))"),
     ],
 )
-def test_sql_warns_about_a_script_that_samples_a_file(query, source, warns):
-    rows, log = query(f"FROM {source}", "n\n1\n")
-    assert (rows, "can round later values" in log) == (["1"], warns)
+def test_sql_sums_late_decimals_in_a_direct_read(query, file_format, script):
+    rows, log = query(script, LATE_JSON if "json" in file_format else LATE_CSV, file_format)
+    assert rows == ["12000"], log
+
+
+@pytest.mark.parametrize(("file_format", "row"), [("csv", "amount\n%s\n"), ("json", '{"amount": %s}')])
+def test_sql_sums_decimals_in_the_last_of_many_files(run_script, tmp_path, file_format, row):
+    for number in range(40):
+        (tmp_path / f"part{number:02}.{file_format}").write_text(row % (0.4 if number == 39 else 0))
+    run = run_script(
+        f"SELECT sum(amount) AS total FROM read_{file_format}($files)",
+        kind="sql",
+        inputs={path.name: path for path in tmp_path.iterdir()},
+        parameters={"files": "inputs/part*"},
+    )
+    assert run.files == {"result.csv": b"total\n0.4\n"}, run.stderr
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        ("SELECT 'read_csv(x)', 'inputs/claims.csv' -- FROM 'inputs/claims.csv'", "read_csv(x),inputs/claims.csv"),
+        ("SELECT 'a.csv' IS DISTINCT FROM 'a.csv', trim('a' FROM 'a.csv')", "false,.csv"),
+        ('WITH "a.csv" AS (SELECT 2) FROM "a.csv"', "2"),
+        ('CREATE TABLE "a.csv" AS SELECT 2; FROM "a.csv"', "2"),
+        ("CREATE SCHEMA a; CREATE TABLE a.csv AS SELECT 2; FROM a.csv", "2"),
+    ],
+)
+def test_sql_leaves_what_only_looks_like_a_direct_read(query, script, expected):
+    assert query(script, "n\n1\n") == ([expected], "")
+
+
+@pytest.mark.parametrize("options", ["", "(HEADER)", "WITH (FORMAT csv)", "(SAMPLE_SIZE -1)"])
+def test_sql_copies_a_late_quoted_value(query, options):
+    script = f"""
+        CREATE TABLE t (amount DOUBLE, town TEXT);
+        COPY t (amount, town) FROM 'inputs/claims.csv' {options};
+        {TOTAL} FROM t WHERE town = 'Bern'
+    """
+    rows, log = query(script, "amount,town\n" + "0,Bern\n" * MANY + '0.40,"Bern"\n' * MANY)
+    assert rows == ["12000"], log
+
+
+def test_sql_can_skip_rows_that_do_not_fit_a_given_type(query):
+    source = "read_csv('inputs/claims.csv', ignore_errors = true, types = {amount: 'DOUBLE'})"
+    assert query(f"{TOTAL} FROM {source}", LATE_CSV + "N/A\n")[0] == ["12000"]
+
+
+@pytest.mark.parametrize("source", ["query_table('inputs/claims.csv')", "query('FROM ''inputs/claims.csv'' c')"])
+def test_sql_refuses_a_read_that_would_sample(query, source):
+    rows, log = query(f"{TOTAL} FROM {source}", LATE_CSV)
+    assert rows is None and "Write CREATE VIEW" in log
 
 
 def test_sql_error_gives_the_statements_line(run_script):

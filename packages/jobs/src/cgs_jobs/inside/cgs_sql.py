@@ -2,21 +2,14 @@
 
 import os
 import re
-import sys
 from pathlib import Path
 
 import cgs_job
+import cgs_reads
 import cgs_views
 import duckdb
 
 _LEADING_COMMENTS = re.compile(r"(\s+|--.*)*")
-
-_STRING_OR_COMMENT = re.compile(r"('[^']*')|--[^\n]*|/\*.*?\*/", re.DOTALL)
-_DIRECT_READ = re.compile(
-    r"""\bread_(csv|json|ndjson)(_auto)?\s*\(|\b(FROM|JOIN)\s*['"][^'"]*\.([ct]sv|(nd)?jsonl?)(\.gz|\.zst)?['"]""",
-    re.IGNORECASE,
-)
-_WITHOUT_SAMPLING = re.compile(r"\bsample_size\s*:?=>?\s*-1|\b(all_varchar|columns)\s*:?=", re.IGNORECASE)
 
 # These return only a count, which must not replace a `result.csv` that the script wrote itself.
 _WITHOUT_ROWS = (duckdb.StatementType.COPY, duckdb.StatementType.EXPORT, duckdb.StatementType.CREATE)
@@ -44,6 +37,11 @@ def run(file_name: str, text: str) -> None:
 
         place = file_name
         statements = connection.extract_statements(text)
+        if cgs_reads.reads_indirectly(text, cgs_job.parameters):
+            raise SystemExit(
+                f"{place}: query and query_table detect a text file's types from its first rows, and can round later "
+                "values. Write CREATE VIEW name AS FROM read_csv(...) or read_json(...), and pass that name instead."
+            )
         offset = 0
         for number, statement in enumerate(statements, 1):
             offset = max(offset, text.find(statement.query, offset))
@@ -51,24 +49,13 @@ def run(file_name: str, text: str) -> None:
             offset += len(statement.query)
             place = f"{file_name}, statement {number} at line {line}"
             values = _values(statement.named_parameters, place)
-            _report_sampling(statement.query, place)
+            query = cgs_reads.without_sampling(connection, statement.query)
             if number < len(statements) or statement.type in _WITHOUT_ROWS:
-                connection.execute(statement, values)
-            elif (rows := connection.sql(_without_terminator(statement.query), params=values)) is not None:
+                connection.execute(statement if query == statement.query else query, values)
+            elif (rows := connection.sql(_without_terminator(query), params=values)) is not None:
                 rows.write_csv(str(cgs_job.outputs / "result.csv"), header=True)
     except duckdb.Error as error:
         raise SystemExit(f"{place}: {error}") from error
-
-
-def _report_sampling(query: str, place: str) -> None:
-    """Warns about a statement that reads a text file itself, and lets DuckDB detect the types from a sample."""
-    code = _STRING_OR_COMMENT.sub(lambda match: match[1] or " ", query)
-    if _DIRECT_READ.search(code) and not _WITHOUT_SAMPLING.search(code):
-        print(
-            f"{place}: DuckDB detects a file's types from its first rows, and can round later values. Use the input's "
-            "view, or read the file with sample_size = -1.",
-            file=sys.stderr,
-        )
 
 
 def _without_terminator(query: str) -> str:

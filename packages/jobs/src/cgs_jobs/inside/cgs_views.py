@@ -57,7 +57,7 @@ def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script:
         print(
             f"The input {name} has no view, because DuckDB cannot read it with the default options. It may not be "
             f"UTF-8 text, or its rows may differ in their number of fields. Read 'inputs/{path.name}' directly, with "
-            "sample_size = -1 and options such as encoding = 'latin-1'.",
+            "options such as encoding = 'latin-1'.",
             file=sys.stderr,
         )
         return
