@@ -33,11 +33,11 @@ export function isStrict(view) {
   return eventAt(view, 0)?.strict === true;
 }
 
-// The threshold, the holders and the voters of the latest epoch, or undefined before the first epoch.
+// The threshold, the holders, the voters and the unconfirmed keys of the latest epoch, or undefined before the first epoch.
 export function latestEpoch(view) {
   const { epoch } = tipOf(view);
-  const { threshold, holders, voters } = (epoch === undefined ? undefined : eventAt(view, epoch)) ?? {};
-  return holders && { threshold, holders, voters };
+  const { threshold, holders, voters, unconfirmed } = (epoch === undefined ? undefined : eventAt(view, epoch)) ?? {};
+  return holders && { threshold, holders, voters, unconfirmed };
 }
 
 // Appends an event to the draft, with the nonce that the audited transaction `entry` records for it.

@@ -44,7 +44,8 @@ export function settleEpoch(draft, entry, taken) {
   const latest = latestEpoch(draft);
   applyRequiredShares(draft, latest);
   const epoch = currentEpoch(draft);
-  if (!isDeepStrictEqual(epoch, latest) || tipOf(draft).rekeyDue) {
+  if (!hasSameMembers(epoch, latest) || tipOf(draft).rekeyDue) {
+    checkUnconfirmedKeys(draft, latest, epoch);
     append(draft, entry, { kind: "epoch", ...epoch });
     rekey(draft, taken);
     issueShares(draft, taken);
@@ -54,7 +55,7 @@ export function settleEpoch(draft, entry, taken) {
 // The transaction that completes a recovery cannot record a second ledger secret, so it only notes that a rekey is due.
 export function noteCompletedRecovery(draft) {
   const latest = latestEpoch(draft);
-  if (latest !== undefined && !isDeepStrictEqual(currentEpoch(draft), latest)) {
+  if (latest !== undefined && !hasSameMembers(currentEpoch(draft), latest)) {
     requireRekey(draft);
   }
 }
@@ -125,6 +126,29 @@ export function checkDistinctKeys(draft) {
   }
 }
 
+// Throws if, on a strict service, one member and the unconfirmed keys are a quorum of `next` but were none of `latest`.
+function checkUnconfirmedKeys(draft, latest, next) {
+  const isDoubtful = (epoch, holder) => (epoch.unconfirmed ?? []).includes(holder.key) && !isConfirmed(draft, holder);
+  const mayRead = (epoch, id) => isQuorum(epoch, (holder) => holder.member === id || isDoubtful(epoch, holder));
+  const gains = ({ member: id }) => mayRead(next, id) && !isQuorum(next, ({ member }) => member === id) && !mayRead(latest, id);
+  if (latest !== undefined && isStrict(draft) && next.holders.some(gains)) {
+    const { member } = next.holders.find((holder) => isDoubtful(next, holder));
+    throw new Error(
+      `member m[${member}] has not confirmed its recovery key, so one member might be able to decrypt the ledger alone after ` +
+        "this change. That member must first activate or acknowledge with its private recovery key available",
+    );
+  }
+}
+
+function isConfirmed(view, { member, key }) {
+  return jsonOf(view.get(MEMBER_CONFIRMATIONS, member))?.recoveryKey === key;
+}
+
+// Confirming a key does not change who can read, so it starts no epoch.
+function hasSameMembers(epoch, other) {
+  return ["threshold", "holders", "voters"].every((field) => isDeepStrictEqual(epoch[field], other?.[field]));
+}
+
 function checkStrictRules(draft) {
   checkDistinctKeys(draft);
   if (isStrict(draft) && !hasOption(draft, "members-only-governance")) {
@@ -157,7 +181,9 @@ function requireRekey(draft) {
 // There are no voters if an operator can replace the constitution without their votes.
 function currentEpoch(draft) {
   const members = hasOption(draft, "autoapprove-constitution-proposal") ? [] : draft.entries(MEMBERS_INFO);
-  return { ...sharesOf(draft), voters: members.filter(([, info]) => decides(jsonOf(info))).map(([id]) => textOf(id)) };
+  const epoch = { ...sharesOf(draft), voters: members.filter(([, info]) => decides(jsonOf(info))).map(([id]) => textOf(id)) };
+  const unconfirmed = epoch.holders.filter((holder) => !isConfirmed(draft, holder)).map(({ key }) => key);
+  return unconfirmed.length === 0 ? epoch : { ...epoch, unconfirmed };
 }
 
 function hasOption(draft, option) {

@@ -49,7 +49,7 @@ pub fn is_due(tx: &mut Tx) -> Result<bool> {
 /// has the same first secret, and could issue shares of it to other holders.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`] or [`GovernanceError::Shares`]
+/// [`GovernanceError::Stored`], [`GovernanceError::Shares`] or [`GovernanceError::UnconfirmedRecoveryKey`]
 pub fn settle(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Vec<NodeEffect>> {
     let nonce = nonce(context);
     if !start_if_upgraded(tx, &nonce)? || service::status(tx)? != ServiceStatus::Open {
@@ -58,8 +58,11 @@ pub fn settle(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Vec<NodeEffec
     let latest = latest_epoch(tx)?;
     confirmations::apply_required_shares(tx, latest.as_ref())?;
     let epoch = current_epoch(tx)?;
-    if latest.as_ref() == Some(&epoch) && custody::tip(tx)?.is_settled() {
-        return Ok(Vec::new());
+    if let Some(latest) = &latest {
+        if latest.has_same_members(&epoch) && custody::tip(tx)?.is_settled() {
+            return Ok(Vec::new());
+        }
+        confirmations::check_unconfirmed_keys(tx, latest, &epoch)?;
     }
     append(tx, CustodyEvent::Epoch(epoch), &nonce)?;
     if is_rekeyed(tx) {
@@ -86,7 +89,7 @@ pub(crate) fn record_recovery(tx: &mut Tx, service_certificate: &str) -> Result 
 /// completes a recovery already records one ledger secret, and cannot record a second.
 pub(crate) fn note_completed_recovery(tx: &mut Tx) -> Result {
     match latest_epoch(tx)? {
-        Some(latest) if latest != current_epoch(tx)? => require_rekey(tx),
+        Some(latest) if !latest.has_same_members(&current_epoch(tx)?) => require_rekey(tx),
         _ => Ok(()),
     }
 }
@@ -180,8 +183,11 @@ fn current_epoch(tx: &mut Tx) -> Result<Epoch> {
     let mut members = members::all(tx)?;
     let is_delegated = service::has_option(tx, DELEGATED_CONSTITUTION);
     members.retain(|(_, info)| info.is_voting_member() && !is_delegated);
+    let confirmations = confirmations::all(tx)?;
+    let unconfirmed = holders.iter().filter(|holder| !holder.is_confirmed(&confirmations));
     Ok(Epoch {
         threshold,
+        unconfirmed: unconfirmed.map(|holder| holder.key.clone()).collect(),
         holders,
         voters: members.into_iter().map(|(id, _)| id).collect(),
     })

@@ -91,6 +91,13 @@ pub enum GovernanceError {
     #[error("member m[{member}] would have the same recovery key as another member, which a strict service refuses")]
     DuplicateRecoveryKey { member: String },
 
+    /// On a strict service, one member could decrypt the ledger if it held the recovery keys that are unconfirmed.
+    #[error(
+        "member m[{member}] has not confirmed its recovery key, so one member might be able to decrypt the ledger alone \
+         after this change. That member must first activate or acknowledge with its private recovery key available"
+    )]
+    UnconfirmedRecoveryKey { member: String },
+
     /// A strict service would disable members-only governance.
     #[error("a strict service cannot disable members-only governance")]
     StrictMembersOnly,

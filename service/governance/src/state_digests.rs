@@ -81,7 +81,7 @@ pub fn update(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<Ou
 /// # Errors
 /// - 400 `InvalidAuthenticationInfo`, `InvalidInput` or `StateDigestMismatch`.
 /// - 403 `AuthorizationFailed` if the member has no digest record, or if a non-voting member accepts a rollback.
-/// - 409 `RecoveryKeyMismatch`.
+/// - 409 `RecoveryKeyMismatch` or `RecoveryKeyUnconfirmed`.
 pub fn acknowledge(
     tx: &mut Tx,
     signed: &SignedRequest,
@@ -112,7 +112,10 @@ pub fn acknowledge(
         recovery_shares::reissue_for_new_holder(tx, context)?;
     }
     // At format level 3, this replaces those shares with shares of a new ledger secret.
-    let effects = custody::settle(tx, context)?;
+    let effects = custody::settle(tx, context).map_err(|why| match why {
+        GovernanceError::UnconfirmedRecoveryKey { .. } => ApiError::new(409, "RecoveryKeyUnconfirmed", why.to_string()),
+        why => why.into(),
+    })?;
     note_request(tx, signed)?;
     Ok(AckOutcome {
         output: Output::no_content(),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{CustodyEvent, CustodyHead, CustodyRecord, Epoch, MemberConfirmation};
+use super::{CustodyEvent, CustodyHead, CustodyRecord, Epoch, Holder, MemberConfirmation};
 
 /// Why a custody chain cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -110,6 +110,21 @@ impl<'a> Readers<'a> {
             .chain(voters)
             .map(String::as_str)
             .collect()
+    }
+
+    /// Like [`Self::sole_readers`], but assumes that any member holds the keys that have never been confirmed.
+    #[must_use]
+    pub fn possible_sole_readers(&self, confirmations: &BTreeMap<String, MemberConfirmation>) -> BTreeSet<&'a str> {
+        let is_confirmed = |holder: &Holder| {
+            let confirms = |epoch: &&Epoch| epoch.holders.contains(holder) && !epoch.unconfirmed.contains(&holder.key);
+            holder.is_confirmed(confirmations) || self.epochs.iter().any(confirms)
+        };
+        let mut readers = self.sole_readers();
+        for epoch in &self.epochs {
+            let members = epoch.holders.iter().map(|holder| holder.member.as_str());
+            readers.extend(members.filter(|member| epoch.may_be_read_by(member, is_confirmed)));
+        }
+        readers
     }
 }
 

@@ -1,10 +1,10 @@
 //! What a member confirms about its recovery key and the service's risks when it acknowledges the state.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
-use super::CustodyHead;
+use super::{CustodyHead, Holder};
 
 /// Optional fields of an acknowledgement's signed payload, next to the state digest. Older nodes ignore them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +44,15 @@ pub struct MemberConfirmation {
     /// The member's latest acknowledgement that confirms anything, as a base64-encoded COSE_Sign1 message.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
+}
+
+impl Holder {
+    /// Returns whether this holder's key is the one that its member last confirmed.
+    #[must_use]
+    pub fn is_confirmed(&self, confirmations: &BTreeMap<String, MemberConfirmation>) -> bool {
+        let confirmation = confirmations.get(&self.member);
+        confirmation.is_some_and(|confirmation| confirmation.recovery_key.as_ref() == Some(&self.key))
+    }
 }
 
 /// A risk that stops the deposits of a strict profile until its owner accepts the risk (D63).

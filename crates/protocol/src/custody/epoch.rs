@@ -16,6 +16,9 @@ pub struct Epoch {
     /// this epoch. Empty if an operator can replace the constitution without their votes.
     #[serde(default)]
     pub voters: Vec<String>,
+    /// The digests of the holders' keys that were unconfirmed when the epoch started. Any member may hold such a key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unconfirmed: Vec<String>,
 }
 
 /// An active member that holds a recovery share.
@@ -48,6 +51,20 @@ impl Epoch {
     pub fn sole_readers(&self) -> impl Iterator<Item = &Holder> {
         let holders = self.holders.iter();
         holders.filter(|holder| self.key_weight(&holder.key) >= self.needed())
+    }
+
+    /// Returns whether a member and the unconfirmed keys form a quorum. `is_confirmed` says whether a holder has confirmed
+    /// its key since the epoch started.
+    pub fn may_be_read_by(&self, member: &str, is_confirmed: impl Fn(&Holder) -> bool) -> bool {
+        self.is_quorum(|holder| {
+            holder.member == member || (self.unconfirmed.contains(&holder.key) && !is_confirmed(holder))
+        })
+    }
+
+    /// Returns whether `other` has the same holders, threshold and voters. Confirming a key does not change who can read.
+    #[must_use]
+    pub fn has_same_members(&self, other: &Self) -> bool {
+        self.threshold == other.threshold && self.holders == other.holders && self.voters == other.voters
     }
 
     /// Returns a holder whose recovery key is also registered for another holder.

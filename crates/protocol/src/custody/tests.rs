@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use kv::{State, Tx, TxId};
 
 use super::*;
@@ -12,7 +14,7 @@ fn epoch(threshold: u64, keys: &str) -> Epoch {
     Epoch {
         threshold,
         holders: keys.chars().enumerate().map(holder).collect(),
-        voters: Vec::new(),
+        ..Epoch::default()
     }
 }
 
@@ -81,6 +83,34 @@ fn only_voter_reads_what_its_epoch_stored() {
     assert_eq!(Vec::from_iter(chain.readers(11).sole_readers()), ["m0"]);
     assert!(chain.is_stale(11), "on a copy, the only voter can lower the threshold");
     assert!(!chain.is_stale(21) && chain.readers(21).sole_readers().is_empty());
+}
+
+#[test]
+fn key_that_was_never_confirmed_counts_for_every_member() {
+    let unconfirmed = CustodyEvent::Epoch(Epoch {
+        unconfirmed: vec!["c".into()],
+        ..epoch(2, "abc")
+    });
+    let readers = |later: &str, confirmations: &BTreeMap<String, MemberConfirmation>| {
+        let events = [unconfirmed.clone(), CustodyEvent::Epoch(epoch(2, later))];
+        let chain = CustodyChain::load(&mut Tx::new(state(events))).unwrap();
+        chain.readers(11).possible_sole_readers(confirmations).len()
+    };
+    assert_eq!(
+        readers("abd", &BTreeMap::new()),
+        2,
+        "replacing the key does not protect earlier records"
+    );
+    assert_eq!(
+        readers("abc", &BTreeMap::new()),
+        0,
+        "a later epoch lists the key as confirmed"
+    );
+    let confirmation = MemberConfirmation {
+        recovery_key: Some("c".into()),
+        ..MemberConfirmation::default()
+    };
+    assert_eq!(readers("ab", &BTreeMap::from([("m2".into(), confirmation)])), 0);
 }
 
 #[test]

@@ -7,14 +7,14 @@ use handler::ApiError;
 use kv::Tx;
 use ledger::tables;
 use protocol::{
-    custody::{self, Confirmation, Epoch, MemberConfirmation, recovery_key_digest},
+    custody::{self, Confirmation, Epoch, Holder, MemberConfirmation, recovery_key_digest},
     tables::MEMBER_CONFIRMATIONS,
 };
 use serde_json::json;
 
 use super::current_epoch;
 use crate::{
-    Result,
+    GovernanceError, Result,
     envelope::SignedRequest,
     members::{self, RecoveryRole},
     service, stored,
@@ -80,6 +80,26 @@ pub(super) fn apply_required_shares(tx: &mut Tx, latest: Option<&Epoch>) -> Resu
         if read(tx, member)?.require_all_shares {
             return service::raise_threshold_to(tx, participants.len());
         }
+    }
+    Ok(())
+}
+
+/// Checks that a strict service's `next` epoch does not let a member decrypt the ledger with unconfirmed keys, unless it
+/// could in the `latest` epoch. The member that proposes a newcomer also supplies the newcomer's recovery key.
+pub(super) fn check_unconfirmed_keys(tx: &mut Tx, latest: &Epoch, next: &Epoch) -> Result {
+    let is_unconfirmed = |holder: &&Holder| next.unconfirmed.contains(&holder.key);
+    let Some(unconfirmed) = next.holders.iter().find(is_unconfirmed) else {
+        return Ok(());
+    };
+    let confirmations = all(tx)?;
+    let gains = |reader: &Holder| {
+        next.may_be_read_by(&reader.member, |_| false)
+            && !next.is_quorum(|holder| holder.member == reader.member)
+            && !latest.may_be_read_by(&reader.member, |holder| holder.is_confirmed(&confirmations))
+    };
+    if custody::is_strict(tx)? && next.holders.iter().any(gains) {
+        let member = unconfirmed.member.clone();
+        return Err(GovernanceError::UnconfirmedRecoveryKey { member });
     }
     Ok(())
 }

@@ -254,22 +254,42 @@ fn recovery_key(keys: &KeyFolder, member: usize) -> Result<String> {
 }
 
 /// Opens the service with two members. The last member then becomes active, confirms its key and requires all shares.
+/// A lower threshold fails until the others have confirmed their keys.
 async fn open_and_admit_last_member(node: &Node, consortium: &Consortium, keys: &KeyFolder) -> Result<()> {
     let api = node.api(None)?;
     for member in &consortium.members[..2] {
         consortium.acknowledge(&api, member).await?;
     }
     consortium.open(node).await?;
-    let member = &consortium.members[2];
+    confirm_key(node, consortium, keys, 2, true).await?;
+    let lower = action("set_recovery_threshold", &json!({"recovery_threshold": 2}));
+    let failure = consortium.pass(&api, &[lower]).await.err().ok_or("unconfirmed keys")?;
+    assert!(
+        failure.to_string().contains("not confirmed its recovery key"),
+        "{failure}"
+    );
+    confirm_key(node, consortium, keys, 0, false).await?;
+    confirm_key(node, consortium, keys, 1, false).await
+}
+
+async fn confirm_key(
+    node: &Node,
+    consortium: &Consortium,
+    keys: &KeyFolder,
+    index: usize,
+    requires_all_shares: bool,
+) -> Result<()> {
+    let api = node.api(None)?;
+    let member = &consortium.members[index];
     let path = format!("/gov/members/state-digests/{}", member.id);
     let request = member.sign("state_digest", None, b"")?;
     let mut payload = api
         .post_signed(&format!("{path}:update?{API_VERSION}"), request)
         .await?
         .json()?;
-    let key = PeerPublicKey::from_pem(&recovery_key(keys, 2)?)?;
+    let key = PeerPublicKey::from_pem(&recovery_key(keys, index)?)?;
     payload["recoveryKey"] = hex::encode(sha256(key.spki_der())).into();
-    payload["requireAllShares"] = true.into();
+    payload["requireAllShares"] = requires_all_shares.into();
     let request = member.sign("ack", None, payload.to_string().as_bytes())?;
     let response = api.post_signed(&format!("{path}:ack?{API_VERSION}"), request).await?;
     response.expect_status(204).map(drop)

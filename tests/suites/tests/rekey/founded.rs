@@ -61,13 +61,16 @@ impl Founded {
         std::fs::write(&file, config.to_string())?;
         node.start().await?;
         let consortium = Consortium { members: vec![founder] };
-        consortium.activate(&node.api(None)?).await?;
-        Ok(Self {
+        let service = Self {
             directory,
             node,
             consortium,
             names: 0,
-        })
+        };
+        let confirmation = json!({"recoveryKey": key.digest()?});
+        let activated = service.acknowledge(service.consortium.first(), confirmation).await?;
+        activated.expect_status(204)?;
+        Ok(service)
     }
 
     pub(crate) async fn open(name: &str, key: &RecoveryKey) -> Result<Self> {

@@ -121,15 +121,42 @@ async fn recovery_key_must_be_unique_and_the_members_own() -> Result<()> {
     Ok(())
 }
 
+/// The founder proposes a third member with a recovery key of its own, which would give it two of three shares.
+#[tokio::test]
+async fn d76_unconfirmed_key_cannot_complete_one_members_quorum() -> Result<()> {
+    let [ada, birch, cedar] = keys()?;
+    let mut service = Founded::open("strict-unconfirmed", &ada).await?;
+    service.join(&birch).await?;
+    let member = service.invite(&cedar).await?;
+    let refused = service.acknowledge(&member, json!({})).await?.expect_status(409)?;
+    assert_eq!(refused.json()?["error"]["code"], "RecoveryKeyUnconfirmed");
+
+    // With three of three shares, the unconfirmed key is harmless until the threshold falls.
+    let activated = service.acknowledge(&member, json!({"requireAllShares": true})).await?;
+    activated.expect_status(204)?;
+    service.consortium.members.push(member);
+    let lower = [action("set_recovery_threshold", &json!({"recovery_threshold": 2}))];
+    let failure = service.failure(&lower).await;
+    assert!(failure.contains("has not confirmed its recovery key"), "{failure}");
+    let confirmation = json!({"recoveryKey": cedar.digest()?});
+    let confirmed = service
+        .acknowledge(&service.consortium.members[2], confirmation)
+        .await?;
+    confirmed.expect_status(204)?;
+    service.pass(&lower).await
+}
+
 #[tokio::test]
 async fn requiring_all_shares_binds_later_activations() -> Result<()> {
     let [ada, birch, cedar, dune] = keys()?;
     let mut service = Founded::open("strict-all-shares", &ada).await?;
     service.join(&birch).await?;
     let member = service.invite(&cedar).await?;
-    let required = json!({"requireAllShares": true});
     service
-        .acknowledge(&member, required.clone())
+        .acknowledge(
+            &member,
+            json!({"requireAllShares": true, "recoveryKey": cedar.digest()?}),
+        )
         .await?
         .expect_status(204)?;
     service.consortium.members.push(member);
@@ -141,7 +168,7 @@ async fn requiring_all_shares_binds_later_activations() -> Result<()> {
     let lower = action("set_recovery_threshold", &json!({"recovery_threshold": 2}));
     service.pass(&[lower]).await?;
     service
-        .acknowledge(&service.consortium.members[1], required)
+        .acknowledge(&service.consortium.members[1], json!({"requireAllShares": true}))
         .await?
         .expect_status(400)?;
     assert_eq!(service.threshold().await?, 2);
