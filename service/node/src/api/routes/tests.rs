@@ -237,7 +237,7 @@ fn d31_only_reads_are_served_before_restart_is_confirmed() {
     let member = served(&Caller::identified(CallerPolicy::MemberCert, "m"));
     let more: Vec<_> = member.iter().filter(|route| !reads.contains(&route.as_str())).collect();
     assert!(
-        more.iter().all(|route| route.starts_with("POST ")) && more.len() == 10,
+        more.iter().all(|route| route.starts_with("POST ")) && more.len() == 11,
         "{more:?}"
     );
 }
