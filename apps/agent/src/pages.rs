@@ -26,6 +26,7 @@ pub fn item_page(item: &InboxItem) -> String {
         | InboxKind::StaleKey
         | InboxKind::TokenKeys
         | InboxKind::StrictProfile
+        | InboxKind::RecoveryKey
         | InboxKind::Custody => "/ui/risks".into(),
         InboxKind::Blocked => format!("/ui/contracts/{contract}"),
         InboxKind::UserDocument => format!("/ui/user-documents/{id}"),

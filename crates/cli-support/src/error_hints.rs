@@ -44,6 +44,9 @@ fn advice_for_code(code: &str) -> &'static str {
             "If you are a member, activate your membership with `cgs member activate`. If you use a token, you must \
              be registered as a user. Run `cgs user invitation list` to see the invitations that you can accept."
         }
+        "SignInNeeded" => {
+            "If this profile has a member key, the member may have been removed, or not added yet."
+        }
         "NoTenantId" => "To propose a tenant ID, set tenantId with `cgs member set-data`.",
         "OidcIssuerNotEnabled" => "To propose enabling it, run `cgs oidc enable`.",
         "SigningNotEnabled" => "To propose enabling it, run `cgs signing enable`.",
@@ -88,8 +91,9 @@ fn advice_for_cause(cause: RefusalCause) -> &'static str {
             "You have been accepted as a member, but are not active yet. Run `cgs member activate`."
         }
         RefusalCause::CallerUnknown => {
-            "The service does not recognise this key. The members must first accept a proposal that adds its \
-             certificate. Run `cgs proposal list` to see open proposals, or `cgs member list` to see current members."
+            "The service does not recognise this key. Its member may have been removed, or the members have yet to \
+             accept a proposal that adds its certificate. Run `cgs proposal list` to see open proposals, or \
+             `cgs member list` to see current members."
         }
         RefusalCause::CallerMissing => {
             "This request requires a key or a valid token. Run `cgs login` with --member-key and --member-cert, or \

@@ -51,6 +51,7 @@ pub struct InboxItem {
     /// - a key release limit: the item that the limit counts
     /// - [`InboxKind::Blocked`]: the error code that the clean rooms receive
     /// - a deposit or a profile: its name
+    /// - [`InboxKind::RecoveryKey`]: the caller's member ID
     /// - [`InboxKind::StaleKey`]: the kind of key
     /// - [`InboxKind::TokenKeys`]: the IDs of the current keys, separated by commas
     pub id: String,
@@ -152,6 +153,8 @@ pub enum InboxKind {
     StrictProfile,
     /// The custody chain, the caller's deposits or the stale keys could not be checked.
     Custody,
+    /// The caller has not confirmed its recovery key, which can stop the deposits of strict profiles.
+    RecoveryKey,
 }
 
 impl InboxItem {
@@ -214,7 +217,8 @@ impl InboxItem {
             InboxKind::Rules => "constitution diff".into(),
             InboxKind::Rehearsal => "member rehearse".into(),
             InboxKind::Rollback => "member review".into(),
-            InboxKind::ExposedDeposit | InboxKind::StaleKey | InboxKind::Custody => "service verify".into(),
+            InboxKind::StaleKey | InboxKind::Custody | InboxKind::RecoveryKey => "service verify".into(),
+            InboxKind::ExposedDeposit => format!("data grant {contract} {id} --key NEW_KEY --since NEW_FILE --replace"),
             InboxKind::WithheldDeposit => format!("policy show {contract}"),
             InboxKind::TokenKeys => format!("data setup {contract}"),
             InboxKind::StrictProfile => "profile strict".into(),

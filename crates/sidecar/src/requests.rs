@@ -548,12 +548,14 @@ fn resolve_member_id(owner: &str, members: &Value) -> Result<String> {
     match (named.next(), named.next()) {
         (Some(only), None) => Ok(only.id),
         (found, _) => {
-            let count = if found.is_some() {
-                "More than one member is"
+            let message = if found.is_some() {
+                format!("More than one member is named {owner:?}. Use the secret ID printed by `cgs secret put`.")
             } else {
-                "No member is"
+                format!(
+                    "No member is named {owner:?}. If the owner has left, the service withholds its data. Otherwise, \
+                     use the secret ID printed by `cgs secret put`."
+                )
             };
-            let message = format!("{count} named {owner:?}. Use the secret ID printed by `cgs secret put`.");
             Err(SidecarError::input("MemberNotFound", message))
         }
     }
@@ -583,7 +585,11 @@ mod tests {
         let members = json!({ "value": members });
         assert_eq!(resolve_member_id("ada", &members).unwrap(), "a1");
         assert_eq!(resolve_member_id("a1", &members).unwrap(), "a1");
-        for (unclear, count) in [("birch", "More than one"), ("cedar", "No member")] {
+        for (unclear, count) in [
+            ("birch", "More than one"),
+            ("cedar", "No member"),
+            ("cedar", "has left"),
+        ] {
             let said = resolve_member_id(unclear, &members).unwrap_err().to_string();
             assert!(said.contains(count), "{said}");
         }

@@ -374,6 +374,7 @@ fn kind_label(item: &InboxItem) -> &'static str {
         InboxKind::StaleKey => "stale key",
         InboxKind::TokenKeys => "token keys",
         InboxKind::StrictProfile => "your profile",
+        InboxKind::RecoveryKey => "your recovery key",
         InboxKind::Custody => "failed check",
         _ => "item",
     }

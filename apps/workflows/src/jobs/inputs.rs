@@ -135,7 +135,16 @@ impl Grants<'_> {
         };
         let mut grants = self.granted.iter();
         let found = grants.find(|grant| grant.owner == owner && grant.data == name.data);
-        found.ok_or_else(|| self.unknown(&format!("the contract {} has no input {name}", self.contract)))
+        found.ok_or_else(|| {
+            // The service lists only the parties' grants, so an owner with any listed grant is a party.
+            let is_party = self.granted.iter().any(|grant| grant.owner == owner);
+            let rule = if is_party {
+                ""
+            } else {
+                ". A job's inputs must come from the contract's parties"
+            };
+            self.unknown(&format!("the contract {} has no input {name}{rule}", self.contract))
+        })
     }
 
     /// Returns the shortest name that [`Self::find`] resolves to this grant.

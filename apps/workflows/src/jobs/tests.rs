@@ -180,6 +180,11 @@ fn unusable_input_or_store_is_refused_with_the_fix() {
     };
     for (options, code, expected) in [
         (reading(&["ada/claims"]), "UnknownInput", "ada/old, ada/patients, birch"),
+        (
+            reading(&["cedar/stocks"]),
+            "UnknownInput",
+            "must come from the contract's parties",
+        ),
         (reading(&["twin/visits"]), "UnknownInput", "c3/visits"),
         (reading(&["ada/old"]), "InputNotVersioned", "cgs data grant"),
         (reading(&["c3/visits"]), "InvalidJob", "does not review"),

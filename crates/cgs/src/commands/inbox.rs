@@ -90,7 +90,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::UserDocument => "approve or reject:",
         InboxKind::Review | InboxKind::Rollback => "review:",
         InboxKind::Result => "open:",
-        InboxKind::Resume => "confirm:",
+        InboxKind::Resume | InboxKind::RecoveryKey => "confirm:",
         InboxKind::Certificate | InboxKind::ServiceCertificate | InboxKind::CaBundle => "renew:",
         InboxKind::Recovery => "acknowledge the recovery:",
         InboxKind::OwnRemoval => "contest:",
@@ -153,7 +153,7 @@ fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
     let other = |from: &str, to: &str| show.replacen(from, to, 1);
     let words = match item.kind {
         InboxKind::Membership => vec![show, "member activate".into()],
-        InboxKind::Recovery | InboxKind::Date => vec![show, "service acknowledge".into()],
+        InboxKind::Recovery | InboxKind::Date | InboxKind::RecoveryKey => vec![show, "service acknowledge".into()],
         InboxKind::Rollback => vec![show, "member confirm".into()],
         InboxKind::Rules => vec![show, "constitution propose --vote".into()],
         InboxKind::Invitation => vec![other("show", "accept")],

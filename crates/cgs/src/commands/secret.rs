@@ -13,6 +13,7 @@ use base64::{
 };
 use client::{ChangeKind, ClientError, SecretOptions};
 use crypto::Zeroizing;
+use protocol::consent::DepositState;
 use serde_json::{Value, json};
 
 use crate::{
@@ -169,6 +170,7 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
         .replace(args.replace)
         .base64(args.base64)
         .allow_trusted_host(args.allow_trusted_host);
+    let first_stored_before = first_stored(args, session).await;
     let id = store_with(contract, &args.name, &value, options, session).await?;
     if args.allow_trusted_host {
         context.note(format!(
@@ -184,7 +186,9 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
     }
     let was_there = before.contains(&id);
     let is_replaced = was_there && args.replace;
-    if is_replaced && !(is_there && args.is_typed()) {
+    if first_stored_before.is_some() && first_stored_before == first_stored(args, session).await {
+        context.note("note: this secret already had the same value, or contained the same data key");
+    } else if is_replaced && !(is_there && args.is_typed()) {
         context.note("note: the previous value of this secret was replaced");
     }
     let printed = with_permission(
@@ -206,6 +210,19 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
         context.note(format!("note: {}", one_line(&note)));
     }
     Ok(())
+}
+
+/// With `--replace`, returns the sequence number at which the secret's current value was first stored. Storing the same
+/// value again keeps that number. It only selects a note, so a failure to read it does not stop the command.
+async fn first_stored(args: &PutArgs, session: &Session) -> Option<u64> {
+    if !args.replace {
+        return None;
+    }
+    let mut deposits = session.deposits().await.ok()?.into_iter();
+    let stored = deposits.find(|deposit| {
+        deposit.state == DepositState::Stored && deposit.contract == args.contract && deposit.name == args.name
+    });
+    stored.map(|deposit| deposit.seqno)
 }
 
 /// Stores a secret with the given options and returns its ID.

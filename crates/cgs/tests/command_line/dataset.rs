@@ -65,7 +65,7 @@ fn encrypted_directory_round_trips() {
         person
             .run_line("data encrypt patients")
             .expect_exit(1)
-            .contains("already exists")
+            .contains("patients.tar.age already exists. Move it away, or use --to FILE")
     );
     assert!(
         person

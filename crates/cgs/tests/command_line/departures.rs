@@ -113,6 +113,18 @@ fn strict_profile_signs_no_exposing_ballot_without_acceptance() {
 }
 
 #[test]
+fn departed_member_is_told_that_it_may_have_been_removed() {
+    for is_strict in [false, true] {
+        let (_scratch, _node, founder) =
+            open_service_with(|node| node["command"]["start"]["strict"] = json!(is_strict));
+        let birch = founder.with_member("birch");
+        agree(&birch, "member remove birch", &founder);
+        let said = birch.run_line("status").expect_exit(4);
+        assert!(said.contains("may have been removed"), "{said}");
+    }
+}
+
+#[test]
 fn member_with_pending_removal_is_listed() {
     let (_scratch, _node, founder) = open_service();
     founder.with_member("birch");

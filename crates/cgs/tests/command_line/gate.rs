@@ -56,6 +56,11 @@ fn partners_join_together_and_deposit_once_both_keys_are_confirmed() {
 
     birch.run_line("member activate").expect_exit(0);
     assert_eq!(blocking(&birch, "birch"), [Concern::SoleDecryptor]);
+    let said = birch.run_line(VERIFY).expect_exit(0);
+    assert!(
+        said.contains("once invited members become active") && !said.contains("operators leave"),
+        "{said}"
+    );
     cedar.run_line("member activate").expect_exit(0);
     assert_eq!(blocking(&birch, "birch"), []);
 }
@@ -113,4 +118,47 @@ fn report_names_the_groups_that_can_decrypt_each_deposit() {
         "{alone}"
     );
     assert_eq!(report["custody"]["serviceKey"], "transferable");
+
+    let warns = || {
+        birch
+            .run_line(VERIFY)
+            .expect_exit(0)
+            .contains("Encrypt the data with a new key")
+    };
+    let assert_old_value = |states: &[&str], label: &str| {
+        let report = birch.run_json(VERIFY);
+        let deposits = report["quorums"]["deposits"].as_array().unwrap().iter();
+        let early = deposits.filter(|deposit| deposit["name"] == "early");
+        assert_eq!(
+            early
+                .map(|deposit| deposit["state"].as_str().unwrap())
+                .collect::<Vec<_>>(),
+            states
+        );
+        let mut findings = report["findings"].as_array().unwrap().iter();
+        let finding = findings.find(|finding| finding.to_string().contains(label)).unwrap();
+        assert_eq!(finding["level"], "note", "{finding}");
+        assert!(report["alone"].to_string().contains(label), "{report:#}");
+        assert!(!warns());
+    };
+    assert!(warns());
+    birch.online("birch", async |service| {
+        service.put_secret("study", "early", "new").await
+    });
+    assert_old_value(&["stored", "replaced"], "study/early (previous value)");
+    birch.online("birch", async |service| service.delete_secret("study", "early").await);
+    assert_old_value(&["deleted"], "study/early (deleted value)");
+}
+
+#[test]
+fn new_service_asks_for_the_recovery_key_only_if_it_is_strict() {
+    for is_strict in [false, true] {
+        let (_scratch, _node, founder) =
+            open_service_with(|node| node["command"]["start"]["strict"] = is_strict.into());
+        write_keys("birch", &founder.directory);
+        std::fs::remove_file(founder.directory.join("birch_enc_privk.pem")).unwrap();
+        founder.decide("member add birch --cert birch_cert.pem");
+        let inbox = founder.welcome("birch").run_line("inbox").expect_exit(0);
+        assert_eq!(inbox.contains("confirm: your recovery key"), is_strict, "{inbox}");
+    }
 }

@@ -85,6 +85,10 @@ fn keys_renewed_after_backup_are_reported_and_previous_keys_recover() {
 
     let renewed = me.run_line("member renew").expect_exit(0);
     assert!(renewed.contains("a ledger backup from before"), "{renewed}");
+    for start in ["recovery key", "back up"] {
+        let has_file = |line: &str| line.contains(start) && line.contains("member0-2_enc_privk.pem");
+        assert!(renewed.lines().any(has_file), "{start}: {renewed}");
+    }
     let drill = me.run_line("service rehearse copy").expect_exit(0);
     assert!(drill.contains("warning: member0 renewed"), "{drill}");
 
@@ -103,7 +107,8 @@ fn keys_renewed_after_backup_are_reported_and_previous_keys_recover() {
     for step in steps {
         me.paste(step).expect_exit(0);
     }
-    me.run_line("member renew --same-key").expect_exit(0);
+    let renewed = me.run_line("member renew --same-key").expect_exit(0);
+    assert!(!renewed.contains("enc_privk"), "{renewed}");
 
     let port = successor.url.rsplit_once(':').unwrap().1;
     let options =

@@ -93,6 +93,31 @@ fn clean_room_starts_its_workload_once_nothing_is_missing() {
     signal_stops_the_workload_before_the_sidecar(&person, &skip);
 }
 
+#[test]
+fn withheld_data_is_for_its_owner_to_fix() {
+    let (_scratch, _node, founder) = open_service();
+    let birch = founder.with_member("birch");
+    birch.online("birch", async |service| service.make_strict());
+    birch
+        .run_line("service verify --accept virtual-platform")
+        .expect_exit(0);
+    founder.write("trial.json", &json!({ "purpose": "testing" }));
+    founder.run_json("contract create trial --file trial.json --party member0");
+    founder.decide("contract propose trial");
+    let put = "secret put trial key --value synthetic --accept sole-decryptor --accept existing-contract";
+    birch.run_line(put).expect_exit(0);
+    founder.decide(&format!("policy propose trial --host-data {HOST_DATA}"));
+    let said = report(&founder, &room_line());
+    assert_contains(&said, &["who can fix it: birch, by reading `cgs policy show trial`"]);
+
+    birch
+        .run_line("member remove birch --vote --accept sole-decryptor")
+        .expect_exit(0);
+    founder.run_line("proposal vote --accept").expect_exit(0);
+    let said = report(&founder, &room_line());
+    assert_contains(&said, &["Otherwise the parties, with a replacement contract"]);
+}
+
 fn trusted_host_needs_a_vote_and_the_owners_permission(person: &TestUser, skip: &str) {
     let line = format!("{TRUSTED_HOST} {skip}");
     for key in ["operator.key", "other.key"] {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use protocol::consent::DepositState;
+
 use super::{
     finding::{CUSTODY, DEPOSITS, EARLIER_CONSTITUTIONS, Finding, Level, QUORUMS, RECOVERY_KEY, RISK, SERVICE_KEY},
     powers::Power,
@@ -59,12 +61,13 @@ pub(super) fn powers(report: &CustodyReport, names: &Names) -> Vec<Power> {
         let what = "possibly decrypt the secrets that were stored before the service was upgraded";
         powers.push(Power::new(EARLIER_HOLDERS, what));
     }
+    let after_change = format!("after {}", report.quorums.pending_change.event());
     for decryptor in &report.quorums.sole_decryptors {
         let how = match decryptor.means {
             Means::OwnShare => continue,
             Means::OnlyVoter => "by lowering the recovery threshold",
             Means::UnconfirmedKeys => "if it holds the unconfirmed recovery keys",
-            Means::MembershipChange => "after invited members become active or operators leave",
+            Means::MembershipChange => &after_change,
             Means::Removal => "after removing the other voting member",
         };
         let what = format!("decrypt all secrets from a copy of the ledger, {how}");
@@ -138,12 +141,20 @@ fn describe_deposits(deposits: &[DepositReaders], names: &Names) -> Vec<Finding>
             .collect::<Vec<_>>()
             .join(", or by ");
         let key = if deposit.is_unrecorded || !deposit.sole_readers.is_empty() {
-            let advice = "A rekey cannot change this. Encrypt the data with a new key, and deposit that key";
+            let (level, advice) = match deposit.state {
+                DepositState::Stored => (
+                    Level::Warning,
+                    "A rekey cannot change this. Encrypt the data with a new key, and deposit that key",
+                ),
+                DepositState::Replaced | DepositState::Deleted => {
+                    (Level::Note, "Previous and deleted values stay in the ledger")
+                }
+            };
             let alone = deposit.sole_readers.iter();
             let alone: Vec<String> = alone
                 .map(|id| format!(". {} needs nobody else", names.of(id)))
                 .collect();
-            (Level::Warning, format!("{readers}{}. {advice}", alone.concat()))
+            (level, format!("{readers}{}. {advice}", alone.concat()))
         } else {
             (Level::Note, readers)
         };
@@ -180,5 +191,10 @@ fn describe_constitutions(report: &CustodyReport) -> Option<Finding> {
 }
 
 fn label(deposit: &DepositReaders) -> String {
-    format!("{}/{}", deposit.contract, deposit.name)
+    let which = match deposit.state {
+        DepositState::Stored => "",
+        DepositState::Replaced => " (previous value)",
+        DepositState::Deleted => " (deleted value)",
+    };
+    format!("{}/{}{which}", deposit.contract, deposit.name)
 }

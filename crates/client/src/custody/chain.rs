@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use protocol::custody::{CustodyChain, CustodyHead, CustodyPage, MemberConfirmation};
 
-use crate::{ClientError, Result, Service, pin::Fork};
+use super::consortium::registered_key;
+use crate::{ClientError, Member, Result, Service, pin::Fork};
 
 const WHAT: &str = "the custody chain";
 
@@ -24,6 +25,15 @@ pub struct Custody {
 }
 
 impl Custody {
+    /// Returns whether the member receives a recovery share under a key that it has not confirmed as its own.
+    pub(crate) fn lacks_key_confirmation(&self, member: &Member) -> bool {
+        let confirmed = self
+            .confirmations
+            .get(&member.id)
+            .and_then(|one| one.recovery_key.as_ref());
+        registered_key(member).is_some_and(|key| confirmed != Some(&key))
+    }
+
     /// Returns the chain's head, or `None` if the service keeps no chain.
     #[must_use]
     pub fn head(&self) -> Option<CustodyHead> {

@@ -34,6 +34,35 @@ pub struct SoleDecryptor {
     pub means: Means,
 }
 
+/// The changes of share holders that can happen without a vote, and that [`Means::MembershipChange`] depends on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PendingChange {
+    Activation,
+    OperatorRemoval,
+    Both,
+}
+
+impl PendingChange {
+    /// Returns a clause that can follow "once" or "after".
+    pub(crate) fn event(self) -> &'static str {
+        match self {
+            Self::Activation => "invited members become active",
+            Self::OperatorRemoval => "operators leave",
+            Self::Both => "operators leave or invited members become active",
+        }
+    }
+
+    pub(super) fn remedy(self) -> &'static str {
+        match self {
+            Self::OperatorRemoval => "Raise the recovery threshold",
+            Self::Activation | Self::Both => {
+                "The invited members' recovery keys are still unconfirmed. Wait for these members, or raise the \
+                 recovery threshold"
+            }
+        }
+    }
+}
+
 /// A model of the membership, under the rules of the default constitution.
 #[derive(Debug, Clone)]
 pub(super) struct Consortium {
@@ -137,6 +166,17 @@ impl Consortium {
         let shares = self.seats.iter().filter_map(|seat| seat.share.as_ref());
         let doubtful = shares.filter(|share| self.is_doubtful(share));
         doubtful.map(|share| share.member.as_str()).collect()
+    }
+
+    /// Returns the kinds of change that this membership allows. The result is meaningless if it allows none.
+    pub(super) fn pending_change(&self) -> PendingChange {
+        let holders = || self.seats.iter().filter(|seat| seat.share.is_some());
+        let has_invited = holders().any(|seat| !seat.is_active);
+        match (has_invited, holders().any(|seat| seat.is_operator)) {
+            (true, true) => PendingChange::Both,
+            (true, false) => PendingChange::Activation,
+            (false, _) => PendingChange::OperatorRemoval,
+        }
     }
 
     /// Returns the other members that can decrypt a new deposit alone. `depositor` is `None` for a user. `recorded` is

@@ -1,6 +1,7 @@
 //! A report of who can decrypt what, for `cgs service verify` and the web UI.
 
 use protocol::{
+    consent::DepositState,
     custody::{CustodyHead, Epoch},
     stale_keys::StaleKey,
 };
@@ -8,7 +9,7 @@ use serde::Serialize;
 
 use super::{
     acceptance::Acceptance,
-    consortium::SoleDecryptor,
+    consortium::{PendingChange, SoleDecryptor},
     constitutions::is_released_constitution,
     finding::{Concern, RiskFinding},
     recovery_key::RecoveryKeyStatus,
@@ -90,6 +91,8 @@ pub struct Quorums {
     pub unconfirmed_keys: Vec<String>,
     /// The groups that can decrypt each of the caller's deposits.
     pub deposits: Vec<DepositReaders>,
+    #[serde(skip)]
+    pub(crate) pending_change: PendingChange,
 }
 
 /// The groups that can decrypt one ledger secret: any `threshold` of the participants, or any one owner.
@@ -113,6 +116,8 @@ pub struct DepositReaders {
     pub contract: String,
     /// The deposit's name.
     pub name: String,
+    /// Whether this is the stored value, or a replaced or deleted value, which stays in the ledger.
+    pub state: DepositState,
     /// Whether the deposit is older than the chain, so that the founder may be able to decrypt it alone.
     #[serde(rename = "unrecorded")]
     pub is_unrecorded: bool,
@@ -188,6 +193,7 @@ impl Service {
             all.push(DepositReaders {
                 contract: deposit.contract,
                 name: deposit.name,
+                state: deposit.state,
                 is_unrecorded: readers.is_unrecorded,
                 quorums,
                 sole_readers: others.map(str::to_owned).collect(),
@@ -210,6 +216,7 @@ fn quorums(survey: &Survey, deposits: Vec<DepositReaders>) -> Quorums {
         },
         unconfirmed_keys: unconfirmed.collect(),
         deposits,
+        pending_change: survey.consortium.pending_change(),
     }
 }
 

@@ -103,10 +103,10 @@ impl Survey {
                     "by holding the unconfirmed or duplicate recovery keys of: {doubtful}. Members confirm their keys \
                      with `cgs service acknowledge`"
                 ),
-                Means::MembershipChange => "once operators leave or invited members become active, whose recovery \
-                                            keys are still unconfirmed. Wait for the invited members, or raise the \
-                                            recovery threshold"
-                    .to_owned(),
+                Means::MembershipChange => {
+                    let change = self.consortium.pending_change();
+                    format!("once {}. {}", change.event(), change.remedy())
+                }
                 Means::Removal => format!(
                     "by removing the other voting member, which takes {REMOVAL_DAYS} days and can be done unnoticed \
                      on a copy of the service. Add a third voting member, or use a strict service"

@@ -10,10 +10,16 @@ use serde_json::json;
 use super::{InboxItem, InboxKind};
 use crate::{ClientError, Member, Names, OutdatedTokenKeys, Result, Service};
 
-const REPLACE_DEPOSIT: &str = "A rekey cannot protect it, because old copies of the ledger stay readable. Generate a new \
-     data key, encrypt the data again, grant the new key with `cgs data grant --replace`, and delete the old encrypted \
-     files. Replace any other secret with `cgs secret put --replace`, and revoke its old value. If the contract \
-     no longer needs it, delete it with `cgs secret delete`.";
+const REPLACE_DEPOSIT: &str = "A rekey cannot protect it, because old copies of the ledger stay readable. If the \
+     contract no longer needs it, delete it with `cgs secret delete`. If it is a password or similar secret, store a \
+     new one with `cgs secret put --replace`, and revoke the old one. If it is a data key, first run `cgs data keygen \
+     NEW_KEY` and `cgs data encrypt PATH --key NEW_KEY --to NEW_FILE`, where NEW_FILE has the old file's name in \
+     another directory. Then repeat `cgs data grant` with `--key NEW_KEY --since NEW_FILE --replace`, and overwrite \
+     every copy of the old file.";
+
+const CONFIRM_RECOVERY_KEY: &str = "Until you confirm it, the other members must assume that any member may hold it, \
+     and their strict profiles can refuse deposits. Verify the service, and then run `cgs service acknowledge`. Add \
+     `--encryption-key FILE` if the private key has a passphrase or is not next to your signing key.";
 
 const RAISE_QUORUM_FIRST: &str = "One other member can still decrypt new deposits, so first agree on a recovery \
      threshold that needs at least two members.";
@@ -49,7 +55,8 @@ impl Service {
             return Ok(Vec::new());
         }
         let (custody, deposits, stale) = tokio::join!(self.custody(), self.deposits(), self.stale_keys());
-        let chain = custody?.chain;
+        let custody = custody?;
+        let chain = &custody.chain;
         if chain.current_epoch().is_none() {
             return Ok(Vec::new());
         }
@@ -58,7 +65,7 @@ impl Service {
         let deposits = if_available(deposits)?;
         let stored = deposits.iter().filter(|deposit| deposit.state == DepositState::Stored);
         let mut items: Vec<InboxItem> = stored
-            .flat_map(|deposit| [exposed_item(deposit, &chain, owner, &names), withheld_item(deposit)])
+            .flat_map(|deposit| [exposed_item(deposit, chain, owner, &names), withheld_item(deposit)])
             .flatten()
             .collect();
         if me.is_some_and(Member::decides) {
@@ -71,6 +78,13 @@ impl Service {
         );
         // A service that was created without `--strict` at this level had the choice, so its members are not asked.
         let is_offered = chain.is_strict() || !chain.is_complete();
+        if let Some(me) = me.filter(|me| is_offered && custody.lacks_key_confirmation(me)) {
+            let summary = "your recovery key, which is unconfirmed";
+            items.push(InboxItem {
+                advice: Some(CONFIRM_RECOVERY_KEY.into()),
+                ..InboxItem::new(InboxKind::RecoveryKey, me.id.clone(), summary.into())
+            });
+        }
         if let Some((_, name)) = self.profile().filter(|_| is_offered)
             && !self.is_strict()?
         {

@@ -281,6 +281,7 @@ fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
         | InboxKind::StaleKey
         | InboxKind::TokenKeys
         | InboxKind::StrictProfile
+        | InboxKind::RecoveryKey
         | InboxKind::Custody => None,
         InboxKind::Proposal | InboxKind::Removal | InboxKind::OwnRemoval => Some(ChangeKind::Proposals),
         InboxKind::UserDocument => Some(ChangeKind::UserDocuments),
@@ -373,6 +374,7 @@ impl InboxEntry {
             | InboxKind::StaleKey
             | InboxKind::TokenKeys
             | InboxKind::StrictProfile
+            | InboxKind::RecoveryKey
             | InboxKind::Custody => {
                 return None;
             }

@@ -103,7 +103,9 @@ export class Contract {
   owner(name: string): string {
     const id = this.parties.get(name);
     if (id === undefined) {
-      const message = `No member is named "${name}". Use the secret ID printed by \`cgs secret put\`.`;
+      const message =
+        `No member is named "${name}". If the owner has left, the service withholds its data. ` +
+        "Otherwise, use the secret ID printed by `cgs secret put`.";
       throw new Refusal(400, "MemberNotFound", message);
     }
     return id;

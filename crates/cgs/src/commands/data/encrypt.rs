@@ -310,7 +310,14 @@ fn target(args: &EncryptArgs, source: Option<&Source>, table: Option<&Table>) ->
         }
     };
     if to != Path::new("-") {
-        refuse_existing(&to)?;
+        // The file's name is part of its label, so another directory is a better fix than another name.
+        refuse_existing(&to).map_err(|_| {
+            usage!(
+                "{} already exists. Move it away, or use --to FILE to write a file of the same name to another \
+                 directory",
+                to.display()
+            )
+        })?;
     } else if io::stdout().is_terminal() {
         bail!("refusing to write encrypted data to a terminal. Use --to FILE to write it to a file");
     }

@@ -148,6 +148,8 @@ struct RenewedCredentials {
     key: PathBuf,
     /// The new public key for the recovery share, as PEM.
     encryption_key: Option<String>,
+    /// The file with the private key that belongs to `encryption_key`.
+    recovery_key: Option<PathBuf>,
 }
 
 impl RenewedCredentials {
@@ -217,6 +219,7 @@ fn write_credentials(
         certificate: files.file("cert"),
         key,
         encryption_key: has_new_share_key.then(|| files.write_share_key()).transpose()?,
+        recovery_key: has_new_share_key.then(|| files.file("enc_privk")),
     })
 }
 
@@ -294,6 +297,7 @@ fn show(me: &str, made: &RenewedCredentials, profiles: &[String], has_spare: boo
     let value = json!({
         "memberId": me, "certificate": made.certificate, "key": made.key, "ends": date(certificate.not_after()),
         "profiles": profiles, "hasNewRecoveryKey": made.encryption_key.is_some(), "hasSpareKey": has_spare,
+        "recoveryKeyFile": made.recovery_key,
     });
     context.show(&value, || {
         let mut table = Table::pairs();
@@ -307,6 +311,9 @@ fn show(me: &str, made: &RenewedCredentials, profiles: &[String], has_spare: boo
             ),
         );
         table.pair("private key", made.key.display());
+        if let Some(file) = &made.recovery_key {
+            table.pair("recovery key", file.display());
+        }
         table.pair("profiles", profiles.join(", "));
         table.to_string()
     })?;
@@ -323,6 +330,12 @@ fn advise(before: &Profile, made: &RenewedCredentials, has_spare: bool, context:
         text += ". You still need the old key to open any existing results that await your review";
     }
     context.note(text);
+    if let Some(file) = &made.recovery_key {
+        context.remark(&format!(
+            "back up {}, because only this key can decrypt your recovery share from now on",
+            file.display()
+        ));
+    }
     context.remark(
         "keep the old certificate and keys for as long as anyone keeps a ledger backup from before this renewal. A \
          service that is recovered from such a backup accepts only the old ones. Ask the operator to take a new backup",

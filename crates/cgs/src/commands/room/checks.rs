@@ -151,6 +151,14 @@ impl Checks<'_> {
                     // Any member can store a secret under a contract, but only the parties' secrets belong to it.
                     Some("NotParty") => continue,
                     Some("LimitReached") => format!("the parties, with `cgs contract extend {}`", self.contract),
+                    Some("PolicyNotApproved") => format!(
+                        "{owner}, by reading `cgs policy show {}` and then granting the data again",
+                        self.contract
+                    ),
+                    Some("OwnerLeft") => format!(
+                        "{owner}, by granting the data again, if it is still a member. Otherwise the parties, with a \
+                         replacement contract that does not need this data"
+                    ),
                     // The service does not tell a trusted host whether such a secret is a data grant.
                     Some("TrustedHostNotAllowed") => format!(
                         "{OPERATOR}, with --skip-check, if the workload does not need this secret. Otherwise {owner}, \

@@ -50,6 +50,13 @@ fn secret_is_replaced_only_with_replace_flag() {
             .expect_exit(0)
             .contains("previous value of this secret was replaced")
     );
+    let again = person
+        .run_line("secret put trial key --value two --replace")
+        .expect_exit(0);
+    assert!(
+        again.contains("already had the same value") && !again.contains("was replaced"),
+        "{again}"
+    );
     person.run_line("secret put trial key --value one").expect_exit(5);
     person.run_line("secret put trial key --value two").expect_exit(0);
     person.run_line("secret delete trial key").expect_exit(0);

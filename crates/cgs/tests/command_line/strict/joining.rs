@@ -115,8 +115,15 @@ fn missing_recovery_key_is_confirmed_by_a_later_acknowledgement() {
     succeed(birch, &[VERIFY]);
     assert_eq!(birch.run_json("member activate")["recoveryKey"], "unconfirmed");
     succeed(birch, &[VERIFY]);
+    let inbox = birch.run_json("inbox");
+    assert_eq!(inbox[0]["kind"], "recoveryKey", "{inbox:#}");
+    assert!(
+        inbox[0]["next"].to_string().contains("service acknowledge"),
+        "{inbox:#}"
+    );
     let acknowledged = birch.run_json("service acknowledge --encryption-key safe.pem");
     assert_eq!(acknowledged["recoveryKey"], "confirmed");
+    assert_eq!(birch.run_json("inbox"), serde_json::json!([]));
 }
 
 #[test]

@@ -80,6 +80,18 @@ fn every_quorum_that_needs_no_vote_of_the_depositor_counts() {
 }
 
 #[test]
+fn pending_change_lists_only_what_can_happen() {
+    let change = |members: &[&str]| consortium(members).pending_change();
+    assert_eq!(change(&["me", "cedar invited"]), PendingChange::Activation);
+    assert_eq!(change(&["me", "op operator"]), PendingChange::OperatorRemoval);
+    assert_eq!(change(&["me", "cedar invited", "op operator"]), PendingChange::Both);
+    assert_eq!(
+        change(&["cedar invited", "op operator shareless"]),
+        PendingChange::Activation
+    );
+}
+
+#[test]
 fn explicit_threshold_neither_rises_nor_falls() {
     let fixed = |members: &[&str], threshold| Consortium {
         threshold,

@@ -146,7 +146,10 @@ class Contract:
         """Returns the id of a party."""
         if name in self.parties:
             return self.parties[name]
-        message = f'No member is named "{name}". Use the secret ID printed by `cgs secret put`.'
+        message = (
+            f'No member is named "{name}". If the owner has left, the service withholds its data. '
+            "Otherwise, use the secret ID printed by `cgs secret put`."
+        )
         raise RefusalError(400, "MemberNotFound", message)
 
     def store(self, owner: str, name: str, value: Any) -> str:

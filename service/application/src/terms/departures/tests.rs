@@ -146,7 +146,7 @@ fn secret_request(contract: &str, secret: &str, body: &Value) -> Input {
 }
 
 #[test]
-fn secrets_are_withheld_under_every_contract_after_departure() {
+fn d65_secrets_are_withheld_under_every_contract_after_departure() {
     for info in [None, Some(OPERATOR)] {
         let mut service = Consortium::new();
         for owner in ["active", "birch"] {
@@ -163,7 +163,7 @@ fn secrets_are_withheld_under_every_contract_after_departure() {
 }
 
 #[test]
-fn only_owner_can_bring_secret_back_after_departure() {
+fn d70_only_owner_can_bring_secret_back_after_departure() {
     for body in [json!({"value": "v"}), json!({"valueIfAbsent": "v"})] {
         let mut service = Consortium::new();
         service.store("birch", &body);
