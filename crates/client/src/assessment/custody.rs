@@ -155,8 +155,15 @@ fn describe_deposits(deposits: &[DepositReaders], names: &Names) -> Vec<Finding>
                 .map(|id| format!(". {} needs nobody else", names.of(id)))
                 .collect();
             (level, format!("{readers}{}. {advice}", alone.concat()))
-        } else {
+        } else if deposit.possible_readers.is_empty() {
             (Level::Note, readers)
+        } else {
+            let possible: Vec<&str> = deposit.possible_readers.iter().map(|id| names.of(id)).collect();
+            let text = format!(
+                "{readers}. {} could do so alone by holding a recovery key that its member has never confirmed",
+                possible.join(" or ")
+            );
+            (Level::Warning, text)
         };
         by_readers.entry(key).or_default().push(label(deposit));
     }

@@ -134,6 +134,9 @@ impl Service {
             all.risks.extend(accepted.risks);
             all.causes.extend(accepted.causes);
         }
+        if all.causes.contains(KEYS_BEFORE_JOINING) {
+            all.causes.extend(survey.keys_before_joining());
+        }
         Ok(all)
     }
 

@@ -1,5 +1,7 @@
 //! A report of who can decrypt what, for `cgs service verify` and the web UI.
 
+use std::collections::BTreeSet;
+
 use protocol::{
     consent::DepositState,
     custody::{CustodyHead, Epoch},
@@ -125,6 +127,8 @@ pub struct DepositReaders {
     pub quorums: Vec<Quorum>,
     /// The IDs of the other members that can decrypt the deposit alone, with their own key or as the only voter.
     pub sole_readers: Vec<String>,
+    /// The IDs of further members that can decrypt it alone if they hold recovery keys that have never been confirmed.
+    pub possible_readers: Vec<String>,
 }
 
 impl From<&Epoch> for Quorum {
@@ -189,14 +193,20 @@ impl Service {
                     quorums.push(quorum);
                 }
             }
-            let others = (readers.sole_readers().into_iter()).filter(|id| Some(*id) != survey.caller_id());
+            let certain = readers.sole_readers();
+            let possible = &readers.possible_sole_readers(&survey.custody.confirmations) - &certain;
+            let others = |ids: BTreeSet<&str>| {
+                let others = ids.into_iter().filter(|id| Some(*id) != survey.caller_id());
+                others.map(str::to_owned).collect()
+            };
             all.push(DepositReaders {
                 contract: deposit.contract,
                 name: deposit.name,
                 state: deposit.state,
                 is_unrecorded: readers.is_unrecorded,
                 quorums,
-                sole_readers: others.map(str::to_owned).collect(),
+                sole_readers: others(certain),
+                possible_readers: others(possible),
             });
         }
         Ok(all)

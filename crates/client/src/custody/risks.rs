@@ -60,6 +60,10 @@ pub(super) fn check_recovery_key(status: RecoveryKeyStatus) -> Option<RiskFindin
     }
 }
 
+fn stale_key_cause(key: &StaleKey) -> String {
+    format!("stale-key:{}", serde_json::json!([key.kind, key.contract, key.seqno]))
+}
+
 impl Survey {
     /// Returns the findings about the service. Given a contract, keys that only other contracts use are ignored.
     pub(super) fn findings(&self, contract: Option<&str>) -> Vec<RiskFinding> {
@@ -78,7 +82,7 @@ impl Survey {
         }
         let stale_keys = self.stale_keys.iter();
         let stale_keys = stale_keys.filter(|key| contract.is_none_or(|contract| key.is_relevant_to(contract)));
-        findings.extend(stale_keys.map(|key| self.describe_stale_key(key)));
+        findings.extend(stale_keys.map(Self::describe_stale_key));
         findings.extend(self.check_constitutions());
         findings.sort_by_key(|finding| finding.concern);
         findings
@@ -120,16 +124,19 @@ impl Survey {
         by_means.iter().map(describe).collect()
     }
 
-    fn describe_stale_key(&self, key: &StaleKey) -> RiskFinding {
-        let cause = match self.joined_at() {
-            Some(joined) if key.seqno <= joined => KEYS_BEFORE_JOINING.to_owned(),
-            _ => format!("stale-key:{}", serde_json::json!([key.kind, key.contract, key.seqno])),
-        };
+    /// Returns the causes of the stale keys for which [`KEYS_BEFORE_JOINING`] stands.
+    pub(super) fn keys_before_joining(&self) -> impl Iterator<Item = String> {
+        let joined = self.joined_at();
+        let keys = self.stale_keys.iter().filter(move |key| Some(key.seqno) <= joined);
+        keys.map(stale_key_cause)
+    }
+
+    fn describe_stale_key(key: &StaleKey) -> RiskFinding {
         let text = format!(
             "{key} is stale: a group that is no longer a recovery quorum could read it. {}",
             key.remedy().trim_end_matches('.')
         );
-        RiskFinding::caused_by(Concern::StaleKey, text, [cause])
+        RiskFinding::caused_by(Concern::StaleKey, text, [stale_key_cause(key)])
     }
 
     fn check_constitutions(&self) -> Option<RiskFinding> {

@@ -1,14 +1,16 @@
 //! Inbox items about who can decrypt the caller's deposits and the service's keys.
 
+use std::collections::BTreeSet;
+
 use protocol::{
     consent::{Deposit, DepositState},
-    custody::CustodyChain,
+    custody::Readers,
     stale_keys::StaleKey,
 };
 use serde_json::json;
 
 use super::{InboxItem, InboxKind};
-use crate::{ClientError, Member, Names, OutdatedTokenKeys, Result, Service};
+use crate::{ClientError, Member, Names, OutdatedTokenKeys, Result, Service, custody::Custody};
 
 const REPLACE_DEPOSIT: &str = "A rekey cannot protect it, because old copies of the ledger stay readable. If the \
      contract no longer needs it, delete it with `cgs secret delete`. If it is a password or similar secret, store a \
@@ -65,7 +67,7 @@ impl Service {
         let deposits = if_available(deposits)?;
         let stored = deposits.iter().filter(|deposit| deposit.state == DepositState::Stored);
         let mut items: Vec<InboxItem> = stored
-            .flat_map(|deposit| [exposed_item(deposit, chain, owner, &names), withheld_item(deposit)])
+            .flat_map(|deposit| [exposed_item(deposit, &custody, owner, &names), withheld_item(deposit)])
             .flatten()
             .collect();
         if me.is_some_and(Member::decides) {
@@ -106,20 +108,24 @@ fn if_available<T>(list: Result<Vec<T>>) -> Result<Vec<T>> {
 }
 
 /// Returns an item if one member other than `owner` can decrypt the deposit, or if its readers were never recorded.
-fn exposed_item(deposit: &Deposit, chain: &CustodyChain, owner: Option<&str>, names: &Names) -> Option<InboxItem> {
-    let others = |seqno| {
-        let readers = chain.readers(seqno).sole_readers().into_iter();
-        let others = readers.filter(|member| Some(*member) != owner);
-        others.map(|member| names.of(member)).collect::<Vec<_>>()
+fn exposed_item(deposit: &Deposit, custody: &Custody, owner: Option<&str>, names: &Names) -> Option<InboxItem> {
+    let others = |readers: BTreeSet<&str>| -> Vec<String> {
+        let others = readers.into_iter().filter(|member| Some(*member) != owner);
+        others.map(|member| names.of(member).to_owned()).collect()
     };
-    let can_be_protected = others(u64::MAX).is_empty();
-    // The gate has already told the owner about a risk that a new deposit would have too.
-    if chain.is_complete() && !can_be_protected {
+    let possible = |readers: &Readers<'_>| others(readers.possible_sole_readers(&custody.confirmations));
+    let readers = custody.chain.readers(deposit.seqno);
+    let mut when_stored = readers.clone();
+    when_stored.epochs.truncate(1);
+    let can_be_protected = others(custody.chain.readers(u64::MAX).sole_readers()).is_empty();
+    // The gate has already told the owner about a risk that existed at the time, and that a new deposit would have too.
+    if custody.chain.is_complete() && !can_be_protected && !others(when_stored.sole_readers()).is_empty() {
         return None;
     }
-    let readers = others(deposit.seqno);
-    let who = match readers.as_slice() {
-        [] if chain.readers(deposit.seqno).is_unrecorded => "one member may be able to decrypt alone".to_owned(),
+    let has_become_possible = possible(&when_stored).is_empty() && !possible(&readers).is_empty();
+    let who = match others(readers.sole_readers()).as_slice() {
+        [] if readers.is_unrecorded => "one member may be able to decrypt alone".to_owned(),
+        [] if has_become_possible => "one member may be able to decrypt with an unconfirmed recovery key".to_owned(),
         [] => return None,
         [one] => format!("{one} can decrypt alone"),
         several => format!("each of {} can decrypt alone", several.join(", ")),
@@ -169,7 +175,7 @@ fn token_keys_item(keys: OutdatedTokenKeys) -> InboxItem {
 
 #[cfg(test)]
 mod tests {
-    use protocol::custody::{CustodyEvent, CustodyRecord, Epoch, Holder, PageEntry};
+    use protocol::custody::{CustodyChain, CustodyEvent, CustodyRecord, Epoch, Holder, PageEntry};
 
     use super::*;
 
@@ -208,7 +214,11 @@ mod tests {
     fn item(chain: &CustodyChain, owner: &str, seqno: u64) -> Option<InboxItem> {
         let deposit = json!({"contractId": "study", "name": "key", "seqno": seqno, "state": "stored"});
         let deposit = serde_json::from_value(deposit).unwrap();
-        exposed_item(&deposit, chain, Some(owner), &Names::default())
+        let custody = Custody {
+            chain: chain.clone(),
+            ..Custody::default()
+        };
+        exposed_item(&deposit, &custody, Some(owner), &Names::default())
     }
 
     #[test]
@@ -232,6 +242,18 @@ mod tests {
         let summary = item(&chain, "birch", 15).unwrap().summary;
         assert_eq!(summary, "your secret key, which ada can decrypt alone");
         assert_eq!((item(&chain, "ada", 15), item(&chain, "birch", 25)), (None, None));
+    }
+
+    #[test]
+    fn exposure_that_began_after_the_deposit_is_listed() {
+        let chain = chain(false, &[(2, &["ada", "birch"]), (1, &["ada", "birch"])]);
+        let advice = item(&chain, "birch", 15).unwrap().advice.unwrap();
+        assert!(advice.ends_with(RAISE_QUORUM_FIRST), "{advice}");
+        assert_eq!(
+            item(&chain, "birch", 25),
+            None,
+            "the gate has reported this deposit's risk"
+        );
     }
 
     #[test]
