@@ -3,19 +3,16 @@
 //! A new ledger secret decrypts all earlier ones, so a smaller quorum can also read the secrets that the member has
 //! already stored or deleted. The deposit gate cannot prevent that afterwards.
 
-mod shares;
-
 use std::pin::Pin;
 
 use serde::Deserialize;
 
 use crate::{
-    Action, Ballot, ClientError, Names, Result, Service,
-    custody::{Concern, RiskFinding, collects_warnings},
+    Action, Ballot, ClientError, Result, Service,
+    custody::{RiskFinding, changes_membership, collects_warnings, rule_risks},
     pin::Fork,
     same_copy,
 };
-use shares::{Exposure, Shares};
 
 /// How often the members are read if the custody chain grows in the meantime.
 const MAX_ATTEMPTS: u32 = 3;
@@ -26,41 +23,36 @@ struct BallotPayload {
 }
 
 impl Service {
-    /// Returns how a proposal with these actions would let others decrypt the caller's secrets without the caller: by
-    /// the caller's own departure, or because one other member could then decrypt alone. The list is empty for a caller
-    /// that is not a member.
+    /// Returns how a proposal with these actions would let others decrypt the caller's secrets without the caller, by
+    /// changing the rules or the membership. Open proposals for which the caller has voted count as if they could take
+    /// effect too. The list is empty for a caller that is not a member.
     ///
     /// # Errors
     /// See [`Self::service_info`] and [`Self::custody`].
     pub async fn ballot_risks(&self, actions: &[Action]) -> Result<Vec<RiskFinding>> {
-        let identity = self.connection().identity().ok();
-        let Some(me) = identity.filter(|_| actions.iter().any(shares::is_relevant)) else {
+        let Ok(me) = self.connection().identity() else {
             return Ok(Vec::new());
         };
-        let before = self.current_shares().await?;
-        let after = before.after(actions);
-        let exposure = before.exposure(&after, me.id());
-        Ok(Vec::from_iter(exposure.map(|exposure| finding(&exposure, &after))))
+        let mut findings = Vec::new();
+        if changes_membership(actions) {
+            findings = self.membership_risks_on_one_copy(me.id(), actions).await?;
+        }
+        findings.extend(rule_risks("this proposal", actions));
+        Ok(findings)
     }
 
-    /// Reads the members and the threshold from the copy of the service whose custody chain the profile follows. An old
-    /// copy's members could make a proposal look harmless.
-    async fn current_shares(&self) -> Result<Shares> {
+    /// Reads everything from the copy of the service whose custody chain the profile follows. An old copy's members could
+    /// make a proposal look harmless.
+    async fn membership_risks_on_one_copy(&self, me: &str, actions: &[Action]) -> Result<Vec<RiskFinding>> {
         let mut attempts = 0;
         loop {
             attempts += 1;
             let custody = self.custody().await?;
             let known = custody.chain.head();
-            let reading = async { tokio::try_join!(self.members(), self.service_info()) };
-            let (read, other) = same_copy::watch(known, Box::pin(reading)).await;
-            let (members, info) = read?;
+            let (read, other) = same_copy::watch(known, Box::pin(self.membership_risks(me, &custody, actions))).await;
+            let findings = read?;
             let Some(reported) = other else {
-                return Ok(Shares {
-                    members,
-                    threshold: info.configuration.recovery_threshold,
-                    // A service without a chain does not report this, so assume the default.
-                    threshold_follows: custody.threshold_follows || custody.head().is_none(),
-                });
+                return Ok(findings);
             };
             if attempts == MAX_ATTEMPTS {
                 let fork = Fork::OtherCopy { known, reported };
@@ -102,38 +94,5 @@ impl Service {
                 actions => self.check_vote_for(&actions?).await,
             }
         })
-    }
-}
-
-fn finding(exposure: &Exposure, after: &Shares) -> RiskFinding {
-    let names = Names::new(&after.members);
-    match exposure {
-        Exposure::Departure => {
-            let others = after.members.iter().filter(|member| member.decides());
-            let others: Vec<&str> = others.map(|member| member.id.as_str()).collect();
-            let who = match others.as_slice() {
-                [one] => format!("{} alone", names.of(one)),
-                _ => "the remaining members".to_owned(),
-            };
-            let text = format!(
-                "once you give up your vote or your recovery share, {who} can decrypt every secret that you have \
-                 stored, including deleted secrets. To stop releases and keep your share, withdraw your consent \
-                 instead: cgs consent withdraw CONTRACT"
-            );
-            RiskFinding::caused_by(
-                Concern::SoleDecryptor,
-                text,
-                [format!("departure:{}", others.join(","))],
-            )
-        }
-        Exposure::SoleReaders(readers) => {
-            let who: Vec<&str> = readers.iter().map(|id| names.of(id)).collect();
-            let text = format!(
-                "this proposal lets {} alone decrypt every secret that you have stored, including deleted secrets",
-                who.join(" or ")
-            );
-            let causes = readers.iter().map(|id| format!("ballot:{id}"));
-            RiskFinding::caused_by(Concern::SoleDecryptor, text, causes)
-        }
     }
 }

@@ -23,6 +23,7 @@ mod report;
 mod risks;
 mod state;
 mod survey;
+mod votes;
 
 pub use acceptance::Acceptance;
 pub use acknowledgement::{Acknowledge, Acknowledged};
@@ -38,3 +39,4 @@ pub use recovery_key::{RecoveryKey, RecoveryKeyStatus};
 pub use report::{ConstitutionRecord, CustodyReport, CustodySummary, DepositReaders, KeyCustody, Quorum, Quorums};
 pub(crate) use risks::TRANSFERABLE_KEY;
 pub(crate) use state::Verification;
+pub(crate) use votes::{changes_membership, rule_risks};

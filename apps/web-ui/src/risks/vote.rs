@@ -1,4 +1,4 @@
-//! The risks of a vote that would let one other member decrypt the voter's deposits.
+//! The risks of a vote that could let others decrypt the voter's deposits without it.
 
 use askama::filters::Safe;
 use client::{
@@ -47,8 +47,8 @@ impl VoteRisks {
             return Safe(String::new());
         }
         Safe(format!(
-            "<p><label><input type=\"checkbox\" name=\"accept\" value=\"{}\"> We accept that one other member could then \
-             decrypt our keys alone.</label></p>",
+            "<p><label><input type=\"checkbox\" name=\"accept\" value=\"{}\"> We accept that others could then \
+             decrypt our keys without us.</label></p>",
             seen(&self.findings)
         ))
     }
@@ -65,7 +65,7 @@ impl VoteRisks {
             return Ok(Acceptance::default());
         }
         Err(
-            "This change would let one other member decrypt your keys alone. To approve it anyway, select the \
+            "This change could let others decrypt your keys without you. To approve it anyway, select the \
              checkbox that accepts this risk."
                 .into(),
         )

@@ -12,6 +12,7 @@ use crate::{
     script_hosts,
     support::{
         files::{self, digest},
+        gate::AcceptArgs,
         review::ReviewText,
         voting::ProposeOptions,
     },
@@ -72,6 +73,8 @@ pub(crate) struct DiffArgs {
 /// diff and the digest. If you do not pass a path, the constitution that ships with this cgs version
 /// is proposed. Accepting the proposal drops all other open proposals.
 ///
+/// A strict profile votes for a constitution that cgs never released only with --accept custom-rules.
+///
 ///   cgs constitution propose --vote
 ///   cgs constitution propose constitution.js --vote
 #[derive(Debug, clap::Args)]
@@ -83,6 +86,8 @@ pub(crate) struct ProposeArgs {
     paths: Vec<PathBuf>,
     #[command(flatten)]
     proposing: ProposeOptions,
+    #[command(flatten)]
+    accept: AcceptArgs,
 }
 
 pub(crate) async fn run(verb: &ConstitutionCommand, context: &Context) -> Result {
@@ -90,7 +95,7 @@ pub(crate) async fn run(verb: &ConstitutionCommand, context: &Context) -> Result
         .online(async |session| match verb {
             ConstitutionCommand::Show(args) => show(args, session, context).await,
             ConstitutionCommand::Diff(args) => difference(args, session, context).await,
-            ConstitutionCommand::Propose(args) => propose(args, session, context).await,
+            ConstitutionCommand::Propose(args) => args.accept.deposit(context, propose(args, session, context)).await,
         })
         .await
 }
@@ -182,6 +187,7 @@ async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Re
         context.show(&(), || format!("{difference}\ndigest: {}\n", digest(&new)))?;
     }
     let actions = [Action::new("set_constitution", json!({ "constitution": new }))];
+    args.proposing.check_vote(&actions, session).await?;
     let made = session.propose(&actions).await?;
     ReviewText::for_proposal(&made.id, &json!(actions)).record_made(session, context)?;
     let outcome = args.proposing.vote_if_asked(session, made, &actions).await?;

@@ -7,7 +7,10 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Result},
     output::short,
-    support::voting::{self, ProposeOptions},
+    support::{
+        gate::AcceptArgs,
+        voting::{self, ProposeOptions},
+    },
 };
 
 /// Options that apply to a single contract rather than the whole service.
@@ -33,10 +36,17 @@ pub(crate) enum OptionCommand {
     /// autoapprove-{constitution,jsapp,deploymentspec,deploymentinfo,cleanroompolicy}-proposal. The service
     /// option members-only-governance hides members, proposals and contracts from unauthenticated callers.
     ///
+    /// A strict profile votes for autoapprove-constitution-proposal only with --accept custom-rules.
+    ///
     ///   cgs option enable logging --contract trial --vote
     ///   cgs option enable autoapprove-cleanroompolicy-proposal --vote
     #[command(verbatim_doc_comment)]
-    Enable(OptionChange),
+    Enable {
+        #[command(flatten)]
+        change: OptionChange,
+        #[command(flatten)]
+        accept: AcceptArgs,
+    },
     /// Propose disabling an option
     ///
     /// A single member can disable a contract's logging or telemetry without a vote.
@@ -69,7 +79,11 @@ pub(crate) async fn run(verb: &OptionCommand, context: &Context) -> Result {
     context
         .online(async |session| match verb {
             OptionCommand::Show(one) => show(one, session, context).await,
-            OptionCommand::Enable(change) => set(change, Switch::Enabled, session, context).await,
+            OptionCommand::Enable { change, accept } => {
+                accept
+                    .deposit(context, set(change, Switch::Enabled, session, context))
+                    .await
+            }
             OptionCommand::Disable(change) => set(change, Switch::Disabled, session, context).await,
         })
         .await

@@ -77,7 +77,8 @@ pub(crate) struct ShowArgs {
 /// If you give a reason, it is signed with your vote and is public.
 ///
 /// If the proposal lets other members decrypt your secrets without you, a strict profile votes for it
-/// only with --accept sole-decryptor.
+/// only with --accept sole-decryptor. For a constitution that cgs never released, or for the option
+/// autoapprove-constitution-proposal, it needs --accept custom-rules.
 ///
 ///   cgs proposal show
 ///   cgs proposal vote --accept
@@ -120,7 +121,7 @@ pub(crate) struct CreateArgs {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
 struct Vote {
-    /// Vote yes. With the value sole-decryptor, also accept that others can then decrypt your secrets without you
+    /// Vote yes. With the value sole-decryptor or custom-rules, also accept that risk to your secrets
     #[arg(long, value_name = "RISK", num_args = 0..=1, default_missing_value = "")]
     accept: Vec<String>,
     /// Vote no
@@ -147,7 +148,11 @@ impl VoteArgs {
                 }
                 None if value.is_empty() => {}
                 None if target.id.is_none() => target.id = Some(value.clone()),
-                None => return Err(argument!("--accept {value:?}: expected sole-decryptor, or no value")),
+                None => {
+                    return Err(argument!(
+                        "--accept {value:?}: expected sole-decryptor, custom-rules or no value"
+                    ));
+                }
             }
         }
         Ok((target, risks.into()))

@@ -8,6 +8,7 @@
 
 mod copies;
 mod token_keys;
+mod votes;
 
 use std::fs;
 

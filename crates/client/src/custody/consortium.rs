@@ -1,7 +1,12 @@
 //! The members' votes and recovery shares, and the ways in which one member could come to decrypt alone.
 
+mod changes;
+mod exposure;
+
 use std::collections::BTreeMap;
 
+pub(super) use changes::Change;
+pub(super) use exposure::{Combination, Exposure, Voter};
 use protocol::custody::{Epoch, Holder, MemberConfirmation, recovery_key_digest};
 use serde::Serialize;
 
@@ -64,7 +69,7 @@ impl PendingChange {
 }
 
 /// A model of the membership, under the rules of the default constitution.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Consortium {
     seats: Vec<Seat>,
     threshold: u64,
@@ -73,7 +78,7 @@ pub(super) struct Consortium {
     is_strict: bool,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 struct Seat {
     id: String,
     is_active: bool,
@@ -85,6 +90,21 @@ struct Seat {
 }
 
 impl Seat {
+    fn new(member: &Member, confirmation: MemberConfirmation) -> Self {
+        Self {
+            id: member.id.clone(),
+            is_active: member.is_active(),
+            is_counted: member.is_counted(),
+            is_operator: member.flag("isOperator"),
+            share: registered_key(member).map(|key| Holder {
+                member: member.id.clone(),
+                key,
+                owner: member.recovery_role == "Owner",
+            }),
+            confirmation,
+        }
+    }
+
     fn is_participant(&self) -> bool {
         self.is_active && self.share.as_ref().is_some_and(|share| !share.owner)
     }
@@ -105,18 +125,7 @@ impl Consortium {
         threshold_follows: bool,
         is_strict: bool,
     ) -> Self {
-        let seat = |member: &Member| Seat {
-            id: member.id.clone(),
-            is_active: member.is_active(),
-            is_counted: member.is_counted(),
-            is_operator: member.flag("isOperator"),
-            share: registered_key(member).map(|key| Holder {
-                member: member.id.clone(),
-                key,
-                owner: member.recovery_role == "Owner",
-            }),
-            confirmation: confirmations.get(&member.id).cloned().unwrap_or_default(),
-        };
+        let seat = |member: &Member| Seat::new(member, confirmations.get(&member.id).cloned().unwrap_or_default());
         let mut consortium = Self {
             seats: members.iter().map(seat).collect(),
             threshold,
@@ -131,7 +140,7 @@ impl Consortium {
     /// Applies an acknowledgement in which the member confirms its recovery key, if `confirms_key` is set, and becomes
     /// active.
     pub(super) fn acknowledge(&mut self, id: &str, confirms_key: bool, requires_all_shares: bool) {
-        let Some(seat) = self.seats.iter_mut().find(|seat| seat.id == id) else {
+        let Some(seat) = self.seat_mut(id) else {
             return;
         };
         if confirms_key {
@@ -184,24 +193,32 @@ impl Consortium {
     pub(super) fn sole_decryptors(&self, depositor: Option<&str>, recorded: Option<&Epoch>) -> Vec<SoleDecryptor> {
         let others = self.seats.iter().filter(|seat| Some(seat.id.as_str()) != depositor);
         let decryptor = |seat: &Seat| {
-            self.means(seat, depositor, recorded).map(|means| SoleDecryptor {
-                member: seat.id.clone(),
-                means,
-            })
+            let is_doubtful = |holder: &Holder| self.is_doubtful(holder);
+            self.means(seat, depositor, recorded, is_doubtful)
+                .map(|means| SoleDecryptor {
+                    member: seat.id.clone(),
+                    means,
+                })
         };
         others.filter_map(decryptor).collect()
     }
 
-    fn means(&self, seat: &Seat, depositor: Option<&str>, recorded: Option<&Epoch>) -> Option<Means> {
+    /// Returns how `seat` can decrypt alone, if it also holds the keys for which `is_doubtful` is true.
+    fn means(
+        &self,
+        seat: &Seat,
+        depositor: Option<&str>,
+        recorded: Option<&Epoch>,
+        is_doubtful: impl Fn(&Holder) -> bool,
+    ) -> Option<Means> {
         let is_own = |holder: &Holder| holder.member == seat.id;
-        let may_hold = |holder: &Holder| is_own(holder) || self.is_doubtful(holder);
+        let may_hold = |holder: &Holder| is_own(holder) || is_doubtful(holder);
         let current = self.epoch();
         let epochs = || recorded.into_iter().chain([&current]);
 
-        let voters = || self.seats.iter().filter(|seat| seat.is_active && seat.is_counted);
-        let has_vote = voters().any(|voter| Some(voter.id.as_str()) == depositor);
+        let has_vote = self.voters().any(|voter| Some(voter.id.as_str()) == depositor);
         // An invited member obtains its vote without anybody's agreement.
-        let other_voters = voters().filter(|voter| voter.id != seat.id).count();
+        let other_voters = self.voters().filter(|voter| voter.id != seat.id).count();
         let is_unopposed = other_voters == 0 && (seat.is_counted || seat.is_operator);
 
         if epochs().any(|epoch| epoch.is_quorum(is_own)) {
@@ -254,6 +271,14 @@ impl Consortium {
             |seat: &Seat| seat.id == holder.member && seat.confirmation.recovery_key.as_ref() == Some(&holder.key);
         let duplicates = |share: &Holder| share.member != holder.member && share.key == holder.key;
         !self.seats.iter().any(confirms) || self.seats.iter().filter_map(|seat| seat.share.as_ref()).any(duplicates)
+    }
+
+    fn voters(&self) -> impl Iterator<Item = &Seat> {
+        self.seats.iter().filter(|seat| seat.is_active && seat.is_counted)
+    }
+
+    fn seat_mut(&mut self, id: &str) -> Option<&mut Seat> {
+        self.seats.iter_mut().find(|seat| seat.id == id)
     }
 
     fn follow_majority(&mut self) {

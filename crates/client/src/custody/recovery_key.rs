@@ -21,7 +21,7 @@ type PassphraseSource = fn(&Path) -> Result<Zeroizing<String>, String>;
 /// Identifies a recovery key whose private key the caller holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveryKey {
-    digest: String,
+    pub(super) digest: String,
 }
 
 /// How a member's registered recovery key compares with the key that the member holds.
@@ -111,7 +111,8 @@ impl Service {
         })
     }
 
-    fn local_recovery_key(&self, can_prompt: bool) -> Result<Option<RecoveryKey>> {
+    /// Reads the profile's recovery key. Unless `can_prompt` is set, a key that cannot be read counts as absent.
+    pub(super) fn local_recovery_key(&self, can_prompt: bool) -> Result<Option<RecoveryKey>> {
         let profile = self.gate_profile().map(|(profiles, name)| profiles.load(name));
         let Some(file) = profile.transpose()?.and_then(|profile| profile.recovery_key_file()) else {
             return Ok(None);

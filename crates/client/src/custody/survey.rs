@@ -9,6 +9,7 @@ use super::{
     finding::{Concern, RiskFinding},
     recovery_key::RecoveryKeyStatus,
     state::GateState,
+    votes::{AUTOMATIC_CONSTITUTION, Outlook},
 };
 use crate::{
     ClientError, Member, Proposal, Result, Service, Switch,
@@ -18,7 +19,7 @@ use crate::{
 
 /// The options under which an operator's proposal needs no vote.
 const AUTOMATIC_APPROVALS: [&str; 4] = [
-    "autoapprove-constitution-proposal",
+    AUTOMATIC_CONSTITUTION,
     "autoapprove-cleanroompolicy-proposal",
     "autoapprove-deploymentspec-proposal",
     "autoapprove-deploymentinfo-proposal",
@@ -39,7 +40,8 @@ pub(super) struct Survey {
     /// The digests of the constitutions that proposals have set, if the chain does not cover the whole history.
     pub(super) proposed_constitutions: Vec<String>,
     pub(super) stale_keys: Vec<StaleKey>,
-    /// The findings about the nodes and the options, and about requests that the service refused.
+    /// The findings about the nodes, the options and the open proposals for which the caller has voted, and about
+    /// requests that the service refused.
     pub(super) setup: Vec<RiskFinding>,
 }
 
@@ -121,8 +123,10 @@ impl Service {
 
     async fn read_survey(&self, custody: Custody, refusals: Refusals, programs: &TrustedPrograms) -> Result<Survey> {
         let state = self.gate_state()?;
-        let (info, members, proposals) = tokio::join!(self.service_info(), self.members(), self.proposals());
-        let (info, members, proposals) = (info?, members?, proposals?);
+        // The proposals are read first, so that one which is accepted meanwhile is not missed.
+        let proposals = self.proposals().await?;
+        let (info, members) = tokio::join!(self.service_info(), self.members());
+        let (info, members) = (info?, members?);
         let accepted: Vec<&Proposal> = (proposals.iter())
             .filter(|proposal| proposal.state == "Accepted")
             .collect();
@@ -146,17 +150,29 @@ impl Service {
         let caller = members
             .iter()
             .find(|member| Some(member.id.as_str()) == self.calling_member());
+        let consortium = Consortium::new(
+            &members,
+            &custody.confirmations,
+            info.configuration.recovery_threshold,
+            custody.threshold_follows,
+            custody.chain.is_strict(),
+        );
+        if let Some(caller) = caller.filter(|_| custody.head().is_some()) {
+            let supported = Box::pin(self.supported_proposals(&caller.id, &proposals)).await;
+            let supported = refusals.apply(supported, "your votes", &mut setup)?;
+            setup.extend(self.open_proposal_risks(&Outlook {
+                me: &caller.id,
+                custody: &custody,
+                members: &members,
+                consortium: &consortium,
+                supported: &supported,
+            })?);
+        }
         Ok(Survey {
             state,
             is_open,
             caller: caller.cloned(),
-            consortium: Consortium::new(
-                &members,
-                &custody.confirmations,
-                info.configuration.recovery_threshold,
-                custody.threshold_follows,
-                custody.chain.is_strict(),
-            ),
+            consortium,
             is_projected: false,
             proposed_constitutions: decisions.into_iter().flat_map(|made| made.constitutions).collect(),
             stale_keys,

@@ -4,6 +4,8 @@
 //! the parts in force are compared, so a change that is merely scheduled, or that only restricts the software, withholds
 //! nothing. A replacement contract has other terms, and therefore needs the owner's vote or a new deposit.
 
+mod ledgers;
+
 use std::collections::BTreeSet;
 
 use handler::{ApiError, Result};
@@ -130,6 +132,8 @@ pub(crate) fn obstacle(tx: &mut Tx, release: TiedRelease<'_>) -> Result<Option<A
         "a decision that restored software, admitted new versions, or enabled logging or telemetry"
     } else if release.is_delegated && !is_delegate_approved(tx, release, &tie, tied)? {
         "the delegate that this clean room matches"
+    } else if ledgers::changed_without_owner(tx, release, &policy.claims, tied)? {
+        "a change of the transparency ledgers that vouch for software (`cgs software ledgers`)"
     } else {
         return Ok(None);
     };

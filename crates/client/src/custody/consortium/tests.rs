@@ -2,7 +2,7 @@ use super::{Means::*, *};
 
 /// Builds a strict consortium whose threshold follows the majority. Each member is a name followed by its traits. By
 /// default, it is an active voter with a confirmed key.
-fn consortium(members: &[&str]) -> Consortium {
+pub(super) fn consortium(members: &[&str]) -> Consortium {
     let seat = |description: &&str| {
         let id = description.split(' ').next().unwrap().to_owned();
         let is = |word: &str| description.split(' ').any(|given| given == word);

@@ -14,6 +14,7 @@ use crate::{
     deposits,
     oidc::access_grant,
     secrets::get_secret,
+    software::LEDGERS,
     testing::{
         CleanRoom, NOW, container,
         deposits::{DepositWorld, request},
@@ -308,4 +309,40 @@ fn delegate_must_have_been_shown_or_come_from_approved_software() {
     set_policy(&mut world, OWNER, &only_machine);
     assert_eq!(release_to(&world, &machine(), "c", NOW), Ok(()));
     assert_eq!(release(&world, "c"), WITHHELD);
+}
+
+#[test]
+fn ledger_change_needs_the_owners_vote_if_the_policy_depends_on_ledgers() {
+    let set_ledger = |world: &mut DepositWorld, voter: &str| {
+        let info = json!({ "state": "Accepted", "final_votes": { voter: true } });
+        let id = world.seqno().to_string();
+        world.tx.put(records::PROPOSALS_INFO, id, info.to_string());
+        world.tx.put(LEDGERS, "ledger.example", r#"{"keys":[]}"#);
+        world.commit();
+    };
+    let is_withheld = |world: &mut DepositWorld| {
+        let listed = deposits::of_owner(&mut world.tx, OWNER, NOW).unwrap();
+        listed[0].withheld.is_some()
+    };
+    let issuer = attestation::EvidenceKind::of_policies().find_map(|kind| kind.release_claim("issuer"));
+    for (claim, depends) in [
+        (HOST_DATA, false),
+        ("uvm_endorsements-ledgers", true),
+        (&issuer.unwrap(), true),
+    ] {
+        let mut world = world();
+        set_policy(&mut world, OWNER, &json!({ claim: ["value"] }));
+        set_ledger(&mut world, FOUNDER);
+        world.put_tied("c");
+        assert!(!is_withheld(&mut world), "{claim}");
+        set_ledger(&mut world, OWNER);
+        assert!(!is_withheld(&mut world), "{claim}");
+        set_ledger(&mut world, FOUNDER);
+        assert_eq!(is_withheld(&mut world), depends, "{claim}");
+        world.put_tied("c");
+        assert!(!is_withheld(&mut world), "{claim}");
+        world.tx.remove(LEDGERS, "ledger.example");
+        world.commit();
+        assert!(!is_withheld(&mut world), "{claim}");
+    }
 }
