@@ -16,9 +16,13 @@ import { decides, hasVote } from "./resumes.mjs";
 import { sharesOf, raiseThreshold, recoveryKeyDigest } from "./share-holders.mjs";
 import { ONLY, jsonOf, textOf } from "./state.mjs";
 import {
-  CONSTITUTION, DEPARTURES, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CONFIRMATIONS, SERVICE_INFO, SERVICE_OPTIONS, THRESHOLD_FOLLOWS,
+  CONSTITUTION, DEPARTURES, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CONFIRMATIONS, PROPOSALS, PROPOSALS_INFO, SECRETS,
+  SERVICE_INFO, SERVICE_OPTIONS, THRESHOLD_FOLLOWS,
 } from "./tables.mjs";
 
+const CUSTODY_ACTIONS = [
+  "remove_member", "set_cgs_runtime_options", "set_constitution", "set_member", "set_member_data", "set_recovery_threshold",
+];
 const RECOVERY_STATES = ["Recovering", "WaitingForRecoveryShares"];
 
 // Starts the chain in a service's first transaction, whose other writes are in the draft.
@@ -57,6 +61,27 @@ export function noteCompletedRecovery(draft) {
   const latest = latestEpoch(draft);
   if (latest !== undefined && !hasSameMembers(currentEpoch(draft), latest)) {
     requireRekey(draft);
+  }
+}
+
+// A proposal that closes without effect stays open on a copy of the disk. If it has ballots and could change who decrypts the
+// ledger, a rekey is due, unless the transaction rekeys itself.
+export function noteAbandonedProposals(draft) {
+  const isAbandoned = (info) => Object.keys(info?.ballots ?? {}).length > 0 && !["Open", "Accepted"].includes(info.state);
+  const ids = [...(draft.writes.get(PROPOSALS_INFO)?.keys() ?? [])];
+  const concernsCustody = (id) => actionsOf(draft, id).some((action) => CUSTODY_ACTIONS.includes(action?.name));
+  const isDue = ids.some((id) => isAbandoned(jsonOf(draft.get(PROPOSALS_INFO, id))) && concernsCustody(id));
+  if (hasCustodyLevel(draft) && isDue && !draft.writes.has(SECRETS)) {
+    requireRekey(draft);
+  }
+}
+
+function actionsOf(draft, id) {
+  try {
+    const { actions } = jsonOf(draft.get(PROPOSALS, id));
+    return Array.isArray(actions) ? actions : [];
+  } catch {
+    return [];
   }
 }
 

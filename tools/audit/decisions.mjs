@@ -25,6 +25,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 
+import { noteAbandonedProposals } from "./custody.mjs";
 import { certificateFor } from "./issued-certificates.mjs";
 import { sha256 } from "./ledger.mjs";
 import {
@@ -171,6 +172,7 @@ async function withdraw(given) {
   }
   attempt.expect("who withdraws", info.proposer_id, request.memberId);
   putProposalInfo(attempt.draft, request.proposalId, { ...info, state: "Withdrawn" });
+  noteAbandonedProposals(attempt.draft);
   attempt.draft.put(COSE_HISTORY, request.memberId, recorded);
   noteRequest(attempt.draft, request);
   report.decided("withdrawal", attempt.finish());
@@ -251,6 +253,7 @@ class Attempt {
         ballot: () => (this.#notes.ballots += 1),
       },
     });
+    noteAbandonedProposals(this.draft);
   }
 
   // Adds a value of the ledger to the expected writes, if it passes its checks.

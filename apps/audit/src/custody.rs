@@ -92,12 +92,12 @@ pub(crate) fn is_automatic_rekey(entry: &Entry<'_>) -> bool {
 }
 
 /// Describes and replays the transaction with which the primary starts the chain after an upgrade, or replaces the
-/// ledger secret after a recovery during which a recovery key or the rules changed.
+/// ledger secret because an earlier transaction made a rekey due.
 pub(crate) fn describe_automatic_rekey(base: ReplayBase<'_>, entry: &Entry<'_>) -> Description {
     let title = if base.record(CUSTODY_TIP, &UNIT_KEY).is_none() {
         "The service started its custody chain after an upgrade."
     } else {
-        "The service replaced its ledger secret, because a recovery key or the rules changed during the recovery."
+        "The service replaced its ledger secret, which a recovery or a closed proposal had made necessary."
     };
     let mut description = Description::new(Kind::Custody, title);
     description.is_important = true;

@@ -60,7 +60,9 @@ impl ConsentSignatures {
         }
         if !changes.is_empty() || entry.public.map(DELETED_SECRETS).is_some() {
             let is_signed = entry.public.map(SIGNED_CONSENT).is_some() && found.is_empty();
-            descriptions.iter_mut().for_each(|one| self.label(one, is_signed));
+            descriptions
+                .iter_mut()
+                .for_each(|description| self.label(description, is_signed));
         }
         found
     }

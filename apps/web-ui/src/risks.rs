@@ -79,7 +79,7 @@ fn label(finding: &RiskFinding) -> &'static str {
 /// Returns the acceptance of exactly these findings.
 pub(crate) fn acceptance_of<'a>(findings: impl IntoIterator<Item = &'a RiskFinding>) -> Acceptance {
     let findings = findings.into_iter();
-    Acceptance::of_causes(findings.flat_map(|finding| finding.causes.iter().cloned()))
+    Acceptance::from_causes(findings.flat_map(|finding| finding.causes.iter().cloned()))
 }
 
 #[derive(Template)]
@@ -106,7 +106,11 @@ impl RisksPage<'_> {
 
     /// A strict profile could store no key in a service that has not been upgraded.
     fn can_become_strict(&self) -> bool {
-        !self.is_strict && self.blocking.iter().all(|one| one.concern != Concern::OldService)
+        !self.is_strict
+            && self
+                .blocking
+                .iter()
+                .all(|finding| finding.concern != Concern::OldService)
     }
 
     fn has_exposed_deposit(&self) -> bool {
@@ -127,7 +131,11 @@ impl ApprovalPage for RisksPage<'_> {
     }
 
     fn actions(&self) -> Vec<FormAction> {
-        let mut names: Vec<&str> = self.blocking.iter().filter_map(|one| Some(one.risk?.name())).collect();
+        let mut names: Vec<&str> = self
+            .blocking
+            .iter()
+            .filter_map(|finding| Some(finding.risk?.name()))
+            .collect();
         names.sort_unstable();
         names.dedup();
         let wants = format!("accept these risks for the organisation's keys: {}", names.join(", "));

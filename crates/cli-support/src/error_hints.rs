@@ -44,9 +44,7 @@ fn advice_for_code(code: &str) -> &'static str {
             "If you are a member, activate your membership with `cgs member activate`. If you use a token, you must \
              be registered as a user. Run `cgs user invitation list` to see the invitations that you can accept."
         }
-        "SignInNeeded" => {
-            "If this profile has a member key, the member may have been removed, or not added yet."
-        }
+        "SignInNeeded" => "If this profile has a member key, the member may have been removed, or not added yet.",
         "NoTenantId" => "To propose a tenant ID, set tenantId with `cgs member set-data`.",
         "OidcIssuerNotEnabled" => "To propose enabling it, run `cgs oidc enable`.",
         "SigningNotEnabled" => "To propose enabling it, run `cgs signing enable`.",

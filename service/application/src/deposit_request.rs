@@ -113,8 +113,8 @@ pub(crate) fn check_custody(tx: &mut Tx, conditions: &DepositConditions) -> Resu
     }
     let tip = custody::tip(tx).map_err(ApiError::internal)?;
     if !tip.is_settled() && is_open(tx)? {
-        let message = "Nothing was stored, because the service is replacing its ledger secret after an upgrade or a \
-             recovery. Try again in a few seconds.";
+        let message =
+            "Nothing was stored, because the service is replacing its ledger secret. Try again in a few seconds.";
         let mut error = ApiError::new(503, code::REKEY_PENDING, message);
         error.headers.push(("retry-after", "1".into()));
         return Err(error);

@@ -23,7 +23,7 @@ use crate::{
 pub fn list_deposits(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<Deposit>>> {
     authorise(tx, caller)?;
     let value = match secrets::owner(caller) {
-        Ok(owner) => of_owner(tx, owner, input.now)?,
+        Ok(owner) => stored_by(tx, owner, input.now)?,
         // This caller cannot store secrets, and its ID could be mistaken for another owner's.
         Err(_) => Vec::new(),
     };
@@ -35,9 +35,9 @@ pub fn list_deposits(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(crate) fn of_owner(tx: &mut Tx, owner: &str, clock: u64) -> Result<Vec<Deposit>> {
+pub(crate) fn stored_by(tx: &mut Tx, owner: &str, clock: u64) -> Result<Vec<Deposit>> {
     let mut deposits = Vec::new();
-    for ((contract, id), mut values) in history::of_owner(tx, owner)? {
+    for ((contract, id), mut values) in history::stored_by(tx, owner)? {
         let deposit = |seqno: u64, state: DepositState| Deposit {
             contract: contract.clone(),
             name: id.split_once('_').unwrap_or_default().1.to_owned(),

@@ -29,7 +29,7 @@ impl KeyInUse {
 }
 
 /// Returns the age of a key whose record is never rewritten.
-pub(crate) fn of_entry(tx: &mut Tx, table: &str, key: &[u8]) -> Written {
+pub(crate) fn from_entry(tx: &mut Tx, table: &str, key: &[u8]) -> Written {
     let is_new = tx.writes().map(table).is_some_and(|writes| writes.contains_key(key));
     if is_new || !custody::has_level(tx) {
         return None;
@@ -41,9 +41,9 @@ pub(crate) fn of_entry(tx: &mut Tx, table: &str, key: &[u8]) -> Written {
 ///
 /// # Errors
 /// 500 if the record is invalid.
-pub(crate) fn of_record(tx: &mut Tx, table: &str, key: &[u8], record: &Value) -> Result<Written> {
+pub(crate) fn from_record(tx: &mut Tx, table: &str, key: &[u8], record: &Value) -> Result<Written> {
     let Some(seqno) = record.get(FIELD) else {
-        return Ok(of_entry(tx, table, key));
+        return Ok(from_entry(tx, table, key));
     };
     let invalid = || records::invalid_record(table, format!("{FIELD} is not a sequence number"));
     Ok(Some(seqno.as_u64().ok_or_else(invalid)?))

@@ -109,7 +109,7 @@ impl ServiceKey {
     /// # Errors
     /// 500 if the record is invalid.
     pub(crate) fn parse(&self, tx: &mut Tx, key: &[u8], mut record: Value) -> Result<KeyPair> {
-        let written = key_age::of_record(tx, self.table, key, &record)?;
+        let written = key_age::from_record(tx, self.table, key, &record)?;
         let mut text = |name: &str| records::take_text(&mut record, self.table, name);
         Ok(KeyPair {
             table: self.table,

@@ -1,4 +1,4 @@
-//! Reports and replaces stale keys: those that a group could read which is no longer a recovery quorum.
+//! Reports and replaces stale keys. A key is stale if a group that is no longer a recovery quorum could read it.
 //!
 //! Every private table that holds key material for future use is covered here. The pod session key is not stored. The
 //! keys and salts of results, sealed texts and personal data each protect only the record that contains them.

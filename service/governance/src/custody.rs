@@ -26,7 +26,8 @@ const NONCE_LABEL: &[u8] = b"custody nonce";
 const DELEGATED_CONSTITUTION: &str = "autoapprove-constitution-proposal";
 
 /// Returns whether the primary must call [`settle`] without a member's request. This is the case once after an upgrade
-/// to format level 3, and after a recovery during which a recovery key or the rules changed.
+/// to format level 3, after a recovery during which a recovery key or the rules changed, and after a proposal about the
+/// members or the rules has closed without taking effect.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
@@ -169,7 +170,7 @@ fn append(tx: &mut Tx, event: CustodyEvent, nonce: &Digest) -> Result {
 }
 
 /// Makes the next call of [`settle`] on an open service rekey. The first epoch always does.
-fn require_rekey(tx: &mut Tx) -> Result {
+pub(crate) fn require_rekey(tx: &mut Tx) -> Result {
     let tip = custody::tip(tx)?;
     if tip.is_settled() {
         CustodyTip { rekey_due: true, ..tip }.put(tx);

@@ -6,6 +6,7 @@
 //! A script failure leaves the request undecided, with two exceptions. A ballot that fails does not count as a vote,
 //! and a failure in `apply` marks the proposal as Failed (D19).
 
+mod abandoned;
 mod ballots;
 mod create;
 mod list;
@@ -97,6 +98,7 @@ pub fn withdraw(tx: &mut Tx, signed: &SignedRequest, proposal_id: &str) -> Resul
         ProposalState::Open => {
             info.state = ProposalState::Withdrawn;
             info.put(tx, proposal_id);
+            abandoned::require_rekey(tx)?;
             record_history(tx, signed);
             note_request(tx, signed)?;
         }

@@ -21,7 +21,7 @@ impl From<Vec<Risk>> for AcceptArgs {
 
 impl AcceptArgs {
     pub(crate) fn acceptance(&self) -> Acceptance {
-        Acceptance::of_risks(&self.accept)
+        Acceptance::from_risks(&self.accept)
     }
 
     /// Runs `work`, whose deposits pass the gate with these risks accepted, and then prints the gate's warnings.

@@ -69,7 +69,7 @@ fn partners_join_together_and_deposit_once_both_keys_are_confirmed() {
 fn later_weakening_needs_a_new_acceptance() {
     let (_scratch, _node, founder) = open_service();
     let accept = || {
-        let acceptance = Acceptance::of_risks(&[Risk::VirtualPlatform, Risk::SoleDecryptor]);
+        let acceptance = Acceptance::from_risks(&[Risk::VirtualPlatform, Risk::SoleDecryptor]);
         founder.online("me", async |service| service.accept_risks(&acceptance).await);
         assert_eq!(blocking(&founder, "me"), []);
     };

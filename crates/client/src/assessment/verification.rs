@@ -81,7 +81,7 @@ impl Service {
             };
         })?;
         if verdict != Verdict::NotAsExpected {
-            (self.accept_in_profile(&report.risks, &Acceptance::of_risks(accepted))).await?;
+            (self.accept_in_profile(&report.risks, &Acceptance::from_risks(accepted))).await?;
             profiles.remember(name, JUDGED_FILE, &assessment.judged)?;
         }
         Ok(verdict)

@@ -25,7 +25,7 @@ pub struct Acceptance {
 impl Acceptance {
     /// Accepts whatever is currently found under these risks.
     #[must_use]
-    pub fn of_risks(risks: &[Risk]) -> Self {
+    pub fn from_risks(risks: &[Risk]) -> Self {
         Self {
             risks: risks.iter().copied().collect(),
             ..Self::default()
@@ -34,7 +34,7 @@ impl Acceptance {
 
     /// Accepts only these [causes](RiskFinding::causes), for example those that a form has displayed.
     #[must_use]
-    pub fn of_causes(causes: impl IntoIterator<Item = String>) -> Self {
+    pub fn from_causes(causes: impl IntoIterator<Item = String>) -> Self {
         Self {
             causes: causes.into_iter().collect(),
             ..Self::default()
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn virtual_platform_includes_only_the_risks_that_follow_from_it() {
-        let acceptance = Acceptance::of_risks(&[Risk::VirtualPlatform]);
+        let acceptance = Acceptance::from_risks(&[Risk::VirtualPlatform]);
         for (concern, is_covered) in [
             (Concern::VirtualPlatform, true),
             (Concern::UnattestedProgram, true),
@@ -214,7 +214,7 @@ mod tests {
     #[test]
     fn mismatch_and_old_service_cannot_be_accepted() {
         let mut findings = [Concern::FailedVerification, Concern::OldService].map(|kind| RiskFinding::new(kind, "x"));
-        Acceptance::of_risks(&Risk::ALL).mark(&mut findings, &BTreeSet::new());
+        Acceptance::from_risks(&Risk::ALL).mark(&mut findings, &BTreeSet::new());
         let refusal = Refusal::from_findings(&findings).unwrap();
         assert_eq!(refusal.findings, findings);
         assert!(!refusal.to_string().contains("--accept"), "{refusal}");

@@ -30,7 +30,7 @@ impl Custody {
         let confirmed = self
             .confirmations
             .get(&member.id)
-            .and_then(|one| one.recovery_key.as_ref());
+            .and_then(|confirmation| confirmation.recovery_key.as_ref());
         registered_key(member).is_some_and(|key| confirmed != Some(&key))
     }
 

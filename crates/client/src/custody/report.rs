@@ -194,7 +194,8 @@ impl Service {
                 }
             }
             let certain = readers.sole_readers();
-            let possible = &readers.possible_sole_readers(&survey.custody.confirmations) - &certain;
+            let possible =
+                &readers.possible_sole_readers(|holder| holder.is_confirmed(&survey.custody.confirmations)) - &certain;
             let others = |ids: BTreeSet<&str>| {
                 let others = ids.into_iter().filter(|id| Some(*id) != survey.caller_id());
                 others.map(str::to_owned).collect()

@@ -226,7 +226,7 @@ fn with_remedy(mut finding: RiskFinding, ids: &[&str]) -> RiskFinding {
     } else {
         "that proposal"
     };
-    finding.text += &format!(". Have {them} withdrawn or rejected, and then propose `cgs service rekey`");
+    finding.text += &format!(". Have {them} withdrawn or rejected");
     finding
 }
 

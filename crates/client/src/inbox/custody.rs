@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use protocol::{
     consent::{Deposit, DepositState},
-    custody::Readers,
+    custody::{Holder, Readers},
     stale_keys::StaleKey,
 };
 use serde_json::json;
@@ -113,7 +113,10 @@ fn exposed_item(deposit: &Deposit, custody: &Custody, owner: Option<&str>, names
         let others = readers.into_iter().filter(|member| Some(*member) != owner);
         others.map(|member| names.of(member).to_owned()).collect()
     };
-    let possible = |readers: &Readers<'_>| others(readers.possible_sole_readers(&custody.confirmations));
+    // The owner's own unconfirmed key has an item of its own.
+    let is_confirmed =
+        |holder: &Holder| Some(holder.member.as_str()) == owner || holder.is_confirmed(&custody.confirmations);
+    let possible = |readers: &Readers<'_>| others(readers.possible_sole_readers(is_confirmed));
     let readers = custody.chain.readers(deposit.seqno);
     let mut when_stored = readers.clone();
     when_stored.epochs.truncate(1);
@@ -175,7 +178,7 @@ fn token_keys_item(keys: OutdatedTokenKeys) -> InboxItem {
 
 #[cfg(test)]
 mod tests {
-    use protocol::custody::{CustodyChain, CustodyEvent, CustodyRecord, Epoch, Holder, PageEntry};
+    use protocol::custody::{CustodyChain, CustodyEvent, CustodyRecord, Epoch, PageEntry};
 
     use super::*;
 

@@ -120,7 +120,7 @@ async fn old_service_stops_only_a_strict_profile() {
     service.make_strict().unwrap();
     let user = service.with_connection(service.connection().without_identity().unwrap());
     for service in [&service, &user] {
-        let (stored, _) = with_gate(Acceptance::of_risks(&Risk::ALL), service.put_secret("c", "s", "v")).await;
+        let (stored, _) = with_gate(Acceptance::from_risks(&Risk::ALL), service.put_secret("c", "s", "v")).await;
         assert!(matches!(stored, Err(ClientError::Blocked { .. })), "{stored:?}");
     }
     assert!(

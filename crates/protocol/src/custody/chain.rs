@@ -114,10 +114,10 @@ impl<'a> Readers<'a> {
 
     /// Like [`Self::sole_readers`], but assumes that any member holds the keys that have never been confirmed.
     #[must_use]
-    pub fn possible_sole_readers(&self, confirmations: &BTreeMap<String, MemberConfirmation>) -> BTreeSet<&'a str> {
+    pub fn possible_sole_readers(&self, is_confirmed_now: impl Fn(&Holder) -> bool) -> BTreeSet<&'a str> {
         let is_confirmed = |holder: &Holder| {
             let confirms = |epoch: &&Epoch| epoch.holders.contains(holder) && !epoch.unconfirmed.contains(&holder.key);
-            holder.is_confirmed(confirmations) || self.epochs.iter().any(confirms)
+            is_confirmed_now(holder) || self.epochs.iter().any(confirms)
         };
         let mut readers = self.sole_readers();
         for epoch in &self.epochs {

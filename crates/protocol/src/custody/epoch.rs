@@ -67,13 +67,6 @@ impl Epoch {
         self.threshold == other.threshold && self.holders == other.holders && self.voters == other.voters
     }
 
-    /// Returns a holder whose recovery key is also registered for another holder.
-    #[must_use]
-    pub fn duplicate(&self) -> Option<&Holder> {
-        let mut keys = BTreeSet::new();
-        self.holders.iter().find(|holder| !keys.insert(&holder.key))
-    }
-
     /// Returns whether every group that could obtain the secrets of `earlier`, with its shares or with its votes, can also
     /// obtain the secrets of this epoch.
     #[must_use]

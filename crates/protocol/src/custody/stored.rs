@@ -11,7 +11,7 @@ use crate::tables::{CUSTODY, CUSTODY_TIP, DEPARTURES, FORMAT};
 /// Maximum number of entries in a [`CustodyPage`].
 const PAGE_ENTRIES: usize = 256;
 
-/// The end of the chain. Only the transactions that extend the chain or complete a recovery write this record.
+/// The end of the chain. Only the transactions that extend the chain or make a rekey due write this record.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CustodyTip {
@@ -19,14 +19,14 @@ pub struct CustodyTip {
     /// The number of the latest epoch's entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<u64>,
-    /// Whether the holders or the rules have changed during a recovery, so that a rekey must follow it.
+    /// Whether the ledger secret must be replaced, although the transaction that made this necessary could not do so.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rekey_due: bool,
 }
 
 impl CustodyTip {
     /// Returns whether the latest epoch describes the ledger secret in use. At format level 3, this is false only until
-    /// the service opens, and for a moment after an upgrade or a recovery.
+    /// the service opens, and for a moment while a rekey is due.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.epoch.is_some() && !self.rekey_due

@@ -94,7 +94,10 @@ fn key_that_was_never_confirmed_counts_for_every_member() {
     let readers = |later: &str, confirmations: &BTreeMap<String, MemberConfirmation>| {
         let events = [unconfirmed.clone(), CustodyEvent::Epoch(epoch(2, later))];
         let chain = CustodyChain::load(&mut Tx::new(state(events))).unwrap();
-        chain.readers(11).possible_sole_readers(confirmations).len()
+        chain
+            .readers(11)
+            .possible_sole_readers(|holder| holder.is_confirmed(confirmations))
+            .len()
     };
     assert_eq!(
         readers("abd", &BTreeMap::new()),

@@ -84,7 +84,7 @@ impl Authority {
     }
 
     fn parse(tx: &mut Tx, contract: &str, mut record: Value) -> Result<Self> {
-        let written = key_age::of_record(tx, KEYS, contract.as_bytes(), &record)?;
+        let written = key_age::from_record(tx, KEYS, contract.as_bytes(), &record)?;
         let earlier = record.get_mut("earlier").map(Value::take).unwrap_or_default();
         let earlier: Option<_> = serde_json::from_value(earlier).map_err(|why| records::invalid_record(KEYS, why))?;
         let issued_until = record.get("issuedUntil").and_then(Value::as_i64);

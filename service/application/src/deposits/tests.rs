@@ -15,7 +15,7 @@ fn put(world: &mut DepositWorld, contract: &str, name: &str, value: &str) -> u64
 }
 
 fn listed(world: &mut DepositWorld) -> Vec<(String, DepositState, u64)> {
-    let deposits = of_owner(&mut world.tx, "active", NOW).unwrap().into_iter();
+    let deposits = stored_by(&mut world.tx, "active", NOW).unwrap().into_iter();
     deposits
         .map(|one| (format!("{}/{}", one.contract, one.name), one.state, one.seqno))
         .collect()

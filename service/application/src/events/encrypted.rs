@@ -63,7 +63,7 @@ impl SealingKeys {
 }
 
 fn is_withdrawn(tx: &mut Tx, contract: &str) -> Result<bool> {
-    let written = key_age::of_entry(tx, KEYS, contract.as_bytes());
+    let written = key_age::from_entry(tx, KEYS, contract.as_bytes());
     key_age::is_withdrawn(tx, written)
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn keys_in_use(tx: &mut Tx, contract: &str) -> Result<Vec<KeyInUse>> 
     if !tx.has(KEYS, contract.as_bytes()) || is_withdrawn(tx, contract)? {
         return Ok(Vec::new());
     }
-    let written = key_age::of_entry(tx, KEYS, contract.as_bytes());
+    let written = key_age::from_entry(tx, KEYS, contract.as_bytes());
     Ok(vec![KeyInUse::unnamed(written)])
 }
 

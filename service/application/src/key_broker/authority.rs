@@ -176,7 +176,7 @@ impl PodAuthority {
         Ok(Some(Self {
             key: Arc::new(SigningKey::from_pem(&private).map_err(invalid)?),
             certificate: Certificate::from_pem(&certificate).map_err(invalid)?,
-            written: key_age::of_record(tx, AUTHORITY, entry, &record)?,
+            written: key_age::from_record(tx, AUTHORITY, entry, &record)?,
         }))
     }
 

@@ -263,7 +263,7 @@ fn all_retired_keys(tx: &mut Tx) -> Result<Vec<RetiredKey>> {
             kid: records::lossy(kid),
             public_pem: public.to_owned(),
             until,
-            written: key_age::of_record(tx, RETIRED, kid, &record)?,
+            written: key_age::from_record(tx, RETIRED, kid, &record)?,
         })
     };
     entries.iter().map(parse).collect()

@@ -77,7 +77,7 @@ pub(crate) fn first_stored(tx: &mut Tx, contract: &str, id: &str) -> Result<Opti
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(crate) fn of_owner(tx: &mut Tx, owner: &str) -> Result<BTreeMap<(String, String), Values>> {
+pub(crate) fn stored_by(tx: &mut Tx, owner: &str) -> Result<BTreeMap<(String, String), Values>> {
     let mut places = withdrawals::deleted_secrets(tx)?;
     places.retain(|(_, id)| owner_of(id) == owner);
     for contract in super::contracts(tx) {

@@ -64,7 +64,7 @@ impl Tie {
         }
         let scheduled = policy.scheduled.iter().map(|scheduled| &scheduled.claims);
         let mut delegates = policy.delegates.iter();
-        let delegate = delegates.find(|one| one.delegate_type == "secrets" && one.delegate_id == id);
+        let delegate = delegates.find(|delegate| delegate.delegate_type == "secrets" && delegate.delegate_id == id);
         Ok(Self {
             terms: BTreeSet::from([policy.terms_digest()]),
             claims: scheduled.chain([&policy.claims]).map(claims_digest).collect(),

@@ -13,7 +13,7 @@ use sandbox::{ScriptOutcome, TableWrite};
 use serde_json::{Value, json};
 
 use super::{
-    DecidedRequest, ProposalInfo, ProposalState, ScriptFailure,
+    DecidedRequest, ProposalInfo, ProposalState, ScriptFailure, abandoned,
     records::{reindex, written_by as written_proposals},
     waits,
 };
@@ -165,6 +165,7 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
         if self.info.state == ProposalState::Accepted {
             effects = self.apply(tx)?;
         }
+        abandoned::require_rekey(tx)?;
         Ok(DecidedRequest {
             output: self.info.to_response(&self.id).untyped(),
             effects,

@@ -29,11 +29,6 @@ use crate::{
 /// Maximum time that the response to a signed request waits for other open proposals to be re-evaluated.
 const REEVALUATION_WAIT_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Maximum number of attempts to rekey after a recovery, `SETTLE_PAUSE` apart. If all fail, the next acknowledgement,
-/// accepted proposal or restart performs the rekey.
-const SETTLE_ATTEMPTS: usize = 10;
-const SETTLE_PAUSE: Duration = Duration::from_secs(1);
-
 /// Sustained rate at which each admitted publisher can register signed statements itself, without going through a
 /// member. `STATEMENT_BURST` is the burst allowance.
 const STATEMENTS_PER_SECOND: u32 = 1;
@@ -220,11 +215,6 @@ impl NodeService {
         tokio::spawn(async move {
             let read = || self.inner.governance.private_tables().run(ledger_secret.clone());
             supervisor::restart_on_panic("recovery of the private tables", read).await;
-            for _ in 0..SETTLE_ATTEMPTS {
-                let Err(error) = self.settle_custody().await else { break };
-                tracing::warn!(%error, "failed to rekey the recovered ledger; deposits are refused until this succeeds");
-                tokio::time::sleep(SETTLE_PAUSE).await;
-            }
             self.resolve_open_again().await;
         });
     }
@@ -245,12 +235,15 @@ impl NodeService {
     }
 
     /// Re-evaluates open proposals after startup, or if the voting members or the rules have changed since the last
-    /// run. Then deletes personal data and answers that are no longer needed. Slow evaluations continue in the
-    /// background after this method returns.
+    /// run. Then performs a due rekey, and deletes personal data and answers that are no longer needed. Slow work
+    /// continues in the background after this method returns.
     pub(crate) async fn resolve_open_again(&self) {
         let inner = self.inner.clone();
         let work = tokio::spawn(async move {
             inner.governance.resolve_open_again(&inner.resolved_again).await;
+            if let Err(error) = inner.governance.settle_custody().await {
+                tracing::warn!(%error, "failed to rekey the ledger; deposits are refused until the next attempt succeeds");
+            }
             inner.governance.delete_unused_personal_data().await;
             inner.governance.delete_lost_answers().await;
         });

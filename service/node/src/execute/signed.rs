@@ -159,8 +159,7 @@ impl Governance {
         Ok(TransactionOutput { output, tx_id })
     }
 
-    /// Starts the custody chain and rekeys the ledger, if an upgrade or a recovery has made that due. Returns whether it
-    /// was due.
+    /// Starts the custody chain and rekeys the ledger, if that is due. Returns whether it was due.
     pub(crate) async fn settle_custody(&self) -> Result<bool> {
         if !governance::custody::is_due(&mut Tx::new(self.executor.state()))? {
             return Ok(false);

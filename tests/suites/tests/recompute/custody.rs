@@ -377,14 +377,13 @@ fn assert_history_is_reported(report: &Value) {
     let list = |name: &str| custody[name].as_array().into_iter().flatten();
     let quorum = |epoch: &Value| (epoch["threshold"].as_u64(), epoch["holders"].as_array().map(Vec::len));
     let quorums: Vec<_> = list("epochs").map(quorum).collect();
-    assert_eq!(
-        quorums,
-        [(2, 2), (3, 3), (3, 3), (3, 3), (2, 2)].map(|(needed, holders)| (Some(needed), Some(holders)))
-    );
+    // The opening, the activation, two constitutions, two failed proposals about members and a removal.
+    let sizes = [2, 3, 3, 3, 3, 3, 2];
+    assert_eq!(quorums, sizes.map(|size| (Some(size), Some(size as usize))));
     let voters: Vec<_> = list("epochs")
         .map(|epoch| epoch["voters"].as_array().map(Vec::len))
         .collect();
-    assert_eq!(voters, [2, 3, 3, 3, 2].map(Some));
+    assert_eq!(voters, [2, 3, 3, 3, 3, 3, 2].map(Some));
     let released: Vec<_> = list("constitutions").map(|one| one["released"] == true).collect();
     assert_eq!(released, [true, false, true]);
     let flags = ["strict", "complete", "rekeyDue"].map(|name| custody[name].as_bool());

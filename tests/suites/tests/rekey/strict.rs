@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use suites::secrets::LedgerSecrets;
 use suites::{API_VERSION, Member, Result, action};
 
+use super::decryption::Decryption;
 use super::founded::{Founded, RecoveryKey};
 
 fn keys<const N: usize>() -> Result<[RecoveryKey; N]> {
@@ -247,6 +248,44 @@ async fn d75_change_of_voters_or_invitations_starts_an_epoch() -> Result<()> {
     assert_eq!(after["voters"].as_array().map(Vec::len), Some(2));
     let entries = service.node.read_ledger()?;
     assert_eq!(LedgerSecrets::recover(&entries, &ada.private)?.count(), 4);
+    Ok(())
+}
+
+/// On a copy of the disk, the proposal is still open with the owner's ballot, and the founder can add its own.
+#[tokio::test]
+async fn d75_withdrawn_proposal_about_shares_replaces_the_secret() -> Result<()> {
+    let [ada, birch] = keys()?;
+    let mut service = Founded::open("strict-withdrawn", &ada).await?;
+    service.join(&birch).await?;
+    let api = service.api()?;
+    let lower = action("set_recovery_threshold", &json!({"recovery_threshold": 1}));
+    let proposal = service.consortium.propose(&api, 0, &[lower]).await?.json()?;
+    let id = proposal["proposalId"].as_str().ok_or("no proposal")?;
+    service.consortium.accept(&api, 1, id).await?;
+    let mut copy = service.copy_disk()?;
+    let withdrawal = service.consortium.first().sign("withdrawal", Some(id), b"")?;
+    let path = format!("/gov/members/proposals/{id}:withdraw?{API_VERSION}");
+    api.post_signed(&path, withdrawal).await?.expect_status(200)?;
+    let owner = service.node.api(Some(&service.consortium.members[1]))?;
+    let deposit = async || {
+        owner
+            .put("/app/contracts/c/secrets/key", &json!({"value": "<later>"}))
+            .await
+    };
+    // The deposit is refused while the rekey is still due.
+    for _ in 0..100 {
+        if deposit().await?.status == 200 {
+            break;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+
+    copy.start().await?;
+    let accepted = service.consortium.accept(&copy.api(None)?, 0, id).await?.json()?;
+    assert_eq!(accepted["proposalState"], "Accepted");
+    let entries = [service.node.read_ledger()?, copy.read_ledger()?].concat();
+    let readers = Decryption::new(&entries, &[ada, birch])?.readers("<later>", 2);
+    assert_eq!(readers, [0b11], "only both keys together decrypt the deposit");
     Ok(())
 }
 

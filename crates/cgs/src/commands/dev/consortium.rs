@@ -110,7 +110,7 @@ impl DevConsortium {
 
     /// Has every party accept the risks of a local test service, so that their commands do not warn about them.
     pub(super) async fn accept_risks(&self) -> Result {
-        let acceptance = Acceptance::of_risks(&[Risk::VirtualPlatform, Risk::SoleDecryptor]);
+        let acceptance = Acceptance::from_risks(&[Risk::VirtualPlatform, Risk::SoleDecryptor]);
         for party in &self.parties {
             party.service.accept_risks(&acceptance).await?;
         }

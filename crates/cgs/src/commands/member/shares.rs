@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::{context::Session, error::Result, output::one_line, support::members::MemberDirectory};
 
 /// Describes the recovery share that each member added by `actions` receives, one per line.
-pub(crate) fn of_new_members(actions: &[Action]) -> Vec<String> {
+pub(crate) fn describe_new_members(actions: &[Action]) -> Vec<String> {
     let admissions = actions.iter().filter(|action| action.name == "set_member");
     let describe = |args: &Value| {
         let name = args.get("member_data").and_then(protocol::given_name);
@@ -79,7 +79,7 @@ mod tests {
         ] {
             let args =
                 json!({ "member_data": { "identifier": "birch" }, "encryption_pub_key": key, "recovery_role": role });
-            let lines = of_new_members(&[Action::new("set_member", args)]);
+            let lines = describe_new_members(&[Action::new("set_member", args)]);
             assert!(lines.len() == 1 && lines[0].starts_with(expected), "{lines:?}");
         }
     }

@@ -145,7 +145,7 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         let leaving = workflows::departing_voters(&shown.actions, people.iter());
         let needs_own_vote = shares::why_removal_needs_own_vote(&leaving, &people, session).await?;
         shown.leaving.extend(needs_own_vote);
-        shown.shares = shares::of_new_members(&shown.actions);
+        shown.shares = shares::describe_new_members(&shown.actions);
     }
     let findings = match proposal.is_open() {
         true => check_actions(&shown.actions, session).await,

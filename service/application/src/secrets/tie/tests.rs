@@ -139,7 +139,7 @@ fn policy_change_without_the_owner_withholds_until_the_grant_is_repeated() {
         access_grant(tx, &Caller::anonymous(), &input, context)
     });
     assert_eq!(refused(access), (403, "PolicyNotApproved"));
-    let listed = deposits::of_owner(&mut world.tx, OWNER, NOW).unwrap();
+    let listed = deposits::stored_by(&mut world.tx, OWNER, NOW).unwrap();
     assert!(
         listed[0]
             .withheld
@@ -321,7 +321,7 @@ fn ledger_change_needs_the_owners_vote_if_the_policy_depends_on_ledgers() {
         world.commit();
     };
     let is_withheld = |world: &mut DepositWorld| {
-        let listed = deposits::of_owner(&mut world.tx, OWNER, NOW).unwrap();
+        let listed = deposits::stored_by(&mut world.tx, OWNER, NOW).unwrap();
         listed[0].withheld.is_some()
     };
     let issuer = attestation::EvidenceKind::of_policies().find_map(|kind| kind.release_claim("issuer"));
