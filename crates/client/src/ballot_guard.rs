@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::{
     Action, Ballot, ClientError, Result, Service,
-    custody::{RiskFinding, changes_membership, collects_warnings, rule_risks},
+    custody::{RiskFinding, changes_membership, collects_warnings, replay_risk, rule_risks},
     pin::Fork,
     same_copy,
 };
@@ -89,10 +89,19 @@ impl Service {
             if matches!(ballot, Ok(Ballot::Reject)) || !(is_strict || collects_warnings()) {
                 return Ok(());
             }
-            match self.proposal_actions(proposal).await {
+            match self.proposal_risks(proposal).await {
                 Err(_) if !is_strict => Ok(()),
-                actions => self.check_vote_for(&actions?).await,
+                risks => self.require_acceptance(risks?),
             }
         })
+    }
+
+    async fn proposal_risks(&self, proposal: &str) -> Result<Vec<RiskFinding>> {
+        let actions = self.proposal_actions(proposal).await?;
+        let mut risks = self.ballot_risks(&actions).await?;
+        if changes_membership(&actions) {
+            risks.extend(replay_risk(&self.custody().await?, proposal, &actions));
+        }
+        Ok(risks)
     }
 }

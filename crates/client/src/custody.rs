@@ -39,4 +39,4 @@ pub use recovery_key::{RecoveryKey, RecoveryKeyStatus};
 pub use report::{ConstitutionRecord, CustodyReport, CustodySummary, DepositReaders, KeyCustody, Quorum, Quorums};
 pub(crate) use risks::TRANSFERABLE_KEY;
 pub(crate) use state::Verification;
-pub(crate) use votes::{changes_membership, rule_risks};
+pub(crate) use votes::{changes_membership, replay_risk, rule_risks};

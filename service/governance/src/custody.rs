@@ -8,13 +8,18 @@ mod membership;
 
 use crypto::{Digest, hmac_sha256, sha256};
 use kv::{Tx, UNIT_KEY};
-use protocol::custody::{self, CustodyEvent, CustodyPage, CustodyRecord, CustodyTip, Epoch};
+use ledger::tables;
+use protocol::{
+    custody::{self, CustodyEvent, CustodyPage, CustodyRecord, CustodyTip, Epoch},
+    tables::{CUSTODY, OPEN_PROPOSALS},
+};
 
 use crate::{
     GovernanceError, NodeEffect, Result, ServiceContext, members, recovery_shares,
     rekey::rekey,
     secret_chain::is_rekeyed,
     service::{self, ServiceStatus},
+    stored,
 };
 pub(crate) use confirmations::{confirm_renewed_key, record_confirmation};
 pub(crate) use membership::{Membership, check_distinct_keys, may_remove_absent_member};
@@ -116,6 +121,7 @@ pub fn page(tx: &mut Tx, from: u64) -> Result<CustodyPage> {
     Ok(CustodyPage {
         confirmations: confirmations::all(tx)?,
         threshold_follows: tx.has(service::THRESHOLD_FOLLOWS, &UNIT_KEY),
+        earlier_proposals: earlier_proposals(tx)?,
         ..custody::page(tx, from)?
     })
 }
@@ -130,6 +136,15 @@ pub fn links(tx: &mut Tx, from: u64) -> Result<CustodyPage> {
         entry.record = None;
     }
     Ok(page)
+}
+
+/// Returns the open proposals that were created before the latest epoch started.
+fn earlier_proposals(tx: &mut Tx) -> Result<Vec<String>> {
+    let epoch = custody::tip(tx)?.epoch;
+    let started = epoch.and_then(|number| tx.written(CUSTODY, number.to_string().as_bytes()));
+    let mut open = tx.entries(OPEN_PROPOSALS);
+    open.retain(|(id, _)| tx.written(tables::PROPOSALS, id) < started);
+    Ok(open.iter().map(|(id, _)| stored::lossy(id)).collect())
 }
 
 fn record(tx: &mut Tx, event: CustodyEvent, nonce: &Digest) -> Result {

@@ -22,6 +22,8 @@ pub struct Custody {
     pub confirmations: BTreeMap<String, MemberConfirmation>,
     /// Whether the recovery threshold follows the majority of the shares, because nobody has set it.
     pub threshold_follows: bool,
+    /// The IDs of the open proposals that were created before the latest epoch started.
+    pub earlier_proposals: Vec<String>,
 }
 
 impl Custody {
@@ -96,6 +98,7 @@ impl Service {
             if page.entries.is_empty() || custody.chain.head().length >= page.head.length {
                 custody.confirmations = page.confirmations;
                 custody.threshold_follows = page.threshold_follows;
+                custody.earlier_proposals = page.earlier_proposals;
                 return Ok((custody, page.head));
             }
         }

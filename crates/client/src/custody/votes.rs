@@ -71,6 +71,18 @@ pub(crate) fn rule_risks(subject: &str, actions: &[Action]) -> Vec<RiskFinding> 
     actions.iter().map(ActionView::from).filter_map(risk).collect()
 }
 
+/// Returns a finding if a proposal that can take away votes or shares is older than the latest epoch. Its effect can be
+/// checked only against the current members, but a ballot would also count on a copy that has the earlier ones.
+pub(crate) fn replay_risk(custody: &Custody, id: &str, actions: &[Action]) -> Option<RiskFinding> {
+    let is_earlier = custody.earlier_proposals.iter().any(|earlier| earlier == id);
+    let removes = |action: &Action| ["remove_member", "set_member_data"].contains(&action.name.as_str());
+    let text = "this proposal was made before the members or their proposals last changed, so your vote could be \
+                replayed on an earlier copy of the service, where it may leave fewer members. Have it withdrawn and \
+                proposed again";
+    (is_earlier && actions.iter().any(removes))
+        .then(|| RiskFinding::caused_by(Concern::SoleDecryptor, text, causes(&[id])))
+}
+
 impl Service {
     /// Returns how the ballot of the member `me` for `actions` would expose its secrets, alone or together with the open
     /// proposals that it supports.

@@ -40,6 +40,10 @@ pub struct CustodyPage {
     /// Whether the recovery threshold follows the majority of the share holders. False if the records are withheld.
     #[serde(default)]
     pub threshold_follows: bool,
+    /// The IDs of the open proposals that were created before the latest epoch started. A ballot on such a proposal is also
+    /// valid on a copy of the service with the earlier members. Empty if the records are withheld.
+    #[serde(default)]
+    pub earlier_proposals: Vec<String>,
 }
 
 /// An entry of the custody chain.

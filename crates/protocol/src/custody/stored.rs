@@ -110,6 +110,7 @@ pub fn page(tx: &mut Tx, from: u64) -> Result<CustodyPage, CustodyError> {
         entries: entries.map(|number| page_entry(tx, number)).collect::<Result<_, _>>()?,
         confirmations: BTreeMap::new(),
         threshold_follows: false,
+        earlier_proposals: Vec::new(),
     })
 }
 

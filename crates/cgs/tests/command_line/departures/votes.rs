@@ -149,7 +149,10 @@ fn vote_is_checked_together_with_open_proposals() {
     let refused = vote(&birch, &second, "", 13);
     assert_contains(&refused, &[&first[..8], "lets member0 alone", "withdrawn or rejected"]);
     founder.run_json(&format!("proposal withdraw {first}"));
-    vote(&birch, &second, "", 0);
+    // A copy from before the withdrawal has both proposals open, and would accept a replay of the second vote.
+    assert_contains(&vote(&birch, &second, "", 13), &["replayed", "proposed again"]);
+    founder.run_json(&format!("proposal withdraw {second}"));
+    vote(&birch, &propose_removal(&founder, &dana, json!({})), "", 0);
 }
 
 #[test]
