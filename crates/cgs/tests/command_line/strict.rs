@@ -12,10 +12,11 @@ mod gate;
 mod interfaces;
 mod joining;
 
+use client::custody::Risk;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::support::{Node, TestUser, open_service_with, recorder::Recorder, write_keys};
+use crate::support::{Node, TestUser, open_service_by, recorder::Recorder, write_keys};
 
 const BIRCH_KEYS: &str = "--member-cert birch_cert.pem --member-key birch_privk.pem";
 
@@ -30,10 +31,23 @@ struct Consortium {
 
 impl Consortium {
     fn found() -> Self {
-        let (scratch, node, founder) = open_service_with(|node| node["command"]["start"]["strict"] = true.into());
+        Self::found_by(Node::start, Risk::VirtualPlatform)
+    }
+
+    /// Founds a service whose memory is encrypted, but whose program is not attested.
+    fn found_in_guest() -> Self {
+        Self::found_by(Node::start_in_guest, Risk::UnattestedProgram)
+    }
+
+    /// Founds a service whose node `start` starts, and whose founder accepts the `risk` of that node's platform.
+    fn found_by(start: fn(&mut Node), risk: Risk) -> Self {
+        let (scratch, node, founder) = open_service_by(|node| {
+            node.configure(|node| node["command"]["start"]["strict"] = true.into());
+            start(node);
+        });
         succeed(
             &founder,
-            &["service verify --accept virtual-platform", "service acknowledge"],
+            &[&format!("service verify --accept {risk}"), "service acknowledge"],
         );
         write_keys("birch", scratch.path());
         let [certificate, key] = ["birch_cert.pem", "birch_privk.pem"].map(|file| scratch.path().join(file));
@@ -69,6 +83,14 @@ impl Consortium {
             &self.birch,
             &["service verify --accept virtual-platform", "member activate"],
         );
+    }
+
+    /// Has Birch join without accepting the risk of the node's platform, which needs a profile that is not strict.
+    fn join_unverified(&self, options: &str) {
+        self.invite(options);
+        self.log_in("");
+        self.birch.run_line("service verify").expect_exit(12);
+        succeed(&self.birch, &["member activate"]);
     }
 
     /// Has the founder, while it is the only member, put a constitution in force that cgs never released.

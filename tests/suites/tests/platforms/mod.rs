@@ -1,7 +1,6 @@
 //! Unmodified nodes and sidecars in the simulated guest (`tests/simulated-guest`), on each SEV-SNP platform.
 
 mod azure_template;
-mod deposits;
 mod first_start;
 mod hardware_check;
 mod host;

@@ -133,12 +133,36 @@ fn failed_verification_stops_every_deposit_until_one_passes() {
 fn node_without_tee_stops_every_deposit_of_a_profile_that_was_made_strict() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
-    consortium.invite("");
-    consortium.log_in("");
-    let birch = &consortium.birch;
-    birch.run_line("service verify").expect_exit(12);
-    succeed(birch, &["member activate", "profile strict"]);
+    consortium.join_unverified("");
+    succeed(&consortium.birch, &["profile strict"]);
     consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::VirtualPlatform, 12);
+}
+
+#[test]
+#[ignore = "needs CGS_SIMULATED_GUEST_BIN, user namespaces, /dev/fuse"]
+fn unattested_program_stops_every_deposit() {
+    let consortium = Consortium::found_in_guest();
+    consortium.decide_study_alone();
+    consortium.invite("");
+    consortium.log_in("--strict");
+    succeed(&consortium.birch, &["service verify", "member activate"]);
+    let deposits = consortium.deposits();
+    // Accepting a node without a TEE would include this risk.
+    let mut others = Risk::ALL.to_vec();
+    others.retain(|risk| ![Risk::UnattestedProgram, Risk::VirtualPlatform].contains(risk));
+    consortium.assert_refused(&deposits, &others, 12, "--accept unattested-program");
+    consortium.assert_sent(&deposits, &[Risk::UnattestedProgram, Risk::ExistingContract]);
+}
+
+#[test]
+fn automatic_approval_stops_every_deposit() {
+    let consortium = Consortium::found();
+    consortium.decide_study_alone();
+    consortium
+        .founder
+        .decide("option enable autoapprove-cleanroompolicy-proposal");
+    consortium.join("");
+    consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::CustomRules, 13);
 }
 
 #[test]
@@ -211,10 +235,7 @@ fn unseen_contract_stops_deposits_until_it_and_its_policy_are_shown() {
 fn other_profiles_deposit_with_each_warning_once() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
-    consortium.invite("--no-recovery-share");
-    consortium.log_in("");
-    consortium.birch.run_line("service verify").expect_exit(12);
-    succeed(&consortium.birch, &["member activate"]);
+    consortium.join_unverified("--no-recovery-share");
     for deposit in consortium.deposits() {
         let output = consortium.attempt(&deposit, &[]);
         assert!(

@@ -185,10 +185,7 @@ fn failed_verification_stops_every_interface() {
 #[test]
 fn node_without_tee_stops_every_interface_once_web_ui_makes_profile_strict() {
     let consortium = with_study();
-    consortium.invite("");
-    consortium.log_in("");
-    consortium.birch.run_line("service verify").expect_exit(12);
-    succeed(&consortium.birch, &["member activate"]);
+    consortium.join_unverified("");
     consortium.show_study();
     assert_eq!(consortium.birch.run_json("inbox")[0]["kind"], "strictProfile");
     {
@@ -200,6 +197,18 @@ fn node_without_tee_stops_every_interface_once_web_ui_makes_profile_strict() {
     }
     assert_eq!(consortium.birch.run_json("inbox"), json!([]));
     consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "virtual-platform", "No TEE");
+}
+
+#[test]
+#[ignore = "needs CGS_SIMULATED_GUEST_BIN, user namespaces, /dev/fuse"]
+fn unattested_program_stops_every_interface() {
+    let consortium = Consortium::found_in_guest();
+    consortium.decide_study_alone();
+    consortium.invite("");
+    consortium.log_in("--strict");
+    succeed(&consortium.birch, &["service verify", "member activate"]);
+    consortium.show_study();
+    consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "unattested-program", "Unverified program");
 }
 
 #[test]
@@ -255,10 +264,7 @@ fn unseen_contract_stops_every_interface_until_web_ui_shows_it() {
 #[test]
 fn other_profiles_deposit_with_warnings() {
     let consortium = with_study();
-    consortium.invite("--no-recovery-share");
-    consortium.log_in("");
-    consortium.birch.run_line("service verify").expect_exit(12);
-    succeed(&consortium.birch, &["member activate"]);
+    consortium.join_unverified("--no-recovery-share");
     consortium.for_each_deposit(&[Deposit::Key], |server, client, _, response, is_seen| {
         assert!(is_seen && response.status < 400, "{response:#?}");
         if server.interface == Interface::Agent {

@@ -13,6 +13,7 @@
 )]
 
 pub mod clean_room;
+mod guest;
 #[path = "../../../../../tests/suites/src/ports.rs"]
 mod ports;
 pub mod recorder;
@@ -285,6 +286,14 @@ impl Node {
         node
     }
 
+    /// Applies `change` to `node.json`.
+    pub fn configure(&self, change: impl FnOnce(&mut Value)) {
+        let file = self.directory.join("node.json");
+        let mut configuration: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+        change(&mut configuration);
+        fs::write(&file, configuration.to_string()).unwrap();
+    }
+
     /// Starts the node without waiting for it to be ready.
     pub fn spawn(&mut self) {
         self.spawn_from(Path::new(CGS));
@@ -292,12 +301,15 @@ impl Node {
 
     /// Starts the node from the executable `program` without waiting for it to be ready, and returns its process ID.
     pub fn spawn_from(&mut self, program: &Path) -> u32 {
+        self.spawn_with(Command::new(program))
+    }
+
+    fn spawn_with(&mut self, mut command: Command) -> u32 {
         let log = fs::OpenOptions::new()
             .create(true)
             .append(true)
             .open(self.directory.join("node.log"))
             .unwrap();
-        let mut command = Command::new(program);
         command
             .args(["node", "--config", "node.json", "--stop-with-parent"])
             .current_dir(&self.directory);
@@ -428,13 +440,17 @@ pub fn open_service() -> (TempDir, Node, TestUser) {
 
 /// Like [`open_service`], but applies `change` to `node.json` first.
 pub fn open_service_with(change: impl FnOnce(&mut Value)) -> (TempDir, Node, TestUser) {
+    open_service_by(|node| {
+        node.configure(change);
+        node.start();
+    })
+}
+
+/// Like [`open_service`], but lets `start` start the prepared node.
+pub fn open_service_by(start: impl FnOnce(&mut Node)) -> (TempDir, Node, TestUser) {
     let scratch = tempfile::tempdir().unwrap();
     let mut node = Node::prepare(scratch.path());
-    let file = node.directory.join("node.json");
-    let mut configuration: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
-    change(&mut configuration);
-    fs::write(&file, configuration.to_string()).unwrap();
-    node.start();
+    start(&mut node);
     let person = TestUser::new(scratch.path(), "profiles");
     person.run_line(&login("me", &node)).expect_exit(0);
     person.online("me", async |service| {

@@ -1,7 +1,7 @@
 //! A server that records everything that a member sends to a real node.
 //!
-//! A node without a TEE keeps its sealing key on disk. The recorder uses it to terminate TLS with the node's own key and
-//! certificate, so clients cannot tell the two apart.
+//! A node's sealing key is readable without a TEE or with a simulated one. The recorder uses it to terminate TLS with the
+//! node's own key and certificate, so clients cannot tell the two apart.
 
 use std::{
     fs,
@@ -161,9 +161,10 @@ fn node_identity(directory: &Path) -> Value {
     const FILE: &str = "identity.sealed";
     let configuration: Value = serde_json::from_slice(&fs::read(directory.join("node.json")).unwrap()).unwrap();
     let state = directory.join(configuration["node_state"]["directory"].as_str().unwrap());
-    let sealing_key = fs::read(state.join("sealing.key")).unwrap().try_into().unwrap();
+    let sealing_key =
+        super::guest::unseal(directory, &state).unwrap_or_else(|| fs::read(state.join("sealing.key")).unwrap());
     let sealed = fs::read(state.join(FILE)).unwrap();
-    let opened = AesKey::from_bytes(sealing_key)
+    let opened = AesKey::from_bytes(sealing_key.try_into().unwrap())
         .unwrap()
         .open_blob(FILE.as_bytes(), &sealed);
     serde_json::from_slice(&opened.unwrap()).unwrap()
