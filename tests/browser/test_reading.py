@@ -130,7 +130,8 @@ def test_a_form_that_is_sent_twice_counts_once(browser: Browser, consortium: Con
 
 
 def test_a_delegation_says_what_it_gives_away(browser: Browser, consortium: Consortium) -> None:
-    consortium.cgs("helio", "option", "enable", "autoapprove-constitution-proposal", "--vote")
+    option = "autoapprove-constitution-proposal"
+    consortium.cgs("helio", "option", "enable", option, "--vote", "--accept", "custom-rules")
     ada = arrive(browser, consortium, "ada-hospital")
     ada.goto("/ui/proposals")
     ada.get_by_role("link", name="Let operators change rules without a vote").first.click()

@@ -41,8 +41,8 @@ What to try next:
 /// the result before it is released. When one member withdraws consent, the next key request is
 /// refused. Finally, the ledger is verified offline.
 ///
-/// The demo runs without a TEE and takes a few seconds. It removes its files afterwards, unless you
-/// pass --dir or --keep.
+/// The demo runs without a TEE and takes a few seconds. Its service and profiles are strict. It
+/// removes its files afterwards, unless you pass --dir or --keep.
 ///
 ///   cgs demo
 ///   cgs demo --verbose       # show every step
