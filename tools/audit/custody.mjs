@@ -22,6 +22,7 @@ import {
 
 const CUSTODY_ACTIONS = [
   "remove_member", "set_cgs_runtime_options", "set_constitution", "set_member", "set_member_data", "set_recovery_threshold",
+  "set_service_configuration",
 ];
 const RECOVERY_STATES = ["Recovering", "WaitingForRecoveryShares"];
 

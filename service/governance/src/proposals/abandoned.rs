@@ -12,13 +12,14 @@ use super::{ProposalInfo, ProposalState};
 use crate::{Result, custody, secret_chain::is_rekeyed, stored};
 
 /// The actions that can change the share holders, the threshold or who decides them.
-const CUSTODY_ACTIONS: [&str; 6] = [
+const CUSTODY_ACTIONS: [&str; 7] = [
     "remove_member",
     "set_cgs_runtime_options",
     "set_constitution",
     "set_member",
     "set_member_data",
     "set_recovery_threshold",
+    "set_service_configuration",
 ];
 
 /// Makes a rekey due if `tx` closes such a proposal after somebody has voted on it, and does not rekey itself.

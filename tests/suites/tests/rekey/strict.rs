@@ -254,11 +254,17 @@ async fn d75_change_of_voters_or_invitations_starts_an_epoch() -> Result<()> {
 /// On a copy of the disk, the proposal is still open with the owner's ballot, and the founder can add its own.
 #[tokio::test]
 async fn d75_withdrawn_proposal_about_shares_replaces_the_secret() -> Result<()> {
+    withdraw_and_accept_on_copy("set_recovery_threshold").await?;
+    withdraw_and_accept_on_copy("set_service_configuration").await
+}
+
+/// `lowering` is the name of an action that can lower the recovery threshold.
+async fn withdraw_and_accept_on_copy(lowering: &str) -> Result<()> {
     let [ada, birch] = keys()?;
-    let mut service = Founded::open("strict-withdrawn", &ada).await?;
+    let mut service = Founded::open(&format!("strict-withdrawn-{lowering}"), &ada).await?;
     service.join(&birch).await?;
     let api = service.api()?;
-    let lower = action("set_recovery_threshold", &json!({"recovery_threshold": 1}));
+    let lower = action(lowering, &json!({"recovery_threshold": 1}));
     let proposal = service.consortium.propose(&api, 0, &[lower]).await?.json()?;
     let id = proposal["proposalId"].as_str().ok_or("no proposal")?;
     service.consortium.accept(&api, 1, id).await?;
@@ -285,7 +291,11 @@ async fn d75_withdrawn_proposal_about_shares_replaces_the_secret() -> Result<()>
     assert_eq!(accepted["proposalState"], "Accepted");
     let entries = [service.node.read_ledger()?, copy.read_ledger()?].concat();
     let readers = Decryption::new(&entries, &[ada, birch])?.readers("<later>", 2);
-    assert_eq!(readers, [0b11], "only both keys together decrypt the deposit");
+    assert_eq!(
+        readers,
+        [0b11],
+        "{lowering}: only both keys together decrypt the deposit"
+    );
     Ok(())
 }
 
