@@ -134,7 +134,9 @@ fn follow_links(state: &State, entry: &Entry<'_>) -> (Vec<CustodyEvent>, Vec<Dif
     // The transaction that wrote an unreadable tip has already been reported.
     let before = state.get(CUSTODY_TIP, &UNIT_KEY).and_then(|tip| head_in(&tip.value));
     let before: CustodyHead = before.unwrap_or_default();
-    let (mut head, mut events, mut found) = (before, Vec::new(), Vec::new());
+    let mut head = before;
+    let mut events = Vec::new();
+    let mut found = Vec::new();
     while let Some(Some(text)) = entry.public.get(CUSTODY, head.length.to_string().as_bytes()) {
         match serde_json::from_slice::<CustodyRecord>(text) {
             Ok(record) => events.push(record.event),

@@ -272,7 +272,7 @@ pub(crate) fn stop_if_blocked(why: &Failure, contract: &str) -> Result<()> {
     if why.blocking_findings().is_none() {
         return Ok(());
     }
-    let address = format!("/ui/contracts/{}/risks", crate::text::segment(contract));
+    let address = crate::risks::risks_url(Some(contract));
     Err(Refusal::from(why.clone()).with_next_step(address, "Review the risks"))
 }
 

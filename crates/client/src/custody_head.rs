@@ -6,6 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use http::{HeaderMap, Method};
 use protocol::custody::{CustodyHead, HEADER};
 
+use crate::endpoint::header;
+
 struct Exchange {
     expected: CustodyHead,
     reported: Mutex<CustodyHead>,
@@ -36,11 +38,16 @@ pub(crate) fn expected(method: &Method) -> Option<CustodyHead> {
     expected.filter(|head| head.length > 0 && method != Method::GET)
 }
 
+/// Returns the head in a response's headers, or the head of the empty chain if there is no valid one.
+pub(crate) fn from_headers(headers: &HeaderMap) -> CustodyHead {
+    let head = header(headers, HEADER).and_then(|head| head.parse().ok());
+    head.unwrap_or_default()
+}
+
 /// Records the head in a response's headers.
 pub(crate) fn record(headers: &HeaderMap) {
     // The task-local value exists only inside `with_custody_head`, so a failure here is expected.
     let _ = EXCHANGE.try_with(|exchange| {
-        let head = headers.get(HEADER).and_then(|head| head.to_str().ok()?.parse().ok());
-        *exchange.reported.lock().unwrap_or_else(PoisonError::into_inner) = head.unwrap_or_default();
+        *exchange.reported.lock().unwrap_or_else(PoisonError::into_inner) = from_headers(headers);
     });
 }

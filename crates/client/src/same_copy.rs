@@ -4,7 +4,9 @@
 use std::cell::Cell;
 
 use http::HeaderMap;
-use protocol::custody::{CustodyHead, HEADER};
+use protocol::custody::CustodyHead;
+
+use crate::custody_head;
 
 struct Watch {
     expected: CustodyHead,
@@ -36,8 +38,7 @@ pub(crate) fn is_consistent() -> bool {
 pub(crate) fn record(status: u16, headers: &HeaderMap) {
     // The task-local value exists only inside `watch`, so a failure here is expected.
     let _ = WATCH.try_with(|watch| {
-        let head = headers.get(HEADER).and_then(|head| head.to_str().ok()?.parse().ok());
-        let head: CustodyHead = head.unwrap_or_default();
+        let head = custody_head::from_headers(headers);
         if (status < 400 || status == 404) && head != watch.expected {
             watch.other.set(Some(head));
         }
@@ -46,6 +47,8 @@ pub(crate) fn record(status: u16, headers: &HeaderMap) {
 
 #[cfg(test)]
 mod tests {
+    use protocol::custody::HEADER;
+
     use super::*;
 
     #[tokio::test]

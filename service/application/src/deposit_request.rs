@@ -67,7 +67,9 @@ impl DepositRequest {
         }
         require_level_3(tx, "conditional deposits")?;
         let mut take = |name: &str| body.get_mut(name).map(Value::take).unwrap_or_default();
-        let (deposit, conditions, request) = (take("deposit"), take("conditions"), take("request"));
+        let deposit = take("deposit");
+        let conditions = take("conditions");
+        let request = take("request");
         let conditions = Option::<DepositConditions>::deserialize(conditions);
         let conditions = conditions.map_err(|why| invalid(format!("conditions is malformed: {why}.")))?;
         let is_known = |name: &String| ["deposit", "conditions", "request"].contains(&name.as_str());
@@ -115,9 +117,7 @@ pub(crate) fn check_custody(tx: &mut Tx, conditions: &DepositConditions) -> Resu
     if !tip.is_settled() && is_open(tx)? {
         let message =
             "Nothing was stored, because the service is replacing its ledger secret. Try again in a few seconds.";
-        let mut error = ApiError::new(503, code::REKEY_PENDING, message);
-        error.headers.push(("retry-after", "1".into()));
-        return Err(error);
+        return Err(ApiError::new(503, code::REKEY_PENDING, message).with_header("retry-after", "1"));
     }
     match conditions.custody {
         Some(expected) if expected != tip.head => {

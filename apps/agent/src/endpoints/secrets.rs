@@ -33,7 +33,8 @@ async fn put_secret(call: Call) -> EndpointResult {
             service.check_secret(value).await?;
         }
     }
-    let (contract, name) = (&id(&call, "id")?, &id(&call, "secret")?);
+    let contract = &id(&call, "id")?;
+    let name = &id(&call, "secret")?;
     let body = &require_object(&call.body)?.as_object().cloned().unwrap_or_default();
     let deposit =
         |service: Arc<Service>| async move { Box::pin(service.send_secret(contract, name, body.clone())).await };

@@ -73,9 +73,7 @@ pub(crate) fn run(verb: &ProfileCommand, context: &Context) -> Result {
 }
 
 fn make_strict(name: &str, context: &Context) -> Result {
-    let profiles = context.profiles()?;
-    profiles.load(name)?;
-    profiles.make_strict(name)?;
+    context.profiles()?.make_strict(name)?;
     context.show(&json!({ "name": name, "strict": true }), || {
         let next = context.follow_up().command_as(name, "service verify");
         format!("profile {name} is now strict\nnext: {next}")

@@ -90,7 +90,8 @@ impl Service {
             ]);
             add_some(&mut body, "request", signed);
         }
-        let (connection, body) = (self.connection(), Body::Json(body.into()));
+        let connection = self.connection();
+        let body = Body::Json(body.into());
         // Writing a draft twice fails on the draft's version.
         if deposit.item == ConsentItem::SealedText {
             connection.send(Method::PUT, &deposit.path, body).await

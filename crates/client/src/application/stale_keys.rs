@@ -1,14 +1,8 @@
 //! The service's report of its stale keys.
 
 use protocol::stale_keys::StaleKey;
-use serde::Deserialize;
 
 use crate::{ClientError, Result, Service};
-
-#[derive(Deserialize)]
-struct StaleKeys {
-    value: Vec<StaleKey>,
-}
 
 impl Service {
     /// Lists the keys in use that a group which is no longer a recovery quorum could read. The list is empty if the
@@ -19,7 +13,7 @@ impl Service {
     pub async fn stale_keys(&self) -> Result<Vec<StaleKey>> {
         match self.connection().get("/app/stale-keys").await {
             Err(ClientError::Refused { status: 404, code, .. }) if code == "ResourceNotFound" => Ok(Vec::new()),
-            response => Ok(response?.json::<StaleKeys>("the list of stale keys")?.value),
+            response => response?.list("the list of stale keys"),
         }
     }
 }

@@ -126,7 +126,8 @@ impl Service {
         // The proposals are read first, so that one which is accepted meanwhile is not missed.
         let proposals = self.proposals().await?;
         let (info, members) = tokio::join!(self.service_info(), self.members());
-        let (info, members) = (info?, members?);
+        let info = info?;
+        let members = members?;
         let accepted: Vec<&Proposal> = (proposals.iter())
             .filter(|proposal| proposal.state == "Accepted")
             .collect();

@@ -70,14 +70,6 @@ impl ConsentMessage {
     pub const MESSAGE_TYPE: &str = "consent";
 }
 
-impl ConsentAction {
-    /// Returns whether the action only takes access away. Such an action succeeds even without a valid signature.
-    #[must_use]
-    pub fn is_withdrawal(&self) -> bool {
-        matches!(self, Self::Disable | Self::Delete)
-    }
-}
-
 /// Returns the hex-encoded SHA-256 of the public key (DER `SubjectPublicKeyInfo`) in a service certificate. A renewal
 /// of the certificate does not change this value, but a recovery does.
 #[must_use]

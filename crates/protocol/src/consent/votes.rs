@@ -133,7 +133,8 @@ impl PolicyVote {
         actions: &[ActionView<'_>],
         applied: AppliedProposal<'_>,
     ) -> Self {
-        let (before, after) = (&previous.policy, &current.policy);
+        let before = &previous.policy;
+        let after = &current.policy;
         let has_action = |name: &str| actions.iter().any(|action| action.name == name);
         let is_new = has_action("set_contract") && !before.accepted;
         let in_favour = applied.votes.iter().filter(|(_, vote)| **vote && !actions.is_empty());

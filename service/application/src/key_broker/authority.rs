@@ -18,7 +18,7 @@ use crypto::{
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables::TLS_CA_CERT_BUNDLES;
-use protocol::{custody, stale_keys::POD_AUTHORITY_BUNDLE};
+use protocol::stale_keys::POD_AUTHORITY_BUNDLE;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
@@ -26,6 +26,7 @@ use serde_json::json;
 use crate::{
     attested::{AttestedContext, AttestedResult, HandlerError},
     authorisation::{authorise, require_active_member},
+    format_level::require_level_3,
     key_age::{self, KeyInUse, Written},
     records,
 };
@@ -98,11 +99,7 @@ pub fn prepare_authority(
     context: &mut AttestedContext,
 ) -> AttestedResult<AuthorityOfPods> {
     require_active_member(tx, caller)?;
-    if !custody::has_level(tx) {
-        let message = "A node still runs a cgs version that cannot rotate the certificate authority for pods. Upgrade \
-             all nodes, then try again.";
-        return Err(ApiError::bad_request("UpgradeIncomplete", message).into());
-    }
+    require_level_3(tx, "rotating the certificate authority for pods")?;
     PodAuthority::require(tx)?;
     adopt_voted_authority(tx)?;
     if let Some(next) = PodAuthority::read_entry(tx, NEXT)?

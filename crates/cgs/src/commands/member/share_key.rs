@@ -44,7 +44,7 @@ impl ShareKey {
 fn default_share_key_path(context: &Context) -> Result<PathBuf> {
     let profile = context.profiles()?.load(&context.profile()?)?;
     let near = profile.member_key_file.as_deref().ok_or(ClientError::NoIdentity)?;
-    profile.recovery_key_file().filter(|file| file.exists()).ok_or_else(|| {
+    profile.recovery_key_file().ok_or_else(|| {
         let near = match &profile.member_certificate_file {
             Some(certificate) if KeyReference::parse(near).is_some() => certificate,
             _ => near,

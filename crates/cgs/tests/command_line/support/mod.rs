@@ -288,10 +288,7 @@ impl Node {
 
     /// Applies `change` to `node.json`.
     pub fn configure(&self, change: impl FnOnce(&mut Value)) {
-        let file = self.directory.join("node.json");
-        let mut configuration: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
-        change(&mut configuration);
-        fs::write(&file, configuration.to_string()).unwrap();
+        edit_json(&self.directory.join("node.json"), change);
     }
 
     /// Starts the node without waiting for it to be ready.
@@ -486,7 +483,11 @@ pub fn copy(from: &Path, to: &Path) {
 /// Binds the admin (metrics) interface to any free port. The default, one above the node's port, may belong to another
 /// test.
 fn any_admin_port(file: &Path) {
-    let mut configuration: serde_json::Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
-    configuration["admin"]["bind_address"] = "127.0.0.1:0".into();
-    fs::write(file, configuration.to_string()).unwrap();
+    edit_json(file, |node| node["admin"]["bind_address"] = "127.0.0.1:0".into());
+}
+
+fn edit_json(file: &Path, change: impl FnOnce(&mut Value)) {
+    let mut value: Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
+    change(&mut value);
+    fs::write(file, value.to_string()).unwrap();
 }
