@@ -1,8 +1,4 @@
-//! Links debug builds of `cgs` at a fixed address, and lists the Python sources that it embeds.
-//!
-//! The test suites start this program thousands of times. With address randomisation, the dynamic linker must first
-//! relocate four megabytes of pointers, which takes a quarter of a short command's run time. Release builds keep
-//! address randomisation.
+//! Lists the Python sources that the commands embed.
 
 use std::{
     env, fs, io,
@@ -18,10 +14,6 @@ const MODULES: [(&str, &str); 3] = [
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
-    let is = |variable: &str, value: &str| env::var(variable).is_ok_and(|found| found == value);
-    if is("PROFILE", "debug") && is("CARGO_CFG_TARGET_OS", "linux") {
-        println!("cargo::rustc-link-arg-bins=-no-pie");
-    }
     let variable = |name| env::var(name).map(PathBuf::from).map_err(io::Error::other);
     let project = variable("CARGO_MANIFEST_DIR")?.join("../..").canonicalize()?;
     for (root, module) in MODULES {

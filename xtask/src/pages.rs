@@ -195,7 +195,7 @@ fn unknown_word<'a>(line: &'a str, commands: &Commands<'_>) -> Option<&'a str> {
 /// `env = "CGS_PROFILE"`.
 fn check_variables(files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let page = files.get(SETTINGS_PAGE).map_or("", String::as_str);
-    let commands = ["crates/cgs/src/", "crates/cgs-sidecar/src/", "service/cgs-node/src/"];
+    let commands = ["apps/cli/src/", "crates/cgs-sidecar/src/", "service/cgs-node/src/"];
     let sources = files
         .iter()
         .filter(|(name, _)| commands.iter().any(|directory| name.starts_with(directory)));
@@ -459,7 +459,7 @@ mod tests {
     #[test]
     fn option_environment_variables_must_be_on_settings_page() {
         let source = "#[arg(long, env = \"CGS_A\")]\n#[arg(env = unless_empty(\"CGS_B\"), long)]\n";
-        let files = files(&[("crates/cgs/src/a.rs", source), (SETTINGS_PAGE, "| `CGS_A` |")]);
+        let files = files(&[("apps/cli/src/a.rs", source), (SETTINGS_PAGE, "| `CGS_A` |")]);
         let mut found = Vec::new();
         check_variables(&files, &mut found);
         assert_eq!(found, ["docs/reference/configuration.md: CGS_B is missing"]);

@@ -37,11 +37,9 @@ use process::{logging, signals};
 
 use crate::{error::Result, support::program};
 
-fn main() -> ExitCode {
-    process::main(dispatch)
-}
-
-fn dispatch() -> ExitCode {
+/// Runs the command in this process's arguments, prints any error and returns the exit code.
+#[must_use]
+pub fn dispatch() -> ExitCode {
     if let Some(exit) = cgs_node::run_if_script_host() {
         return exit;
     }

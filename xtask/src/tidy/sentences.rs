@@ -53,17 +53,17 @@ const ALLOWED: [(&str, &str, &str); 23] = [
         "the operating system's text, in errors of any crate",
     ),
     (
-        "crates/cgs/src/commands/node/health.rs",
+        "apps/cli/src/commands/node/health.rs",
         "why",
         "the response of a node identifies the awaited node only in a sentence",
     ),
     (
-        "crates/cgs/src/support/terms.rs",
+        "apps/cli/src/support/terms.rs",
         "only approved analyses",
         "words that people type for a budget",
     ),
     (
-        "crates/cgs/src/support/terms.rs",
+        "apps/cli/src/support/terms.rs",
         "warning at ",
         "words that people type for a budget",
     ),

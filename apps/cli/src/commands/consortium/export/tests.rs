@@ -45,7 +45,7 @@ fn present() -> CurrentState {
             "nothing": { "autoRefresh": false },
         },
         "keys": { "1": [{ "issuer": "keys", "publicKey": key }] },
-        "caCertBundles": { "roots": include_str!("../../../../../crypto/src/certificate/server-and-authority.pem") },
+        "caCertBundles": { "roots": include_str!("../../../../../../crates/crypto/src/certificate/server-and-authority.pem") },
     }));
     present.audiences.insert("keys".into(), vec!["api://cgs".into()]);
     let terms = json!({
