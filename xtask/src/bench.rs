@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: builds with the `release` profile, and runs the `bench` crate.
+//! `cargo xtask bench`: builds with the `bench` profile, and runs the `bench` crate.
 
 use std::process::Command;
 
@@ -50,7 +50,7 @@ pub(crate) fn run(options: &[&str]) -> Result<bool> {
 
 fn release_build(arguments: &[&str]) -> Command {
     let mut command = cargo();
-    command.args(["build", "--release"]).args(arguments);
+    command.args(["build", "--profile=bench"]).args(arguments);
     command
 }
 
