@@ -7,18 +7,24 @@ use fuzz::{drive_with_executions, proposal};
 use sandbox::{Pool, PoolOptions};
 
 const SCRIPT_HOST: &str = "script-host";
+const TEST: &str = "proposals_are_judged";
 const EXECUTIONS: u64 = 300;
 
 fn main() -> ExitCode {
     if std::env::args().nth(1).as_deref() == Some(SCRIPT_HOST) {
         return sandbox::script_host_main();
     }
-    // As in libtest, `--bench` runs no tests. `cargo xtask test` uses the option to list prerequisites.
+    // As in libtest, `--bench` lists the tests as ignored, and other words select tests by name.
     if std::env::args().any(|argument| argument == "--bench") {
+        println!("test {TEST} ... ignored");
+        return ExitCode::SUCCESS;
+    }
+    let filters: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
+    if !filters.is_empty() && !filters.iter().any(|filter| TEST.contains(filter)) {
         return ExitCode::SUCCESS;
     }
     drive_with_executions("proposal", validate_proposal, EXECUTIONS);
-    println!("test proposals_are_judged ... ok");
+    println!("test {TEST} ... ok");
     println!("test result: ok. 1 passed; 0 failed");
     ExitCode::SUCCESS
 }

@@ -11,6 +11,7 @@
 )]
 
 mod removals;
+mod runner;
 mod scripts;
 mod world;
 
@@ -23,10 +24,6 @@ use world::{ACCEPT, REJECT, World, action};
 fn main() -> ExitCode {
     if std::env::args().nth(1).as_deref() == Some(world::SCRIPT_HOST) {
         return sandbox::script_host_main();
-    }
-    // As in libtest, `--bench` runs no tests. `cargo xtask test` uses the option to list prerequisites.
-    if std::env::args().any(|argument| argument == "--bench") {
-        return ExitCode::SUCCESS;
     }
     let tests: [(&str, fn()); 30] = [
         (
@@ -132,17 +129,7 @@ fn main() -> ExitCode {
             scripts::d41_endless_ballot_is_recorded_and_counts_as_failed,
         ),
     ];
-    let filter = std::env::args()
-        .skip(1)
-        .find(|argument| !argument.starts_with('-'))
-        .unwrap_or_default();
-    let selected: Vec<_> = tests.iter().filter(|(name, _)| name.contains(&filter)).collect();
-    for (name, test) in &selected {
-        test();
-        println!("test {name} ... ok");
-    }
-    println!("test result: ok. {} passed; 0 failed", selected.len());
-    ExitCode::SUCCESS
+    runner::run(&tests)
 }
 
 fn set_contract(id: &str, contract: &Value) -> Value {

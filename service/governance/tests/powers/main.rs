@@ -16,6 +16,8 @@ mod people;
 mod permissive;
 mod phases;
 mod questions;
+#[path = "../runner/mod.rs"]
+mod runner;
 mod search;
 mod service;
 mod table;
@@ -27,10 +29,6 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     if std::env::args().nth(1).as_deref() == Some(service::SCRIPT_HOST) {
         return sandbox::script_host_main();
-    }
-    // As in libtest, `--bench` runs no tests. `cargo xtask test` uses the option to list prerequisites.
-    if std::env::args().any(|argument| argument == "--bench") {
-        return ExitCode::SUCCESS;
     }
     let tests: [(&str, fn()); 9] = [
         ("powers_table_is_complete", table::powers_table_is_complete),
@@ -64,16 +62,5 @@ fn main() -> ExitCode {
         ),
         ("accepted_terms_are_in_force", terms::accepted_terms_are_in_force),
     ];
-    let filter = std::env::args()
-        .skip(1)
-        .find(|argument| !argument.starts_with('-'))
-        .unwrap_or_default();
-    let selected: Vec<_> = tests.iter().filter(|(name, _)| name.contains(&filter)).collect();
-    for (name, test) in &selected {
-        let started = std::time::Instant::now();
-        test();
-        println!("test {name} ... ok ({:.1} s)", started.elapsed().as_secs_f32());
-    }
-    println!("test result: ok. {} passed; 0 failed", selected.len());
-    ExitCode::SUCCESS
+    runner::run(&tests)
 }
