@@ -6,8 +6,10 @@ CCF's Python package then reads the ledgers of all nodes that it has had.
 from __future__ import annotations
 
 import argparse
+import hashlib
 import subprocess
 import sys
+from typing import TYPE_CHECKING
 
 import checks
 from client import Event
@@ -15,6 +17,9 @@ from network import Network, enter_namespaces, obstacle
 from node import START_LIMIT
 from places import REPOSITORY, scratch
 from service import BUDGET, CONTRACT, Service, wait_until
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 RECOVERIES = 2
 WRITES = 20
@@ -109,7 +114,10 @@ class Story:
         for node in service.running:
             node.stop()
         ledgers = {node.directory.name: node.ledger for node in service.nodes}
-        for name, ledger in ledgers.items():
+        # Nodes of one service generation have the same files, and CCF's reader is slow, so it reads each set once.
+        distinct = {contents(ledger): name for name, ledger in ledgers.items()}
+        for name in distinct.values():
+            ledger = ledgers[name]
             script = REPOSITORY / "tests/interop/ledger.py"
             read = subprocess.run(
                 [sys.executable, script, ledger, "--secret-chain"], capture_output=True, text=True, check=False
@@ -118,6 +126,11 @@ class Story:
             if read.returncode != 0:
                 wrong.append(f"Python ccf cannot read the ledger of {name}: {read.stdout}{read.stderr}")
         return [*wrong, *checks.same_files(ledgers)]
+
+
+def contents(ledger: Path) -> frozenset[tuple[str, bytes]]:
+    """Returns the name and digest of each chunk of a ledger."""
+    return frozenset((file.name, hashlib.sha256(file.read_bytes()).digest()) for file in ledger.glob("ledger_*"))
 
 
 def main() -> None:
