@@ -3,36 +3,25 @@
 
 use std::process::Command;
 
-use crate::places::{cargo, repository, target};
-use crate::{Result, python};
+use crate::places::repository;
+use crate::report::Report;
+use crate::{Result, python, test_build};
 
 /// Builds the binary and runs `tests/cluster/run.py` with `options`. Returns `true` if no problem was found.
 pub(crate) fn run(options: &[&str]) -> Result<bool> {
     let python = python::environment()?;
-    // Build with the same features as the workspace tests, so that nothing is recompiled.
-    if !cargo()
-        .args([
-            "build",
-            "--profile=test",
-            "--workspace",
-            "--bin",
-            "cgs",
-            "--bin",
-            "cgs-node",
-            "--bin",
-            "cgs-sidecar",
-        ])
-        .status()?
-        .success()
-    {
+    let mut report = Report::default();
+    let Some(binaries) = test_build::build_binaries(&mut report)? else {
         return Ok(false);
-    }
+    };
+    let Some(shipped_binaries) = test_build::build_shipped_binaries(&mut report)? else {
+        return Ok(false);
+    };
     let mut command = Command::new(python);
     command.arg(repository().join("tests/cluster/run.py")).args(options);
     command
-        .env("CGS_BIN", target().join("debug/cgs"))
-        .env("CGS_NODE_BIN", target().join("debug/cgs-node"))
-        .env("CGS_SIDECAR_BIN", target().join("debug/cgs-sidecar"))
+        .envs(binaries)
+        .envs(shipped_binaries)
         .env("PYTHONDONTWRITEBYTECODE", "1");
     Ok(command.status()?.success())
 }

@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
-use crate::places::{cargo, repository, target};
-use crate::{Result, chromium, packages, python};
+use crate::places::repository;
+use crate::report::Report;
+use crate::{Result, chromium, packages, python, test_build};
 
 /// Each `cgs reference` argument and the file that its output is written to. The `cgs` test `reference_pages_are_up_to_date`
 /// checks that the files are up to date.
@@ -17,9 +18,12 @@ const PICTURES: &str = "docs/pictures";
 
 /// Writes all generated pages. Returns `true` on success.
 pub(crate) fn run() -> Result<bool> {
+    if test_build::build_binaries(&mut Report::default())?.is_none() {
+        return Ok(false);
+    }
     for (page, file) in PAGES {
-        let output = cargo()
-            .args(["run", "--quiet", "--profile=test", "-p", "cgs", "--", "reference", page])
+        let output = Command::new(test_build::program("cgs"))
+            .args(["reference", page])
             .output()?;
         if !output.status.success() {
             eprintln!("{}", String::from_utf8_lossy(&output.stderr));
@@ -42,8 +46,7 @@ pub(crate) fn run() -> Result<bool> {
 /// Regenerates the ledger checklist by running the test that normally checks it, with `CGS_WRITE_DOCS` set.
 fn write_checklist() -> Result<bool> {
     let test = ["checklist::checklist_commands_find_their_ledger_entries", "--exact"];
-    let mut command = cargo();
-    command.args(["test", "--quiet", "-p", "cgs", "--test", "command_line", "--"]);
+    let mut command = test_build::workspace_tests(&["--quiet", "--test", "command_line", "--"]);
     Ok(command.args(test).env("CGS_WRITE_DOCS", "1").status()?.success())
 }
 
@@ -61,7 +64,7 @@ fn take_screenshots() -> Result<bool> {
         .arg(repository().join("tests/browser/pictures.py"))
         .arg(repository().join(PICTURES));
     command
-        .env("CGS_BIN", target().join("debug/cgs"))
+        .env("CGS_BIN", test_build::program("cgs"))
         .env(chromium::VARIABLE, browser);
     Ok(command.env("PYTHONDONTWRITEBYTECODE", "1").status()?.success())
 }

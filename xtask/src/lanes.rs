@@ -1,5 +1,5 @@
-//! Runs test steps two at a time, because most steps leave a CPU idle for part of their run. Steps that mostly wait run
-//! in an additional third lane.
+//! Runs one test step for each processor, because most steps use about one. Steps that mostly wait run in an additional
+//! lane.
 
 use std::collections::VecDeque;
 use std::process::Command;
@@ -17,7 +17,7 @@ pub(crate) struct Step {
 
 /// The steps that no lane has started yet.
 struct Queue {
-    /// CPU-heavy steps. One lane takes them from the front, and another from the back.
+    /// CPU-heavy steps. One lane takes them from the front, and the others from the back.
     busy: VecDeque<Step>,
     /// Steps that mostly wait. They have their own lane. A lane whose queue is empty helps with the other queue.
     waiting: VecDeque<Step>,
@@ -42,9 +42,15 @@ impl Queue {
     }
 }
 
-/// Runs test steps in three concurrent lanes. Two lanes take the CPU-heavy steps from opposite ends of `busy`, and the
-/// third takes the steps in `waiting`, which are mostly idle. The front lane's output is shown live. The other lanes'
-/// output is buffered and printed between the front lane's steps.
+/// Returns the number of processors to plan for. Two busy lanes pay off even on one processor, and more than eight would
+/// only wait for the longest suite.
+pub(crate) fn processors() -> usize {
+    std::thread::available_parallelism().map_or(2, |count| count.get().clamp(2, 8))
+}
+
+/// Runs test steps in concurrent lanes. One lane for each processor takes the CPU-heavy steps from the ends of `busy`,
+/// and a further lane takes the steps in `waiting`, which are mostly idle. The front lane's output is shown live. The
+/// other lanes' output is buffered and printed between the front lane's steps.
 pub(crate) fn run(busy: Vec<Step>, waiting: Vec<Step>, report: &mut Report) -> Result<()> {
     let queue = Mutex::new(Queue {
         busy: busy.into(),
@@ -56,7 +62,7 @@ pub(crate) fn run(busy: Vec<Step>, waiting: Vec<Step>, report: &mut Report) -> R
     let mut next = take(Lane::Front);
     let (finished, results) = mpsc::channel();
     std::thread::scope(|scope| {
-        for lane in [Lane::Waiting, Lane::Back] {
+        for lane in std::iter::repeat_n(Lane::Back, processors() - 1).chain([Lane::Waiting]) {
             let finished = finished.clone();
             scope.spawn(move || {
                 while let Some(mut step) = take(lane) {

@@ -6,30 +6,27 @@ use std::process::Command;
 
 use crate::places::{cargo, repository};
 use crate::report::Report;
-use crate::{Result, binaries, book, packages, python, tidy};
+use crate::{Result, binaries, book, packages, python, tidy, tools};
 
-pub(crate) const CLIPPY: [&str; 3] = ["--", "-D", "warnings"];
+const CLIPPY: [&str; 3] = ["--", "-D", "warnings"];
 const RERUN_COMMAND: &str = "cargo xtask lint";
 /// Flags for rustdoc. Links to private items are allowed, because the documentation is built with private items. Bare
 /// URLs are allowed, because doc comments on commands double as CLI help.
 const RUSTDOC_FLAGS: &str = "-D warnings -A rustdoc::private-intra-doc-links -A rustdoc::bare_urls";
 
-/// Runs all lint checks. Returns `true` if they all pass.
-pub(crate) fn run() -> Result<bool> {
+/// Runs the lint checks, and returns `true` if they all pass. Unless `compiles` is set, rustdoc is skipped and clippy is
+/// left to `cargo xtask test`.
+pub(crate) fn run(compiles: bool) -> Result<bool> {
     let mut report = Report::default();
     // Install the Python environment while the compiler runs.
     let python = std::thread::spawn(|| python::environment().map_err(|why| why.to_string()));
     report.check("rustfmt", "cargo fmt --all", cargo().args(["fmt", "--all", "--check"]))?;
     let loadgen = ["fmt", "--manifest-path", "bench/loadgen/Cargo.toml", "--check"];
     report.check("rustfmt of the load generator", RERUN_COMMAND, cargo().args(loadgen))?;
-    if clippy_builds() {
-        // No separate clippy run is needed, because `cargo xtask test` has already compiled the workspace with
-        // `clippy-driver`.
-        for check in ["rustdoc", "clippy of the attested binaries with their own features"] {
-            report.skip(check, "needs a separate build: run `cargo xtask lint`");
-        }
-    } else {
+    if compiles {
         compilers(&mut report)?;
+    } else {
+        report.skip("rustdoc", "needs a separate build: run `cargo xtask lint`");
     }
     report.complaints("tidy: the project's own rules", RERUN_COMMAND, tidy::complaints)?;
     report.complaints(
@@ -38,6 +35,7 @@ pub(crate) fn run() -> Result<bool> {
         binaries::complaints,
     )?;
     book::check(&mut report)?;
+    check_workflows(&mut report)?;
     match python
         .join()
         .map_err(|_| "the thread that installs Python's packages panicked")?
@@ -53,12 +51,6 @@ pub(crate) fn run() -> Result<bool> {
         }
     }
     Ok(report.finish())
-}
-
-/// Returns whether the workspace is compiled with `clippy-driver`, as in `.ci/run`. It generates the same code as
-/// rustc, so one build serves both the lints and the tests.
-pub(crate) fn clippy_builds() -> bool {
-    std::env::var_os("RUSTC_WORKSPACE_WRAPPER").is_some_and(|program| program == "clippy-driver")
 }
 
 fn compilers(report: &mut Report) -> Result<()> {
@@ -119,6 +111,22 @@ fn check_scripts(report: &mut Report, python: &Path) -> Result<()> {
     report.check("ruff format tests/interop/entra.py", again, format.args(rules))?;
     let mut check = tool(&["ruff", "check"]);
     report.check("ruff tests/interop/entra.py", RERUN_COMMAND, check.args(rules))
+}
+
+/// Runs actionlint on the GitHub workflows.
+fn check_workflows(report: &mut Report) -> Result<()> {
+    match tools::actionlint() {
+        Ok(program) => report.check(
+            "actionlint",
+            RERUN_COMMAND,
+            Command::new(program).current_dir(repository()),
+        ),
+        Err(why) => {
+            report.missing_tool("actionlint", &why.to_string(), RERUN_COMMAND);
+            report.skip("actionlint", "needs micromamba");
+            Ok(())
+        }
+    }
 }
 
 /// Validates the manifests in `deploy/kubernetes` against the Kubernetes schemas.

@@ -7,14 +7,15 @@ mod bubblewrap;
 mod check;
 mod chromium;
 mod cluster;
+mod compiler;
 mod counts;
+mod cpu_time;
 mod debian;
 mod dist;
 mod docs;
 mod install_test;
 mod lanes;
 mod lint;
-mod long_trials;
 mod packages;
 mod pages;
 mod places;
@@ -22,19 +23,23 @@ mod prerequisites;
 mod python;
 mod report;
 mod seeds;
+mod selection;
 mod suites;
 mod test;
+mod test_build;
 mod test_plan;
+mod test_run;
+mod test_tools;
 mod tidy;
 mod tools;
 
 use std::process::ExitCode;
 
-const USAGE: &str = "usage: cargo xtask check [PACKAGE]...
-       cargo xtask test [--only STEP]...
+const USAGE: &str = "usage: cargo xtask check [PACKAGE|PATH]...
+       cargo xtask test [--only STEP]... [NAME]...
        cargo xtask seeds [--count N] [--from SEED] [--only TEST]
        cargo xtask cluster [--for TIME] [--seed SEED] [--nodes N] [--each TIME] [--once FAULTS]
-       cargo xtask lint
+       cargo xtask lint [--no-build]
        cargo xtask counts [CHECKOUT]
        cargo xtask binaries
        cargo xtask docs
@@ -45,15 +50,17 @@ const USAGE: &str = "usage: cargo xtask check [PACKAGE]...
        cargo xtask dist --only answers | --only jobs [--requirements FILE] | --update-pins
        cargo xtask install-test
 
-check         Run rustfmt, clippy, unit tests and the project's rules for the given packages, or for those that differ
-              from the upstream branch (from HEAD if there is none). Needs no network and no Python
-test          Build the binary and run all tests: unit and property tests, then the end-to-end suites. --only selects
-              one step; an unknown name lists them all
-seeds         Run the full-length simulations of power loss, failing disks and bad networks, and the long end-to-end
-              trials (--only long). Prints each failing seed and how to reproduce it
+check         Compile all crates with clippy, and run rustfmt, the project's rules, the demo and the tests that cover
+              the given packages and paths. The default is the files that differ from the upstream branch (from HEAD
+              if there is none)
+test          Build the binaries and run all tests: unit and property tests, and the end-to-end suites. NAME selects
+              the tests whose names contain it. --only selects one step; an unknown step lists them all
+seeds         Run the full-length simulations of power loss, failing disks and bad networks, and boot the guest images.
+              Prints each failing seed and how to reproduce it
 cluster       Inject machine and network faults into a cluster under load. --for 2h tries seeds for two hours, and
               --seed repeats one
-lint          Run rustfmt, clippy, rustdoc, the project's rules and the book's link check. Warnings are errors
+lint          Run rustfmt, clippy, rustdoc, the project's rules and the book's link check. Warnings are errors.
+              --no-build leaves out clippy and rustdoc
 counts        Report each crate's files, lines of code, tokens per line and import cycles, here or in another checkout.
               Tests and a module's use of its own children are ignored
 binaries      Regenerate the dependency lists of the attested binaries, and report each binary's lines and crates
@@ -79,7 +86,8 @@ fn main() -> ExitCode {
         ["test", options @ ..] => test::run(options),
         ["seeds", options @ ..] => seeds::run(options),
         ["cluster", options @ ..] => cluster::run(options),
-        ["lint"] => lint::run(),
+        ["lint"] => lint::run(true),
+        ["lint", "--no-build"] => lint::run(false),
         ["counts", checkout @ ..] => counts::run(checkout),
         ["binaries"] => binaries::run(),
         ["book"] => book::run(),

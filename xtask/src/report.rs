@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::{Result, places::low_disk_space_warning};
+use crate::{Result, cpu_time, places::low_disk_space_warning};
 
 /// A test binary that runs for at least this long gets its own line in the summary.
 const SLOW_THRESHOLD: Duration = Duration::from_secs(10);
@@ -34,6 +34,18 @@ impl Report {
         Ok(())
     }
 
+    /// Like [`check`](Self::check), but shows the command's output only if it fails.
+    pub(crate) fn check_quietly(&mut self, title: &str, again: &str, command: &mut Command) -> Result<()> {
+        let mut output = Vec::new();
+        let mut outcome = Outcome::from_command(command, |line| output.push(line.to_owned()))?;
+        if outcome.failed == 0 {
+            outcome.passed = 1;
+            output.clear();
+        }
+        self.record_finished(title, again, outcome, &output);
+        Ok(())
+    }
+
     /// Runs a build and records it as a single test. Each target with warnings counts as a failure. Returns `false` if
     /// the build itself failed.
     pub(crate) fn build(&mut self, title: &str, again: &str, command: &mut Command) -> Result<bool> {
@@ -48,10 +60,11 @@ impl Report {
                 warned += u64::from(has_warnings(&line));
             }
         }
-        let good = child.wait()?.success();
-        let failed = warned + u64::from(!good);
-        self.add(title, again, started.elapsed(), u64::from(failed == 0), failed);
-        Ok(good)
+        let (status, cpu_time) = cpu_time::wait(&mut child)?;
+        let failed = warned + u64::from(!status.success());
+        let title = with_cpu_time(title, cpu_time);
+        self.add(&title, again, started.elapsed(), u64::from(failed == 0), failed);
+        Ok(status.success())
     }
 
     /// Runs a `cargo test` command, shows its output live, and records its test counts. If the command runs several
@@ -89,11 +102,10 @@ impl Report {
         for program in &outcome.slow {
             self.line(&format!("{title}: {}", program.name), program.took, program.failed);
         }
-        let title = if outcome.slow.is_empty() {
-            title.to_owned()
-        } else {
-            format!("{title}: all others")
-        };
+        let mut title = with_cpu_time(title, outcome.cpu_time);
+        if !outcome.slow.is_empty() {
+            title += ": all others";
+        }
         let others = outcome
             .took
             .saturating_sub(outcome.slow.iter().map(|program| program.took).sum());
@@ -163,6 +175,7 @@ impl Report {
 
 pub(crate) struct Outcome {
     took: Duration,
+    cpu_time: Option<Duration>,
     passed: u64,
     failed: u64,
     /// The name and reason of each ignored test.
@@ -203,12 +216,13 @@ impl Outcome {
                 programs.failed(bad);
             }
         }
-        let good = child.wait()?.success();
-        if !good && failed == 0 {
+        let (status, cpu_time) = cpu_time::wait(&mut child)?;
+        if !status.success() && failed == 0 {
             failed = 1;
         }
         Ok(Self {
             took: started.elapsed(),
+            cpu_time,
             passed,
             failed,
             ignored,
@@ -263,6 +277,13 @@ impl Programs {
         self.0.retain(|program| program.took >= SLOW_THRESHOLD);
         self.0
     }
+}
+
+fn with_cpu_time(title: &str, cpu_time: Option<Duration>) -> String {
+    cpu_time.map_or_else(
+        || title.to_owned(),
+        |time| format!("{title} ({} s of CPU)", time.as_secs()),
+    )
 }
 
 fn verdict(failed: u64) -> &'static str {

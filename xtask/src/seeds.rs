@@ -1,13 +1,24 @@
-//! `cargo xtask seeds`: runs the simulations at full length and the long end-to-end trials, and boots the guest images
-//! under QEMU. `cargo xtask test` runs short versions of the simulations.
+//! `cargo xtask seeds`: runs the simulations at full length, and boots the guest images under QEMU.
+//! `cargo xtask test` runs short versions of the simulations.
 
 mod guest;
 
 use std::process::Command;
 
-use crate::places::{cargo, repository};
+use crate::places::repository;
 use crate::report::Report;
-use crate::{Result, long_trials, python, test};
+use crate::test_build::{self, Settings};
+use crate::{Result, python, test, test_run};
+
+/// `--only long` runs just these long end-to-end tests, which `cargo xtask test` also runs.
+const LONG: &str = "long";
+const LONG_TRIALS: [&str; 5] = [
+    "nodes::service_survives_losing_all_nodes_twice",
+    "nodes::node_restarts_cause_no_data_loss_or_false_alerts",
+    "packages::packages_install_from_files_and_git_url",
+    "recompute::growth::audit_memory_does_not_grow_with_decision_count",
+    "years::d43_no_member_is_locked_out_over_two_years",
+];
 
 /// The suite name that selects the Python tests in `packages/PACKAGE`.
 const PYTHON: &str = "pytest";
@@ -22,15 +33,15 @@ struct Simulation {
 }
 
 impl Simulation {
-    fn command(&self) -> Result<Command> {
+    fn command(&self, binaries: &Settings) -> Result<Command> {
         if self.suite == PYTHON {
             let folder = repository().join("packages").join(self.package);
             let python = python::with_requirements(&folder.join("requirements.txt"), self.package)?;
             let words = ["pytest", "-q", "-p", "no:cacheprovider", "-k", self.test];
             return Ok(python::tool(&python, &folder, &words));
         }
-        let mut command = cargo();
-        command.args(["test", "-p", self.package]);
+        let mut command = test_build::package_tests(&[self.package], &[]);
+        command.envs(binaries.iter().cloned());
         if self.suite == "lib" {
             command.arg("--lib");
         } else {
@@ -221,11 +232,12 @@ const SIMULATIONS: &[Simulation] = &[
     },
 ];
 
-/// Returns the names of the simulations that are library unit tests.
-pub(crate) fn among_unit_tests() -> impl Iterator<Item = &'static str> {
+/// Returns the names of the simulations among the packages' own tests. Even their short versions take longer than all
+/// other tests of their packages.
+pub(crate) fn among_package_tests() -> impl Iterator<Item = &'static str> {
     SIMULATIONS
         .iter()
-        .filter(|simulation| simulation.suite == "lib")
+        .filter(|simulation| ![PYTHON, "suites", "command_line"].contains(&simulation.suite))
         .map(|simulation| simulation.test)
 }
 
@@ -268,13 +280,13 @@ impl Options {
 
 fn validate_name(name: &str) -> Result<String> {
     let is_named = |simulation: &Simulation| simulation.suite == name || simulation.test == name;
-    if [guest::NAME, long_trials::NAME].contains(&name) || SIMULATIONS.iter().any(is_named) {
+    if [guest::NAME, LONG].contains(&name) || SIMULATIONS.iter().any(is_named) {
         return Ok(name.to_owned());
     }
     let all: Vec<_> = SIMULATIONS
         .iter()
         .map(|simulation| format!("{} {}", simulation.suite, simulation.test))
-        .chain([long_trials::NAME, guest::NAME].map(str::to_owned))
+        .chain([LONG, guest::NAME].map(str::to_owned))
         .collect();
     Err(format!(
         "there is no simulation `{name}`; there are (suite and test):\n{}",
@@ -288,6 +300,13 @@ fn validate_name(name: &str) -> Result<String> {
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let options = Options::parse(words)?;
     let mut report = Report::default();
+    if options.only.as_deref() == Some(LONG) {
+        test_run::run(&test::parse(&LONG_TRIALS)?, &mut report)?;
+        return Ok(report.finish());
+    }
+    let Some(binaries) = test_build::build_binaries(&mut report)? else {
+        return Ok(report.finish());
+    };
     for simulation in SIMULATIONS.iter().filter(|candidate| options.includes(candidate)) {
         let Simulation {
             package,
@@ -295,7 +314,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
             test,
             length,
         } = simulation;
-        let mut command = simulation.command()?;
+        let mut command = simulation.command(&binaries)?;
         let (title, again) = match length {
             Length::Seeds(usual) => {
                 let count = options.count.unwrap_or(*usual);
@@ -322,11 +341,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
             report.tests(&title, &again, &mut command)?;
         }
     }
-    let is_selected = |name: &str| options.only.as_ref().is_none_or(|only| only == name);
-    if is_selected(long_trials::NAME) {
-        test::run_long_trials(&mut report)?;
-    }
-    if is_selected(guest::NAME) {
+    if options.only.as_ref().is_none_or(|only| only == guest::NAME) {
         guest::run(&mut report)?;
     }
     Ok(report.finish())

@@ -2,6 +2,7 @@
 
 /// A test suite that `cargo test` runs only when it is selected explicitly. Each suite is a module of the `suites` test
 /// binary, or the `command_line` test binary of `cgs`.
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Suite {
     /// The name of the suite's module or binary, which is also the argument to `--only`.
     pub(crate) name: &'static str,
@@ -10,6 +11,13 @@ pub(crate) struct Suite {
     /// Number of tests to run concurrently. Some suites limit this because they depend on timing.
     pub(crate) threads: &'static str,
 }
+
+/// The only suite that has its own test binary.
+pub(crate) const COMMAND_LINE: &str = "command_line";
+
+/// Suites that run `cgs-node` and `cgs-sidecar` with the features that ship. The other suites use the binaries of the
+/// workspace build, which accept simulated evidence.
+pub(crate) const SHIPPED: [&str; 4] = ["cli", "conformance", "nodes", "sidecar"];
 
 /// Suites that must run on their own. `load` measures timings. `conformance` expects an endless ballot script to use up
 /// its CPU budget, but on a busy machine the node gives up first and responds with 503.
@@ -21,7 +29,7 @@ pub(crate) const WAITING: [&str; 8] = [
     "nodes", "packages", "owners", "years", "admin", "audit", "drill", "fork",
 ];
 
-/// All end-to-end suites. Two threads take suites from opposite ends of this list and run them concurrently, so the
+/// All end-to-end suites. The lanes take suites from opposite ends of this list and run them concurrently, so the
 /// shorter suites are in the middle.
 pub(crate) const SUITES: &[Suite] = &[
     Suite {

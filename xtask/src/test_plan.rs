@@ -1,6 +1,5 @@
 //! Decides which tests can run on this machine, from the prerequisites that they declare.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -12,17 +11,21 @@ use crate::report::parse_ignored;
 /// The tests of one or more test programs.
 #[derive(Debug)]
 pub(crate) struct TestPlan {
-    /// Every test name. A name appears once for each program that contains it.
-    names: Vec<String>,
-    /// The tests that cannot run on this machine, keyed by name, each with the reason.
-    skipped: BTreeMap<String, String>,
+    /// A name appears once for each program that contains it.
+    tests: Vec<Test>,
     /// The test programs that Cargo ran to list the tests.
     programs: Vec<PathBuf>,
 }
 
+#[derive(Debug, Clone)]
+struct Test {
+    name: String,
+    prerequisites: Vec<String>,
+}
+
 impl TestPlan {
     /// Lists the tests that a `cargo test` command selects, without running them.
-    pub(crate) fn from_command(mut command: Command, availability: &mut Availability) -> Result<Self> {
+    pub(crate) fn from_command(mut command: Command) -> Result<Self> {
         // List the tests with `--bench`, under which libtest reports every test as ignored and prints the reason from
         // its `#[ignore]` attribute. `--list` would omit these reasons.
         let output = command.args(["--", "--bench"]).output()?;
@@ -31,29 +34,44 @@ impl TestPlan {
         }
         Ok(Self {
             programs: parse_programs(&String::from_utf8_lossy(&output.stderr)),
-            ..Self::from_listing(&String::from_utf8_lossy(&output.stdout), availability)?
+            ..Self::from_listing(&String::from_utf8_lossy(&output.stdout))?
         })
     }
 
-    fn from_listing(listing: &str, availability: &mut Availability) -> Result<Self> {
-        let mut names = Vec::new();
-        let mut skipped = BTreeMap::new();
+    fn from_listing(listing: &str) -> Result<Self> {
+        let mut tests = Vec::new();
         for (name, reason) in listing.lines().filter_map(parse_ignored) {
-            names.push(name.to_owned());
-            let Some(reason) = reason else { continue };
-            let mut missing = prerequisites::parse(reason)
-                .ok_or_else(|| format!("{name} is ignored for an unknown reason: {reason}"))?;
-            missing.retain(|prerequisite| !availability.has(prerequisite));
-            if !missing.is_empty() {
-                skipped.insert(name.to_owned(), format!("needs {}", missing.join(", ")));
-            }
+            let prerequisites = match reason {
+                None => Vec::new(),
+                Some(reason) => prerequisites::parse(reason)
+                    .ok_or_else(|| format!("{name} is ignored for an unknown reason: {reason}"))?,
+            };
+            tests.push(Test {
+                name: name.to_owned(),
+                prerequisites: prerequisites.into_iter().map(str::to_owned).collect(),
+            });
         }
         let programs = Vec::new();
-        Ok(Self {
-            names,
-            skipped,
-            programs,
-        })
+        Ok(Self { tests, programs })
+    }
+
+    /// Returns a plan with only the tests whose names `is_selected` accepts.
+    pub(crate) fn select(&self, is_selected: impl Fn(&str) -> bool) -> Self {
+        let tests = self.tests.iter().filter(|test| is_selected(&test.name));
+        Self {
+            tests: tests.cloned().collect(),
+            programs: self.programs.clone(),
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tests.is_empty()
+    }
+
+    /// Returns whether any test declares this prerequisite.
+    pub(crate) fn needs(&self, prerequisite: &str) -> bool {
+        let mut declared = self.tests.iter().flat_map(|test| &test.prerequisites);
+        declared.any(|name| name == prerequisite)
     }
 
     /// Returns the path of the plan's only test program.
@@ -64,20 +82,20 @@ impl TestPlan {
         }
     }
 
-    /// Returns the tests that start with `prefix` and have all their prerequisites.
-    pub(crate) fn runnable(&self, prefix: &str) -> Vec<&str> {
-        let names = self.names.iter().map(String::as_str);
-        names
-            .filter(|name| name.starts_with(prefix) && !self.skipped.contains_key(*name))
-            .collect()
-    }
-
-    /// Returns the name and reason of each test that starts with `prefix` and cannot run.
-    pub(crate) fn skipped(&self, prefix: &str) -> Vec<(&str, &str)> {
-        let names = self.names.iter().filter(|name| name.starts_with(prefix));
-        names
-            .filter_map(|name| Some((name.as_str(), self.skipped.get(name)?.as_str())))
-            .collect()
+    /// Returns the tests that have all their prerequisites, and the other tests with the reason why they cannot run.
+    pub(crate) fn partition(&self, availability: &mut Availability) -> (Vec<&str>, Vec<(&str, String)>) {
+        let mut runnable = Vec::new();
+        let mut skipped = Vec::new();
+        for Test { name, prerequisites } in &self.tests {
+            let prerequisites = prerequisites.iter().map(String::as_str);
+            let missing: Vec<&str> = prerequisites.filter(|name| !availability.has(name)).collect();
+            if missing.is_empty() {
+                runnable.push(name.as_str());
+            } else {
+                skipped.push((name.as_str(), format!("needs {}", missing.join(", "))));
+            }
+        }
+        (runnable, skipped)
     }
 }
 
@@ -117,14 +135,16 @@ test other::data::plain ... ignored
 ";
         let mut availability = Availability::default();
         availability.mark_missing("age");
-        let plan = TestPlan::from_listing(listing, &mut availability).unwrap();
-        assert_eq!(plan.runnable("data::"), ["data::plain", "data::image"]);
-        assert_eq!(plan.skipped(""), [("data::encrypted", "needs age")]);
-        assert_eq!(plan.skipped("other::"), []);
+        let plan = TestPlan::from_listing(listing).unwrap();
+        let data = plan.select(|test| test.starts_with("data::"));
+        let (runnable, skipped) = data.partition(&mut availability);
+        assert_eq!(runnable, ["data::plain", "data::image"]);
+        assert_eq!(skipped, [("data::encrypted", "needs age".to_owned())]);
+        assert!(data.needs("umoci") && !plan.select(|test| test.starts_with("other::")).needs("umoci"));
     }
 
     #[test]
     fn unknown_ignore_reason_is_an_error() {
-        TestPlan::from_listing("test slow ... ignored, takes too long", &mut Availability::default()).unwrap_err();
+        TestPlan::from_listing("test slow ... ignored, takes too long").unwrap_err();
     }
 }

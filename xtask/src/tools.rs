@@ -187,6 +187,12 @@ pub(crate) fn minio(variable: &str) -> Result<PathBuf> {
     provide(variable, || conda_packages("minio", &MINIO))
 }
 
+/// Returns the path of actionlint, which checks GitHub workflows.
+pub(crate) fn actionlint() -> Result<PathBuf> {
+    let install = || Ok(conda_packages("actionlint", &["actionlint=1"])?.join("bin/actionlint"));
+    provide("CGS_ACTIONLINT", install)
+}
+
 /// Installs an npm package in `target/NAME`, and returns that directory, which contains `node_modules`.
 fn npm_package(name: &str, package: &str) -> Result<PathBuf> {
     let directory = target().join(name);

@@ -1,7 +1,8 @@
 //! Builds the reproducible binary.
 //!
-//! Every input except the toolchain is fixed: local paths are remapped to constant names, dates come from the commit,
-//! and dependencies come from `Cargo.lock`. The toolchain versions are printed with the digest.
+//! Every input except the C compiler is fixed: local paths are remapped to constant names, dates come from the commit,
+//! dependencies come from `Cargo.lock`, and rustc must have the release version. Both compilers' versions are printed
+//! with the digest.
 
 use std::{
     path::{Path, PathBuf},
@@ -12,6 +13,7 @@ use super::{command_output, elf::ElfRequirements};
 use crate::{
     Result,
     binaries::{self, Binary},
+    compiler,
     places::{cargo, repository},
 };
 
@@ -64,6 +66,7 @@ pub(super) fn export(place: &Path) -> Result<()> {
 /// Builds `selected` from the sources in `source`. The stripped binaries are written to `target`, and the versions with
 /// symbols to its `dist` subdirectory.
 pub(super) fn build(selected: &[Binary], source: &Path, target: &Path) -> Result<()> {
+    compiler::require_release_version(&rustc_version()?)?;
     let complaints = binaries::complaints()?;
     if !complaints.is_empty() {
         return Err(complaints.join("\n").into());
@@ -222,10 +225,14 @@ fn commit_time() -> Result<String> {
 }
 
 pub(super) fn toolchain() -> Result<String> {
-    let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-    let rust = command_output(Command::new(rustc).current_dir(repository()).arg("--version"))?;
+    let rust = rustc_version()?;
     let c = command_output(Command::new("cc").arg("--version"))?;
     Ok(format!("{rust}, {}", c.lines().next().unwrap_or_default()))
+}
+
+fn rustc_version() -> Result<String> {
+    let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
+    command_output(Command::new(rustc).current_dir(repository()).arg("--version"))
 }
 
 #[cfg(test)]

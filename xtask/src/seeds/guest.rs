@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::places::{cargo, remove_directory, repository, target};
+use crate::places::{remove_directory, repository, target};
 use crate::prerequisites::Availability;
 use crate::report::Report;
 use crate::tools::GUEST_TEST_PROGRAMS;
-use crate::{Result, debian, python};
+use crate::{Result, debian, python, test_build};
 
 /// The name by which `--only` selects these tests.
 pub(super) const NAME: &str = "guest";
@@ -16,27 +16,20 @@ const TITLE: &str = "Guest images under QEMU";
 
 const RERUN_COMMAND: &str = "cargo xtask seeds --only guest";
 
-const BINARIES: [&str; 5] = ["cgs", "cgs-node", "cgs-sidecar", "cgs-init", "simulated-guest"];
-
-/// Runs the tests, or reports them as skipped if this machine cannot run them.
+/// Runs the tests, or reports them as skipped if this machine cannot run them. The binaries must have been built.
 pub(super) fn run(report: &mut Report) -> Result<()> {
     if let Some(reason) = missing_prerequisite(report) {
         report.skip(TITLE, &reason);
         return Ok(());
     }
-    let mut build = cargo();
-    // Only a workspace build of the tests enables the feature that trusts the simulated processor.
-    build.args(["build", "--profile=test", "--workspace", "--test=suites"]);
-    build.args(BINARIES.map(|binary| format!("--bin={binary}")));
-    let binary = target().join("debug/cgs");
+    // Only the test build has the feature that trusts the simulated processor.
+    let binary = test_build::program("cgs");
     let images = target().join("guest-test-images");
     remove_directory(&images)?;
     let mut pack = Command::new(std::env::current_exe()?);
     pack.args(["dist", "--only", "guests", "--binary"]).arg(&binary);
     pack.arg("--to").arg(&images);
-    if report.build("Test builds for the guest images", RERUN_COMMAND, &mut build)?
-        && report.build("Guest images", RERUN_COMMAND, &mut pack)?
-    {
+    if report.build("Guest images", RERUN_COMMAND, &mut pack)? {
         report.check(TITLE, RERUN_COMMAND, &mut tests(&binary, &images)?)?;
     }
     Ok(())

@@ -1,0 +1,40 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      # The tests install their tools from Debian 12's packages.
+      image: rust:1.95.0-bookworm
+      # The suites create user namespaces, FUSE mounts and TUN devices, and stop whole process groups.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Install the prerequisites
+        run: |
+          apt-get update
+          apt-get install --yes curl iproute2 jq openssl python3-venv
+          rustup toolchain install 1.95.0 --no-self-update --component clippy,rustfmt
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run
