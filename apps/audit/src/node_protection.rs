@@ -9,12 +9,13 @@ use crypto::{Certificate, Digest};
 use handler::Body;
 use kv::{State, Tx, TxId};
 use ledger::{entry::Entry, tables};
+use protocol::nodes::{NodeRecord, NodeStatus};
 use serde_json::Value;
 
 use crate::{
     findings::{ChecklistAnswer, FindingList, TableFinding},
     formatting::short_id,
-    records::{json, table_writes, text, utf8},
+    records::{json, table_writes, utf8},
 };
 
 /// The table name in the form that `cgs ledger show --table` accepts.
@@ -58,9 +59,10 @@ impl NodeHistory {
             let Some(record) = record else { continue };
             let record = json(record);
             let id = utf8(id);
+            let node = NodeRecord::new(&record);
             // Every node except a pending one can sign the ledger, even if its record was never `Trusted`.
-            if text(&record, "status") != "Pending" {
-                self.record_evidence(&id, record.get("quote_info").unwrap_or(&Value::Null), entry.tx_id);
+            if node.status() != Some(NodeStatus::Pending) {
+                self.record_evidence(&id, node.quote_info, entry.tx_id);
             }
             // A pending node's certificate still verifies signatures after the node's status has changed.
             if let Some(certificate) = record.get("cert").and_then(Value::as_str) {

@@ -30,6 +30,7 @@ use kv::{State, Tx};
 use ledger::{entry::Entry, tables};
 use protocol::{
     consent::POLICY_VOTES,
+    nodes::NodeRecord,
     tables::{DEPARTURES, MEMBER_CONFIRMATIONS},
 };
 use serde_json::Value;
@@ -157,7 +158,7 @@ fn check_unapproved_software(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Dif
 }
 
 fn is_trusted(record: Option<&Bytes>) -> bool {
-    record.is_some_and(|record| text(&json(record), "status") == "Trusted")
+    record.is_some_and(|record| NodeRecord::new(&json(record)).is_trusted())
 }
 
 /// Returns whether a node may be trusted without a decision: either it was already trusted, or the service is not yet

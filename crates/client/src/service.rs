@@ -12,6 +12,7 @@ use std::{
 use http::Method;
 use kv::TxId;
 use ledger::receipt::{self, Components, Receipt, ReceiptError};
+use protocol::nodes::NodeStatus;
 use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
@@ -450,9 +451,16 @@ impl Service {
 
 impl NetworkNodes {
     fn urls_on_interface(&self, known: &[String]) -> Vec<String> {
-        let trusted = || self.nodes.iter().filter(|node| node.status == "Trusted");
+        let trusted = || {
+            self.nodes
+                .iter()
+                .filter(|node| node.status == NodeStatus::Trusted.name())
+        };
         // The only address that this client knows may belong to a node that has just been removed.
-        let retired = self.nodes.iter().filter(|node| node.status == "Retired");
+        let retired = self
+            .nodes
+            .iter()
+            .filter(|node| node.status == NodeStatus::Retired.name());
         let mut interfaces = trusted().chain(retired).flat_map(|node| &node.rpc_interfaces);
         let Some((name, _)) = interfaces.find(|(_, interface)| known.contains(&interface.published_address)) else {
             return Vec::new();

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crypto::Certificate;
 use kv::{State, Tx, TxId, UNIT_KEY, WriteSet};
 use ledger::tables;
+use protocol::nodes::NodeRecord;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -103,7 +104,7 @@ pub fn genesis(input: &GenesisInput) -> Result<WriteSet> {
     }
     put_node(&mut writes, &input.node);
     // A new service has no older node to wait for, so it starts at the level that its first node supports.
-    if let Some(level) = input.node.info.get("format_level") {
+    if let Some(level) = NodeRecord::new(&input.node.info).format_level {
         put_single(&mut writes, protocol::tables::FORMAT, level);
     }
     put_single(&mut writes, tables::SERVICE_CONFIG, &json!(configuration(input)?));

@@ -16,7 +16,7 @@ use crypto::{
 use handler::{ApiError, Result};
 use kv::Tx;
 use ledger::tables;
-use protocol::JsonFields;
+use protocol::nodes::{NodeRecord, NodeStatus};
 use serde_json::{Value, json};
 
 use crate::{
@@ -67,7 +67,7 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Res
     let id = request.key.id();
     match status(tx, &id)? {
         None => {}
-        Some(NodeStatus::Retired) => return Err(retired(&id)),
+        Some(NodeStatus::Retired | NodeStatus::Left) => return Err(retired(&id)),
         Some(NodeStatus::Trusted) => return renew(tx, request, host).map(|()| NodeStatus::Trusted),
         Some(NodeStatus::Pending) => return Ok(NodeStatus::Pending),
     }
@@ -123,7 +123,7 @@ fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result
     let (Some(Value::Object(stored)), Value::Object(renewed)) = (stored, &request.info) else {
         return Err(ApiError::internal("the node record is not a JSON object"));
     };
-    let has_moved = stored.get("rpc_interfaces") != renewed.get("rpc_interfaces");
+    let has_moved = NodeRecord::new(&stored).rpc_interfaces != NodeRecord::new(renewed).rpc_interfaces;
     let mut info = renewed.clone();
     for decided in ["status", "node_data", "ledger_secret_seqno"] {
         if let Some(value) = stored.get(decided) {
@@ -150,36 +150,14 @@ fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result
 /// lost, so its request can no longer be admitted.
 fn replace_pending(tx: &mut Tx, info: &Value) -> Result {
     // Compare only the RPC interfaces, because the node-to-node port can change at each start.
-    let address = |info: &Value| info.get("rpc_interfaces").cloned();
-    for (id, other) in nodes::with_status(tx, "Pending")? {
-        if address(info).is_some() && address(&other) == address(info) {
+    let address = NodeRecord::new(info).rpc_interfaces;
+    for (id, other) in nodes::with_status(tx, NodeStatus::Pending)? {
+        if address.is_some() && NodeRecord::new(&other).rpc_interfaces == address {
             tx.remove(tables::NODES_INFO, id.clone());
             tx.remove(CLAIMS, id);
         }
     }
     Ok(())
-}
-
-/// Status of a node in `nodes.info`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NodeStatus {
-    /// The node is waiting for admission.
-    Pending,
-    /// The node is part of the service and may receive the service keys.
-    Trusted,
-    /// The node was removed from the service.
-    Retired,
-}
-
-impl NodeStatus {
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Pending => "Pending",
-            Self::Trusted => "Trusted",
-            Self::Retired => "Retired",
-        }
-    }
 }
 
 /// Returns a node's status, or `None` if the node has no record.
@@ -189,15 +167,13 @@ impl NodeStatus {
 pub fn status(tx: &mut Tx, node_id: &str) -> Result<Option<NodeStatus>> {
     let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
     let Some(info) = info else { return Ok(None) };
-    let known = [NodeStatus::Pending, NodeStatus::Trusted, NodeStatus::Retired];
-    let found = known.into_iter().find(|status| nodes::has_status(&info, status.name()));
     let invalid = || {
         ApiError::internal(format!(
             "invalid record in {}: status of node {node_id}",
             tables::NODES_INFO
         ))
     };
-    found.map(Some).ok_or_else(invalid)
+    NodeRecord::new(&info).status().map(Some).ok_or_else(invalid)
 }
 
 #[must_use]
@@ -213,7 +189,7 @@ pub fn retired(node_id: &str) -> ApiError {
 fn check_signing_request<'a>(info: &'a Value, key: &PublicKey) -> Result<&'a str> {
     let refused =
         |why: String| ApiError::bad_request("CSRPublicKeyInvalid", format!("certificate_signing_request: {why}."));
-    let request = info.text("certificate_signing_request");
+    let request = NodeRecord::new(info).signing_request;
     let request = request.ok_or_else(|| refused("the field is missing".into()))?;
     match issue::requested_key(request) {
         Ok(found) if found == *key => Ok(request),
@@ -228,7 +204,7 @@ fn check_signing_request<'a>(info: &'a Value, key: &PublicKey) -> Result<&'a str
 
 /// Enforces the limit on pending nodes, which is needed because anyone can ask to join.
 fn check_pending_limit(tx: &mut Tx) -> Result {
-    let pending = nodes::with_status(tx, "Pending")?.len();
+    let pending = nodes::with_status(tx, NodeStatus::Pending)?.len();
     if pending < MAX_PENDING {
         return Ok(());
     }
@@ -242,7 +218,7 @@ fn check_pending_limit(tx: &mut Tx) -> Result {
 /// other nodes join, they need this key to send the node a new ledger secret when the ledger is rekeyed.
 fn record_encryption_key(tx: &mut Tx, host: &JoinResponder<'_>) -> Result {
     let own: Option<Value> = stored::json(tx, tables::NODES_INFO, host.node_id.as_bytes())?;
-    let Some(Value::Object(mut own)) = own.filter(|own| own.get("encryption_pub_key").is_none()) else {
+    let Some(Value::Object(mut own)) = own.filter(|own| NodeRecord::new(own).encryption_key.is_none()) else {
         return Ok(());
     };
     own.insert("encryption_pub_key".into(), host.encryption_key.into());

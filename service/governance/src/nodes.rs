@@ -7,7 +7,10 @@ use crypto::{Certificate, PublicKey};
 use handler::{ApiError, Output};
 use kv::Tx;
 use ledger::tables;
-use protocol::JsonFields;
+use protocol::{
+    JsonFields,
+    nodes::{NodeRecord, NodeStatus, QuoteInfo},
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -83,11 +86,7 @@ pub fn read(tx: &mut Tx, node_id: &str) -> Result<Output<Node>, ApiError> {
 pub fn remove(tx: &mut Tx, node_id: &str) -> Result<Output<bool>, ApiError> {
     let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
     let info = info.ok_or_else(|| ApiError::not_found("ResourceNotFound", "No such node"))?;
-    let committed = info
-        .get("retired_committed")
-        .and_then(Value::as_bool)
-        .unwrap_or_default();
-    if !has_status(&info, "Retired") || !committed {
+    if NodeRecord::new(&info).status() != Some(NodeStatus::Left) {
         return Err(ApiError::bad_request(
             "NodeNotRetiredCommitted",
             "Node is not completely retired",
@@ -109,7 +108,8 @@ pub fn remove(tx: &mut Tx, node_id: &str) -> Result<Output<bool>, ApiError> {
 pub fn record_retired(tx: &mut Tx, nodes: &BTreeSet<String>) -> Result<Output, ApiError> {
     for id in nodes {
         let info: Option<Value> = stored::json(tx, tables::NODES_INFO, id.as_bytes())?;
-        if let Some(Value::Object(mut info)) = info.filter(|info| has_status(info, "Retired")) {
+        let is_retired = |info: &Value| NodeRecord::new(info).status().is_some_and(NodeStatus::is_retired);
+        if let Some(Value::Object(mut info)) = info.filter(is_retired) {
             info.insert("retired_committed".into(), true.into());
             tx.put(tables::NODES_INFO, id.clone(), Value::Object(info).to_string());
         }
@@ -123,7 +123,7 @@ pub fn record_retired(tx: &mut Tx, nodes: &BTreeSet<String>) -> Result<Output, A
 /// [`GovernanceError::Stored`]
 pub fn is_trusted(tx: &mut Tx, node_id: &str) -> Result<bool> {
     let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
-    Ok(info.is_some_and(|info| has_status(&info, "Trusted")))
+    Ok(info.is_some_and(|info| NodeRecord::new(&info).is_trusted()))
 }
 
 /// Checks that the service has at least one trusted node, which it needs in order to restart. Also checks that each
@@ -132,7 +132,7 @@ pub fn is_trusted(tx: &mut Tx, node_id: &str) -> Result<bool> {
 /// # Errors
 /// [`GovernanceError::NoTrustedNode`], [`GovernanceError::Stored`].
 pub fn check(tx: &mut Tx) -> Result {
-    let trusted = with_status(tx, "Trusted")?;
+    let trusted = with_status(tx, NodeStatus::Trusted)?;
     if trusted.is_empty() {
         return Err(GovernanceError::NoTrustedNode);
     }
@@ -146,7 +146,7 @@ fn check_certificate(tx: &mut Tx, id: &str, info: &Value) -> Result {
     let wrong = |why: String| GovernanceError::stored(table, format!("node {id}: {why}"));
     let certificate = stored::text(tx, table, id.as_bytes()).ok_or_else(|| wrong("it has none".into()))?;
     let certificate = Certificate::from_pem(&certificate).map_err(|why| wrong(why.to_string()))?;
-    let key = info.text("public_key").unwrap_or_default();
+    let key = NodeRecord::new(info).public_key.unwrap_or_default();
     let key = PublicKey::from_pem(key).map_err(|why| wrong(why.to_string()))?;
     match certificate.public_key() {
         Ok(certified) if certified == key => Ok(()),
@@ -155,31 +155,27 @@ fn check_certificate(tx: &mut Tx, id: &str, info: &Value) -> Result {
 }
 
 /// Returns the IDs and records of all nodes with the given status.
-pub(crate) fn with_status(tx: &mut Tx, status: &str) -> Result<Vec<(String, Value)>> {
+pub(crate) fn with_status(tx: &mut Tx, status: NodeStatus) -> Result<Vec<(String, Value)>> {
     let mut found = Vec::new();
     for (id, info) in tx.entries(tables::NODES_INFO) {
         let info = stored::parse(tables::NODES_INFO, &info)?;
-        if has_status(&info, status) {
+        if NodeRecord::new(&info).status() == Some(status) {
             found.push((stored::lossy(&id), info));
         }
     }
     Ok(found)
 }
 
-pub(crate) fn has_status(info: &Value, status: &str) -> bool {
-    info.text("status") == Some(status)
-}
-
 fn describe(tx: &mut Tx, node_id: &str, info: &Value) -> Node {
-    let field = |name: &str| info.get(name).cloned().unwrap_or_default();
+    let node = NodeRecord::new(info);
     Node {
         certificate: stored::text(tx, tables::NODES_ENDORSED_CERTIFICATES, node_id.as_bytes()),
-        node_data: field("node_data"),
+        node_data: node.node_data.cloned().unwrap_or_default(),
         node_id: node_id.to_owned(),
-        quote_info: describe_quote(&field("quote_info")),
-        retired_committed: field("retired_committed").as_bool().unwrap_or_default(),
-        rpc_interfaces: describe_interfaces(&field("rpc_interfaces")),
-        status: field("status"),
+        quote_info: describe_quote(node.quote_info),
+        retired_committed: node.retired_committed,
+        rpc_interfaces: node.rpc_interfaces.map(describe_interfaces).unwrap_or_default(),
+        status: node.stored_status.clone(),
     }
 }
 
@@ -192,16 +188,15 @@ fn describe_quote(stored: &Value) -> Value {
         ("quote", "quote"),
         ("uvm_endorsements", "uvmEndorsements"),
     ];
-    let format = stored.text("format").unwrap_or_default();
-    if format == "Insecure_Virtual" {
-        return describe_virtual(stored);
+    let evidence = QuoteInfo::new(stored);
+    if evidence.is_virtual() {
+        return describe_virtual(evidence.quote);
     }
     let named = |(from, to): (&str, &str)| Some((to.to_owned(), stored.get(from)?.clone()));
     Value::Object(NAMES.into_iter().filter_map(named).collect())
 }
 
-fn describe_virtual(stored: &Value) -> Value {
-    let raw = stored.get("quote").cloned().unwrap_or_default();
+fn describe_virtual(raw: &Value) -> Value {
     let quote = raw.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
     let quote: Value = quote
         .and_then(|quote| serde_json::from_slice(&quote).ok())

@@ -12,8 +12,8 @@ use ledger::{
     secrets::{HistoricalSecret, PreviousSecret},
     tables,
 };
-use protocol::JsonFields;
-use serde_json::{Map, json};
+use protocol::nodes::{NodeRecord, NodeStatus};
+use serde_json::{Map, Value, json};
 
 use crate::{
     GovernanceError, NodeEffect, Result, ServiceContext, nodes,
@@ -85,8 +85,8 @@ fn iv(context: &ServiceContext<'_>) -> [u8; 12] {
 /// Fails if a node's record is invalid.
 pub fn send_to_nodes(tx: &mut Tx, secret: &AesKey) -> Result {
     let mut sent = Map::new();
-    for (id, info) in nodes::with_status(tx, "Trusted")? {
-        let Some(key) = info.text("encryption_pub_key") else {
+    for (id, info) in nodes::with_status(tx, NodeStatus::Trusted)? {
+        let Some(key) = NodeRecord::new(&info).encryption_key.and_then(Value::as_str) else {
             continue;
         };
         let encrypted = crypto::wrap::rsa_oaep_encrypt(key, secret.as_bytes())

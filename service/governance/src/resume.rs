@@ -19,8 +19,11 @@ use ledger::{
     LedgerError,
     secrets::{LedgerSecrets, Secret},
 };
-use protocol::JsonFields;
 pub use protocol::tables::{RESTARTS as RESUMES, RESUME_WITNESSES};
+use protocol::{
+    JsonFields,
+    nodes::{NodeRecord, NodeStatus},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -33,9 +36,6 @@ use crate::{
     stored::{self, json_response},
 };
 
-/// Field of a `nodes.info` record that states whether the node keeps its encryption key for ledger secrets across
-/// restarts.
-pub const KEEPS_KEY_FIELD: &str = "keeps_encryption_key";
 /// Field of a [`RESUMES`] record that holds the new ledger secret, encrypted with the previous secret.
 pub const CARRIED_SECRET_FIELD: &str = "carriedSecret";
 
@@ -206,8 +206,8 @@ pub fn check(tx: &mut Tx) -> Result<(), ApiError> {
 /// # Errors
 /// Fails if a node's record is invalid.
 pub fn encrypt_carried_secret(tx: &mut Tx, previous: &Secret, next: &AesKey) -> Result<Option<String>> {
-    let trusted = nodes::with_status(tx, "Trusted")?;
-    let keeps_key = |(_, info): &(String, Value)| info.get(KEEPS_KEY_FIELD) == Some(&Value::Bool(true));
+    let trusted = nodes::with_status(tx, NodeStatus::Trusted)?;
+    let keeps_key = |(_, info): &(String, Value)| NodeRecord::new(info).keeps_encryption_key;
     if trusted.iter().all(keeps_key) {
         return Ok(None);
     }

@@ -8,8 +8,9 @@
 
 use kv::{State, Tx, UNIT_KEY};
 use ledger::tables;
+use protocol::nodes::NodeRecord;
 pub use protocol::tables::FORMAT;
-use serde::Deserialize;
+use serde_json::Value;
 
 use crate::{
     ReplicationError, Result,
@@ -31,15 +32,6 @@ use crate::{
 /// data of members that have left, and enforce signed consent and the conditions of deposits.
 pub const FORMAT_LEVEL: u64 = protocol::custody::LEVEL;
 
-/// The fields of a [`tables::NODES_INFO`] record that are needed to choose the format level.
-#[derive(Deserialize)]
-struct NodeRecord {
-    status: String,
-    /// Highest format level that the node supports.
-    #[serde(default = "first")]
-    format_level: u64,
-}
-
 /// Returns the format level in use.
 #[must_use]
 pub fn format_level(state: &State) -> u64 {
@@ -57,16 +49,24 @@ pub fn raise_format(tx: &mut Tx) -> bool {
     let used = format_level(tx.base());
     let records = tx.entries(tables::NODES_INFO).into_iter();
     // If a node's record cannot be parsed, its format level is unknown, so assume the lowest.
-    let levels = records.map(|(_, json)| match serde_json::from_slice::<NodeRecord>(&json) {
-        Ok(node) if node.status == "Trusted" => node.format_level,
-        Ok(_) => u64::MAX,
-        Err(_) => first(),
-    });
+    let levels = records.map(|(_, json)| level_limit(&json).unwrap_or_else(first));
     let next = levels.fold(supported_level(), u64::min);
     if next > used {
         tx.put(FORMAT, UNIT_KEY.to_vec(), next.to_string());
     }
     next > used
+}
+
+/// Returns the highest format level that a node's record allows, or `None` if the record is corrupt. Only trusted nodes
+/// limit the level.
+fn level_limit(record: &[u8]) -> Option<u64> {
+    let record: Value = serde_json::from_slice(record).ok()?;
+    let node = NodeRecord::new(&record);
+    let level = node.supported_level()?;
+    if node.is_untrusted() {
+        return Some(u64::MAX);
+    }
+    node.is_trusted().then_some(level)
 }
 
 /// Checks that this cgs version supports the format level of the entries that follow `state`.

@@ -7,7 +7,9 @@ use ledger::{
     signature::{NodeSignature, cose_bytes, verify_cose},
     tables,
 };
+use protocol::nodes::NodeRecord;
 use serde::Deserialize;
+use serde_json::Value;
 
 use crate::{ReplicationError, Result};
 
@@ -126,13 +128,9 @@ pub(crate) fn last_signer(state: &State) -> Option<String> {
 /// Returns whether `state` has a record for the node but no longer trusts it. Such a node receives no further ledger
 /// secrets.
 pub(crate) fn is_removed(state: &State, node_id: &str) -> bool {
-    #[derive(Deserialize)]
-    struct NodeRecord {
-        status: String,
-    }
     let record = state.get(tables::NODES_INFO, node_id.as_bytes());
     record.is_some_and(|record| {
-        serde_json::from_slice::<NodeRecord>(&record.value).is_ok_and(|node| node.status != "Trusted")
+        serde_json::from_slice::<Value>(&record.value).is_ok_and(|node| NodeRecord::new(&node).is_untrusted())
     })
 }
 

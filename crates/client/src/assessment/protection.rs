@@ -2,6 +2,7 @@
 
 use std::sync::PoisonError;
 
+use protocol::nodes::NodeStatus;
 use serde_json::Value;
 
 use super::{
@@ -37,7 +38,7 @@ pub(super) async fn evaluate(
         None => NodeProtection::unprotected(&facts.quote.node_id, "it presented no TLS certificate"),
     };
     let mut others = service.nodes().await?;
-    others.retain(|node| node.status != "Pending" && node.id != connected.node_id);
+    others.retain(|node| node.status != NodeStatus::Pending.name() && node.id != connected.node_id);
     let others = others.iter().map(|node| NodeProtection::from_record(node, trusted));
     let nodes = [connected].into_iter().chain(others).collect();
 

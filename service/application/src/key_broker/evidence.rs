@@ -6,6 +6,7 @@ use crypto::{Curve, Digest, sha256_parts};
 use handler::{ApiError, Result, from_unique_json, to_js_text};
 use kv::Tx;
 use ledger::tables::NODES_INFO;
+use protocol::nodes::{NodeRecord, QuoteInfo};
 use serde_json::{Value, json};
 
 use crate::{
@@ -228,10 +229,9 @@ fn is_unprotected(tx: &mut Tx) -> bool {
     let mut trusted = nodes
         .iter()
         .filter_map(|(_, node)| records::parse(NODES_INFO, node).ok())
-        .filter(|node| node.text("status") == Some("Trusted"))
+        .filter(|node| NodeRecord::new(node).is_trusted())
         .peekable();
-    trusted.peek().is_some()
-        && trusted.all(|node| node.pointer("/quote_info/format").and_then(Value::as_str) == Some("Insecure_Virtual"))
+    trusted.peek().is_some() && trusted.all(|node| QuoteInfo::new(NodeRecord::new(&node).quote_info).is_virtual())
 }
 
 /// Builds the 401 `AttestationError` for a failed handshake. The client retries up to five times.

@@ -1,4 +1,5 @@
 use ledger::tables;
+use protocol::nodes::KEEPS_KEY_FIELD;
 use serde_json::json;
 
 use super::*;

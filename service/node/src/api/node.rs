@@ -19,7 +19,10 @@ use governance::service::{GovernedTransaction, Service};
 use handler::{ApiError, Body, Input, Output, Request, Result};
 use http::Method;
 use kv::{Tx, TxId, UNIT_KEY};
-use protocol::JsonFields;
+use protocol::{
+    JsonFields,
+    nodes::{NodeRecord, QuoteInfo},
+};
 use sandbox::RuntimeLimits;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -294,22 +297,23 @@ fn all_evidence(tx: &Tx) -> Vec<Quote> {
 
 /// Converts the evidence in a node record to the response format of the quote and attestation endpoints.
 fn describe_evidence(id: &str, record: &Value) -> Quote {
-    let info = record.get("quote_info").cloned().unwrap_or_default();
-    let field = |name: &str| info.get(name).cloned().unwrap_or_default();
+    let stored = NodeRecord::new(record).quote_info;
+    let info = QuoteInfo::new(stored);
     Quote {
-        endorsements: field("endorsements"),
-        format: field("format"),
-        measurement: measurement(&info).unwrap_or_default(),
+        endorsements: info.endorsements.clone(),
+        format: info.format.clone(),
+        measurement: measurement(stored).unwrap_or_default(),
         node_id: id.to_owned(),
-        raw: field("quote"),
-        uvm_endorsements: info.get("uvm_endorsements").cloned(),
+        raw: info.quote.clone(),
+        uvm_endorsements: info.uvm_endorsements.cloned(),
     }
 }
 
 /// Extracts the hex-encoded launch measurement from the raw evidence.
 fn measurement(info: &Value) -> Option<String> {
-    let raw = BASE64_STANDARD.decode(info.text("quote")?).ok()?;
-    match info.text("format")? {
+    let info = QuoteInfo::new(info);
+    let raw = BASE64_STANDARD.decode(info.quote.as_str()?).ok()?;
+    match info.format.as_str()? {
         "Insecure_Virtual" => {
             let evidence: Value = serde_json::from_slice(&raw).ok()?;
             Some(hex::encode(evidence.text("measurement")?))

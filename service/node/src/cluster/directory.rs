@@ -15,7 +15,7 @@ use governance::service;
 use kv::{State, Tx, TxId};
 use ledger::tables;
 use node_transport::{Directory, ServiceId};
-use protocol::JsonFields;
+use protocol::nodes::{NodeInterface, NodeRecord, NodeStatus};
 use replication::Replica;
 use serde_json::Value;
 use tokio::time::sleep;
@@ -49,36 +49,10 @@ struct DirectorySnapshot {
     others: BTreeMap<String, Node>,
 }
 
-/// A node's status as recorded in the ledger.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NodeLedgerStatus {
-    /// The node is waiting to be trusted.
-    Pending,
-    /// The node belongs to the Raft group.
-    Trusted,
-    /// The node has been retired and must leave the Raft group.
-    Retired,
-    /// The ledger records that the node has left the Raft group (`retired_committed`).
-    Left,
-}
-
-impl NodeLedgerStatus {
-    /// Reads the status from a `nodes.info` record. Returns `None` if the record is invalid.
-    pub(crate) fn from_record(record: &Value) -> Option<Self> {
-        match record.text("status")? {
-            "Pending" => Some(Self::Pending),
-            "Trusted" => Some(Self::Trusted),
-            "Retired" if record.get("retired_committed") == Some(&Value::Bool(true)) => Some(Self::Left),
-            "Retired" => Some(Self::Retired),
-            _ => None,
-        }
-    }
-}
-
 #[derive(Debug)]
 struct Node {
     address: String,
-    standing: NodeLedgerStatus,
+    standing: NodeStatus,
 }
 
 /// Returns a node's record, or `None` if it is missing from `state` or corrupt.
@@ -87,8 +61,8 @@ pub(crate) fn record(state: &State, node_id: &str) -> Option<Value> {
 }
 
 /// Returns a node's status, or `None` if the node has no valid record.
-pub(crate) fn standing(state: &State, node_id: &str) -> Option<NodeLedgerStatus> {
-    NodeLedgerStatus::from_record(&record(state, node_id)?)
+pub(crate) fn standing(state: &State, node_id: &str) -> Option<NodeStatus> {
+    NodeRecord::new(&record(state, node_id)?).status()
 }
 
 /// Returns the ID and record of every node. A corrupt record is returned as null, so that the other nodes are still
@@ -102,7 +76,7 @@ pub(crate) fn records(state: &State) -> impl Iterator<Item = (String, Value)> {
 
 /// Returns the ID and record of every trusted node.
 pub(crate) fn trusted(state: &State) -> impl Iterator<Item = (String, Value)> {
-    records(state).filter(|(_, record)| NodeLedgerStatus::from_record(record) == Some(NodeLedgerStatus::Trusted))
+    records(state).filter(|(_, record)| NodeRecord::new(record).is_trusted())
 }
 
 /// Returns the ID and address of every trusted or retired node, other than `own`, that has not yet left the service.
@@ -110,18 +84,17 @@ pub(crate) fn others<'a>(state: &'a State, own: &'a str) -> impl Iterator<Item =
     let others = records(state).filter(move |(id, _)| id != own);
     others.filter_map(|(id, record)| {
         let Node { address, standing } = Node::from_record(&record);
-        matches!(standing, NodeLedgerStatus::Trusted | NodeLedgerStatus::Retired).then_some((id, address))
+        matches!(standing, NodeStatus::Trusted | NodeStatus::Retired).then_some((id, address))
     })
 }
 
 /// Returns a node's bind and published addresses for node-to-node traffic, as recorded in `state`.
 pub(crate) fn node_to_node(state: &State, node_id: &str) -> Option<Address> {
     let record = record(state, node_id)?;
-    let interface = record.get("node_to_node_interface")?;
-    let text = |name: &str| interface.text(name).map(str::to_owned);
+    let interface = NodeInterface::new(NodeRecord::new(&record).node_to_node_interface);
     Some(Address {
-        bind: text("bind_address")?,
-        published: text("published_address")?,
+        bind: interface.bind_address?.to_owned(),
+        published: interface.published_address?.to_owned(),
     })
 }
 
@@ -156,7 +129,7 @@ impl NodeDirectory {
                 id,
                 Node {
                     address,
-                    standing: NodeLedgerStatus::Trusted,
+                    standing: NodeStatus::Trusted,
                 },
             )
         };
@@ -190,7 +163,7 @@ impl NodeDirectory {
         self.current_snapshot()
             .others
             .get(node_id)
-            .is_some_and(|node| node.standing == NodeLedgerStatus::Trusted)
+            .is_some_and(|node| node.standing == NodeStatus::Trusted)
     }
 
     fn current_snapshot(&self) -> Arc<DirectorySnapshot> {
@@ -245,12 +218,11 @@ impl DirectorySnapshot {
 impl Node {
     /// Parses a node record. A corrupt record is treated as a node that has retired and left.
     fn from_record(record: &Value) -> Self {
-        let address = record
-            .pointer("/node_to_node_interface/published_address")
-            .and_then(Value::as_str);
+        let node = NodeRecord::new(record);
+        let address = NodeInterface::new(node.node_to_node_interface).published_address;
         Self {
             address: address.unwrap_or_default().to_owned(),
-            standing: NodeLedgerStatus::from_record(record).unwrap_or(NodeLedgerStatus::Left),
+            standing: node.status().unwrap_or(NodeStatus::Left),
         }
     }
 }
@@ -278,7 +250,7 @@ impl Directory for NodeDirectory {
     fn addresses(&self, node_id: &str) -> Vec<String> {
         let known = self.current_snapshot();
         let node = known.others.get(node_id);
-        let Some(node) = node.filter(|node| node.standing != NodeLedgerStatus::Pending) else {
+        let Some(node) = node.filter(|node| node.standing != NodeStatus::Pending) else {
             return Vec::new();
         };
         let hints = self.hints.load();
@@ -292,9 +264,9 @@ impl Directory for NodeDirectory {
     fn admits(&self, node_id: &str, certificate: &[u8]) -> bool {
         let known = self.current_snapshot();
         match known.others.get(node_id).map(|node| node.standing) {
-            Some(NodeLedgerStatus::Trusted | NodeLedgerStatus::Retired) => true,
-            Some(NodeLedgerStatus::Left) => false,
-            Some(NodeLedgerStatus::Pending) | None => node_id != known.own && known.endorses(certificate),
+            Some(NodeStatus::Trusted | NodeStatus::Retired) => true,
+            Some(NodeStatus::Left) => false,
+            Some(NodeStatus::Pending) | None => node_id != known.own && known.endorses(certificate),
         }
     }
 }

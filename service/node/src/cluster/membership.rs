@@ -13,6 +13,7 @@ use std::{
 
 use governance::nodes;
 use kv::{State, Tx};
+use protocol::nodes::{NodeRecord, NodeStatus};
 use replication::{GroupMember, GroupRole, GroupStatus, MemberHealth, Replica};
 use tokio::{
     sync::watch,
@@ -21,7 +22,7 @@ use tokio::{
 
 pub(crate) use plan::MembershipWaitReason;
 
-use super::directory::{self, NodeLedgerStatus, own_record, standing};
+use super::directory::{self, own_record, standing};
 use crate::NodeService;
 use plan::{Member, MembershipChange, MembershipPlan};
 
@@ -110,7 +111,7 @@ impl Membership {
 
     fn has_left(&mut self, group: &GroupStatus, state: &State) -> bool {
         let standing = standing(state, &self.service.node().node_id);
-        self.was_trusted |= standing == Some(NodeLedgerStatus::Trusted);
+        self.was_trusted |= standing == Some(NodeStatus::Trusted);
         has_left(group, standing, self.was_trusted)
     }
 
@@ -214,7 +215,7 @@ pub(crate) fn is_retired(service: &NodeService) -> bool {
 /// have taken over. Nobody expects to start a removed node again, so stopping earlier could cost the quorum.
 pub(crate) async fn finish_leaving(service: &NodeService) {
     let is_leaving = || {
-        standing(&service.committed().state, &service.node().node_id) == Some(NodeLedgerStatus::Retired)
+        standing(&service.committed().state, &service.node().node_id) == Some(NodeStatus::Retired)
             && !is_retired(service)
     };
     if !is_leaving() {
@@ -236,10 +237,10 @@ pub(crate) async fn finish_leaving(service: &NodeService) {
 
 /// Returns whether this node is retired and is neither a voter nor the leader. A node without a record counts as
 /// retired if the ledger previously listed it as trusted (`was_trusted`).
-fn has_left(group: &GroupStatus, standing: Option<NodeLedgerStatus>, was_trusted: bool) -> bool {
+fn has_left(group: &GroupStatus, standing: Option<NodeStatus>, was_trusted: bool) -> bool {
     let is_retired = match standing {
-        Some(NodeLedgerStatus::Retired | NodeLedgerStatus::Left) => true,
-        Some(NodeLedgerStatus::Trusted | NodeLedgerStatus::Pending) => false,
+        Some(NodeStatus::Retired | NodeStatus::Left) => true,
+        Some(NodeStatus::Trusted | NodeStatus::Pending) => false,
         None => was_trusted,
     };
     let votes = group.members.get(&group.node_id).is_some_and(|own| own.is_voter);
@@ -307,9 +308,9 @@ fn health(member: &GroupMember, leads: Duration) -> MemberHealth {
     }
 }
 
-fn node_statuses(state: &State) -> BTreeMap<String, NodeLedgerStatus> {
+fn node_statuses(state: &State) -> BTreeMap<String, NodeStatus> {
     directory::records(state)
-        .filter_map(|(id, record)| Some((id, NodeLedgerStatus::from_record(&record)?)))
+        .filter_map(|(id, record)| Some((id, NodeRecord::new(&record).status()?)))
         .collect()
 }
 

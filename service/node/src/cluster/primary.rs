@@ -3,7 +3,7 @@
 use std::{future::pending, time::Duration};
 
 use kv::State;
-use protocol::JsonFields;
+use protocol::nodes::{NodeInterface, NodeRecord};
 use replication::{GroupError, GroupMember, GroupRole, GroupView, Replica};
 use tokio::{sync::watch, time::timeout};
 
@@ -56,8 +56,8 @@ pub(crate) fn address(service: &NodeService, interface: &str) -> Option<String> 
 /// Returns the published address of the named interface on a node, or `None` if the node has no such interface.
 pub(super) fn address_of(state: &State, node_id: &str, interface: &str) -> Option<String> {
     let record = directory::record(state, node_id)?;
-    let interface = record.get("rpc_interfaces")?.get(interface)?;
-    interface.text("published_address").map(str::to_owned)
+    let interface = NodeRecord::new(&record).rpc_interfaces?.get(interface)?;
+    NodeInterface::new(interface).published_address.map(str::to_owned)
 }
 
 /// Transfers leadership to another node before this node stops, so that the service does not have to wait for an

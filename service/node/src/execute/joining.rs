@@ -3,10 +3,11 @@
 use ::attestation::{Caci, Document};
 use base64::prelude::*;
 use crypto::PublicKey;
-use governance::join::{self, Claims, JoinResponder, NodeStatus, Platform};
+use governance::join::{self, Claims, JoinResponder, Platform};
 use handler::{ApiError, Result};
 use kv::{State, Tx, TxId};
 use ledger::{secrets::Secret, tables};
+use protocol::nodes::NodeStatus;
 use serde_json::{Value, json};
 
 use crate::{
@@ -89,14 +90,14 @@ impl NodeService {
                 let text = format!("Node {id} has not requested to join, or the members rejected its request.");
                 return Err(ApiError::not_found("NodeUnknown", text));
             }
-            Some(NodeStatus::Retired) if self.is_voter(&id) => {
+            Some(NodeStatus::Retired | NodeStatus::Left) if self.is_voter(&id) => {
                 let text = format!(
                     "Node {id} was removed from the service, but remains a voter until the other nodes no longer \
                      need it."
                 );
                 return Err(ApiError::new(503, "NodeVotes", text).with_header("retry-after", "1"));
             }
-            Some(NodeStatus::Retired) => return Err(join::retired(&id)),
+            Some(NodeStatus::Retired | NodeStatus::Left) => return Err(join::retired(&id)),
             Some(NodeStatus::Pending) => None,
             Some(NodeStatus::Trusted) => Some(self.network_info(state, &id)?),
         };

@@ -9,7 +9,7 @@ use governance::{Issuer as _, nodes, service};
 use handler::{ApiError, Output, Result};
 use kv::{State, Tx, TxId};
 use ledger::tables;
-use protocol::JsonFields;
+use protocol::nodes::NodeRecord;
 use replication::SigningCertificate;
 use serde_json::Value;
 use tokio::{
@@ -362,7 +362,7 @@ fn due_certificates(state: &State, own: &str, now: i64) -> Vec<DueNodeCertificat
             days: u32::try_from(days.min(maximum).max(1)).unwrap_or(u32::MAX),
         };
         Some(DueNodeCertificate {
-            request: record.text("certificate_signing_request")?.to_owned(),
+            request: NodeRecord::new(&record).signing_request?.to_owned(),
             node,
             validity,
         })

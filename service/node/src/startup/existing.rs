@@ -9,6 +9,7 @@ use std::{
 use crypto::{Certificate, shell_path};
 use disk::Disk;
 use ledger::{LedgerError, chunk::Selection, entry, files, snapshot::SnapshotName, tables};
+use protocol::nodes::NodeRecord;
 use serde_json::{Value, json};
 
 use super::{directories::has_ledger, files::absolute, join::protocol::Addresses};
@@ -207,7 +208,7 @@ fn is_at_same_address(config: &Config, directory: &Path) -> Result<bool, LedgerE
     let nodes = founding.public.map(tables::NODES_INFO).into_iter().flatten();
     let mut records = nodes.filter_map(|(_, record)| serde_json::from_slice::<Value>(record.as_ref()?).ok());
     let own = json!(Addresses::from_network(&config.network).rpc_interfaces);
-    Ok(records.any(|record| record.get("rpc_interfaces") == Some(&own)))
+    Ok(records.any(|record| NodeRecord::new(&record).rpc_interfaces == Some(&own)))
 }
 
 #[cfg(test)]

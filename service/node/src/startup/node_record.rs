@@ -1,9 +1,9 @@
 //! Builds a node's ledger record, and reads the last signature that a node wrote.
 
 use crypto::{ExposedKey, cose::Sign1, issue};
-use governance::resume::KEEPS_KEY_FIELD;
 use kv::{State, UNIT_KEY};
 use ledger::{signature, tables};
+use protocol::nodes::{KEEPS_KEY_FIELD, NodeRecord, NodeStatus};
 use serde_json::{Value, json};
 
 use crate::{
@@ -26,7 +26,7 @@ pub(crate) fn node(config: &Config, identity: &Identity, node: &NodeInfo, names:
         "public_key": identity.node_key.public().to_pem(),
         "quote_info": node.quote.record(),
         "rpc_interfaces": addresses.rpc_interfaces,
-        "status": "Trusted",
+        "status": NodeStatus::Trusted.name(),
     });
     if let (Some(file), Some(members)) = (&config.node_data_json_file, record.as_object_mut()) {
         members.insert("node_data".into(), files::json("node_data_json_file", file)?);
@@ -55,7 +55,10 @@ pub(crate) fn keep_encryption_key(record: &mut Value) {
 
 /// Checks that the configured node data contains no private key.
 pub(crate) fn check_data(config: &Config, record: &Value) -> Result {
-    let data = config.node_data_json_file.as_deref().zip(record.get("node_data"));
+    let data = config
+        .node_data_json_file
+        .as_deref()
+        .zip(NodeRecord::new(record).node_data);
     data.map_or(Ok(()), |(file, data)| {
         files::check_public("node_data_json_file", file, ExposedKey::find_in_json(data))
     })

@@ -16,6 +16,7 @@ use ledger::{
     secrets::{HistoricalSecret, LedgerSecrets, PreviousSecret, Secret},
     tables,
 };
+use protocol::nodes::NodeRecord;
 use replication::{CommittedState, PendingTransaction, RestartRecorder};
 use sandbox::Effect;
 use serde_json::{Value, json};
@@ -196,7 +197,7 @@ pub(crate) fn transaction(
 /// Returns whether the ledger had any.
 fn keep_node_data(state: &State, node_id: &str, info: &mut Value) -> bool {
     let stored = directory::record(state, node_id);
-    let noted = stored.as_ref().and_then(|stored| stored.get("node_data"));
+    let noted = stored.as_ref().and_then(|stored| NodeRecord::new(stored).node_data);
     let (Some(members), Some(data)) = (info.as_object_mut(), noted) else {
         return false;
     };

@@ -5,7 +5,7 @@ use crypto::{Certificate, PublicKey};
 use governance::service::{self, ServiceStatus};
 use handler::{ApiError, Input, Nullable, Result};
 use kv::{State, Tx};
-use protocol::JsonFields;
+use protocol::nodes::{NodeInterface, NodeRecord, NodeStatus};
 use replication::{GroupMember, GroupRole, GroupStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -15,12 +15,7 @@ use crate::{
     api::context::{
         ApiReply, HandlerResult, NodeContext, json, json as json_output, not_found, with_tx_id, without_tx_id,
     },
-    cluster::{
-        directory::{self, NodeLedgerStatus},
-        links::Forwarding,
-        membership, primary,
-        reachability::Reachability,
-    },
+    cluster::{directory, links::Forwarding, membership, primary, reachability::Reachability},
     execute::admission,
     server::tls::ClientCertificate,
     startup::join::protocol::JoinRequest,
@@ -96,7 +91,7 @@ pub(crate) fn nodes(context: &NodeContext, input: &Input) -> HandlerResult<Netwo
 pub(crate) fn removable_nodes(context: &NodeContext, _: &Input) -> HandlerResult<NetworkNodes> {
     let tx = context.committed_tx();
     let nodes = describe_nodes(context, &tx, |_, record| {
-        NodeLedgerStatus::from_record(record) == Some(NodeLedgerStatus::Left)
+        NodeRecord::new(record).status() == Some(NodeStatus::Left)
     })
     .collect();
     with_tx_id(json(&NetworkNodes { nodes }), &tx)
@@ -132,7 +127,7 @@ fn describe_node(context: &NodeContext, id: &str) -> HandlerResult<NetworkNode> 
 /// `GET /node/config`: returns the node-to-node addresses, keyed by node ID.
 pub(crate) fn config(context: &NodeContext, _: &Input) -> HandlerResult<Map<String, Value>> {
     let state = context.service.state();
-    let is_trusted = |id: &str| directory::standing(&state, id) == Some(NodeLedgerStatus::Trusted);
+    let is_trusted = |id: &str| directory::standing(&state, id) == Some(NodeStatus::Trusted);
     without_tx_id(json(&addresses(&state, is_trusted)))
 }
 
@@ -236,14 +231,14 @@ fn describe_nodes<'a>(
     let wanted = directory::records(tx.base()).filter(move |(id, record)| is_wanted(id, record));
     wanted.map(move |(id, record)| {
         let stored = tx.base().get(tables::NODES_INFO, id.as_bytes());
-        let field = |name: &str| record.get(name).cloned().unwrap_or_default();
+        let node = NodeRecord::new(&record);
         NetworkNode {
             last_written: stored.map_or(0, |stored| stored.written.seqno),
-            node_data: field("node_data"),
+            node_data: node.node_data.cloned().unwrap_or_default(),
             primary: primary.as_deref() == Some(id.as_str()),
             node_id: id,
-            rpc_interfaces: field("rpc_interfaces"),
-            status: field("status"),
+            rpc_interfaces: node.rpc_interfaces.cloned().unwrap_or_default(),
+            status: node.stored_status.clone(),
         }
     })
 }
@@ -258,7 +253,7 @@ struct NodeFilter<'a> {
 impl<'a> NodeFilter<'a> {
     fn from_input(input: &'a Input) -> Result<Self> {
         let status = input.query.get("status");
-        if status.is_some_and(|status| !matches!(status, "Pending" | "Trusted" | "Retired")) {
+        if status.is_some_and(|status| NodeStatus::from_name(status).is_none()) {
             let message = "Query parameter 'status' is not a valid node status. Use Pending, Trusted or Retired.";
             return Err(ApiError::bad_request("InvalidQueryParameterValue", message));
         }
@@ -277,7 +272,7 @@ impl<'a> NodeFilter<'a> {
     }
 
     fn has_address(&self, interface: &Value) -> bool {
-        let address = interface.text("published_address").unwrap_or_default();
+        let address = NodeInterface::new(interface).published_address.unwrap_or_default();
         let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
         self.host.is_none_or(|wanted| wanted == host) && self.port.is_none_or(|wanted| wanted == port)
     }

@@ -8,9 +8,8 @@ use std::{
     fmt,
 };
 
+use protocol::nodes::NodeStatus;
 use replication::{EligibleMember, MemberHealth, choose_voters};
-
-use crate::cluster::directory::NodeLedgerStatus;
 
 /// A member of the Raft group, as seen by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,7 +115,7 @@ pub(crate) fn voters(own: &str, nodes: &Nodes, members: &Members) -> Option<BTre
     is_majority(count_responding(&next, members), next.len()).then_some(next)
 }
 
-type Nodes = BTreeMap<String, NodeLedgerStatus>;
+type Nodes = BTreeMap<String, NodeStatus>;
 type Members = BTreeMap<String, Member>;
 
 /// Plans the next membership change for the leader `own`. `nodes` comes from the committed state, and `members` from
@@ -200,7 +199,7 @@ fn next_voters(
     let mut eligible = Vec::new();
     for (id, member) in members
         .iter()
-        .filter(|(id, _)| nodes.get(*id) == Some(&NodeLedgerStatus::Trusted))
+        .filter(|(id, _)| nodes.get(*id) == Some(&NodeStatus::Trusted))
     {
         match (member.is_voter, member.health) {
             (false, MemberHealth::Behind) => waiting.push(MembershipWaitReason::Behind(id.clone())),
@@ -233,8 +232,8 @@ fn remove(
     let mut gone = BTreeSet::new();
     for (id, member) in members.iter().filter(|(id, one)| !one.is_voter && id.as_str() != own) {
         match nodes.get(id) {
-            Some(NodeLedgerStatus::Trusted) => {}
-            Some(NodeLedgerStatus::Retired) if member.health <= MemberHealth::Behind && !member.has_all => {
+            Some(NodeStatus::Trusted) => {}
+            Some(NodeStatus::Retired) if member.health <= MemberHealth::Behind && !member.has_all => {
                 waiting.push(MembershipWaitReason::Behind(id.clone()));
             }
             _ => {
@@ -246,17 +245,15 @@ fn remove(
 }
 
 fn record_retired(nodes: &Nodes, members: &Members) -> Option<MembershipChange> {
-    let has_left = |(id, standing): &(&String, &NodeLedgerStatus)| {
-        **standing == NodeLedgerStatus::Retired && !members.contains_key(*id)
-    };
+    let has_left =
+        |(id, standing): &(&String, &NodeStatus)| **standing == NodeStatus::Retired && !members.contains_key(*id);
     let left: BTreeSet<String> = nodes.iter().filter(has_left).map(|(id, _)| id.clone()).collect();
     (!left.is_empty()).then_some(MembershipChange::RecordRetired(left))
 }
 
 fn add(nodes: &Nodes, members: &Members) -> Option<MembershipChange> {
-    let is_new = |(id, standing): &(&String, &NodeLedgerStatus)| {
-        **standing == NodeLedgerStatus::Trusted && !members.contains_key(*id)
-    };
+    let is_new =
+        |(id, standing): &(&String, &NodeStatus)| **standing == NodeStatus::Trusted && !members.contains_key(*id);
     nodes
         .iter()
         .find(is_new)

@@ -20,10 +20,10 @@ fn node_statuses_are_read_from_ledger() {
     let mut state = State::default();
     state.apply(TxId::new(2, 1), tx.writes());
     let expected = [
-        ("a", NodeLedgerStatus::Trusted),
-        ("b", NodeLedgerStatus::Pending),
-        ("c", NodeLedgerStatus::Retired),
-        ("d", NodeLedgerStatus::Left),
+        ("a", NodeStatus::Trusted),
+        ("b", NodeStatus::Pending),
+        ("c", NodeStatus::Retired),
+        ("d", NodeStatus::Left),
     ];
     assert_eq!(
         node_statuses(&state),

@@ -11,7 +11,7 @@ use hyper_util::rt::TokioIo;
 use kv::State;
 use net::proxy::root_cause;
 use net::tls_verifier::{PeerVerifier, PresentedServer};
-use protocol::JsonFields;
+use protocol::nodes::{NodeInterface, NodeRecord, NodeStatus};
 use rustls::{CertificateError, ClientConfig, client::Resumption, crypto::aws_lc_rs, version::TLS13};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde::de::DeserializeOwned;
@@ -25,7 +25,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::{
     NodeError,
-    cluster::directory::{self, NodeLedgerStatus},
+    cluster::directory,
     config::{CommandKind, Config},
 };
 
@@ -272,7 +272,7 @@ fn authority(location: &str, path: &str) -> Option<String> {
 /// Returns the published client-facing addresses of all nodes in `state`, except for `own` and nodes that have left.
 pub(super) fn published_except(state: &State, own: &str) -> Vec<String> {
     let others = directory::records(state).filter(|(id, _)| id != own);
-    let present = others.filter(|(_, record)| NodeLedgerStatus::from_record(record) != Some(NodeLedgerStatus::Left));
+    let present = others.filter(|(_, record)| NodeRecord::new(record).status() != Some(NodeStatus::Left));
     present
         .flat_map(|(_, record)| published_in(&record).collect::<Vec<_>>())
         .collect()
@@ -286,8 +286,8 @@ pub fn published_addresses(state: &State) -> Vec<String> {
 
 /// Returns the published client-facing addresses in a node record.
 pub(super) fn published_in(record: &Value) -> impl Iterator<Item = String> {
-    let interfaces = record.get("rpc_interfaces").and_then(Value::as_object);
-    let published = |interface: &Value| Some(interface.text("published_address")?.to_owned());
+    let interfaces = NodeRecord::new(record).rpc_interfaces.and_then(Value::as_object);
+    let published = |interface: &Value| Some(NodeInterface::new(interface).published_address?.to_owned());
     interfaces
         .into_iter()
         .flat_map(|interfaces| interfaces.values())

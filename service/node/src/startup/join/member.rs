@@ -14,7 +14,7 @@ use disk::Disk;
 use http::Method;
 use kv::State;
 use ledger::snapshot::SnapshotName;
-use protocol::JsonFields;
+use protocol::nodes::NodeRecord;
 use replication::{MemberRole, ReplicationError, log::LogError, member_role};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -166,12 +166,13 @@ pub(crate) fn renew_record(
     let pair = node.encryption_key.pair()?;
     let addresses = Addresses::from_network(&config.network);
     let quote = node.quote.record();
-    let level = stored.number("format_level").unwrap_or(1);
-    let is_current = stored.text("encryption_pub_key") == Some(&pair.public)
-        && stored.get(governance::resume::KEEPS_KEY_FIELD) == Some(&Value::Bool(true))
-        && stored.get("node_to_node_interface") == Some(&json!(addresses.node_to_node_interface))
-        && stored.get("rpc_interfaces") == Some(&json!(addresses.rpc_interfaces))
-        && stored.get("quote_info") == Some(&json!(quote))
+    let stored = NodeRecord::new(&stored);
+    let level = stored.supported_level().unwrap_or(1);
+    let is_current = stored.encryption_key.and_then(Value::as_str) == Some(&pair.public)
+        && stored.keeps_encryption_key
+        && *stored.node_to_node_interface == json!(addresses.node_to_node_interface)
+        && stored.rpc_interfaces == Some(&json!(addresses.rpc_interfaces))
+        && *stored.quote_info == json!(quote)
         && level == replication::FORMAT_LEVEL;
     if is_current {
         return Ok(None);

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use kv::{State, TxId};
+use protocol::nodes::NodeStatus;
 use replication::{FetchProgress, Participation, Replica, open_fetched};
 use tokio::{task::JoinHandle, time::Instant};
 
@@ -11,7 +12,7 @@ use super::{
 };
 use crate::{
     NodeError, Result,
-    cluster::directory::{self, NodeLedgerStatus},
+    cluster::directory,
     config::Join,
     info::NodeInfo,
     keys::ledger_secrets::{ReceivedSecrets, StoredSecrets},
@@ -183,5 +184,5 @@ async fn catch_up(replica: &Replica, node_id: &str, since: TxId) -> Result {
 }
 
 fn is_trusted(state: &State, node_id: &str) -> bool {
-    directory::standing(state, node_id) == Some(NodeLedgerStatus::Trusted)
+    directory::standing(state, node_id) == Some(NodeStatus::Trusted)
 }

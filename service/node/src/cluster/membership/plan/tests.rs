@@ -2,13 +2,13 @@ use super::*;
 
 const CURRENT: MemberHealth = MemberHealth::Current;
 
-fn nodes(all: &[(&str, NodeLedgerStatus)]) -> Nodes {
+fn nodes(all: &[(&str, NodeStatus)]) -> Nodes {
     all.iter().map(|(id, standing)| ((*id).to_owned(), *standing)).collect()
 }
 
 fn trusted(ids: &str) -> Nodes {
     ids.split_whitespace()
-        .map(|id| (id.to_owned(), NodeLedgerStatus::Trusted))
+        .map(|id| (id.to_owned(), NodeStatus::Trusted))
         .collect()
 }
 
@@ -104,7 +104,7 @@ fn second_node_stays_learner_until_third_joins() {
 
 #[test]
 fn pending_node_is_not_replicated_to() {
-    let all = nodes(&[("a", NodeLedgerStatus::Trusted), ("b", NodeLedgerStatus::Pending)]);
+    let all = nodes(&[("a", NodeStatus::Trusted), ("b", NodeStatus::Pending)]);
     assert_eq!(plan("a", &all, &group("a", "")), MembershipPlan::default());
     assert_eq!(
         change("a", &all, &group("a", "b")),
@@ -116,7 +116,7 @@ fn pending_node_is_not_replicated_to() {
 fn learner_replaces_retired_or_lost_voter_in_one_change() {
     let swap = Some(MembershipChange::SetVoters(ids("a b d")));
     let mut retired = trusted("a b d");
-    retired.insert("c".into(), NodeLedgerStatus::Retired);
+    retired.insert("c".into(), NodeStatus::Retired);
     for health in [MemberHealth::Current, MemberHealth::Silent, MemberHealth::Lost] {
         assert_eq!(
             change("a", &retired, &with_health(group("a b c", "d"), "c", health)),
@@ -146,7 +146,7 @@ fn learner_replaces_retired_or_lost_voter_in_one_change() {
 #[test]
 fn retired_node_is_removed_before_departure_is_recorded() {
     let mut all = trusted("a b d");
-    all.insert("c".into(), NodeLedgerStatus::Retired);
+    all.insert("c".into(), NodeStatus::Retired);
     assert_eq!(
         change("a", &all, &with_health(group("a b d", "c"), "c", MemberHealth::Behind)),
         None
@@ -163,14 +163,14 @@ fn retired_node_is_removed_before_departure_is_recorded() {
         change("a", &all, &group("a b d", "")),
         Some(MembershipChange::RecordRetired(ids("c")))
     );
-    all.insert("c".into(), NodeLedgerStatus::Left);
+    all.insert("c".into(), NodeStatus::Left);
     assert_eq!(change("a", &all, &group("a b d", "")), None);
 }
 
 #[test]
 fn retired_leader_hands_over_first() {
     let mut all = trusted("b c d");
-    all.insert("a".into(), NodeLedgerStatus::Retired);
+    all.insert("a".into(), NodeStatus::Retired);
     assert_eq!(
         change("a", &all, &group("a b c", "d")),
         Some(MembershipChange::HandOver("b".into()))
@@ -182,7 +182,7 @@ fn retired_leader_hands_over_first() {
         Some(MembershipChange::SetVoters(ids("b c d")))
     );
 
-    let pair = nodes(&[("a", NodeLedgerStatus::Retired), ("b", NodeLedgerStatus::Trusted)]);
+    let pair = nodes(&[("a", NodeStatus::Retired), ("b", NodeStatus::Trusted)]);
     assert_eq!(
         change("a", &pair, &group("a", "b")),
         Some(MembershipChange::SetVoters(ids("a b")))
@@ -264,12 +264,12 @@ impl World {
         let trusted = self
             .nodes
             .values()
-            .filter(|standing| **standing == NodeLedgerStatus::Trusted)
+            .filter(|standing| **standing == NodeStatus::Trusted)
             .count();
         match self.below(5) {
-            0 | 1 if self.nodes.len() < 12 => drop(self.nodes.insert(format!("{next:03}"), NodeLedgerStatus::Trusted)),
-            2 if trusted > 1 && self.nodes[&id] == NodeLedgerStatus::Trusted => {
-                self.nodes.insert(id, NodeLedgerStatus::Retired);
+            0 | 1 if self.nodes.len() < 12 => drop(self.nodes.insert(format!("{next:03}"), NodeStatus::Trusted)),
+            2 if trusted > 1 && self.nodes[&id] == NodeStatus::Trusted => {
+                self.nodes.insert(id, NodeStatus::Retired);
             }
             3 if id != self.leader && 2 * (self.answering() - 1) > self.voters() => {
                 self.members.get_mut(&id).unwrap().health = [MemberHealth::Silent, MemberHealth::Lost][next % 2];
@@ -311,12 +311,11 @@ impl World {
             MembershipChange::RecordRetired(ids) => {
                 for id in ids {
                     assert!(!self.members.contains_key(&id), "{id} is still a member");
-                    self.nodes.insert(id, NodeLedgerStatus::Left);
+                    self.nodes.insert(id, NodeStatus::Left);
                 }
             }
         }
-        let is_replaced =
-            |(id, member): (&String, &Member)| member.is_voter && self.nodes[id] == NodeLedgerStatus::Retired;
+        let is_replaced = |(id, member): (&String, &Member)| member.is_voter && self.nodes[id] == NodeStatus::Retired;
         let hands_over = self.voters() == 2 && self.members.iter().any(is_replaced);
         assert!(self.voters() % 2 == 1 || hands_over, "{:?}", self.members);
         assert!(2 * self.answering() > self.voters(), "{:?}", self.members);
@@ -347,7 +346,7 @@ fn group_converges_to_ledger_after_random_events() {
         let trusted: Vec<_> = world
             .nodes
             .iter()
-            .filter(|(_, one)| **one == NodeLedgerStatus::Trusted)
+            .filter(|(_, one)| **one == NodeStatus::Trusted)
             .map(|(id, _)| id)
             .collect();
         assert_eq!(world.members.keys().collect::<Vec<_>>(), trusted, "seed {seed}");
