@@ -11,7 +11,10 @@ use bytes::Bytes;
 use governance::resume::RESUMES;
 use kv::{Tx, UNIT_KEY, Versioned};
 use ledger::entry::Entry;
-use protocol::owner_access::{RENEWAL_KIND, describe_access};
+use protocol::{
+    SecretId,
+    owner_access::{RENEWAL_KIND, describe_access},
+};
 use serde_json::Value;
 
 use crate::{
@@ -153,7 +156,7 @@ pub(crate) fn describe_secret_deletion(
     );
     let mut description = Description::new(Kind::Draft, title);
     description.facts = vec![Fact::new("Secret", secret)];
-    let is_owner = secret.strip_prefix(owner).is_some_and(|name| name.starts_with('_'));
+    let is_owner = SecretId::belongs_to(secret, owner);
     if is_owner && (text(&record, "idType") == "user" || is_active(base.state, owner)) {
         description.confirm("The member owned the secret.");
     } else {

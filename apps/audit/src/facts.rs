@@ -13,7 +13,7 @@ use application::{CHARGES, QUESTIONS, RELEASES, RESULT_STEPS};
 use governance::proposals::{ProposalInfo, ProposalState};
 use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::{entry::Entry, tables};
-use protocol::{JsonFields as _, tables::EXECUTION_CONSENT};
+use protocol::{JsonFields as _, SecretId, tables::EXECUTION_CONSENT};
 use serde_json::Value;
 
 use crate::{
@@ -431,8 +431,8 @@ fn release_findings(released: &BTreeMap<ReleaseKey, TransactionTally>, members: 
     let mut findings = FindingList::default();
     let mut others: BTreeMap<&String, TransactionTally> = BTreeMap::new();
     for ((contract, kind, item), many) in released {
-        let what = match (kind.as_str(), item.split_once('_')) {
-            ("secret", Some((owner, name))) => {
+        let what = match (kind.as_str(), SecretId::parse(item)) {
+            ("secret", Some(SecretId { owner, name })) => {
                 format!("the key {} from {}", quoted(name), members.display_name(owner))
             }
             ("secret" | "document", _) => format!("the {kind} {}", quoted(item)),

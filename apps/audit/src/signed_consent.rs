@@ -10,6 +10,7 @@ use crypto::Digest;
 use kv::{Tx, TxId};
 use ledger::entry::Entry;
 use protocol::{
+    SecretId,
     consent::{ConsentAction, ConsentItem, ConsentMessage, SIGNED_CONSENT},
     custody,
 };
@@ -126,7 +127,7 @@ fn is_signed_deletion(entry: &Entry<'_>, member: &str, message: &ConsentMessage)
     single_write(entry, DELETED_SECRETS).is_some_and(|(contract, record)| {
         let record = json(record);
         *contract == message.contract_id
-            && text(&record, "secretId") == format!("{member}_{name}")
+            && text(&record, "secretId") == SecretId::new(member, name).to_string()
             && text(&record, "id") == member
     })
 }

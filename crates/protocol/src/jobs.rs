@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::ResultTerms;
+use crate::{ResultTerms, SecretId};
 pub use validation::check_script;
 
 /// The analysis language of jobs.
@@ -146,7 +146,7 @@ impl JobInput {
     /// Returns the ID of the secret that holds the input's grant.
     #[must_use]
     pub fn secret_id(&self) -> String {
-        format!("{}_{}", self.owner, self.data)
+        SecretId::new(&self.owner, &self.data).to_string()
     }
 
     /// Returns whether the approval covers the file version that the owner currently grants.

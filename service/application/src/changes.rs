@@ -9,7 +9,7 @@ use std::{
 
 use handler::{Caller, Input, Output, Result, paging::selected_ids};
 use kv::{State, Tx, TxId};
-use protocol::tables::POLICIES;
+use protocol::{SecretId, tables::POLICIES};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -234,7 +234,7 @@ fn authors(tx: &mut Tx, kind: &str, changes: &[Change], ledger: &dyn LedgerHisto
         }
         // A secret's ID starts with its owner's ID. Secrets stored by clean rooms have no author.
         "secrets" => {
-            let owner = |id: &str| id.split_once('_').map(|(owner, _)| owner.to_owned());
+            let owner = |id: &str| SecretId::parse(id).map(|id| id.owner.to_owned());
             let owners = changes
                 .iter()
                 .filter_map(|Change { id, .. }| Some((id.clone(), owner(id)?)));

@@ -3,7 +3,7 @@
 use handler::{Caller, Input, List, Output, Result};
 use kv::Tx;
 use protocol::{
-    Reason,
+    Reason, SecretId,
     consent::{Deposit, DepositState},
 };
 
@@ -40,7 +40,7 @@ pub(crate) fn stored_by(tx: &mut Tx, owner: &str, clock: u64) -> Result<Vec<Depo
     for ((contract, id), mut values) in history::stored_by(tx, owner)? {
         let deposit = |seqno: u64, state: DepositState| Deposit {
             contract: contract.clone(),
-            name: id.split_once('_').unwrap_or_default().1.to_owned(),
+            name: SecretId::parse(&id).map_or("", |id| id.name).to_owned(),
             seqno,
             state,
             tied: false,

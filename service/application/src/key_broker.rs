@@ -22,6 +22,7 @@ use attestation::policy::{Explained, explain};
 use crypto::JweRecipient;
 use handler::{ApiError, Caller, Input, Output, Result, from_unique_json};
 use kv::Tx;
+use protocol::SecretId;
 use serde_json::{Value, json};
 
 use crate::{
@@ -31,7 +32,7 @@ use crate::{
         release,
     },
     authorisation::authorise_write,
-    secrets::{self, SecretId},
+    secrets::{self, SecretReference},
 };
 pub use authority::{AUTHORITY, AuthorityOfPods, PodAuthority, create_authority, get_authority, prepare_authority};
 pub(crate) use authority::{adopt_voted_authority, trusted_keys};
@@ -156,16 +157,19 @@ pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attest
 /// # Errors
 /// Any error from [`authorise_write`]; 403 `SecretOwnerNotSupported`, 400 `ValueMissing` or `ValueTooLarge`; 412
 /// `PreconditionFailed` (D56).
-pub fn put_resource(tx: &mut Tx, caller: &Caller, input: &Input, _: &mut AttestedContext) -> AttestedResult<SecretId> {
+pub fn put_resource(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    _: &mut AttestedContext,
+) -> AttestedResult<SecretReference> {
     authorise_write(tx, caller)?;
     let owner = secrets::owner(caller)?;
-    let id = format!(
-        "{owner}_{}",
-        resource::secret_name(input.param("type"), input.param("tag"))
-    );
+    let name = resource::secret_name(input.param("type"), input.param("tag"));
+    let id = SecretId::new(owner, &name).to_string();
     let record = resource::record(&input.body)?;
     secrets::store(tx, input, &id, &record)?;
-    Ok(Output::from_body(&SecretId::new(id))?.into())
+    Ok(Output::from_body(&SecretReference::new(id))?.into())
 }
 
 /// Authenticates a request's session and returns its attestation result. Like the reference key broker, it tries the

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use handler::{Caller, Input, Output, Result};
 use kv::Tx;
-use protocol::parties_in;
+use protocol::{SecretId, parties_in};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
@@ -113,7 +113,7 @@ fn document_consents(tx: &mut Tx, me: &Principal) -> BTreeSet<Permission> {
 /// Lists the secrets stored by `owner`, including secrets for contracts that do not exist yet (D26). A replaced
 /// contract's secrets are listed under its successor, whose clean rooms receive them.
 fn stored_secrets(tx: &mut Tx, owner: &str) -> BTreeSet<Permission> {
-    let prefix = format!("{owner}_");
+    let prefix = SecretId::prefix(owner);
     let mut permissions = BTreeSet::new();
     for contract in secrets::contracts(tx) {
         for id in secrets::ids(tx, &contract) {

@@ -2,7 +2,7 @@
 
 use handler::Result;
 use kv::Tx;
-use protocol::{Principal, PrincipalKind};
+use protocol::{Principal, PrincipalKind, SecretId};
 use serde_json::Value;
 
 use crate::records::{self, MEMBERS_INFO, USER_IDENTITIES, USERS_CERTS, invalid};
@@ -55,5 +55,5 @@ pub(crate) fn is_voting_member(tx: &mut Tx, member: &str) -> Result<bool> {
 
 /// Returns the ID of a secret's owner, which never contains an underscore.
 pub(crate) fn owner_of(id: &str) -> &str {
-    id.split_once('_').map_or(id, |(owner, _)| owner)
+    SecretId::parse(id).map_or(id, |id| id.owner)
 }

@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::table_documents::{MAX_VERSIONS, document_id};
+use protocol::{
+    SecretId,
+    table_documents::{MAX_VERSIONS, document_id},
+};
 use serde_json::Value;
 
 use crate::{
@@ -131,7 +134,7 @@ impl QuestionTable {
     }
 
     fn secret_id(&self, owner: &str) -> String {
-        format!("{owner}_{}", self.key_name)
+        SecretId::new(owner, &self.key_name).to_string()
     }
 }
 

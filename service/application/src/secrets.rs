@@ -16,6 +16,7 @@ use crypto::Zeroizing;
 use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Request, Result, is_truthy, to_js_text};
 use kv::Tx;
 use protocol::{
+    SecretId,
     consent::{ConsentAction, ConsentItem, DepositConditions},
     custody::has_level,
 };
@@ -58,7 +59,8 @@ pub(crate) const BASE64: &str = "base64";
 /// A secret ID.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct SecretId {
+#[schemars(rename = "SecretId")]
+pub struct SecretReference {
     /// The owner's ID and the secret's name, joined by an underscore.
     secret_id: String,
     /// Present if trusted hosts, which have no TEE, may also receive the secret.
@@ -66,7 +68,7 @@ pub struct SecretId {
     allow_trusted_host: Option<bool>,
 }
 
-impl SecretId {
+impl SecretReference {
     pub(crate) fn new(secret_id: String) -> Self {
         Self::with_permission(secret_id, false)
     }
@@ -134,7 +136,7 @@ pub fn put_secret(
     caller: &Caller,
     input: Request<'_, NewSecret>,
     context: &mut AttestedContext,
-) -> AttestedResult<SecretId> {
+) -> AttestedResult<SecretReference> {
     let contract = input.param("contractId");
     let (owner, deposit) = if is_clean_room(caller) {
         let request = AttestedRequest::read(caller, &input)?;
@@ -157,7 +159,7 @@ pub fn put_secret(
         is_encoded: body.text("encoding") == Some(BASE64),
         allows_trusted_host: requested_permission(tx, &body)? || owner == TRUSTED_HOST,
     };
-    let id = format!("{owner}_{name}");
+    let id = SecretId::new(owner, name).to_string();
     let stored = match if_absent {
         Some(_) => attributes_of_value(tx, contract, &id, value)?,
         None => None,
@@ -177,7 +179,7 @@ pub fn put_secret(
     } else {
         check_custody(tx, &request.conditions)?;
     }
-    Ok(Output::from_body(&SecretId::with_permission(id, wanted.allows_trusted_host))?.into())
+    Ok(Output::from_body(&SecretReference::with_permission(id, wanted.allows_trusted_host))?.into())
 }
 
 /// The fields of a secret's record other than its value.
@@ -444,7 +446,7 @@ pub(crate) fn allows_trusted_host(tx: &mut Tx, contract: &str, id: &str) -> Resu
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn owner_obstacle(tx: &mut Tx, id: &str) -> Result<Option<ApiError>> {
-    let is_owner = |member: &str| id.strip_prefix(member).is_some_and(|name| name.starts_with('_'));
+    let is_owner = |member: &str| SecretId::belongs_to(id, member);
     unconfirmed_members::obstacle(tx, &format!("Secret '{id}'"), is_owner)
 }
 
@@ -453,7 +455,7 @@ pub(crate) fn owner_obstacle(tx: &mut Tx, id: &str) -> Result<Option<ApiError>> 
 ///
 /// # Errors
 /// Any error from [`authorise`].
-pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<SecretId>>> {
+pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<SecretReference>>> {
     authorise(tx, caller)?;
     let mut records = BTreeMap::new();
     for contract in terms::lineage(tx, input.param("contractId"))?.iter().rev() {
@@ -461,7 +463,7 @@ pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     }
     let listed = records.iter().map(|(id, record)| {
         let record: Value = serde_json::from_slice(record).unwrap_or_default();
-        SecretId::with_permission(records::lossy(id), Attributes::of(&record).allows_trusted_host)
+        SecretReference::with_permission(records::lossy(id), Attributes::of(&record).allows_trusted_host)
     });
     Output::from_body(&List {
         value: listed.collect(),
@@ -474,11 +476,11 @@ pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 ///
 /// # Errors
 /// Any error from [`authorise_write`]; 403 `SecretOwnerNotSupported` (D9), 404 `SecretNotFound`.
-pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<SecretId>> {
+pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<SecretReference>> {
     authorise_write(tx, caller)?;
     let contract = input.param("contractId");
     let name = input.param("secretName");
-    let id = format!("{}_{name}", owner(caller)?);
+    let id = SecretId::new(owner(caller)?, name).to_string();
     let mut is_found = false;
     let lineage = terms::lineage(tx, contract)?;
     for contract in &lineage {
@@ -503,7 +505,7 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     let by = caller.principal();
     let record = json!({ "secretId": id, "id": by.id, "idType": by.kind.name() });
     tx.put(DELETED_SECRETS, contract.to_owned(), to_js_text(&record));
-    Output::from_body(&SecretId::new(id))
+    Output::from_body(&SecretReference::new(id))
 }
 
 /// Returns the IDs of a contract's own secrets, excluding secrets inherited from replaced contracts.
@@ -535,7 +537,8 @@ pub(crate) fn table(contract: &str) -> String {
 /// that could imitate another owner's prefix is rejected (D9, D15).
 pub(crate) fn owner(caller: &Caller) -> Result<&str> {
     let id = caller.id.as_str();
-    if caller.policy != CallerPolicy::Jwt || !(id.contains('_') || id == CLEAN_ROOM || crypto::is_sha256(id)) {
+    let is_distinct = SecretId::is_valid_owner(id) && id != CLEAN_ROOM && !crypto::is_sha256(id);
+    if caller.policy != CallerPolicy::Jwt || is_distinct {
         return Ok(id);
     }
     let message = format!(

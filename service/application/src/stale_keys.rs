@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use handler::{ApiError, Caller, Input, List, Output, Result};
 use kv::Tx;
 use protocol::{
+    SecretId,
     custody::{self, CustodyChain},
     stale_keys::{MAX_NAMES, StaleKey, StaleKeyKind},
 };
@@ -94,7 +95,7 @@ fn clean_room_secrets(tx: &mut Tx, lineage: &[String]) -> Result<Vec<KeyInUse>> 
     let mut ages = BTreeMap::new();
     for contract in lineage.iter().rev() {
         let table = secrets::table(contract);
-        for id in records::keys_with_prefix(tx, &table, &format!("{}_", secrets::CLEAN_ROOM)) {
+        for id in records::keys_with_prefix(tx, &table, &SecretId::prefix(secrets::CLEAN_ROOM)) {
             let written = secrets::history::first_stored(tx, contract, &id)?;
             ages.insert(id, written);
         }

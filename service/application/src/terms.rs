@@ -23,7 +23,10 @@ use std::{collections::BTreeMap, iter};
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::terms::{FIRST_REVIEWERS_POINTER, key};
+use protocol::{
+    SecretId,
+    terms::{FIRST_REVIEWERS_POINTER, key},
+};
 pub use protocol::{
     tables::{CONTRACT_TERMS, SIGNED_TIME},
     terms::{Budget, BudgetUnit, ENFORCED, Limit, LimitedKind, Moment, Terms},
@@ -267,11 +270,7 @@ pub(crate) fn effective_parties(tx: &mut Tx, terms: &Terms) -> Result<Vec<String
 pub(crate) fn check_owner(tx: &mut Tx, contract: &str, table: &str, secret: &str) -> Result {
     departures::check_secret(tx, table, secret)?;
     let in_force = EffectiveTerms::read(tx, contract)?;
-    let is_of = |party: &String| {
-        secret
-            .strip_prefix(party.as_str())
-            .is_some_and(|name| name.starts_with('_'))
-    };
+    let is_of = |party: &String| SecretId::belongs_to(secret, party);
     let parties = in_force.terms.parties.iter().flatten();
     if in_force.is_unanimous || parties.chain(in_force.former_parties.keys()).any(is_of) {
         return Ok(());

@@ -2,6 +2,7 @@
 
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
+use protocol::SecretId;
 use sandbox::Effect;
 
 use crate::{
@@ -107,7 +108,7 @@ fn delete_secrets(tx: &mut Tx, member_id: &str) {
         .map(|(table, _)| table)
         .filter(|table| table.starts_with(SECRETS_TABLE_PREFIX));
     let of_contracts: Vec<String> = of_contracts.map(str::to_owned).collect();
-    let own = format!("{member_id}_");
+    let own = SecretId::prefix(member_id);
     for table in of_contracts {
         for (id, _) in tx
             .entries(&table)

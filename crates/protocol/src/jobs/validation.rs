@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use super::{Job, JobInput, JobLimits, MAX_INPUTS, MAX_RUNS, MAX_SCRIPT_BYTES, MAX_SERVICE_OUTPUT_KIB, OutputStore};
+use crate::SecretId;
 
 /// Maximum length of an input's identifier, in bytes.
 const MAX_IDENTIFIER_BYTES: usize = 64;
@@ -76,7 +77,7 @@ impl Job {
 impl JobInput {
     fn check(&self) -> Result<(), String> {
         // A secret's ID joins the owner and the name with an underscore, so the owner must not contain one.
-        if !is_text(&self.owner) || self.owner.contains('_') || !is_text(&self.data) {
+        if !is_text(&self.owner) || !SecretId::is_valid_owner(&self.owner) || !is_text(&self.data) {
             return Err("owner must be a member ID, and data must be the name of a granted data set".into());
         }
         let is_part = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric());

@@ -16,6 +16,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::Zeroizing;
 use handler::{ApiError, Result, to_js_text};
 use kv::{Tx, TxId};
+use protocol::SecretId;
 use serde_json::{Value, json};
 
 use crate::{
@@ -105,7 +106,7 @@ impl ResourceLocation {
         }
         // Treat the URI's second component (`kind`) as a secret's owner only if it is a certificate fingerprint. Token
         // issuers choose their users' IDs, and could pick one that equals a common resource type.
-        let of_owner = crypto::is_sha256(kind).then(|| format!("{kind}_{tag}"));
+        let of_owner = crypto::is_sha256(kind).then(|| SecretId::new(kind, tag).to_string());
         let owners = Owners::read(tx, contract)?;
         let mut of_parties: BTreeMap<String, SecretCandidate> = BTreeMap::new();
         let mut others = BTreeSet::new();
@@ -116,10 +117,10 @@ impl ResourceLocation {
                 if of_owner.as_ref() == Some(&id) {
                     return Ok(Self::Secret(id));
                 }
-                let owner = id.strip_suffix(&name).and_then(|owner| owner.strip_suffix('_'));
+                let owner = SecretId::parse(&id).filter(|id| id.name == name).map(|id| id.owner);
                 // Skip secrets stored by clean rooms. Any of the contract's clean rooms can store one, and must not be
                 // able to supply a pod's resources, such as its signature policy.
-                let Some(owner) = owner.filter(|owner| !owner.contains('_') && *owner != secrets::CLEAN_ROOM) else {
+                let Some(owner) = owner.filter(|owner| *owner != secrets::CLEAN_ROOM) else {
                     continue;
                 };
                 let written = tx.written(&table, id.as_bytes());
@@ -179,7 +180,7 @@ impl ResourceLocation {
                 Err(ApiError::not_found("ResourceNotFound", message))
             }
             Self::Ambiguous(name, ids) => {
-                let owners = ids.iter().filter_map(|id| id.strip_suffix(name)?.strip_suffix('_'));
+                let owners = ids.iter().filter_map(|id| SecretId::parse(id).map(|id| id.owner));
                 let uris: Vec<String> = owners
                     .map(|owner| format!("kbs:///{contract}/{owner}/{name}"))
                     .collect();

@@ -9,9 +9,12 @@ use std::collections::BTreeMap;
 use crypto::{Zeroizing, sha256};
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId};
-use protocol::owner_access::{
-    AWS_AUDIENCE, AccessPurpose, OUTPUTS_ACCESS, OwnGrant, OwnerIdentity, RENEWAL_KIND, STORE_LINE, TOKEN_SECONDS,
-    claim, code, grant_line, owner_subject,
+use protocol::{
+    SecretId,
+    owner_access::{
+        AWS_AUDIENCE, AccessPurpose, OUTPUTS_ACCESS, OwnGrant, OwnerIdentity, RENEWAL_KIND, STORE_LINE, TOKEN_SECONDS,
+        claim, code, grant_line, owner_subject,
+    },
 };
 use serde_json::{Map, Value, json};
 
@@ -136,7 +139,7 @@ pub fn get_owner_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
 
 /// Describes an owner's grants that name a key service or storage, including the grants that the contract inherits.
 fn own_grants(tx: &mut Tx, contract: &str, owner: &str) -> Result<Vec<OwnGrant>> {
-    let prefix = format!("{owner}_");
+    let prefix = SecretId::prefix(owner);
     let mut own = BTreeMap::new();
     for contract in terms::lineage(tx, contract)?.iter().rev() {
         let entries = tx.entries(&secrets::table(contract)).into_iter();

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use handler::Result;
 use kv::Tx;
-use protocol::{custody::has_level, tables::CUSTODY};
+use protocol::{SecretId, custody::has_level, tables::CUSTODY};
 use serde_json::json;
 
 use super::{
@@ -81,7 +81,7 @@ pub(crate) fn stored_by(tx: &mut Tx, owner: &str) -> Result<BTreeMap<(String, St
     let mut places = withdrawals::deleted_secrets(tx)?;
     places.retain(|(_, id)| owner_of(id) == owner);
     for contract in super::contracts(tx) {
-        let ids = keys_with_prefix(tx, &table(&contract), &format!("{owner}_"));
+        let ids = keys_with_prefix(tx, &table(&contract), &SecretId::prefix(owner));
         places.extend(ids.into_iter().map(|id| (contract.clone(), id)));
     }
     let mut secrets = BTreeMap::new();

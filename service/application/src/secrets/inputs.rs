@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Result};
 use kv::Tx;
 use protocol::{
+    SecretId,
     jobs::GrantedInput,
     owner_access::{INPUT_LINE, grant_line},
 };
@@ -77,7 +78,7 @@ pub fn list_inputs(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
 /// # Errors
 /// 500 if a record is invalid.
 pub fn granted_input(tx: &mut Tx, contract: &str, secret_id: &str) -> Result<Option<GrantedInput>> {
-    let Some((owner, data)) = secret_id.split_once('_').filter(|(owner, _)| *owner != CLEAN_ROOM) else {
+    let Some(SecretId { owner, name: data }) = SecretId::parse(secret_id).filter(|id| id.owner != CLEAN_ROOM) else {
         return Ok(None);
     };
     let Some((_, record)) = locate(tx, contract, secret_id)? else {
