@@ -6,6 +6,7 @@
 
 use std::{borrow::Cow, fmt, marker::PhantomData, ops::Deref};
 
+use protocol::codes;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 use serde_json::{Map, Value, value::RawValue};
@@ -49,7 +50,7 @@ impl<B: DeserializeOwned> Request<'_, B> {
 }
 
 fn invalid(message: String) -> ApiError {
-    ApiError::bad_request("InvalidInput", message)
+    ApiError::bad_request(codes::INVALID_INPUT, message)
 }
 
 impl<B> Clone for Request<'_, B> {

@@ -13,7 +13,7 @@ use std::{fmt, marker::PhantomData};
 use bytes::Bytes;
 use kv::TxId;
 use limiter::LimitExceeded;
-use protocol::{Principal, PrincipalKind, terms::InvalidTerms};
+use protocol::{Principal, PrincipalKind, codes, terms::InvalidTerms};
 use serde::Serialize;
 use serde_json::{Map, Value};
 pub use strict_input::json::{ChangedNumber, StorableJsonError, changed_number, from_storable_json, from_unique_json};
@@ -229,7 +229,7 @@ impl Input {
                     format!("The request body cannot be stored exactly as written. {number}.")
                 }
             };
-            ApiError::bad_request("InvalidInput", message)
+            ApiError::bad_request(codes::INVALID_INPUT, message)
         })
     }
 }
@@ -387,7 +387,7 @@ impl ApiError {
     /// Creates a 500 error for a failure inside the service.
     #[must_use]
     pub fn internal(why: impl fmt::Display) -> Self {
-        Self::new(500, "InternalError", why.to_string())
+        Self::new(500, codes::INTERNAL_ERROR, why.to_string())
     }
 
     #[must_use]
@@ -418,7 +418,7 @@ impl ApiError {
 
 impl From<InvalidTerms> for ApiError {
     fn from(InvalidTerms(message): InvalidTerms) -> Self {
-        Self::bad_request("InvalidTerms", message)
+        Self::bad_request(codes::INVALID_TERMS, message)
     }
 }
 
@@ -426,7 +426,7 @@ impl From<InvalidTerms> for ApiError {
 impl From<LimitExceeded> for ApiError {
     fn from(exceeded: LimitExceeded) -> Self {
         let text = format!("The request was not processed because {exceeded}. Try again later.");
-        Self::new(503, "TooManyPendingTransactions", text)
+        Self::new(503, codes::TOO_MANY_PENDING_TRANSACTIONS, text)
             .with_header("retry-after", exceeded.limit.retry_after.to_string())
     }
 }

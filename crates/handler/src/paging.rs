@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use kv::{IndexKeys, Tx};
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -235,5 +236,5 @@ pub fn selected_ids(input: &Input) -> Result<Option<BTreeSet<String>>> {
 }
 
 fn invalid(message: impl Into<String>) -> ApiError {
-    ApiError::bad_request("InvalidQueryParameterValue", message)
+    ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message)
 }

@@ -10,12 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::{
-    Action, shipped_action,
+    Action, action_names, shipped_action,
     terms::{Parties, key, parties_in},
 };
-
-/// Name of the action that only asserts the service identity. It does not affect who must approve a proposal.
-const ASSERT_SERVICE_IDENTITY: &str = "assert_service_identity";
 
 #[derive(Debug, Clone, Copy)]
 pub struct ActionView<'a> {
@@ -58,12 +55,15 @@ impl<'a> ActionView<'a> {
     /// For a `set_contract` action, returns the proposed contract's terms, or JSON null if it has none.
     fn new_terms(&self) -> Option<&'a Value> {
         let contract = self.arguments.get("contract").unwrap_or(&Value::Null);
-        (self.name == "set_contract").then(|| contract.get("terms").unwrap_or(&Value::Null))
+        (self.name == action_names::SET_CONTRACT).then(|| contract.get("terms").unwrap_or(&Value::Null))
     }
 
     /// For an `extend_contract` action, returns the members that would replace existing parties.
     fn successors(&self) -> impl Iterator<Item = &'a str> {
-        let parties = self.arguments.get("parties").filter(|_| self.name == "extend_contract");
+        let parties = self
+            .arguments
+            .get("parties")
+            .filter(|_| self.name == action_names::EXTEND_CONTRACT);
         let parties = parties.and_then(Value::as_array).into_iter().flatten();
         parties.filter_map(|party| party.get("newId")?.as_str())
     }
@@ -91,7 +91,7 @@ impl<'a> Matter<'a> {
         let actions: Vec<ActionView<'a>> = actions
             .into_iter()
             .map(Into::into)
-            .filter(|action| action.name != ASSERT_SERVICE_IDENTITY)
+            .filter(|action| action.name != action_names::ASSERT_SERVICE_IDENTITY)
             .collect();
         let new = actions
             .iter()

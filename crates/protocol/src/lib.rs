@@ -4,9 +4,11 @@
 //! built on `client` use these definitions.
 
 mod acknowledgement;
+pub mod action_names;
 mod actions;
 mod answers;
 mod ballots;
+pub mod codes;
 pub mod consent;
 pub mod custody;
 mod deciders;

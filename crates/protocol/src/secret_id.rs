@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The parts of a secret's ID. The name can contain underscores, but the owner cannot.
+/// The parts of a secret's ID. An ID splits at its first underscore, so only the name can contain more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SecretId<'a> {
     /// The ID of the member or user that stored the secret, or the fixed owner of the secrets that clean rooms store.

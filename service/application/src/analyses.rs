@@ -11,7 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use handler::{ApiError, Caller, Result, to_js_text};
 use kv::Tx;
-use protocol::jobs::{self as job_format, Job};
+use protocol::{
+    codes,
+    jobs::{self as job_format, Job},
+};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
@@ -207,16 +210,16 @@ impl Analysis {
         if let Some(end) = self.until.filter(|end| time >= *end) {
             let message =
                 format!("The analysis expired at {end} (until). Ask its approvers to approve a new analysis.");
-            return Err(ApiError::forbidden("AnalysisEnded", message));
+            return Err(ApiError::forbidden(codes::ANALYSIS_ENDED, message));
         }
         if self.job.is_some() && !has_question {
             let message = "A job runs only at a party's request. To request a run, use `cgs job run`.";
-            return Err(ApiError::forbidden("QuestionNeeded", message));
+            return Err(ApiError::forbidden(codes::QUESTION_NEEDED, message));
         }
         if self.askers.is_some() && !has_question {
             let message = "This analysis can only run in response to a question from one of the members listed in its \
                  askers field. To ask a question, run `cgs ask`.";
-            return Err(ApiError::forbidden("QuestionNeeded", message));
+            return Err(ApiError::forbidden(codes::QUESTION_NEEDED, message));
         }
         Ok(())
     }
@@ -289,18 +292,21 @@ pub(crate) fn is_amount(amount: Amount) -> bool {
 }
 
 fn invalid(why: impl Into<String>) -> ApiError {
-    ApiError::bad_request("InvalidAnalysis", format!("data.analysis: {}.", why.into()))
+    ApiError::bad_request(codes::INVALID_ANALYSIS, format!("data.analysis: {}.", why.into()))
 }
 
 /// Converts an error about an analysis's budget amounts, which would make every run fail, into a 400 `InvalidAnalysis`
 /// error for its draft.
 fn invalid_draft(why: &ApiError) -> ApiError {
-    ApiError::bad_request("InvalidAnalysis", format!("data.analysis.amounts: {}", why.message))
+    ApiError::bad_request(
+        codes::INVALID_ANALYSIS,
+        format!("data.analysis.amounts: {}", why.message),
+    )
 }
 
 /// Builds a 403 `ParameterNotApproved` error.
 fn not_approved(message: String) -> ApiError {
-    ApiError::forbidden("ParameterNotApproved", message)
+    ApiError::forbidden(codes::PARAMETER_NOT_APPROVED, message)
 }
 
 // Drafts and proposals.
@@ -346,7 +352,7 @@ fn check_document(tx: &mut Tx, analysis: &Analysis, document: &NewDocument<'_>) 
     let terms = terms::read_terms(tx, contract)?;
     analysis
         .check_units(tx, &terms)
-        .map_err(|why| ApiError::bad_request("BudgetUnitMismatch", why.message))?;
+        .map_err(|why| ApiError::bad_request(codes::BUDGET_UNIT_MISMATCH, why.message))?;
     let members: BTreeSet<String> = approvers
         .iter()
         .filter(|approver| approver.kind == PrincipalKind::Member)
@@ -404,7 +410,7 @@ fn check_owners(tx: &mut Tx, terms: &Terms, amounts: &Amounts, approvers: &BTree
         "{of}. Missing approvers: {}. Propose the analysis again with these members as approvers.",
         missing.join(", ")
     );
-    Err(ApiError::forbidden("OwnerNotAsked", message))
+    Err(ApiError::forbidden(codes::OWNER_NOT_ASKED, message))
 }
 
 // Accepted analyses.
@@ -432,7 +438,7 @@ impl ApprovedAnalysis {
         let data = accepted.get("data").unwrap_or(&Value::Null);
         let other = |why: &str| {
             let message = format!("UserDocument {document} is not an analysis: {why}");
-            ApiError::forbidden("NotAnAnalysis", message)
+            ApiError::forbidden(codes::NOT_AN_ANALYSIS, message)
         };
         // Documents accepted by older versions of cgs were not validated and may contain any data.
         let analysis = Analysis::from_stored_data(tx, data).map_err(|why| other(&why.message))?;
@@ -489,7 +495,7 @@ impl ApprovedAnalysis {
             "Member m[{member}] is not allowed to run this analysis. Allowed members: {}.",
             askers.join(", ")
         );
-        Err(ApiError::forbidden("NotAsker", message))
+        Err(ApiError::forbidden(codes::NOT_ASKER, message))
     }
 }
 

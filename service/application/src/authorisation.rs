@@ -4,6 +4,7 @@ pub(crate) use protocol::{Principal, PrincipalKind};
 
 use handler::{ApiError, Caller, CallerPolicy, Result};
 use kv::Tx;
+use protocol::codes;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -25,7 +26,7 @@ pub fn authorise(tx: &mut Tx, caller: &Caller) -> Result {
         CallerPolicy::Jwt => authorise_token(tx, caller),
         other => {
             let message = format!("Validation for {} is not supported.", policy_name(other));
-            Err(ApiError::bad_request("UnknownAuthenticationPolicy", message))
+            Err(ApiError::bad_request(codes::UNKNOWN_AUTHENTICATION_POLICY, message))
         }
     }
 }
@@ -58,7 +59,7 @@ pub fn require_active_member(tx: &mut Tx, caller: &Caller) -> Result {
         ),
         _ => format!("{} is not a member of the consortium.", caller.id),
     };
-    Err(ApiError::forbidden("CallerNotAuthorized", message))
+    Err(ApiError::forbidden(codes::CALLER_NOT_AUTHORIZED, message))
 }
 
 /// Authorises a caller for write access. The rules are the same as in [`authorise`], except that members must be Active
@@ -76,11 +77,11 @@ pub fn authorise_write(tx: &mut Tx, caller: &Caller) -> Result {
 fn authorise_token(tx: &mut Tx, caller: &Caller) -> Result {
     if caller.id.is_empty() {
         let message = "OID claim is not present in the JWT token. Cannot get caller ID.";
-        return Err(ApiError::bad_request("OidClaimMissing", message));
+        return Err(ApiError::bad_request(codes::OID_CLAIM_MISSING, message));
     }
     let Some(identity) = records::get(tx, USER_IDENTITIES, caller.id.as_bytes())? else {
         let message = format!("User {} is not authorized to invoke this endpoint.", caller.id);
-        return Err(ApiError::forbidden("CallerNotAuthorized", message));
+        return Err(ApiError::forbidden(codes::CALLER_NOT_AUTHORIZED, message));
     };
     let expected = identity
         .get("data")
@@ -96,7 +97,7 @@ fn authorise_token(tx: &mut Tx, caller: &Caller) -> Result {
         shown(tenant),
         shown(expected)
     );
-    Err(ApiError::forbidden("CallerTenantNotAuthorized", message))
+    Err(ApiError::forbidden(codes::CALLER_TENANT_NOT_AUTHORIZED, message))
 }
 
 /// Converts a claim to a string, so that a number compares equal to the string of its digits.

@@ -10,6 +10,7 @@ use crypto::{
 };
 use handler::{ApiError, Caller, Input, Output, Request, Result, to_js_text};
 use kv::Tx;
+use protocol::{action_names, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -62,7 +63,7 @@ pub fn generate_key(
     let contract = input.param("contractId");
     let Some(request) = voted_request(tx, contract)? else {
         let message = "CA support has not been enabled for this contract.";
-        return Err(ApiError::new(405, "CANotEnabled", message).into());
+        return Err(ApiError::new(405, codes::CA_NOT_ENABLED, message).into());
     };
     let response = Output::from_body(&AuthorityKey {
         request_id: request.clone(),
@@ -124,7 +125,7 @@ pub fn get_info(
 fn read_status(tx: &mut Tx, input: &Input) -> Result<Output<AuthorityStatus>> {
     let contract = input.param("contractId");
     let enabled = voted_request(tx, contract)?.is_some();
-    let proposal_ids = proposals_for(tx, "enable_ca", contract)?;
+    let proposal_ids = proposals_for(tx, action_names::ENABLE_CA, contract)?;
     let mut status = AuthorityStatus {
         enabled,
         proposal_ids,
@@ -166,7 +167,7 @@ pub fn endorse(
     let data = request.signed_data()?;
     let Some(mut authority) = Authority::read(tx, contract)? else {
         let message = "Cannot generate endorsed certificate as there is no CA signing key for this contract.";
-        return Err(ApiError::not_found("NoCASigningKey", message).into());
+        return Err(ApiError::not_found(codes::NO_CA_SIGNING_KEY, message).into());
     };
     let LeafRequest {
         subject,
@@ -289,7 +290,7 @@ fn leaf_period(context: &AttestedContext, days: i64, authority: &Certificate) ->
     let now = seconds(context);
     if now > authority.not_after() {
         let message = "The CA certificate has expired. Propose ca_enable_rotate_signing_key, then generate a new key.";
-        return Err(ApiError::new(405, "CACertificateExpired", message));
+        return Err(ApiError::new(405, codes::CA_CERTIFICATE_EXPIRED, message));
     }
     let from = now - DAY;
     let until = from.saturating_add((days + 1) * DAY - 1).min(authority.not_after());

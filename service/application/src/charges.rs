@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId};
-use protocol::terms::format_amount;
+use protocol::{codes, terms::format_amount};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
@@ -292,7 +292,7 @@ impl Charge {
                     "Budget '{name}' in contract '{contract}' can only be charged by approved analyses \
                      (terms.budgets). Run an approved analysis instead."
                 );
-                return Err(ApiError::forbidden("AnalysisNeeded", message));
+                return Err(ApiError::forbidden(codes::ANALYSIS_NEEDED, message));
             }
         }
         if let Some(run) = &self.run {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use handler::{ApiError, Caller, Input, List, Output, Request, Result, StoredJson};
 use kv::Tx;
-use protocol::Reason;
+use protocol::{Reason, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Map;
@@ -68,7 +68,7 @@ pub fn put_contract(tx: &mut Tx, caller: &Caller, request: Request<'_, ContractD
     let ContractDraft { data, terms, version } = request.read()?;
     let Some(text) = data.truthy() else {
         return Err(ApiError::bad_request(
-            "DataMissing",
+            codes::DATA_MISSING,
             "data key must be present in contract payload.",
         ));
     };
@@ -112,7 +112,7 @@ pub fn list_contracts(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
         }
         Some(_) => {
             let message = "The state query parameter must be either 'Draft', 'Accepted' or 'Proposed'.";
-            return Err(ApiError::bad_request("InvalidParameter", message));
+            return Err(ApiError::bad_request(codes::INVALID_PARAMETER, message));
         }
     };
     let value = listed.into_iter().map(|id| ContractId { id }).collect();

@@ -6,7 +6,7 @@ use handler::{
     to_js_text, typed_to_js_text,
 };
 use kv::Tx;
-use protocol::Approver;
+use protocol::{Approver, codes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -482,7 +482,7 @@ fn accepted_document<D: Serialize>(
     if owner != contract {
         let message =
             format!("The contractId value specified in the URL {contract} and that in the {noun} {owner} don't match.");
-        return Err(ApiError::bad_request("ContractIdMismatch", message).into());
+        return Err(ApiError::bad_request(codes::CONTRACT_ID_MISMATCH, message).into());
     }
     release_public(tx, context, &verified, document)
 }
@@ -500,11 +500,11 @@ fn check_content<'a>(
 ) -> Result<&'a str> {
     let Some(contract) = contract.truthy() else {
         let message = format!("ContractId must be specified in {noun} payload.");
-        return Err(ApiError::bad_request("ContractIdMissing", message));
+        return Err(ApiError::bad_request(codes::CONTRACT_ID_MISSING, message));
     };
     if data.truthy().is_none() {
         let message = format!("data key must be present in {noun} payload.");
-        return Err(ApiError::bad_request("DataMissing", message));
+        return Err(ApiError::bad_request(codes::DATA_MISSING, message));
     }
     let contract = records::text(contract, "contractId")?;
     if !tx.has(CONTRACT.drafts, contract.as_bytes()) {
@@ -548,7 +548,7 @@ impl LabelSelector {
         let labels: Option<Vec<_>> = text.split(',').map(parse_label).collect();
         labels.map(Self).ok_or_else(|| {
             let message = "labelSelector query parameter must be of the form labelName:labelValue.";
-            ApiError::bad_request("InvalidParameter", message)
+            ApiError::bad_request(codes::INVALID_PARAMETER, message)
         })
     }
 

@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 
 use handler::{ApiError, Caller, Output, Result, StoredJson, UncheckedField, is_truthy, to_js_text};
 use kv::{Tx, UNIT_KEY};
-use protocol::tables::{ACCEPTED_MEMBER_DOCUMENTS, ACCEPTED_USER_DOCUMENTS};
+use protocol::{
+    codes,
+    tables::{ACCEPTED_MEMBER_DOCUMENTS, ACCEPTED_USER_DOCUMENTS},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -47,9 +50,15 @@ pub(crate) const CONTRACT: DraftKind = DraftKind {
     drafts: CONTRACTS,
     accepted: ACCEPTED_CONTRACTS,
     authors: "public:cgs.authors.contracts",
-    exists: "ContractAlreadyExists",
-    is_accepted: ("ContractAlreadyAccepted", "An accepted contract cannot be changed."),
-    unknown: ("ContractNotFound", "A contract with the specified id was not found."),
+    exists: codes::CONTRACT_ALREADY_EXISTS,
+    is_accepted: (
+        codes::CONTRACT_ALREADY_ACCEPTED,
+        "An accepted contract cannot be changed.",
+    ),
+    unknown: (
+        codes::CONTRACT_NOT_FOUND,
+        "A contract with the specified id was not found.",
+    ),
 };
 
 pub(crate) const MEMBER_DOCUMENT: DraftKind = DraftKind {
@@ -57,9 +66,15 @@ pub(crate) const MEMBER_DOCUMENT: DraftKind = DraftKind {
     drafts: "public:documents",
     accepted: ACCEPTED_MEMBER_DOCUMENTS,
     authors: "public:cgs.authors.documents",
-    exists: "DocumentAlreadyExists",
-    is_accepted: ("DocumentAlreadyAccepted", "An accepted document cannot be changed."),
-    unknown: ("DocumentNotFound", "A document with the specified id was not found."),
+    exists: codes::DOCUMENT_ALREADY_EXISTS,
+    is_accepted: (
+        codes::DOCUMENT_ALREADY_ACCEPTED,
+        "An accepted document cannot be changed.",
+    ),
+    unknown: (
+        codes::DOCUMENT_NOT_FOUND,
+        "A document with the specified id was not found.",
+    ),
 };
 
 pub(crate) const USER_DOCUMENT: DraftKind = DraftKind {
@@ -67,13 +82,13 @@ pub(crate) const USER_DOCUMENT: DraftKind = DraftKind {
     drafts: "public:user_documents",
     accepted: ACCEPTED_USER_DOCUMENTS,
     authors: "public:cgs.authors.user_documents",
-    exists: "UserDocumentAlreadyExists",
+    exists: codes::USER_DOCUMENT_ALREADY_EXISTS,
     is_accepted: (
-        "UserDocumentAlreadyAccepted",
+        codes::USER_DOCUMENT_ALREADY_ACCEPTED,
         "The specified document has already been accepted.",
     ),
     unknown: (
-        "UserDocumentNotFound",
+        codes::USER_DOCUMENT_NOT_FOUND,
         "A document with the specified id was not found.",
     ),
 };
@@ -321,7 +336,7 @@ pub(crate) fn check_version(read: &Value, current: &str) -> Result {
     if matches {
         Ok(())
     } else {
-        Err(ApiError::new(412, "PreconditionFailed", PRECONDITION_FAILED))
+        Err(ApiError::new(412, codes::PRECONDITION_FAILED, PRECONDITION_FAILED))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use handler::{Caller, Input, Result};
 use kv::Tx;
-use protocol::{JsonFields as _, Reason, actions_in};
+use protocol::{JsonFields as _, Reason, action_names, actions_in};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -55,8 +55,8 @@ pub fn write_drafts(tx: &mut Tx, author: &Caller, proposal: &Value) -> Result<bo
     let mut has_written = false;
     for action in actions_in(proposal) {
         let (kind, parameter) = match action.name {
-            "set_contract" => (&CONTRACT, "contractId"),
-            "set_member_document" => (&MEMBER_DOCUMENT, "documentId"),
+            action_names::SET_CONTRACT => (&CONTRACT, "contractId"),
+            action_names::SET_MEMBER_DOCUMENT => (&MEMBER_DOCUMENT, "documentId"),
             _ => continue,
         };
         let id = action.arguments.text(parameter).unwrap_or_default();
@@ -68,7 +68,7 @@ pub fn write_drafts(tx: &mut Tx, author: &Caller, proposal: &Value) -> Result<bo
             body: Value::from(draft).to_string().into(),
             ..Input::default()
         };
-        if action.name == "set_contract" {
+        if action.name == action_names::SET_CONTRACT {
             put_contract(tx, author, (&input).into())?;
         } else {
             put_member_document(tx, author, (&input).into())?;

@@ -9,6 +9,7 @@ use attestation::{Claims, EvidenceKind};
 use crypto::sha256;
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::Tx;
+use protocol::codes;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -172,7 +173,7 @@ fn authorise_under_contract(
     context: &AttestedContext,
 ) -> Result<AttestedOutput> {
     let policy = booting.policy(tx, contract, context.now())?;
-    let refused = |why: String| ApiError::forbidden("PolicyDeny", why);
+    let refused = |why: String| ApiError::forbidden(codes::POLICY_DENY, why);
     if policy.is_empty() {
         let wanted = booting.required_policy_hint(info);
         return Err(refused(format!(

@@ -9,6 +9,7 @@ use attestation::{Claims, policy::Kind};
 use crypto::{hmac_sha256, sha256};
 use handler::{ApiError, Caller, CallerPolicy, Input, Output, Request, ResponseSchema, Result, to_js_text};
 use kv::{Tx, TxId};
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json, value::RawValue};
@@ -174,9 +175,9 @@ fn record_event(
     let missing = |code, message| ApiError::bad_request(code, message);
     request
         .field("sign")
-        .ok_or_else(|| missing("SignatureMissing", "Signature payload must be supplied."))?;
+        .ok_or_else(|| missing(codes::SIGNATURE_MISSING, "Signature payload must be supplied."))?;
     let timestamp = request.field("timestamp");
-    let timestamp = timestamp.ok_or_else(|| missing("TimestampMissing", "Timestamp must be supplied."))?;
+    let timestamp = timestamp.ok_or_else(|| missing(codes::TIMESTAMP_MISSING, "Timestamp must be supplied."))?;
     let timestamp = parse_timestamp(timestamp)?;
     let contract = input.param("contractId");
     let (table, key) = if by_token {
@@ -307,10 +308,10 @@ fn parse_timestamp(value: &Value) -> Result<u64> {
     let text = records::text(value, "timestamp")?;
     if text.is_empty() || !text.bytes().all(|digit| digit.is_ascii_digit()) {
         let message = "Timestamp must contain only digits and give the time in Unix milliseconds.";
-        return Err(ApiError::bad_request("TimestampInvalid", message));
+        return Err(ApiError::bad_request(codes::TIMESTAMP_INVALID, message));
     }
     let time = text.parse().ok().filter(|time| *time <= MAX_TIMESTAMP);
-    time.ok_or_else(|| ApiError::bad_request("TimestampTooLarge", "Timestamp value is too large."))
+    time.ok_or_else(|| ApiError::bad_request(codes::TIMESTAMP_TOO_LARGE, "Timestamp value is too large."))
 }
 
 impl IsoTime {
@@ -355,7 +356,7 @@ impl Serialize for IsoTime {
 fn verify_token(tx: &mut Tx, caller: &Caller, contract: &str, clock: u64) -> Result {
     let claims: Claims = caller.token.iter().flat_map(|token| token.payload.clone()).collect();
     let policy = find_match(tx, contract, Some(WRITER), (Kind::Jwt.into(), &claims), clock)?;
-    let refused = |why: PolicyMismatch| ApiError::bad_request("VerifyJwtAttestationFailed", why.message(true));
+    let refused = |why: PolicyMismatch| ApiError::bad_request(codes::VERIFY_JWT_ATTESTATION_FAILED, why.message(true));
     policy.map(drop).map_err(refused)
 }
 

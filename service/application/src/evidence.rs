@@ -10,6 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use crypto::{Digest, sha256};
 use handler::{ApiError, Caller, Input, List, Output, Result, to_js_text};
 use kv::Tx;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -177,7 +178,7 @@ pub fn get_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
             "Contract '{contract}' has no evidence with digest '{}'.",
             lossy(digest.as_bytes())
         );
-        return Err(ApiError::not_found("EvidenceNotFound", message));
+        return Err(ApiError::not_found(codes::EVIDENCE_NOT_FOUND, message));
     };
     let invalid = |why: serde_json::Error| records::invalid_record(&table(contract), why);
     let record: EvidenceRecord = serde_json::from_slice(&record).map_err(invalid)?;

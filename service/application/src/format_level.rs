@@ -3,7 +3,7 @@
 
 use handler::{ApiError, Result};
 use kv::{Tx, UNIT_KEY};
-use protocol::tables::FORMAT;
+use protocol::{codes, tables::FORMAT};
 
 use crate::records::lossy;
 
@@ -35,5 +35,5 @@ fn require(has_level: bool, feature: &str) -> Result {
     }
     let message =
         format!("A node still runs a cgs version that does not support {feature}. Upgrade all nodes, then try again.");
-    Err(ApiError::bad_request("UpgradeIncomplete", message))
+    Err(ApiError::bad_request(codes::UPGRADE_INCOMPLETE, message))
 }

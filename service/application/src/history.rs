@@ -8,6 +8,7 @@ use bytes::Bytes;
 use handler::{ApiError, Caller, Input, Output, Query, Result};
 pub use kv::Keys;
 use kv::{Tx, TxId, WriteSet};
+use protocol::codes;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -299,7 +300,7 @@ impl SeqnoRange {
 }
 
 pub(crate) fn invalid_query_value(message: &str) -> ApiError {
-    ApiError::bad_request("InvalidQueryParameterValue", message)
+    ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message)
 }
 
 /// Parses a numeric query parameter. Returns `None` if it is absent or empty.

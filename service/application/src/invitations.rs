@@ -6,6 +6,7 @@
 
 use handler::{ApiError, Caller, Input, Output, Result, StoredJson, Token, to_js_text};
 use kv::Tx;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -101,11 +102,11 @@ pub fn accept_invitation(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<
     let status = invitation.status();
     if status != "Open" {
         let message = format!("Invitation with ID {id} is not open. Status is: {status}");
-        return Err(ApiError::new(409, "InvitationNotOpen", message));
+        return Err(ApiError::new(409, codes::INVITATION_NOT_OPEN, message));
     }
     if caller.id.is_empty() {
         return Err(ApiError::bad_request(
-            "OidClaimMissing",
+            codes::OID_CLAIM_MISSING,
             "Incoming token must have oid claim.",
         ));
     }
@@ -127,7 +128,10 @@ fn authorisation_refusal(tx: &mut Tx, caller: &Caller) -> Result<Option<ApiError
 }
 
 fn not_found(id: &str) -> ApiError {
-    ApiError::not_found("InvitationNotFound", format!("Invitation with ID {id} not found."))
+    ApiError::not_found(
+        codes::INVITATION_NOT_FOUND,
+        format!("Invitation with ID {id} not found."),
+    )
 }
 
 impl Invitation {
@@ -197,7 +201,7 @@ impl Invitation {
 fn check_token(caller: &Caller, invitation: &Invitation) -> Result {
     if invitation.claims.is_empty() {
         let message = "The invitation claims is missing. Please update the invitation with a few claims.";
-        return Err(ApiError::bad_request("InvitationClaimsMissing", message));
+        return Err(ApiError::bad_request(codes::INVITATION_CLAIMS_MISSING, message));
     }
     let Some(token) = &caller.token else {
         return Err(claim_missing("iss"));
@@ -250,13 +254,16 @@ fn is_strictly_equal(value: &Value, claim: &Value) -> bool {
 }
 
 fn claim_missing(name: &str) -> ApiError {
-    ApiError::forbidden("TokenClaimMissing", format!("Missing claim in incoming token: {name}"))
+    ApiError::forbidden(
+        codes::TOKEN_CLAIM_MISSING,
+        format!("Missing claim in incoming token: {name}"),
+    )
 }
 
 fn claim_mismatch(name: &str, claim: &Value) -> ApiError {
     let value = claim.as_str().map_or_else(|| to_js_text(claim), str::to_owned);
     let message = format!("Incoming claim {name}, value {value} does not match what the invitation expects.");
-    ApiError::forbidden("TokenClaimMismatch", message)
+    ApiError::forbidden(codes::TOKEN_CLAIM_MISMATCH, message)
 }
 
 // Registered user identities.
@@ -309,7 +316,12 @@ pub fn list_identities(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output
 pub fn get_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Identity>> {
     authorise(tx, caller)?;
     let id = input.param("identityId");
-    let unknown = || ApiError::not_found("UserIdentityNotFound", format!("User identity with ID {id} not found."));
+    let unknown = || {
+        ApiError::not_found(
+            codes::USER_IDENTITY_NOT_FOUND,
+            format!("User identity with ID {id} not found."),
+        )
+    };
     let record = tx.get(USER_IDENTITIES, id.as_bytes()).ok_or_else(unknown)?;
     Output::from_body(&identity(tx, id, &record)?)
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use handler::{ApiError, Result};
 use kv::Tx;
 use protocol::{
-    Principal, PrincipalKind, ResultTerms,
+    Principal, PrincipalKind, ResultTerms, codes,
     jobs::{Job, LANGUAGE},
 };
 use serde_json::{Value, json};
@@ -58,7 +58,7 @@ pub(crate) fn check_approval(job: &Job, signers: &BTreeSet<String>, in_force: &E
              version of the job.",
             missing.join(", ")
         );
-        return Err(ApiError::forbidden("OwnerNotAsked", message));
+        return Err(ApiError::forbidden(codes::OWNER_NOT_ASKED, message));
     }
     check_result_terms(&with_current_ids(&job.results, in_force), in_force)
 }
@@ -76,7 +76,7 @@ pub(crate) fn check_runs(job: &Job, document: &str, taken: usize) -> Result {
          run it again, propose a new version.",
         job.runs
     );
-    Err(ApiError::forbidden("RunLimitReached", message))
+    Err(ApiError::forbidden(codes::RUN_LIMIT_REACHED, message))
 }
 
 /// Compares a job's copy of the result terms with the contract's, ignoring the order of the lists.
@@ -97,7 +97,7 @@ fn check_result_terms(signed: &ResultTerms, in_force: &EffectiveTerms) -> Result
     }
     let message = "The reviewers, first reviewers or recipients in the job (job.results) differ from those in the \
          contract's terms. Propose a new version of the job with the current terms.";
-    Err(ApiError::forbidden("JobTermsChanged", message))
+    Err(ApiError::forbidden(codes::JOB_TERMS_CHANGED, message))
 }
 
 /// Returns result terms in which each party that has moved to a new member ID appears under that ID.

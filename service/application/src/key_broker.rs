@@ -22,7 +22,7 @@ use attestation::policy::{Explained, explain};
 use crypto::JweRecipient;
 use handler::{ApiError, Caller, Input, Output, Result, from_unique_json};
 use kv::Tx;
-use protocol::SecretId;
+use protocol::{SecretId, codes};
 use serde_json::{Value, json};
 
 use crate::{
@@ -138,7 +138,7 @@ pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attest
                 }
                 _ => why.message(false),
             };
-            return Err(ApiError::forbidden("PolicyDeny", reason).into());
+            return Err(ApiError::forbidden(codes::POLICY_DENY, reason).into());
         }
     };
     let found = located.read(tx, &verified)?;
@@ -177,11 +177,11 @@ pub fn put_resource(
 fn authenticate_session(tx: &mut Tx, input: &Input, context: &AttestedContext) -> Result<SessionProof> {
     let of_cookie = session_id(input).and_then(|id| context.caches().sessions.get(id));
     let of_header = input.param("authorization").strip_prefix("Bearer ").map(str::to_owned);
-    let missing = || ApiError::new(401, "TokenNotFound", "Attestation Token not found");
+    let missing = || ApiError::new(401, codes::TOKEN_NOT_FOUND, "Attestation Token not found");
     let invalid = |why: &str| {
         ApiError::new(
             401,
-            "TokenVerifierError",
+            codes::TOKEN_VERIFIER_ERROR,
             format!("The token was rejected: {why}. Attest again to get a new token."),
         )
     };

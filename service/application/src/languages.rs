@@ -2,6 +2,7 @@
 //! language without these rules.
 
 use handler::{ApiError, Result};
+use protocol::codes;
 
 use crate::terms::{Budget, BudgetUnit};
 
@@ -47,5 +48,5 @@ pub(crate) fn check_unit(language: &str, budget: &Budget) -> Result {
         ),
         _ => return Ok(()),
     };
-    Err(ApiError::forbidden("BudgetUnitMismatch", message))
+    Err(ApiError::forbidden(codes::BUDGET_UNIT_MISMATCH, message))
 }

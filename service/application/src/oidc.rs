@@ -8,6 +8,7 @@ mod token;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use handler::{ApiError, Caller, CallerPolicy, Input, Output, Request, Result, StoredJson, UncheckedField};
 use kv::Tx;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -172,7 +173,7 @@ pub fn set_issuer_url(tx: &mut Tx, caller: &Caller, request: Request<'_, Uncheck
     let url = url.ok_or_else(|| invalid("url is required and must be a string."))?;
     check_url(url)?;
     let message = "Cannot set issuer as tenantId information was not found in registered identity.";
-    let tenant = tenant(tx, caller)?.ok_or_else(|| ApiError::bad_request("NoTenantId", message))?;
+    let tenant = tenant(tx, caller)?.ok_or_else(|| ApiError::bad_request(codes::NO_TENANT_ID, message))?;
     tx.put(issuer_table(caller), tenant, url.to_owned());
     Ok(Output::empty())
 }
@@ -260,14 +261,17 @@ fn truncate_url(url: &str) -> String {
 }
 
 fn invalid(message: impl Into<String>) -> ApiError {
-    ApiError::bad_request("InvalidUrl", message)
+    ApiError::bad_request(codes::INVALID_URL, message)
 }
 
 /// Describes the key that signs ID tokens. Its settings table also holds the issuer settings.
 const KEY: ServiceKey = ServiceKey {
     settings: "public:ccf.gov.oidc_issuer",
     table: "oidc_issuer.signing_keys",
-    not_enabled: ("OidcIssuerNotEnabled", "Oidc issuer support has not been enabled."),
+    not_enabled: (
+        codes::OIDC_ISSUER_NOT_ENABLED,
+        "Oidc issuer support has not been enabled.",
+    ),
     not_generated: "Propose enable_oidc_issuer and generate signing key before attempting to fetch it. Run `cgs oidc \
          enable`, then `cgs oidc generate-key`.",
 };

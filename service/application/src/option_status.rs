@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use handler::{ApiError, Result, to_js_text};
 use kv::{Tx, TxId};
-use protocol::{Reason, custody, tables::EXECUTION_CONSENT};
+use protocol::{Reason, codes, custody, tables::EXECUTION_CONSENT};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -27,11 +27,9 @@ pub(crate) const EXECUTION: &str = "execution";
 
 /// Error code and message for a contract that has not been accepted.
 pub(crate) const NOT_ACCEPTED: (&str, &str) = (
-    "ContractNotAccepted",
+    codes::CONTRACT_NOT_ACCEPTED,
     "Contract does not exist or has not been accepted.",
 );
-
-const CONTRACT_DISABLED: &str = "ContractDisabled";
 
 /// Where status maps are stored: a table, and the record field that holds the map as a JSON-encoded string.
 pub(crate) struct StatusTable {
@@ -185,7 +183,9 @@ impl OptionStatus {
     /// confirm a recovery needs to see it (D57).
     pub(crate) fn overruled_by(self, obstacle: &ApiError) -> Self {
         Self {
-            disabled_by: self.disabled_by.filter(|_| obstacle.code == "RecoveryNotConfirmed"),
+            disabled_by: self
+                .disabled_by
+                .filter(|_| obstacle.code == codes::RECOVERY_NOT_CONFIRMED),
             ..Self::disabled(obstacle.code, &obstacle.message)
         }
     }
@@ -279,7 +279,7 @@ pub(crate) fn require_consent(tx: &mut Tx, contract: &str, clock: u64) -> Result
     if let Some(why) = lineage.obstacle(tx, clock)? {
         return Err(why);
     }
-    execution_status(tx, &lineage)?.require(CONTRACT_DISABLED)?;
+    execution_status(tx, &lineage)?.require(codes::CONTRACT_DISABLED)?;
     Ok(lineage)
 }
 
@@ -387,7 +387,7 @@ fn execution_status(tx: &mut Tx, lineage: &Lineage) -> Result<OptionStatus> {
         }
     }
     let text = "Contract has been disabled by the following member(s)";
-    let mut status = OptionStatus::unless_disabled(disabled_by, CONTRACT_DISABLED, text);
+    let mut status = OptionStatus::unless_disabled(disabled_by, codes::CONTRACT_DISABLED, text);
     if let Some(reason) = status.reason.as_mut().filter(|_| !departed.is_empty()) {
         reason.message += &format!(
             " The withdrawal of m[{}] still counts, although that member has left or is no longer a voting party. To \

@@ -19,7 +19,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::hmac_sha256;
 use handler::{ApiError, Caller, Input, List, Output, Result};
 use kv::{State, Tx};
-use protocol::actions_in;
+use protocol::{action_names, actions_in, codes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -127,7 +127,7 @@ pub struct PersonalValue {
 /// 404 `ProposalNotFound`.
 pub fn get_proposal_personal_data(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<List<PersonalValue>>> {
     let id = input.param("proposalId");
-    let unknown = || ApiError::not_found("ProposalNotFound", format!("Could not find proposal {id}."));
+    let unknown = || ApiError::not_found(codes::PROPOSAL_NOT_FOUND, format!("Could not find proposal {id}."));
     let proposal = records::parse(PROPOSALS, &tx.get(PROPOSALS, id.as_bytes()).ok_or_else(unknown)?)?;
     let mut values = BTreeMap::new();
     for (_, digest) in personal_fields(&proposal) {
@@ -196,8 +196,8 @@ fn personal_fields(proposal: &Value) -> Vec<(Field<'_>, &str)> {
     let mut found = Vec::new();
     for action in actions_in(proposal) {
         let (kind, id, fields) = match action.name {
-            "set_user_invitation_by_jwt_claims" => (PersonalRecord::Invitation, "invitationId", "claims"),
-            "set_user_identity" => (PersonalRecord::Identity, "id", "data"),
+            action_names::SET_USER_INVITATION_BY_JWT_CLAIMS => (PersonalRecord::Invitation, "invitationId", "claims"),
+            action_names::SET_USER_IDENTITY => (PersonalRecord::Identity, "id", "data"),
             _ => continue,
         };
         let Some(id) = action.text(id) else { continue };
@@ -308,7 +308,7 @@ impl PersonalData {
         let Some(message) = body.text("proposal") else {
             let message =
                 "proposal is missing. It must contain the signed proposal as a base64-encoded COSE_Sign1 message.";
-            return Err(ApiError::new(401, "InvalidAuthenticationInfo", message));
+            return Err(ApiError::new(401, codes::INVALID_AUTHENTICATION_INFO, message));
         };
         let message = STANDARD
             .decode(message)
@@ -394,13 +394,13 @@ pub fn check_proposal(tx: &mut Tx, payload: &[u8], proposal: &Value, sent: &Pers
         match opening {
             None => {
                 return refuse(
-                    "PersonalDataMissing",
+                    codes::PERSONAL_DATA_MISSING,
                     "the proposal contains a digest, but the request does not include its value.",
                 );
             }
             Some(opening) if !opening.matches_digest(&field, digest) => {
                 return refuse(
-                    "PersonalDataMismatch",
+                    codes::PERSONAL_DATA_MISMATCH,
                     "the digest does not match the value for this field and ID.",
                 );
             }

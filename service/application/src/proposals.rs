@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use handler::{Caller, Input, Output, ResponseSchema, Result};
 use kv::Tx;
+use protocol::action_names;
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 
@@ -25,13 +26,13 @@ pub(crate) struct AcceptAction {
 }
 
 pub(crate) const CONTRACT: AcceptAction = AcceptAction {
-    action: "set_contract",
+    action: action_names::SET_CONTRACT,
     id: "contractId",
     content: "contract",
 };
 
 pub(crate) const MEMBER_DOCUMENT: AcceptAction = AcceptAction {
-    action: "set_member_document",
+    action: action_names::SET_MEMBER_DOCUMENT,
     id: "documentId",
     content: "document",
 };

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use handler::{ApiError, Result};
 use kv::Tx;
 use protocol::{
-    SecretId,
+    SecretId, codes,
     table_documents::{MAX_VERSIONS, document_id},
 };
 use serde_json::Value;
@@ -168,7 +168,7 @@ fn require_table_consent(tx: &mut Tx, contract: &str, table: &QuestionTable) -> 
                 "Member m[{owner}] has deleted the key for table {name}. Questions about this table and their answers \
                  are blocked until that member stores the key again."
             );
-            return Err(ApiError::forbidden("TableKeyDeleted", message));
+            return Err(ApiError::forbidden(codes::TABLE_KEY_DELETED, message));
         }
     }
     Ok(())

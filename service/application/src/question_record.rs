@@ -6,6 +6,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Digest, sha256};
 use handler::{ApiError, Result, to_js_text};
 use kv::{Tx, TxId};
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -211,7 +212,7 @@ impl QuestionRecord {
     pub(crate) fn require(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
         Self::find(tx, contract, id)?.ok_or_else(|| {
             let message = format!("Contract {contract} has no question with ID '{id}'.");
-            ApiError::not_found("QuestionNotFound", message)
+            ApiError::not_found(codes::QUESTION_NOT_FOUND, message)
         })
     }
 

@@ -31,6 +31,7 @@ use std::collections::BTreeMap;
 
 use handler::{ApiError, Caller, Output, Request, Result};
 use kv::Tx;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::{Deserialize as _, Serialize};
 
@@ -127,7 +128,7 @@ pub fn ask(
     if is_asked(tx, contract, id) || results::is_announced(tx, contract, id) {
         let message =
             format!("Contract {contract} already has a question or result with ID '{id}'. Choose a different ID.");
-        return Err(ApiError::new(409, "QuestionAlreadyAsked", message).into());
+        return Err(ApiError::new(409, codes::QUESTION_ALREADY_ASKED, message).into());
     }
     let lineage = require_consent(tx, contract, context.now())?;
     check_new(tx, &lineage, &asked, &now)?;
@@ -141,7 +142,7 @@ pub fn ask(
 }
 
 fn question_invalid(why: String) -> ApiError {
-    ApiError::bad_request("QuestionInvalid", format!("The signed question {why}."))
+    ApiError::bad_request(codes::QUESTION_INVALID, format!("The signed question {why}."))
 }
 
 /// Rejects a new question if it is not currently allowed, or if the limits and budgets leave no room for its answer.
@@ -204,7 +205,7 @@ fn count_waiting(tx: &mut Tx, contract: &str, of_jobs: bool, now: &Instant) -> R
             "unanswered questions"
         };
         let message = format!("Contract {contract} already has {MAX_OPEN} {what}, which is the limit.");
-        return Err(ApiError::forbidden("QuestionLimitReached", message));
+        return Err(ApiError::forbidden(codes::QUESTION_LIMIT_REACHED, message));
     }
     let mut asked: BTreeMap<String, usize> = BTreeMap::new();
     for (_, question) in open
@@ -378,7 +379,7 @@ pub fn fail(
                 "Question {id} has already been started and its budgets charged. Submit an answer that describes \
                      the failure instead."
             );
-            return Err(ApiError::new(409, "QuestionBegun", message).into());
+            return Err(ApiError::new(409, codes::QUESTION_BEGUN, message).into());
         }
         over => return Err(question_closed_error(id, over).into()),
     }
@@ -411,10 +412,10 @@ fn settle(
 /// Builds the 409 error for a question that has been answered, has failed or has expired.
 fn question_closed_error(id: &str, state: QuestionState) -> ApiError {
     let (code, what) = match state {
-        QuestionState::Answered => ("QuestionAnswered", "has already been answered"),
-        QuestionState::Failed => ("QuestionFailed", "has already failed"),
+        QuestionState::Answered => (codes::QUESTION_ANSWERED, "has already been answered"),
+        QuestionState::Failed => (codes::QUESTION_FAILED, "has already failed"),
         _ => (
-            "QuestionExpired",
+            codes::QUESTION_EXPIRED,
             "has expired. The member who asked it can ask again with a new ID",
         ),
     };

@@ -9,6 +9,7 @@ pub(crate) use ledger::tables::{
     CONSTITUTION, COSE_HISTORY, MEMBERS_ACKS, MEMBERS_CERTS, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, USERS_CERTS,
     USERS_INFO,
 };
+use protocol::codes;
 pub use protocol::tables::ACCEPTED_CONTRACTS;
 pub(crate) use protocol::{
     JsonFields, add_some,
@@ -201,7 +202,7 @@ pub(crate) fn text<'a>(value: &'a Value, name: &str) -> Result<&'a str> {
 
 /// Builds the 400 `InvalidInput` error for malformed input (D4).
 pub(crate) fn invalid(message: impl Into<String>) -> ApiError {
-    ApiError::bad_request("InvalidInput", message)
+    ApiError::bad_request(codes::INVALID_INPUT, message)
 }
 
 // The application's version endpoint.

@@ -5,6 +5,7 @@ pub(crate) mod index;
 use crypto::{Digest, sha256};
 use handler::{ApiError, Result, to_js_text};
 use kv::Tx;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -92,7 +93,7 @@ impl ResultRecord {
     pub(crate) fn require(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
         let missing = || {
             ApiError::not_found(
-                "ResultNotFound",
+                codes::RESULT_NOT_FOUND,
                 format!("Contract {contract} has no result with ID '{id}'."),
             )
         };

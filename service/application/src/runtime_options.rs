@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::Tx;
 use protocol::{
+    codes,
     consent::{ConsentAction, ConsentItem},
     tables::{DOCUMENT_CONSENT, SERVICE_OPTIONS},
 };
@@ -23,8 +24,6 @@ use crate::{
     unconfirmed_members,
     withdrawals::{Grant, Precondition},
 };
-
-const DOCUMENT_NOT_ACCEPTED: &str = "UserDocumentNotAccepted";
 
 // Contract options. Any member can disable execution, whereas logging and telemetry are set by vote.
 
@@ -46,7 +45,7 @@ pub fn get_contract_option(
     if ![EXECUTION, "logging", "telemetry"].contains(&option) {
         let message =
             format!("The option value {option} is invalid. Valid values are 'execution', 'logging' and 'telemetry'.");
-        return Err(ApiError::bad_request("InvalidOption", message).into());
+        return Err(ApiError::bad_request(codes::INVALID_OPTION, message).into());
     }
     let status = option_status::consent_status(tx, contract, option, context.now())?;
     let output = Output::from_body(&status)?;
@@ -90,7 +89,7 @@ fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     if option != EXECUTION {
         let message =
             format!("The option value {option} is invalid. Use proposals for options other than 'execution'.");
-        return Err(ApiError::bad_request("InvalidOption", message));
+        return Err(ApiError::bad_request(codes::INVALID_OPTION, message));
     }
     if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
         return Err(ApiError::bad_request(NOT_ACCEPTED.0, NOT_ACCEPTED.1));
@@ -154,7 +153,7 @@ fn check_terms(tx: &mut Tx, contract: &str, caller: &Caller) -> Result {
             "Contract '{contract}' was replaced by '{successor}'. Give or withdraw consent for that contract \
                  instead."
         );
-        return Err(ApiError::forbidden("ContractEnded", message));
+        return Err(ApiError::forbidden(codes::CONTRACT_ENDED, message));
     }
     match in_force.terms.has_party(&caller.id) {
         Some(false) => {
@@ -197,7 +196,7 @@ pub fn get_service_option(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
     let option = input.param("option");
     if !OPTIONS.contains(&option) {
         return Err(ApiError::bad_request(
-            "InvalidOption",
+            codes::INVALID_OPTION,
             format!("Option '{option}' is not a valid value."),
         ));
     }
@@ -211,8 +210,6 @@ const OPTION_STATUS: StatusTable = StatusTable {
     table: DOCUMENT_CONSENT,
     field: "serializedApproverToStatusMap",
 };
-
-const DOCUMENT_DISABLED: &str = "UserDocumentRuntimeOptionDisabled";
 
 /// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/status`: returns a document
 /// option's status to a clean room, member or user. Reporting consent to a clean room is recorded in the ledger (D33).
@@ -264,7 +261,10 @@ fn contract_of(accepted: &Value) -> &str {
 
 fn document_status(tx: &mut Tx, input: &Input, document: &str, option: &str) -> Result<OptionStatus> {
     let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
-        return Ok(OptionStatus::disabled(DOCUMENT_NOT_ACCEPTED, &not_accepted(document)));
+        return Ok(OptionStatus::disabled(
+            codes::USER_DOCUMENT_NOT_ACCEPTED,
+            &not_accepted(document),
+        ));
     };
     check_option(option)?;
     check_contract(input.param("contractId"), &accepted)?;
@@ -283,14 +283,17 @@ fn document_status(tx: &mut Tx, input: &Input, document: &str, option: &str) -> 
 /// `ServiceResuming`.
 pub(crate) fn require_document_consent(tx: &mut Tx, contract: &str, document: &str) -> Result<Value> {
     let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
-        return Err(ApiError::forbidden(DOCUMENT_NOT_ACCEPTED, not_accepted(document)));
+        return Err(ApiError::forbidden(
+            codes::USER_DOCUMENT_NOT_ACCEPTED,
+            not_accepted(document),
+        ));
     };
     check_contract(contract, &accepted)?;
     let successors = EffectiveTerms::read(tx, contract_of(&accepted))?.former_parties;
     if let Some(why) = document_obstacle(tx, document, &accepted, &successors)? {
         return Err(why);
     }
-    approvers_consent(tx, document, EXECUTION, &successors)?.require(DOCUMENT_DISABLED)?;
+    approvers_consent(tx, document, EXECUTION, &successors)?.require(codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED)?;
     Ok(accepted)
 }
 
@@ -320,7 +323,9 @@ fn document_obstacle(
     successors: &Successors,
 ) -> Result<Option<ApiError>> {
     let approvers = current_approvers(accepted, successors)?;
-    if let Some(why) = departures::document_obstacle(tx, document, &approvers, DOCUMENT_DISABLED) {
+    if let Some(why) =
+        departures::document_obstacle(tx, document, &approvers, codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED)
+    {
         return Ok(Some(why));
     }
     let is_approver = |member: &str| approvers.iter().any(|approver| approver.is_member(member));
@@ -336,7 +341,11 @@ fn approvers_consent(tx: &mut Tx, document: &str, option: &str, successors: &Suc
     let text = format!(
         "UserDocument runtime option '{option}' for document {document} has been disabled by the following approver(s)"
     );
-    Ok(OptionStatus::unless_disabled(disabled_by, DOCUMENT_DISABLED, &text))
+    Ok(OptionStatus::unless_disabled(
+        disabled_by,
+        codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED,
+        &text,
+    ))
 }
 
 /// Returns an accepted document's approvers under their current IDs. A party whose ID has changed is an approver under
@@ -379,18 +388,21 @@ fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     let document = input.param("documentId");
     let option = input.param("option");
     let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
-        return Err(ApiError::bad_request(DOCUMENT_NOT_ACCEPTED, not_accepted(document)));
+        return Err(ApiError::bad_request(
+            codes::USER_DOCUMENT_NOT_ACCEPTED,
+            not_accepted(document),
+        ));
     };
     let successors = EffectiveTerms::read(tx, contract_of(&accepted))?.former_parties;
     let approvers = current_approvers(&accepted, &successors)?;
     let principal = caller.principal();
     if approvers.is_empty() {
         let message = "An accepted UserDocument must have its approvers set.";
-        return Err(ApiError::bad_request("ApproversNotFound", message));
+        return Err(ApiError::bad_request(codes::APPROVERS_NOT_FOUND, message));
     }
     if !approvers.contains(&principal) {
         let message = "The caller is not an approver for this UserDocument.";
-        return Err(ApiError::forbidden("NotUserDocumentApprover", message));
+        return Err(ApiError::forbidden(codes::NOT_USER_DOCUMENT_APPROVER, message));
     }
     check_option(option)?;
     let by = &principal;
@@ -430,7 +442,10 @@ fn check_option(option: &str) -> Result {
         return Ok(());
     }
     let message = "UserDocument runtime option must be either 'execution' or 'telemetry'.";
-    Err(ApiError::bad_request("InvalidUserDocumentRuntimeOption", message))
+    Err(ApiError::bad_request(
+        codes::INVALID_USER_DOCUMENT_RUNTIME_OPTION,
+        message,
+    ))
 }
 
 /// Rejects a request whose path specifies a contract other than the document's contract. Deprecated routes have no
@@ -443,7 +458,7 @@ fn check_contract(requested: &str, accepted: &Value) -> Result {
     let message = format!(
         "The contractId value specified in the URL {requested} and that in the UserDocument {contract} don't match."
     );
-    Err(ApiError::bad_request("ContractIdMismatch", message))
+    Err(ApiError::bad_request(codes::CONTRACT_ID_MISMATCH, message))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 use crypto::{Zeroizing, hmac_sha256};
 use handler::{ApiError, Caller, Input, Output, Request, Result, to_js_text};
 use kv::Tx;
-use protocol::consent::ConsentItem;
+use protocol::{codes, consent::ConsentItem};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -68,7 +68,7 @@ pub fn put_text(
     let body = deposit.body;
     let Some(data) = records::truthy_field(&body, "data") else {
         return Err(ApiError::bad_request(
-            "DataMissing",
+            codes::DATA_MISSING,
             "The data field is missing. It must contain the contract text.",
         )
         .into());
@@ -76,7 +76,7 @@ pub fn put_text(
     let Some(sealing) = terms::non_empty_terms(body.get("terms")).filter(|terms| is_sealed(terms)) else {
         let message = "This endpoint requires terms.sealed to be true. To write a public draft, use PUT \
              /app/contracts/{contractId}.";
-        return Err(ApiError::bad_request("InvalidTerms", message).into());
+        return Err(ApiError::bad_request(codes::INVALID_TERMS, message).into());
     };
     terms::check_author(tx, caller, id, Some(sealing))?;
     check_not_proposed(tx, id)?;
@@ -149,7 +149,7 @@ pub(crate) fn check_draft(tx: &mut Tx, id: &str, data: &Value, terms: Option<&Va
             "Nothing was written because this request would publish the sealed text of contract '{id}' \
              (terms.sealed). To change the text or the terms, use PUT /app/contracts/{id}/text."
         );
-        return Err(ApiError::bad_request("TextNotSealed", message));
+        return Err(ApiError::bad_request(codes::TEXT_NOT_SEALED, message));
     }
     if tx.has(TEXTS, id.as_bytes()) {
         check_not_proposed(tx, id)?;
@@ -173,7 +173,7 @@ fn check_not_proposed(tx: &mut Tx, id: &str) -> Result {
         "The sealed text of contract '{id}' cannot be changed while the contract is proposed. Withdraw the \
              proposal first."
     );
-    Err(ApiError::new(409, "ContractProposed", message))
+    Err(ApiError::new(409, codes::CONTRACT_PROPOSED, message))
 }
 
 fn is_sealed(terms: &Value) -> bool {
@@ -185,7 +185,7 @@ fn read_sealed_text(tx: &mut Tx, id: &str) -> Result<Value> {
     let message = || format!("Contract '{id}' has no sealed text. To read the contract, use POST /app/contracts/{id}.");
     let record = tx
         .get(TEXTS, id.as_bytes())
-        .ok_or_else(|| ApiError::not_found("ContractNotSealed", message()))?;
+        .ok_or_else(|| ApiError::not_found(codes::CONTRACT_NOT_SEALED, message()))?;
     // Discard the parser's error message, which could quote the sealed text.
     let record: Map<String, Value> =
         serde_json::from_slice(&record).map_err(|_| records::invalid_record(TEXTS, "malformed JSON"))?;

@@ -16,7 +16,7 @@ use crypto::Zeroizing;
 use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Request, Result, is_truthy, to_js_text};
 use kv::Tx;
 use protocol::{
-    SecretId,
+    SecretId, codes,
     consent::{ConsentAction, ConsentItem, DepositConditions},
     custody::has_level,
 };
@@ -35,8 +35,7 @@ use crate::{
     format_level::has_level_2,
     records::{self, DELETED_SECRETS, JsonFields, add_some},
     signed_consent::{self, SignedConsent},
-    terms::{self, departures},
-    trusted_host, unconfirmed_members,
+    terms, trusted_host, unconfirmed_members,
     withdrawals::{Grant, Precondition},
 };
 pub use inputs::{granted_input, list_inputs};
@@ -217,7 +216,7 @@ fn requested_permission(tx: &mut Tx, body: &Value) -> Result<bool> {
         None | Some(Value::Null) => Ok(false),
         // An older node would acknowledge a request that withdraws the permission, without withdrawing it.
         Some(Value::Bool(true)) if !has_level_2(tx) => Err(ApiError::bad_request(
-            "TrustedHostNotSupported",
+            codes::TRUSTED_HOST_NOT_SUPPORTED,
             "Nothing was stored, because a node still runs a cgs version that does not support trusted hosts. Upgrade \
              all nodes, then store the secret again.",
         )),
@@ -340,7 +339,7 @@ fn attributes_of_value(tx: &mut Tx, contract: &str, id: &str, value: &str) -> Re
             "The secret '{id}' already has a different value. To overwrite it, the request must explicitly replace \
              it."
         );
-        return Err(ApiError::new(409, "SecretExists", message));
+        return Err(ApiError::new(409, codes::SECRET_EXISTS, message));
     }
     Ok(None)
 }
@@ -429,7 +428,7 @@ pub(crate) fn is_withheld(tx: &mut Tx, contract: &str, id: &str) -> bool {
         return false;
     };
     terms::check_owner(tx, &holder, &table(&holder), id)
-        .is_err_and(|why| ["NotParty", departures::OWNER_LEFT].contains(&why.code))
+        .is_err_and(|why| [codes::NOT_PARTY, codes::OWNER_LEFT].contains(&why.code))
 }
 
 /// Returns whether a secret's owner allows trusted hosts to receive it, or `None` if the secret does not exist.
@@ -522,7 +521,7 @@ pub(crate) fn contracts(tx: &Tx) -> Vec<String> {
 
 fn not_found(id: &str) -> ApiError {
     ApiError::not_found(
-        "SecretNotFound",
+        codes::SECRET_NOT_FOUND,
         format!("A secret with the specified id '{id}' was not found."),
     )
 }
@@ -545,7 +544,7 @@ pub(crate) fn owner(caller: &Caller) -> Result<&str> {
         "User {id} cannot store secrets because the user ID contains an underscore or could be mistaken for a \
          certificate or clean room ID."
     );
-    Err(ApiError::forbidden("SecretOwnerNotSupported", message))
+    Err(ApiError::forbidden(codes::SECRET_OWNER_NOT_SUPPORTED, message))
 }
 
 fn check_base64(value: &str) -> Result {
@@ -558,7 +557,7 @@ fn check_base64(value: &str) -> Result {
 }
 
 fn value(value: Option<&Value>) -> Result<&str> {
-    let missing = |message: &str| ApiError::bad_request("ValueMissing", message);
+    let missing = |message: &str| ApiError::bad_request(codes::VALUE_MISSING, message);
     let given = value
         .filter(|value| is_truthy(value))
         .ok_or_else(|| missing("Value must be supplied."))?;
@@ -571,7 +570,7 @@ fn value(value: Option<&Value>) -> Result<&str> {
     }
     let message =
         format!("Length of the value should not exceed {MAX_UTF16_UNITS} characters. Input is {units} characters.");
-    Err(ApiError::bad_request("ValueTooLarge", message))
+    Err(ApiError::bad_request(codes::VALUE_TOO_LARGE, message))
 }
 
 #[cfg(test)]

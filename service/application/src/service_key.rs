@@ -3,6 +3,7 @@ use std::sync::Arc;
 use crypto::{RsaKey, Zeroizing, sha256};
 use handler::{ApiError, Caller, Output, Result, to_js_text};
 use kv::Tx;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -130,11 +131,11 @@ impl ServiceKey {
             return Ok(pair);
         }
         if self.withdrawn(tx)?.is_none() {
-            return Err(ApiError::new(405, "SigningKeyNotAvailable", self.not_generated));
+            return Err(ApiError::new(405, codes::SIGNING_KEY_NOT_AVAILABLE, self.not_generated));
         }
         let message =
             "The service is replacing this key because the recovery quorum has changed. Try again in a second.";
-        Err(ApiError::new(503, "KeyBeingReplaced", message).with_header("retry-after", "1"))
+        Err(ApiError::new(503, codes::KEY_BEING_REPLACED, message).with_header("retry-after", "1"))
     }
 
     /// Checks that the caller may trigger key generation, and returns the ID of the voted request.

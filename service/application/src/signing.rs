@@ -4,6 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Zeroizing, sha256};
 use handler::{ApiError, Caller, Input, Output, Request, Result};
 use kv::Tx;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -22,7 +23,7 @@ use crate::{
 const KEY: ServiceKey = ServiceKey {
     settings: "public:ccf.gov.signing",
     table: "signing.signing_keys",
-    not_enabled: ("SigningNotEnabled", "Signing support has not been enabled."),
+    not_enabled: (codes::SIGNING_NOT_ENABLED, "Signing support has not been enabled."),
     not_generated: "Propose enable_signing and generate signing key before attempting to sign. Run `cgs signing \
          enable`, then `cgs signing generate-key`.",
 };
@@ -129,10 +130,11 @@ pub fn sign(
 }
 
 fn payload(request: &AttestedRequest) -> Result<Vec<u8>> {
-    let missing = || ApiError::bad_request("PayloadMissing", "Payload to sign must be supplied.");
+    let missing = || ApiError::bad_request(codes::PAYLOAD_MISSING, "Payload to sign must be supplied.");
     let payload = request.field("payload").ok_or_else(missing)?;
     let decoded = payload.as_str().and_then(|text| STANDARD.decode(text).ok());
-    decoded.ok_or_else(|| ApiError::bad_request("PayloadInvalid", "Payload must be a valid base64 encoded string."))
+    decoded
+        .ok_or_else(|| ApiError::bad_request(codes::PAYLOAD_INVALID, "Payload must be a valid base64 encoded string."))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use crypto::{Certificate, Digest, PublicKey, cose::Sign1, sha256};
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::tables::{PROPOSALS, PROPOSALS_INFO, SERVICE_INFO};
-use protocol::actions_in;
+use protocol::{actions_in, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, value::RawValue};
@@ -187,13 +187,18 @@ pub fn check_record(statement: &[u8], record: &Value) -> Result<(), String> {
 /// # Errors
 /// See [`register_decision`].
 pub fn compose_decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
-    let missing = || ApiError::not_found("ProposalNotFound", format!("Could not find proposal {proposal}."));
+    let missing = || {
+        ApiError::not_found(
+            codes::PROPOSAL_NOT_FOUND,
+            format!("Could not find proposal {proposal}."),
+        )
+    };
     let info = records::get(tx, PROPOSALS_INFO, proposal.as_bytes())?.ok_or_else(missing)?;
     let state = info.text("state").unwrap_or_default();
     if state != "Accepted" {
         let text =
             format!("Proposal {proposal} is {state}. The service only issues statements for accepted proposals.");
-        return Err(ApiError::new(409, "ProposalNotAccepted", text));
+        return Err(ApiError::new(409, codes::PROPOSAL_NOT_ACCEPTED, text));
     }
     let text = tx.get(PROPOSALS, proposal.as_bytes()).ok_or_else(missing)?;
     let signed = records::parse(PROPOSALS, &text)?;
@@ -381,7 +386,7 @@ fn check_not_own(tx: &mut Tx, message: &[u8]) -> Result {
     if chain.iter().any(is_own) {
         let text = "Only this service can issue statements in its own name. To get a statement about a governance \
              decision, run `cgs receipt get --format statement` or call POST /app/proposals/{proposalId}/statement.";
-        return Err(ApiError::forbidden("StatementRefused", text));
+        return Err(ApiError::forbidden(codes::STATEMENT_REFUSED, text));
     }
     Ok(())
 }
@@ -406,14 +411,14 @@ fn authorise_issuer(tx: &mut Tx, caller: &Caller, statement: &Statement) -> Resu
         if !caller.id.is_empty() {
             text = format!("{text} {}", why.message);
         }
-        return Err(ApiError::forbidden("CallerNotAuthorized", text));
+        return Err(ApiError::forbidden(codes::CALLER_NOT_AUTHORIZED, text));
     };
     let subjects = admitted.list("subjects");
     if subjects.is_empty() || subjects.iter().any(|allowed| allowed == subject) {
         return Ok(Some(sha256(issuer.as_bytes())));
     }
     let text = format!("The members have approved {issuer} as a publisher, but not for the subject {subject:?}.");
-    Err(ApiError::forbidden("CallerNotAuthorized", text))
+    Err(ApiError::forbidden(codes::CALLER_NOT_AUTHORIZED, text))
 }
 
 fn registered_bytes(message: &[u8]) -> Result<Vec<u8>> {
@@ -448,7 +453,7 @@ fn invalid(why: impl std::fmt::Display) -> ApiError {
     let why = why.to_string();
     let why = why.trim_end_matches('.');
     let text = format!("The request body is not a signed statement that can be registered. {why}.");
-    ApiError::bad_request("InvalidStatement", text)
+    ApiError::bad_request(codes::INVALID_STATEMENT, text)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use handler::{ApiError, Caller, Result};
 use kv::Tx;
-use protocol::table_documents::contracts_of;
+use protocol::{codes, table_documents::contracts_of};
 use serde_json::Value;
 
 use crate::{
@@ -46,7 +46,7 @@ pub(crate) fn check(tx: &mut Tx, caller: &Caller, document: &NewDocument<'_>) ->
         let reserved = |why: &str| {
             let id = document.id;
             let message = format!("The ID '{id}' is reserved for a table of contract '{contract}', so {why}.");
-            Err(ApiError::forbidden("DocumentIdReserved", message))
+            Err(ApiError::forbidden(codes::DOCUMENT_ID_RESERVED, message))
         };
         if document.contract != contract {
             return reserved("a document of another contract must use a different ID");

@@ -24,7 +24,7 @@ use std::{collections::BTreeMap, iter};
 use handler::{ApiError, Result};
 use kv::Tx;
 use protocol::{
-    SecretId,
+    SecretId, codes,
     terms::{FIRST_REVIEWERS_POINTER, key},
 };
 pub use protocol::{
@@ -285,7 +285,7 @@ pub(crate) fn check_owner(tx: &mut Tx, contract: &str, table: &str, secret: &str
         "Secret '{secret}' was stored before contract '{contract}' was accepted, and its owner is not a party \
          (terms.parties). To allow its release, the owner must store it again."
     );
-    Err(ApiError::forbidden("NotParty", message))
+    Err(ApiError::forbidden(codes::NOT_PARTY, message))
 }
 
 /// Rejects the use of a consortium-wide resource under a contract to which some voting members are not parties. `item`
@@ -301,7 +301,7 @@ pub(crate) fn require_unanimous(tx: &mut Tx, contract: &str, item: &str) -> Resu
         "{item} can only be used by contracts to which the whole consortium is a party, but some members are not \
          parties to contract '{contract}' (terms.parties)."
     );
-    Err(ApiError::forbidden("NotParty", message))
+    Err(ApiError::forbidden(codes::NOT_PARTY, message))
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@
 use attestation::{EvidenceKind, Platform, policy::Kind};
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::owner_access::claim;
+use protocol::{codes, owner_access::claim};
 use serde_json::{Map, Value};
 
 use crate::attested::{AdmittedRequest, matching::policy_in_force};
@@ -68,7 +68,7 @@ pub(crate) fn is_beside_hardware(tx: &mut Tx, request: &AdmittedRequest, clock: 
 }
 
 pub(crate) fn not_allowed(message: String) -> ApiError {
-    ApiError::forbidden("TrustedHostNotAllowed", message)
+    ApiError::forbidden(codes::TRUSTED_HOST_NOT_ALLOWED, message)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::tables::ACCEPTED_ROLLBACKS;
+use protocol::{codes, tables::ACCEPTED_ROLLBACKS};
 use serde_json::Value;
 
 use crate::{
@@ -69,7 +69,7 @@ pub(crate) fn obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> boo
              {what} is blocked until the member has reviewed and confirmed its consents. The member's inbox shows \
              the next step."
         );
-        return Ok(Some(ApiError::new(503, "RecoveryNotConfirmed", message)));
+        return Ok(Some(ApiError::new(503, codes::RECOVERY_NOT_CONFIRMED, message)));
     }
     if let Some(member) = absent_since_recovery(tx).into_iter().find(|member| belongs_to(member)) {
         let message = format!(
@@ -77,7 +77,7 @@ pub(crate) fn obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> boo
              {what} is blocked until that member confirms the service state by running `cgs service verify` and `cgs \
              service acknowledge`."
         );
-        return Ok(Some(ApiError::new(503, "RecoveryNotConfirmed", message)));
+        return Ok(Some(ApiError::new(503, codes::RECOVERY_NOT_CONFIRMED, message)));
     }
     for (_, wait) in pending_removals(tx)? {
         for member in removed_members(&wait).filter(|member| belongs_to(member)) {
@@ -88,7 +88,7 @@ pub(crate) fn obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> boo
                      members. {what} is blocked until that member confirms the restart by running `cgs member \
                      confirm-restart`."
                 );
-                return Ok(Some(ApiError::new(503, "ServiceResuming", message)));
+                return Ok(Some(ApiError::new(503, codes::SERVICE_RESUMING, message)));
             }
         }
     }

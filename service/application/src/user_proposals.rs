@@ -13,7 +13,7 @@ use handler::{
     ApiError, Caller, Input, Nullable, Output, Request, Result, StoredJson, UncheckedField, is_truthy, to_js_text,
 };
 use kv::Tx;
-use protocol::Approver;
+use protocol::{Approver, action_names, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -129,7 +129,7 @@ pub fn put_proposal(
     let id = request.param("proposalId");
     if tx.has(PROPOSALS, id.as_bytes()) {
         let message = "The specified proposal already exists.";
-        return Err(ApiError::new(409, "ProposalAlreadyExists", message));
+        return Err(ApiError::new(409, codes::PROPOSAL_ALREADY_EXISTS, message));
     }
     let action = request.read()?.into_value();
     let document_id = check_action(tx, caller, &action)?;
@@ -184,7 +184,7 @@ pub fn withdraw(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Us
     let mut proposal = require_proposal(tx, input.param("proposalId"))?;
     if Principal::from_record(&proposal.info, "proposerId", "proposerIdType") != Some(caller.principal()) {
         let message = "Only the proposal owner can withdraw the proposal.";
-        return Err(ApiError::forbidden("NotProposalOwner", message));
+        return Err(ApiError::forbidden(codes::NOT_PROPOSAL_OWNER, message));
     }
     proposal.require_open()?;
     proposal.set_state(tx, "Withdrawn");
@@ -201,7 +201,7 @@ fn check_action(tx: &mut Tx, caller: &Caller, action: &Value) -> Result<String> 
     let args = args.ok_or_else(|| invalid("args must be an object with documentId and document."))?;
     let Some(id) = records::truthy_field(args, "documentId") else {
         let message = "The UserDocumentId is required for set_user_document action.";
-        return Err(ApiError::bad_request("InvalidUserDocumentId", message));
+        return Err(ApiError::bad_request(codes::INVALID_USER_DOCUMENT_ID, message));
     };
     let id = records::text(id, "args.documentId")?;
     USER_DOCUMENT.check_changeable(tx, id)?;
@@ -213,11 +213,11 @@ fn check_action(tx: &mut Tx, caller: &Caller, action: &Value) -> Result<String> 
 fn parse_approvers(action: &Value) -> Result<Vec<Principal>> {
     let Some(list) = action.get("approvers").filter(|list| !list.is_null()) else {
         let message = "The approvers field is required in the proposal.";
-        return Err(ApiError::bad_request("ApproversMissing", message));
+        return Err(ApiError::bad_request(codes::APPROVERS_MISSING, message));
     };
     if list.as_array().is_some_and(Vec::is_empty) {
         return Err(ApiError::bad_request(
-            "EmptyApprovers",
+            codes::EMPTY_APPROVERS,
             "The approvers field cannot be empty.",
         ));
     }
@@ -226,12 +226,12 @@ fn parse_approvers(action: &Value) -> Result<Vec<Principal>> {
 
 fn check_type(action: &Value) -> Result {
     let name = action.get("name").unwrap_or(&Value::Null);
-    if name == "set_user_document" {
+    if name == action_names::SET_USER_DOCUMENT {
         return Ok(());
     }
     let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
     Err(ApiError::bad_request(
-        "InvalidProposalType",
+        codes::INVALID_PROPOSAL_TYPE,
         format!("A proposal of type '{name}' is not supported."),
     ))
 }
@@ -244,7 +244,7 @@ fn check_not_proposed(tx: &mut Tx, document_id: &str) -> Result {
         "Proposal {} for the specified documentId already exists.",
         json!([other.id])
     );
-    Err(ApiError::new(409, "UserDocumentAlreadyProposed", message))
+    Err(ApiError::new(409, codes::USER_DOCUMENT_ALREADY_PROPOSED, message))
 }
 
 /// Checks that the proposed document matches the stored draft and that the proposal lists the draft's approvers (D13).
@@ -254,14 +254,14 @@ fn check_matches_draft(tx: &mut Tx, caller: &Caller, id: &str, document: &Value,
     };
     let Some(read) = document.get("version").filter(|version| is_truthy(version)) else {
         let message = "args.document.version must be the version of the draft being proposed.";
-        return Err(ApiError::bad_request("VersionMissing", message));
+        return Err(ApiError::bad_request(codes::VERSION_MISSING, message));
     };
     let current = records::version(tx, USER_DOCUMENT.drafts, id).unwrap_or_default();
     check_version(read, &current)?;
     for name in ["contractId", "data", "labels"] {
         if as_stored(document, name) != as_stored(&draft, name) {
             let message = format!("args.document.{name} does not match the stored draft at version {current}.");
-            return Err(ApiError::bad_request("UserDocumentMismatch", message));
+            return Err(ApiError::bad_request(codes::USER_DOCUMENT_MISMATCH, message));
         }
     }
     check_approvers(named, stored_approvers(&draft)?)?;
@@ -296,7 +296,7 @@ fn check_approvers(named: &[Principal], mut required: Vec<Principal>) -> Result 
         return Ok(());
     }
     let message = "The proposal's approvers must match the approvers listed in the document.";
-    Err(ApiError::bad_request("ApproversMismatch", message))
+    Err(ApiError::bad_request(codes::APPROVERS_MISMATCH, message))
 }
 
 // Stored proposals.
@@ -339,7 +339,7 @@ impl Proposal {
             return Ok(());
         }
         let message = format!("The proposal is not in an open state. State is: '{}'.", self.state());
-        Err(ApiError::new(409, "ProposalNotOpen", message))
+        Err(ApiError::new(409, codes::PROPOSAL_NOT_OPEN, message))
     }
 
     fn set_state(&mut self, tx: &mut Tx, state: &str) {
@@ -420,7 +420,7 @@ pub(crate) fn open_proposal_for(tx: &mut Tx, document_id: &str) -> Result<Option
 /// 404 `ProposalNotFound`
 fn require_proposal(tx: &mut Tx, id: &str) -> Result<Proposal> {
     let message = "A proposal with the specified id was not found.";
-    find_proposal(tx, id)?.ok_or_else(|| ApiError::not_found("ProposalNotFound", message))
+    find_proposal(tx, id)?.ok_or_else(|| ApiError::not_found(codes::PROPOSAL_NOT_FOUND, message))
 }
 
 /// Reads a proposal, or returns `None` if it does not exist.

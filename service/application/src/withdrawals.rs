@@ -9,6 +9,7 @@
 
 use handler::{ApiError, Input, Result};
 use kv::{Tx, TxId};
+use protocol::codes;
 use serde_json::json;
 
 use crate::{authorisation::Principal, records};
@@ -114,7 +115,7 @@ impl Precondition {
                      request was not applied. Check the current state, and send a new request if you still want this \
                      change."
                 );
-                Err(ApiError::new(412, "PreconditionFailed", message))
+                Err(ApiError::new(412, codes::PRECONDITION_FAILED, message))
             }
             _ => Ok(()),
         }

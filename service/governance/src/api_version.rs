@@ -1,6 +1,7 @@
 //! The `api-version` query parameter of `/gov` requests.
 
 use handler::{ApiError, Query};
+use protocol::codes;
 
 const NAMES: [(&str, ApiVersion); 2] = [
     ("2023-06-01-preview", ApiVersion::Preview),
@@ -47,7 +48,7 @@ pub fn check(query: &Query, oldest: ApiVersion) -> Result<ApiVersion, ApiError> 
             "Unsupported api-version '{asked}'. The supported api-versions are: {}",
             names.join(", ")
         );
-        ApiError::bad_request("UnsupportedApiVersionValue", message)
+        ApiError::bad_request(codes::UNSUPPORTED_API_VERSION_VALUE, message)
     })
 }
 

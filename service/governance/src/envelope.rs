@@ -15,6 +15,7 @@ use crypto::{
 use handler::{ApiError, ErrorDetail, Result};
 use kv::Tx;
 use ledger::tables;
+use protocol::codes;
 
 use crate::{
     member_keys::{self, SigningRole},
@@ -175,15 +176,18 @@ pub fn authenticate(
 
 #[must_use]
 pub fn unauthenticated(policy: Policy, message: String) -> ApiError {
-    const CODE: &str = "InvalidAuthenticationInfo";
     let detail = ErrorDetail {
         auth_policy: Some(policy.name().into()),
-        code: CODE.into(),
+        code: codes::INVALID_AUTHENTICATION_INFO.into(),
         message,
     };
-    ApiError::new(401, CODE, "Invalid authentication credentials.")
-        .with_detail(detail)
-        .with_header("www-authenticate", "COSE-SIGN1 realm=\"Signed request access\"")
+    ApiError::new(
+        401,
+        codes::INVALID_AUTHENTICATION_INFO,
+        "Invalid authentication credentials.",
+    )
+    .with_detail(detail)
+    .with_header("www-authenticate", "COSE-SIGN1 realm=\"Signed request access\"")
 }
 
 fn check_content_type(content_type: Option<&str>) -> Result<(), &'static str> {
@@ -217,7 +221,7 @@ fn check_payload(payload: &[u8], expected: MessageType) -> Result {
         "The signed {} is {bytes} bytes long, but the limit is {most} bytes",
         expected.as_str()
     );
-    Err(ApiError::bad_request("InvalidInput", message))
+    Err(ApiError::bad_request(codes::INVALID_INPUT, message))
 }
 
 /// Returns the keys with which a member may sign this message type, or a 401 error if `policy` does not allow the

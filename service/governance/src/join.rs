@@ -16,7 +16,10 @@ use crypto::{
 use handler::{ApiError, Result};
 use kv::Tx;
 use ledger::tables;
-use protocol::nodes::{NodeRecord, NodeStatus};
+use protocol::{
+    codes,
+    nodes::{NodeRecord, NodeStatus},
+};
 use serde_json::{Value, json};
 
 use crate::{
@@ -74,12 +77,12 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Res
     let service = service::record(tx)?;
     if service.status.is_recovering() {
         let text = "The service is being recovered. Nodes can join after the members have reopened it.";
-        return Err(ApiError::new(503, "ServiceRecovering", text).with_header("retry-after", "10"));
+        return Err(ApiError::new(503, codes::SERVICE_RECOVERING, text).with_header("retry-after", "10"));
     }
     request
         .claims
         .check(tx)
-        .map_err(|why| ApiError::new(401, "InvalidQuote", why))?;
+        .map_err(|why| ApiError::new(401, codes::INVALID_QUOTE, why))?;
     let signing_request = check_signing_request(&request.info, &request.key)?;
     let is_trusted = service.status == ServiceStatus::Opening && request.claims.platform != Platform::Virtual;
     let status = if is_trusted {
@@ -117,7 +120,7 @@ fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result
     request
         .claims
         .check(tx)
-        .map_err(|why| ApiError::new(401, "InvalidQuote", why))?;
+        .map_err(|why| ApiError::new(401, codes::INVALID_QUOTE, why))?;
     let signing_request = check_signing_request(&request.info, &request.key)?;
     let stored: Option<Value> = stored::json(tx, tables::NODES_INFO, id.as_bytes())?;
     let (Some(Value::Object(stored)), Value::Object(renewed)) = (stored, &request.info) else {
@@ -182,13 +185,17 @@ pub fn retired(node_id: &str) -> ApiError {
         "Node {node_id} was removed from the service. To run a node on this machine again, start a new node with \
          empty directories and `command.type` set to Join."
     );
-    ApiError::forbidden("NodeRetired", text)
+    ApiError::forbidden(codes::NODE_RETIRED, text)
 }
 
 /// Returns the certificate signing request from a node record, after checking that the request is for the node's `key`.
 fn check_signing_request<'a>(info: &'a Value, key: &PublicKey) -> Result<&'a str> {
-    let refused =
-        |why: String| ApiError::bad_request("CSRPublicKeyInvalid", format!("certificate_signing_request: {why}."));
+    let refused = |why: String| {
+        ApiError::bad_request(
+            codes::CSR_PUBLIC_KEY_INVALID,
+            format!("certificate_signing_request: {why}."),
+        )
+    };
     let request = NodeRecord::new(info).signing_request;
     let request = request.ok_or_else(|| refused("the field is missing".into()))?;
     match issue::requested_key(request) {
@@ -211,7 +218,7 @@ fn check_pending_limit(tx: &mut Tx) -> Result {
     let text = format!(
         "{pending} nodes are already waiting to be admitted. Ask the members or an operator to admit or remove them."
     );
-    Err(ApiError::new(503, "TooManyPendingNodes", text).with_header("retry-after", "30"))
+    Err(ApiError::new(503, codes::TOO_MANY_PENDING_NODES, text).with_header("retry-after", "30"))
 }
 
 /// Adds the responding node's encryption key to its record if the key is missing, as it can be for the first node. Once

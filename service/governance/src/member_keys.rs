@@ -23,6 +23,7 @@ use crypto::{Certificate, PublicKey, check_member_key, cose::Sign1, wrap};
 use handler::{ApiError, Output, Result, from_unique_json};
 use kv::Tx;
 use ledger::tables;
+use protocol::codes;
 pub use records::SPARE_KEY_WAIT_DAYS;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -166,7 +167,7 @@ pub fn set_spare_key(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Re
     if present.is_some() && !new.is_lost {
         let message = "This member already has a spare key. To replace it immediately, sign the request with the \
              current spare key.";
-        return Err(ApiError::forbidden("SpareKeyRequired", message));
+        return Err(ApiError::forbidden(codes::SPARE_KEY_REQUIRED, message));
     }
     let certificate = stored::text(tx, tables::MEMBERS_CERTS, member_id.as_bytes()).unwrap_or_default();
     let certificate = Certificate::from_pem(&certificate)
@@ -222,7 +223,7 @@ pub fn check_date(signed: &SignedRequest, now: i64) -> Result {
          replacing a lost spare key starts at the time of signing, so sign the request again.",
         MAX_DELAY_SECONDS / 60
     );
-    Err(ApiError::bad_request("InvalidCreatedAt", message))
+    Err(ApiError::bad_request(codes::INVALID_CREATED_AT, message))
 }
 
 /// Returns whether a key change request would have no effect, because its statement cannot be parsed or does not carry
@@ -268,7 +269,7 @@ pub fn get(tx: &mut Tx, member_id: &str) -> Result<Output<MemberKeys>> {
     let id = resolve_member_id(tx, member_id);
     if members::info(tx, &id)?.is_none() {
         return Err(ApiError::not_found(
-            "ResourceNotFound",
+            codes::RESOURCE_NOT_FOUND,
             format!("Member m[{member_id}] does not exist."),
         ));
     }
@@ -371,7 +372,7 @@ fn replace_encryption_key(tx: &mut Tx, member_id: &str, key: Option<&str>) -> Re
     if !tx.has(table, member_id.as_bytes()) {
         let message = "This member holds no recovery share, so it has no encryption key to replace. Recovery shares \
              are assigned by a vote of the members.";
-        return Err(ApiError::forbidden("NoRecoveryShare", message));
+        return Err(ApiError::forbidden(codes::NO_RECOVERY_SHARE, message));
     }
     tx.put(table, member_id.to_owned(), key.to_owned());
     custody::check_distinct_keys(tx).map_err(|why| invalid("encryptionKey", why))?;
@@ -395,7 +396,7 @@ fn check_unused(tx: &mut Tx, fingerprint: &str) -> Result {
         return Ok(());
     };
     let message = format!("Certificate {fingerprint} is or was used by {owner}. Create a new certificate.");
-    Err(ApiError::new(409, "CertificateInUse", message))
+    Err(ApiError::new(409, codes::CERTIFICATE_IN_USE, message))
 }
 
 /// Checks that the new key signed the statement, and that the statement is for this member's next key change on this
@@ -419,7 +420,7 @@ fn check_subject(tx: &mut Tx, message: &Sign1, signed: &SignedRequest, key: &Pub
          service {service} was expected. Sign the request again.",
         subject.change, subject.member_id, subject.service, signed.member_id
     );
-    Err(ApiError::new(409, "KeyChangeMismatch", message))
+    Err(ApiError::new(409, codes::KEY_CHANGE_MISMATCH, message))
 }
 
 /// Returns the service key's ID, which stays the same when the service certificate is renewed.
@@ -460,7 +461,7 @@ fn check_canonical(field: &str, given: &str, canonical: &str) -> Result {
 }
 
 fn invalid(field: &str, why: impl std::fmt::Display) -> ApiError {
-    ApiError::bad_request("InvalidInput", format!("{field}: {why}"))
+    ApiError::bad_request(codes::INVALID_INPUT, format!("{field}: {why}"))
 }
 
 #[cfg(test)]

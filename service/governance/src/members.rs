@@ -5,7 +5,10 @@ mod records;
 use handler::{ApiError, Output, Result};
 use kv::Tx;
 use ledger::tables;
-use protocol::tables::{ACCEPTED_CONTRACTS, CONTRACT_TERMS};
+use protocol::{
+    codes,
+    tables::{ACCEPTED_CONTRACTS, CONTRACT_TERMS},
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -107,7 +110,7 @@ pub fn read(tx: &mut Tx, member_id: &str, with_contracts: bool) -> Result<Output
     let member_id = &member_keys::resolve_member_id(tx, member_id);
     let Some(info) = info(tx, member_id)? else {
         return Err(ApiError::not_found(
-            "ResourceNotFound",
+            codes::RESOURCE_NOT_FOUND,
             format!("Member m[{member_id}] does not exist."),
         ));
     };

@@ -8,7 +8,7 @@ use handler::{ApiError, Output};
 use kv::Tx;
 use ledger::tables;
 use protocol::{
-    JsonFields,
+    JsonFields, codes,
     nodes::{NodeRecord, NodeStatus, QuoteInfo},
 };
 use schemars::JsonSchema;
@@ -71,7 +71,7 @@ pub fn read(tx: &mut Tx, node_id: &str) -> Result<Output<Node>, ApiError> {
     let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
     let Some(info) = info else {
         return Err(ApiError::not_found(
-            "ResourceNotFound",
+            codes::RESOURCE_NOT_FOUND,
             format!("Node n[{node_id}] does not exist."),
         ));
     };
@@ -85,10 +85,10 @@ pub fn read(tx: &mut Tx, node_id: &str) -> Result<Output<Node>, ApiError> {
 /// 404 `ResourceNotFound`, 400 `NodeNotRetiredCommitted`.
 pub fn remove(tx: &mut Tx, node_id: &str) -> Result<Output<bool>, ApiError> {
     let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
-    let info = info.ok_or_else(|| ApiError::not_found("ResourceNotFound", "No such node"))?;
+    let info = info.ok_or_else(|| ApiError::not_found(codes::RESOURCE_NOT_FOUND, "No such node"))?;
     if NodeRecord::new(&info).status() != Some(NodeStatus::Left) {
         return Err(ApiError::bad_request(
-            "NodeNotRetiredCommitted",
+            codes::NODE_NOT_RETIRED_COMMITTED,
             "Node is not completely retired",
         ));
     }

@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use handler::{ApiError, Body, Output, Result};
 use kv::Tx;
 use ledger::tables;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -63,7 +64,7 @@ fn check_signed_id(signed: &SignedRequest, proposal_id: &str) -> Result {
         return Ok(());
     }
     Err(ApiError::bad_request(
-        "InvalidResourceName",
+        codes::INVALID_RESOURCE_NAME,
         "Authenticated proposal id does not match URL",
     ))
 }
@@ -91,7 +92,7 @@ pub fn withdraw(tx: &mut Tx, signed: &SignedRequest, proposal_id: &str) -> Resul
             "Proposal {proposal_id} can only be withdrawn by proposer m[{}], not caller m[{}].",
             info.proposer_id, signed.member_id
         );
-        return Err(ApiError::forbidden("AuthorizationFailed", message));
+        return Err(ApiError::forbidden(codes::AUTHORIZATION_FAILED, message));
     }
     match info.state {
         ProposalState::Withdrawn => {}
@@ -107,7 +108,7 @@ pub fn withdraw(tx: &mut Tx, signed: &SignedRequest, proposal_id: &str) -> Resul
                 "Proposal {proposal_id} is currently in state {} and cannot be withdrawn.",
                 state.lowercase_name()
             );
-            return Err(ApiError::bad_request("ProposalNotOpen", message));
+            return Err(ApiError::bad_request(codes::PROPOSAL_NOT_OPEN, message));
         }
     }
     Ok(info.to_response(proposal_id).untyped())
@@ -197,13 +198,13 @@ pub fn ballot(tx: &mut Tx, proposal_id: &str, member_id: &str) -> Result<Output>
     stored::check("member", member_id)?;
     let Some(info) = ProposalInfo::read(tx, proposal_id)? else {
         return Err(ApiError::not_found(
-            "ProposalNotFound",
+            codes::PROPOSAL_NOT_FOUND,
             format!("Proposal {proposal_id} does not exist."),
         ));
     };
     let Some(ballot) = info.ballots.get(&member_keys::resolve_member_id(tx, member_id)) else {
         let message = format!("Member m[{member_id}] has not voted for proposal {proposal_id}.");
-        return Err(ApiError::not_found("VoteNotFound", message));
+        return Err(ApiError::not_found(codes::VOTE_NOT_FOUND, message));
     };
     Ok(Output::new(200, Body::JavaScript(ballot.clone())))
 }

@@ -19,7 +19,7 @@ use ledger::{
     shares::RecoveryShares,
     tables,
 };
-use protocol::JsonFields;
+use protocol::{JsonFields, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -76,7 +76,7 @@ pub fn encrypted_share(tx: &mut Tx, member_id: &str) -> Result<Output<EncryptedS
     let member_id = &member_keys::resolve_member_id(tx, member_id);
     let Some(share) = record.encrypted_shares.get(member_id) else {
         let message = format!("Recovery share not found for member m[{member_id}].");
-        return Err(ApiError::not_found("ResourceNotFound", message));
+        return Err(ApiError::not_found(codes::RESOURCE_NOT_FOUND, message));
     };
     Ok(json_response(&EncryptedShare {
         encrypted_share: share.clone(),

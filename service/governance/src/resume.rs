@@ -21,7 +21,7 @@ use ledger::{
 };
 pub use protocol::tables::{RESTARTS as RESUMES, RESUME_WITNESSES};
 use protocol::{
-    JsonFields,
+    JsonFields, codes,
     nodes::{NodeRecord, NodeStatus},
 };
 use schemars::JsonSchema;
@@ -114,7 +114,7 @@ pub fn witness(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<W
     let is_missing = missing(tx)?.iter().any(|missing| missing == member_id);
     let Some(row) = row.filter(|row| is_missing || row.request.is_some()) else {
         let message = format!("The service is not waiting for member m[{member_id}] to confirm a restart.");
-        return Err(ApiError::forbidden("ServiceNotResuming", message));
+        return Err(ApiError::forbidden(codes::SERVICE_NOT_RESUMING, message));
     };
     check_statement(&statement(tx, row.counter)?, &signed.payload)?;
     if is_missing {
@@ -194,7 +194,7 @@ pub fn check(tx: &mut Tx) -> Result<(), ApiError> {
          /node/service/resume lists who must confirm.",
         signed + awaited
     );
-    Err(ApiError::new(503, "ServiceResuming", message).with_header("retry-after", "5"))
+    Err(ApiError::new(503, codes::SERVICE_RESUMING, message).with_header("retry-after", "5"))
 }
 
 /// Encrypts the ledger secret introduced by a restart with the previous secret, for the record in [`RESUMES`]. Returns
@@ -327,7 +327,7 @@ fn check_statement(expected: &Value, payload: &[u8]) -> Result<(), ApiError> {
         "The signed statement does not match the last restart. Fetch the current statement with GET \
          /node/service/resume.\nExpected\n {expected}"
     );
-    Err(ApiError::bad_request("ResumeMismatch", message))
+    Err(ApiError::bad_request(codes::RESUME_MISMATCH, message))
 }
 
 fn signers(tx: &mut Tx) -> Result<Vec<String>> {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use handler::{ApiError, Result};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
-use protocol::JsonFields;
+use protocol::{JsonFields, codes};
 use sandbox::{
     Budget, Call, CertificateRequest, Context, Engine, RuntimeLimits, ScriptError, ScriptOutcome, TableWrite, Tables,
 };
@@ -224,7 +224,8 @@ impl From<ScriptError> for ScriptFault {
 }
 
 fn busy(error: &ScriptError) -> ApiError {
-    ApiError::new(503, "TooManyPendingTransactions", error.to_string()).with_header("retry-after", BUSY_RETRY_SECONDS)
+    ApiError::new(503, codes::TOO_MANY_PENDING_TRANSACTIONS, error.to_string())
+        .with_header("retry-after", BUSY_RETRY_SECONDS)
 }
 
 /// Adds a script's writes to the transaction.

@@ -4,6 +4,7 @@ use crypto::Certificate;
 use handler::{ApiError, Body, Output, Query};
 use kv::{Tx, TxId, UNIT_KEY};
 use ledger::tables;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -242,7 +243,8 @@ impl Limits {
 /// # Errors
 /// Returns 404 `ResourceNotFound` if there is no constitution.
 pub fn constitution(tx: &mut Tx) -> Result<Output, ApiError> {
-    let text = constitution_text(tx).map_err(|_| ApiError::not_found("ResourceNotFound", "Constitution not found"))?;
+    let text =
+        constitution_text(tx).map_err(|_| ApiError::not_found(codes::RESOURCE_NOT_FOUND, "Constitution not found"))?;
     Ok(Output::new(200, Body::JavaScript(text)))
 }
 
@@ -254,7 +256,7 @@ pub fn constitution(tx: &mut Tx) -> Result<Output, ApiError> {
 pub fn javascript_app(query: &Query) -> Result<Output<Map<String, Value>>, ApiError> {
     if query.get("case").is_some_and(|case| case != "original") {
         let message = "Accepted values for the 'case' query parameter are: original";
-        return Err(ApiError::bad_request("InvalidQueryParameterValue", message));
+        return Err(ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message));
     }
     Ok(json_response(&Map::from_iter([("endpoints".to_owned(), json!({}))])))
 }
@@ -271,7 +273,7 @@ pub fn javascript_modules() -> Output<Map<String, Value>> {
 /// Always returns 404 `ResourceNotFound` (D2).
 pub fn javascript_module(name: &str) -> Result<Output, ApiError> {
     Err(ApiError::not_found(
-        "ResourceNotFound",
+        codes::RESOURCE_NOT_FOUND,
         format!("Module {name} does not exist."),
     ))
 }
@@ -296,7 +298,7 @@ pub fn transaction(text: &str, status: &dyn Fn(TxId) -> &'static str) -> Result<
         let message = format!(
             "The value '{text}' passed as parameter 'transactionId' could not be converted to a valid Transaction ID."
         );
-        return Err(ApiError::bad_request("InvalidQueryParameterValue", message));
+        return Err(ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message));
     };
     Ok(json_response(&GovernedTransaction {
         status: status(id),

@@ -6,7 +6,7 @@ use crypto::cose::Sign1;
 use handler::{ApiError, Output, Result};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
-use protocol::{AckStatement, JsonFields};
+use protocol::{AckStatement, JsonFields, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -54,8 +54,8 @@ pub struct AckOutcome {
 pub fn read(tx: &mut Tx, member_id: &str) -> Result<Output<StateDigest>> {
     stored::check("member", member_id)?;
     let member_id = &member_keys::resolve_member_id(tx, member_id);
-    let ack =
-        acknowledgement(tx, member_id)?.ok_or_else(|| ApiError::not_found("ResourceNotFound", no_record(member_id)))?;
+    let ack = acknowledgement(tx, member_id)?
+        .ok_or_else(|| ApiError::not_found(codes::RESOURCE_NOT_FOUND, no_record(member_id)))?;
     Ok(response(member_id, &ack))
 }
 
@@ -90,7 +90,7 @@ pub fn acknowledge(
 ) -> Result<AckOutcome> {
     signed.check_signer(member_id)?;
     let mut ack = acknowledgement(tx, member_id)?
-        .ok_or_else(|| ApiError::forbidden("AuthorizationFailed", no_record(member_id)))?;
+        .ok_or_else(|| ApiError::forbidden(codes::AUTHORIZATION_FAILED, no_record(member_id)))?;
     let statement = check_digest(&ack.state_digest, &signed.payload)?;
     if is_repeated(tx, &ack, signed)? {
         return Ok(AckOutcome {
@@ -113,7 +113,9 @@ pub fn acknowledge(
     }
     // At format level 3, this replaces those shares with shares of a new ledger secret.
     let effects = custody::settle(tx, context).map_err(|why| match why {
-        GovernanceError::UnconfirmedRecoveryKey { .. } => ApiError::new(409, "RecoveryKeyUnconfirmed", why.to_string()),
+        GovernanceError::UnconfirmedRecoveryKey { .. } => {
+            ApiError::new(409, codes::RECOVERY_KEY_UNCONFIRMED, why.to_string())
+        }
         why => why.into(),
     })?;
     note_request(tx, signed)?;
@@ -153,7 +155,7 @@ fn check_digest(expected: &str, payload: &[u8]) -> Result<AckStatement> {
         return Ok(statement);
     }
     let message = format!("Submitted state digest is not valid.\nExpected\n {expected}\nReceived\n {received}");
-    Err(ApiError::bad_request("StateDigestMismatch", message))
+    Err(ApiError::bad_request(codes::STATE_DIGEST_MISMATCH, message))
 }
 
 /// Returns whether an acknowledgement would have no effect, because it is a duplicate or is not for the digest that the
@@ -191,7 +193,7 @@ fn check_recovery(tx: &mut Tx, member_id: &str, holder: bool, status: ServiceSta
     let inactive = members::info(tx, member_id)?.is_some_and(|info| info.status != Status::Active);
     if status.is_recovering() && holder && inactive {
         let message = "Recovery members cannot be activated during recovery.";
-        return Err(ApiError::bad_request("InvalidInput", message));
+        return Err(ApiError::bad_request(codes::INVALID_INPUT, message));
     }
     Ok(())
 }
@@ -208,7 +210,7 @@ fn last_signed_root(tx: &Tx) -> Result<String> {
         .ok_or_else(|| {
             ApiError::new(
                 503,
-                "InternalError",
+                codes::INTERNAL_ERROR,
                 "Service has no signatures to ack yet - try again soon.",
             )
             .with_header("retry-after", "1")

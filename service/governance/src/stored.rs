@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use handler::{ApiError, Output, from_unique_json};
 use kv::{Tx, UNIT_KEY};
-use protocol::JsonFields;
+use protocol::{JsonFields, codes};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 
@@ -31,8 +31,12 @@ pub(crate) fn put_single(tx: &mut Tx, table: &str, record: &impl Serialize) {
 
 /// Parses a signed request's payload as JSON.
 pub(crate) fn signed_json(payload: &[u8]) -> Result<Value, ApiError> {
-    from_unique_json(payload)
-        .map_err(|why| ApiError::bad_request("InvalidInput", format!("Signed request body is not valid JSON: {why}")))
+    from_unique_json(payload).map_err(|why| {
+        ApiError::bad_request(
+            codes::INVALID_INPUT,
+            format!("Signed request body is not valid JSON: {why}"),
+        )
+    })
 }
 
 /// Returns a required string field from a signed request's JSON payload.
@@ -40,7 +44,7 @@ pub(crate) fn signed_text(payload: &[u8], field: &str) -> Result<String, ApiErro
     let text = signed_json(payload)?.text(field).map(str::to_owned);
     text.ok_or_else(|| {
         let message = format!("Signed request body is not a JSON object containing required string field \"{field}\"");
-        ApiError::bad_request("InvalidInput", message)
+        ApiError::bad_request(codes::INVALID_INPUT, message)
     })
 }
 
@@ -110,7 +114,7 @@ pub(crate) fn check(kind: &str, text: &str) -> Result<(), ApiError> {
         return Ok(());
     }
     let message = format!("'{text}' is not a valid hex-encoded {kind} ID");
-    Err(ApiError::bad_request("InvalidResourceName", message))
+    Err(ApiError::bad_request(codes::INVALID_RESOURCE_NAME, message))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use handler::{ApiError, Output, Result};
 use kv::Tx;
 use ledger::tables;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -50,7 +51,7 @@ pub fn read_user(tx: &mut Tx, user_id: &str) -> Result<Output<User>> {
     stored::check("user", user_id)?;
     let Some(certificate) = stored::text(tx, tables::USERS_CERTS, user_id.as_bytes()) else {
         return Err(ApiError::not_found(
-            "ResourceNotFound",
+            codes::RESOURCE_NOT_FOUND,
             format!("User u[{user_id}] does not exist."),
         ));
     };

@@ -13,7 +13,7 @@ use super::{
     POLICY_VOTES, ReleasePolicy, claims_digest,
     stored::{InvalidRecord, SOFTWARE_RULES, VOTED_OPTIONS, parse, terms_record},
 };
-use crate::{ActionView, actions_in, custody, terms::Moment};
+use crate::{ActionView, action_names, actions_in, custody, terms::Moment};
 
 /// A proposal that has just been applied.
 #[derive(Debug, Clone, Copy)]
@@ -136,14 +136,14 @@ impl PolicyVote {
         let before = &previous.policy;
         let after = &current.policy;
         let has_action = |name: &str| actions.iter().any(|action| action.name == name);
-        let is_new = has_action("set_contract") && !before.accepted;
+        let is_new = has_action(action_names::SET_CONTRACT) && !before.accepted;
         let in_favour = applied.votes.iter().filter(|(_, vote)| **vote && !actions.is_empty());
         let mut successors = current.former_parties.clone();
         successors.retain(|id, successor| previous.former_parties.get(id) != Some(successor));
         let is_restored = |version: &Value| !after.withdrawn_software.contains(version);
         Self {
             voters: in_favour.map(|(member, _)| member.clone()).collect(),
-            terms: (is_new || has_action("extend_contract")).then(|| VotedChange {
+            terms: (is_new || has_action(action_names::EXTEND_CONTRACT)).then(|| VotedChange {
                 from: (!is_new).then(|| before.terms_digest()),
                 to: after.terms_digest(),
             }),
@@ -162,7 +162,9 @@ fn voted_claims(
     actions: &[ActionView<'_>],
     time: Moment,
 ) -> Vec<VotedChange> {
-    let actions = actions.iter().filter(|action| action.name == "set_clean_room_policy");
+    let actions = actions
+        .iter()
+        .filter(|action| action.name == action_names::SET_CLEAN_ROOM_POLICY);
     if actions.clone().next().is_none() {
         return Vec::new();
     }

@@ -6,6 +6,7 @@ use attestation::EvidenceKind;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Hash, PeerPublicKey, Scheme};
 use handler::{ApiError, Caller, Input, Result};
+use protocol::codes;
 use serde_json::Value;
 
 use crate::records::{self, invalid};
@@ -38,7 +39,7 @@ impl AttestedRequest {
             (_, Some(refused)) => Err((**refused).clone()),
             (Err(why), None) => Err(why),
             (Ok(_), None) => Err(ApiError::bad_request(
-                "AttestationMissing",
+                codes::ATTESTATION_MISSING,
                 "Attestation payload must be supplied.",
             )),
         }
@@ -64,7 +65,7 @@ impl AttestedRequest {
     /// # Errors
     /// 400 `EncryptionMissing`
     pub(crate) fn require_encryption_key(&self) -> Result {
-        let missing = || ApiError::bad_request("EncryptionMissing", "Encrypt payload must be supplied.");
+        let missing = || ApiError::bad_request(codes::ENCRYPTION_MISSING, "Encrypt payload must be supplied.");
         self.field("encrypt").map(|_| ()).ok_or_else(missing)
     }
 
@@ -75,7 +76,8 @@ impl AttestedRequest {
     /// `SignatureMismatch`.
     pub(crate) fn signed_data(&self) -> Result<Value> {
         let data = base64(self.body.get("data"), "data, the signed payload,")?;
-        let mismatch = |_| ApiError::bad_request("SignatureMismatch", "Signature verification was not successful.");
+        let mismatch =
+            |_| ApiError::bad_request(codes::SIGNATURE_MISMATCH, "Signature verification was not successful.");
         let signature = base64(
             self.body.get("sign").and_then(|sign| sign.get("signature")),
             "sign.signature",
@@ -100,7 +102,7 @@ impl AttestedRequest {
             let names: Vec<&str> = EvidenceKind::of_clean_rooms().map(|kind| kind.name).collect();
             let names = names.join(", ");
             let message = format!("Unknown TEE platform '{platform}'. Supported values: {names}.");
-            ApiError::bad_request("UnsupportedPlatform", message)
+            ApiError::bad_request(codes::UNSUPPORTED_PLATFORM, message)
         };
         EvidenceKind::of_clean_rooms()
             .find(|kind| kind.name == platform)
@@ -136,7 +138,7 @@ impl AttestedRequest {
 
     /// Returns the PEM public key in `section`, byte for byte as the evidence binds it.
     pub(super) fn public_key(&self, section: &str) -> Result<String> {
-        let mismatch = |message: String| ApiError::bad_request("ReportDataMismatch", message);
+        let mismatch = |message: String| ApiError::bad_request(codes::REPORT_DATA_MISMATCH, message);
         let key = self.body.get(section).and_then(|section| section.get("publicKey"));
         let key = key.ok_or_else(|| {
             mismatch(format!(
@@ -172,7 +174,7 @@ impl AttestedRequest {
         if same {
             Ok(())
         } else {
-            Err(ApiError::bad_request("ReportDataMismatch", message))
+            Err(ApiError::bad_request(codes::REPORT_DATA_MISMATCH, message))
         }
     }
 }

@@ -7,6 +7,7 @@ use attestation::{BindingError, Claims, EvidenceKind};
 use crypto::{Digest, JweRecipient, wrap};
 use handler::{ApiError, Caller, CallerPolicy, Input, Result};
 use kv::Tx;
+use protocol::codes;
 use serde_json::Value;
 
 use super::{
@@ -210,17 +211,17 @@ impl SignedClaims {
         let message = why.message(has_delegate);
         match (why, &self.refusal) {
             (PolicyMismatch::Withdrawn | PolicyMismatch::NotIdentified(_), _) => {
-                ApiError::forbidden("SoftwareWithdrawn", message)
+                ApiError::forbidden(codes::SOFTWARE_WITHDRAWN, message)
             }
-            (PolicyMismatch::Held, _) => ApiError::forbidden("SoftwareHeld", message),
+            (PolicyMismatch::Held, _) => ApiError::forbidden(codes::SOFTWARE_HELD, message),
             (PolicyMismatch::ClaimsDiffer, Some(failed)) if needs_release => {
                 let text = format!("The signed statement about the clean room's software was not accepted. {failed}");
-                ApiError::bad_request("SoftwareNotProven", text)
+                ApiError::bad_request(codes::SOFTWARE_NOT_PROVEN, text)
             }
             (PolicyMismatch::ClaimsDiffer, None) if needs_release && !self.has_release => {
                 let text = "The policy requires software signed by its publisher. The clean room must present the \
                      signed statement together with a ledger receipt (cgs sidecar --software-statement).";
-                ApiError::bad_request("SoftwareNotProven", text)
+                ApiError::bad_request(codes::SOFTWARE_NOT_PROVEN, text)
             }
             _ => verification_failed(message),
         }
@@ -368,17 +369,17 @@ pub(crate) fn authorise_or_verify(
 fn nonce_required() -> ApiError {
     let text =
         "The policy requires the evidence to include a nonce from this service. Request one with GET /app/nonce.";
-    ApiError::bad_request("NonceMissing", text)
+    ApiError::bad_request(codes::NONCE_MISSING, text)
 }
 
 fn verification_failed(message: String) -> ApiError {
-    ApiError::bad_request("VerifySnpAttestationFailed", message)
+    ApiError::bad_request(codes::VERIFY_SNP_ATTESTATION_FAILED, message)
 }
 
 fn binding_failed(why: BindingError) -> ApiError {
     match why {
         BindingError::UserDataMissing => verification_failed(why.to_string()),
-        why => ApiError::bad_request("ReportDataMismatch", why.to_string()),
+        why => ApiError::bad_request(codes::REPORT_DATA_MISMATCH, why.to_string()),
     }
 }
 

@@ -3,6 +3,7 @@
 
 use handler::{ApiError, Caller, Input, Output, ResponseSchema, Result};
 use kv::{Tx, TxId};
+use protocol::codes;
 use schemars::JsonSchema;
 use serde_json::{Map, Value, json};
 
@@ -166,7 +167,7 @@ fn respond_one<D: VersionedDraft>(
         .filter(|write| !write.value.is_empty());
     let Some(write) = found.filter(|write| wanted.is_some_and(|wanted| wanted.view == write.view)) else {
         let message = format!("No draft of {} '{id}' exists at version {version}.", D::KIND.noun);
-        return Err(ApiError::not_found("VersionNotFound", message).into());
+        return Err(ApiError::not_found(codes::VERSION_NOT_FOUND, message).into());
     };
     let mut whole = Map::from_iter([("id".to_owned(), id.into())]);
     whole.extend(summary(&write));

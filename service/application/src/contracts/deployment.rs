@@ -2,6 +2,7 @@
 
 use handler::{Caller, Input, Output, Result, StoredJson};
 use kv::Tx;
+use protocol::action_names;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
@@ -29,7 +30,12 @@ pub struct VotedDeployment {
 /// # Errors
 /// 500 if a record is invalid.
 pub fn get_spec(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
-    voted_data(tx, input.param("contractId"), DEPLOYMENT_SPECS, "set_deployment_spec")
+    voted_data(
+        tx,
+        input.param("contractId"),
+        DEPLOYMENT_SPECS,
+        action_names::SET_DEPLOYMENT_SPEC,
+    )
 }
 
 /// `POST /app/contracts/{contractId}/deploymentinfo`: returns the voted deployment information and the Open proposals
@@ -38,7 +44,12 @@ pub fn get_spec(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDe
 /// # Errors
 /// The same as [`get_spec`].
 pub fn get_info(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
-    voted_data(tx, input.param("contractId"), DEPLOYMENT_INFO, "set_deployment_info")
+    voted_data(
+        tx,
+        input.param("contractId"),
+        DEPLOYMENT_INFO,
+        action_names::SET_DEPLOYMENT_INFO,
+    )
 }
 
 fn voted_data(tx: &mut Tx, contract: &str, table: &str, action: &str) -> Result<Output<VotedDeployment>> {

@@ -6,7 +6,7 @@ use attestation::{
 };
 use handler::{ApiError, Caller, Input, Output, Request, Result, StoredJson};
 use kv::Tx;
-use protocol::{FailedCheck, actions_in};
+use protocol::{FailedCheck, action_names, actions_in, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -44,7 +44,7 @@ pub struct ContractPolicy {
 pub fn get_policy(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<ContractPolicy>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
-    let proposal_ids = proposals_for(tx, "set_clean_room_policy", contract)?;
+    let proposal_ids = proposals_for(tx, action_names::SET_CLEAN_ROOM_POLICY, contract)?;
     let policy = matching::policy_in_force(tx, contract, input.now)?;
     Output::from_body(&ContractPolicy {
         proposal_ids,
@@ -62,12 +62,12 @@ pub fn get_policy(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<
 pub fn check_proposal(tx: &mut Tx, proposal: &Value, clock: u64) -> Result {
     for (at, action) in actions_in(proposal).enumerate() {
         let contract = action.text("contractId").unwrap_or_default();
-        if action.name == "keep_clean_room_policy" && matching::next(tx, contract, clock)?.is_none() {
+        if action.name == action_names::KEEP_CLEAN_ROOM_POLICY && matching::next(tx, contract, clock)?.is_none() {
             let message = format!(
                 "Proposal failed to validate: actions[{at}]: the policy for contract '{contract}' has already been \
                  replaced. To restore the previous policy, propose it with type \"replace\"."
             );
-            return Err(ApiError::bad_request("ProposalFailedToValidate", message));
+            return Err(ApiError::bad_request(codes::PROPOSAL_FAILED_TO_VALIDATE, message));
         }
     }
     Ok(())

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::Tx;
+use protocol::codes;
 use serde_json::Value;
 
 use super::{CONTRACT, DraftKind, MEMBER_DOCUMENT, USER_DOCUMENT, check_version};
@@ -33,7 +34,7 @@ pub fn delete_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Ou
     let id = input.param("contractId");
     check_draft(tx, &CONTRACT, id, input)?;
     terms::check_author(tx, caller, id, None)?;
-    check_not_proposed(tx, proposals::CONTRACT, id, ("ContractProposed", "Contract"))?;
+    check_not_proposed(tx, proposals::CONTRACT, id, (codes::CONTRACT_PROPOSED, "Contract"))?;
     let documents = documents_to_delete(tx, id, input)?;
     check_unused(tx, id, &documents)?;
     sealed_text::remove(tx, id);
@@ -72,7 +73,12 @@ pub fn delete_member_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Re
     require_active_member(tx, caller)?;
     let id = input.param("documentId");
     check_draft(tx, &MEMBER_DOCUMENT, id, input)?;
-    check_not_proposed(tx, proposals::MEMBER_DOCUMENT, id, ("DocumentProposed", "Document"))?;
+    check_not_proposed(
+        tx,
+        proposals::MEMBER_DOCUMENT,
+        id,
+        (codes::DOCUMENT_PROPOSED, "Document"),
+    )?;
     Ok(remove(tx, &MEMBER_DOCUMENT, caller, id))
 }
 
@@ -87,7 +93,7 @@ pub fn delete_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Resu
     check_draft(tx, &USER_DOCUMENT, id, input)?;
     if let Some(proposal) = open_proposal_for(tx, id)? {
         return Err(open_proposal_error(
-            "UserDocumentAlreadyProposed",
+            codes::USER_DOCUMENT_ALREADY_PROPOSED,
             "Document",
             id,
             &proposal.id,
@@ -156,7 +162,7 @@ fn check_unused(tx: &mut Tx, contract: &str, documents: &BTreeSet<String>) -> Re
          inherit {}{more}. Remove these first.",
         found.join(", ")
     );
-    Err(ApiError::new(409, "ContractInUse", message))
+    Err(ApiError::new(409, codes::CONTRACT_IN_USE, message))
 }
 
 /// Removes a draft, and records the caller as the author of this change.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use handler::Result;
 use kv::{Tx, TxId};
+use protocol::codes;
 use serde_json::{Value, json};
 
 use crate::{
@@ -86,10 +87,10 @@ fn contract_items(
     let mut items = Vec::new();
     let status = option_status::consent_status(tx, contract, EXECUTION, clock)?;
     match status.reason_code() {
-        Some(code @ "ContractDisabled") => {
+        Some(code @ codes::CONTRACT_DISABLED) => {
             items.push(json!({ "kind": "blocked", "id": code, "contractId": contract, "by": status.first_disabler() }));
         }
-        Some(code) if code == "PartyMissing" || !has_own_task => {
+        Some(code) if code == codes::PARTY_MISSING || !has_own_task => {
             items.push(json!({ "kind": "blocked", "id": code, "contractId": contract }));
         }
         _ => {}
@@ -126,7 +127,7 @@ fn deleted_secret_items(tx: &mut Tx, contract: &str, activity: &Activity, me: &s
         };
         if by != me && !lineage.iter().any(|holder| secrets::ids(tx, holder).contains(secret)) {
             items.push(
-                json!({ "kind": "blocked", "id": "SecretNotFound", "contractId": contract, "by": by, "name": secret }),
+                json!({ "kind": "blocked", "id": codes::SECRET_NOT_FOUND, "contractId": contract, "by": by, "name": secret }),
             );
         }
     }

@@ -3,7 +3,7 @@
 
 use handler::Result;
 use kv::{Tx, UNIT_KEY};
-use protocol::tables::ISSUER_FAILURES;
+use protocol::{action_names, tables::ISSUER_FAILURES};
 use serde_json::{Value, json};
 
 use crate::{
@@ -73,7 +73,7 @@ fn outdated_constitution_item(tx: &mut Tx) -> Result<Option<Value>> {
     if !is_earlier || terms::effective_parties(tx, &Terms::default())?.len() < 2 {
         return Ok(None);
     }
-    let proposed = proposals::open_actions(tx, "set_constitution")?;
+    let proposed = proposals::open_actions(tx, action_names::SET_CONSTITUTION)?;
     Ok(proposed
         .is_empty()
         .then(|| json!({ "kind": "rules", "id": "constitution" })))

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use handler::{ApiError, Caller, Result};
 use kv::Tx;
 use protocol::{
-    Principal, ResultTerms,
+    Principal, ResultTerms, codes,
     jobs::{Job, MAX_VERSIONS, contract_of},
 };
 
@@ -48,7 +48,7 @@ pub(crate) fn check(tx: &mut Tx, caller: &Caller, document: &NewDocument<'_>, jo
             "Nobody could review a job's output under the terms of contract '{contract}'. Jobs need terms that list \
              reviewers and recipients, and that allow the reviewers to see a result (terms.results)."
         );
-        return Err(ApiError::forbidden("ResultTermsMissing", message));
+        return Err(ApiError::forbidden(codes::RESULT_TERMS_MISSING, message));
     }
     check_result_terms(&job.results, &in_force)?;
     check_approvers(job, document.approvers)?;
@@ -79,7 +79,7 @@ fn check_not_reserved(tx: &mut Tx, id: &str) -> Result {
     }
     let message =
         format!("The ID '{id}' is reserved for a job of contract '{contract}'. Use a different ID for this document.");
-    Err(ApiError::forbidden("DocumentIdReserved", message))
+    Err(ApiError::forbidden(codes::DOCUMENT_ID_RESERVED, message))
 }
 
 fn read_live_terms(tx: &mut Tx, contract: &str) -> Result<EffectiveTerms> {
@@ -91,7 +91,7 @@ fn read_live_terms(tx: &mut Tx, contract: &str) -> Result<EffectiveTerms> {
     let in_force = EffectiveTerms::read(tx, contract)?;
     if let Some(successor) = &in_force.replaced_by {
         let message = format!("Contract '{contract}' was replaced by '{successor}'. Propose the job there instead.");
-        return Err(ApiError::forbidden("ContractEnded", message));
+        return Err(ApiError::forbidden(codes::CONTRACT_ENDED, message));
     }
     Ok(in_force)
 }
@@ -108,9 +108,9 @@ fn check_approvers(job: &Job, approvers: &[Principal]) -> Result {
         "A job's approvers must be exactly the owners of its inputs: {}.",
         owners.join(", ")
     );
-    Err(ApiError::bad_request("ApproversMismatch", message))
+    Err(ApiError::bad_request(codes::APPROVERS_MISMATCH, message))
 }
 
 fn invalid(message: String) -> ApiError {
-    ApiError::bad_request("InvalidAnalysis", message)
+    ApiError::bad_request(codes::INVALID_ANALYSIS, message)
 }

@@ -3,7 +3,7 @@
 use handler::{ApiError, Result};
 use kv::Tx;
 use protocol::{
-    PrincipalKind,
+    PrincipalKind, codes,
     jobs::{GrantedInput, Job, JobInput, OutputStore},
     table_documents::contracts_of,
     tables::ACCEPTED_USER_DOCUMENTS,
@@ -32,7 +32,7 @@ pub(super) fn require_current_versions(tx: &mut Tx, contract: &str, job: &Job) -
                  must grant the file with `cgs data grant`.",
                 input.owner, input.data
             );
-            return Err(ApiError::bad_request("InputNotGranted", message));
+            return Err(ApiError::bad_request(codes::INPUT_NOT_GRANTED, message));
         };
         if !is_pinned_version(input, &granted) || granted.format != input.format {
             return Err(replaced(name, input));
@@ -79,7 +79,7 @@ pub(crate) fn require_consent(tx: &mut Tx, contract: &str, job: &Job) -> Result 
                 "The owner of input {name}, m[{owner}], is no longer a voting member, so the job's runs and outputs \
                  are blocked."
             );
-            return Err(ApiError::forbidden("PartyMissing", message));
+            return Err(ApiError::forbidden(codes::PARTY_MISSING, message));
         }
         let id = input.secret_id();
         for holder in terms::lineage(tx, contract)? {
@@ -95,7 +95,7 @@ pub(crate) fn require_consent(tx: &mut Tx, contract: &str, job: &Job) -> Result 
                  that member grants the data again.",
                 input.owner
             );
-            return Err(ApiError::forbidden("TableKeyDeleted", message));
+            return Err(ApiError::forbidden(codes::TABLE_KEY_DELETED, message));
         }
         if let Some(why) = secrets::owner_obstacle(tx, &id)? {
             return Err(why);
@@ -159,7 +159,7 @@ fn check_store(job: &Job, name: &str, granted: &GrantedInput) -> Result {
                 "The grant for input {name} does not allow jobs to store outputs at {location:?}. Ask its owner to \
                  allow it, or propose the job with another store."
             );
-            Err(ApiError::forbidden("InputReplaced", message))
+            Err(ApiError::forbidden(codes::INPUT_REPLACED, message))
         }
         _ => Ok(()),
     }
@@ -171,5 +171,5 @@ fn replaced(name: &str, input: &JobInput) -> ApiError {
          specifies. Propose the job again for the current file.",
         input.owner, input.data
     );
-    ApiError::forbidden("InputReplaced", message)
+    ApiError::forbidden(codes::INPUT_REPLACED, message)
 }

@@ -18,7 +18,7 @@ use crypto::{
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables::TLS_CA_CERT_BUNDLES;
-use protocol::stale_keys::POD_AUTHORITY_BUNDLE;
+use protocol::{codes, stale_keys::POD_AUTHORITY_BUNDLE};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
@@ -144,7 +144,7 @@ impl PodAuthority {
     fn require(tx: &mut Tx) -> Result<Self> {
         Self::read(tx)?.ok_or_else(|| {
             ApiError::not_found(
-                "PodAuthorityMissing",
+                codes::POD_AUTHORITY_MISSING,
                 "The service does not have a certificate authority for pods yet. A member can create one with `cgs \
                  service pod-authority`.",
             )

@@ -6,7 +6,10 @@ use crypto::{Curve, Digest, sha256_parts};
 use handler::{ApiError, Result, from_unique_json, to_js_text};
 use kv::Tx;
 use ledger::tables::NODES_INFO;
-use protocol::nodes::{NodeRecord, QuoteInfo};
+use protocol::{
+    codes,
+    nodes::{NodeRecord, QuoteInfo},
+};
 use serde_json::{Value, json};
 
 use crate::{
@@ -236,5 +239,5 @@ fn is_unprotected(tx: &mut Tx) -> bool {
 
 /// Builds the 401 `AttestationError` for a failed handshake. The client retries up to five times.
 pub(super) fn attestation_error(why: String) -> ApiError {
-    ApiError::new(401, "AttestationError", format!("Attestation error: {why}."))
+    ApiError::new(401, codes::ATTESTATION_ERROR, format!("Attestation error: {why}."))
 }

@@ -16,7 +16,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::Zeroizing;
 use handler::{ApiError, Result, to_js_text};
 use kv::{Tx, TxId};
-use protocol::SecretId;
+use protocol::{SecretId, codes};
 use serde_json::{Value, json};
 
 use crate::{
@@ -71,7 +71,7 @@ pub(super) fn secret_name(kind: &str, tag: &str) -> String {
 pub(super) fn record(bytes: &[u8]) -> Result<Value> {
     if bytes.is_empty() {
         return Err(ApiError::bad_request(
-            "ValueMissing",
+            codes::VALUE_MISSING,
             "The request body is empty. It must contain the resource.",
         ));
     }
@@ -84,7 +84,7 @@ pub(super) fn record(bytes: &[u8]) -> Result<Value> {
              has {units} characters.",
             secrets::MAX_UTF16_UNITS
         );
-        return Err(ApiError::bad_request("ValueTooLarge", message));
+        return Err(ApiError::bad_request(codes::VALUE_TOO_LARGE, message));
     }
     Ok(match text {
         Some(_) => json!({ "value": value }),
@@ -177,7 +177,7 @@ impl ResourceLocation {
                 if !others.is_empty() {
                     message += &non_party_hint(contract, name, others);
                 }
-                Err(ApiError::not_found("ResourceNotFound", message))
+                Err(ApiError::not_found(codes::RESOURCE_NOT_FOUND, message))
             }
             Self::Ambiguous(name, ids) => {
                 let owners = ids.iter().filter_map(|id| SecretId::parse(id).map(|id| id.owner));
@@ -189,7 +189,7 @@ impl ResourceLocation {
                      ({}), or ask the other owners to delete their secrets.",
                     uris.join(" or ")
                 );
-                Err(ApiError::new(409, "ResourceAmbiguous", message))
+                Err(ApiError::new(409, codes::RESOURCE_AMBIGUOUS, message))
             }
         }
     }

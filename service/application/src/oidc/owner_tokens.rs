@@ -10,7 +10,7 @@ use crypto::{Zeroizing, sha256};
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId};
 use protocol::{
-    SecretId,
+    SecretId, codes,
     owner_access::{
         AWS_AUDIENCE, AccessPurpose, OUTPUTS_ACCESS, OwnGrant, OwnerIdentity, RENEWAL_KIND, STORE_LINE, TOKEN_SECONDS,
         claim, code, grant_line, owner_subject,
@@ -65,7 +65,7 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
     let is_received = received.is_some_and(|received| sha256(received.as_bytes()) == sha256(digest.as_bytes()));
     if purpose == AccessPurpose::Renew && !is_received {
         let message = format!("The grant '{id}' was replaced after the data was opened. Open the data again.");
-        return Err(ApiError::new(409, "GrantChanged", message).into());
+        return Err(ApiError::new(409, codes::GRANT_CHANGED, message).into());
     }
     let services = OwnerServices::needed_for(id, &grant, purpose)?;
     let signer = match services.audiences().next() {
@@ -124,7 +124,7 @@ pub fn get_owner_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
     // The subject depends on the contract that this one replaces, which is settled only by the vote.
     if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
         let message = format!("Contract '{contract}' does not exist or has not been accepted yet.");
-        return Err(ApiError::not_found("ContractNotFound", message));
+        return Err(ApiError::not_found(codes::CONTRACT_NOT_FOUND, message));
     }
     let first = first_version(tx, contract)?;
     Output::from_body(&OwnerIdentity {
@@ -257,13 +257,13 @@ impl TokenSigner {
         if !is_prefix_reserved(tx) {
             let message = "Tokens for an owner's services are issued only after all nodes have been upgraded. Ask the \
                  operator to upgrade or remove the nodes that run an older cgs version.";
-            return Err(ApiError::new(405, "OwnerTokensNotAvailable", message));
+            return Err(ApiError::new(405, codes::OWNER_TOKENS_NOT_AVAILABLE, message));
         }
         let pair = rotation::signing_key(tx, context)?;
         let issuer = voted_issuer(tx).ok_or_else(|| {
             let message = "Tokens for an owner's services need an issuer URL that the members have voted for. Run \
                  `cgs data setup CONTRACT` to see the missing steps.";
-            ApiError::new(405, "IssuerUrlNotSet", message)
+            ApiError::new(405, codes::ISSUER_URL_NOT_SET, message)
         })?;
         let issued_at = now_seconds(context);
         let expires_at = issued_at.saturating_add(TOKEN_SECONDS.min(max_lifetime(tx)?));

@@ -4,7 +4,10 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use crypto::{RsaKey, Zeroizing};
 use handler::{ApiError, Caller, Input, Query, Result, to_js_text};
 use kv::Tx;
-use protocol::owner_access::{RESERVED_PREFIX, is_reserved, trusted_host_subject};
+use protocol::{
+    codes,
+    owner_access::{RESERVED_PREFIX, is_reserved, trusted_host_subject},
+};
 use serde_json::{Map, Value, json};
 
 use super::{KEY, MEMBER_ISSUERS, USER_ISSUERS, now_seconds, rotation};
@@ -195,7 +198,7 @@ fn issuer(tx: &mut Tx, query: &Query, tenant: &str) -> Result<String> {
         "Issuer url has not been supplied nor configured for tenant {tenant}. Either pass in the 'iss' value or propose \
          set_oidc_issuer_url or set the issuer at the tenant level."
     );
-    found.ok_or_else(|| ApiError::new(405, "IssuerUrlNotSet", message))
+    found.ok_or_else(|| ApiError::new(405, codes::ISSUER_URL_NOT_SET, message))
 }
 
 /// Signs the claims and returns a compact JWS (RFC 7515).
@@ -365,7 +368,7 @@ fn check_contract(tx: &mut Tx, contract: &str, subject: &str) -> Result {
 }
 
 fn not_allowed(message: String) -> ApiError {
-    ApiError::forbidden("SubjectNotAllowed", message)
+    ApiError::forbidden(codes::SUBJECT_NOT_ALLOWED, message)
 }
 
 fn contracts_with_subject(tx: &mut Tx, subject: &str) -> Result<Vec<String>> {

@@ -5,6 +5,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Digest, Zeroizing, sha256};
 use handler::{ApiError, Caller, Output, Request, Result};
 use kv::Tx;
+use protocol::codes;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
@@ -53,7 +54,7 @@ pub fn answer(
         }
         QuestionState::Asked => {
             let message = format!("Question {id} has not been started. Start it first, which charges its budgets.");
-            return Err(ApiError::new(409, "QuestionNotBegun", message).into());
+            return Err(ApiError::new(409, codes::QUESTION_NOT_BEGUN, message).into());
         }
         over => return Err(question_closed_error(id, over).into()),
     }

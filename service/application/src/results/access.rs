@@ -2,7 +2,7 @@
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::ResultTerms;
+use protocol::{ResultTerms, codes};
 
 use crate::{
     authorisation::Principal,
@@ -12,7 +12,7 @@ use crate::{
 
 pub(super) fn reviewer_missing(contract: &str, member: &str) -> ApiError {
     let message = format!("Reviewer {member} of contract {contract} is no longer a member.");
-    ApiError::forbidden("ReviewerMissing", message)
+    ApiError::forbidden(codes::REVIEWER_MISSING, message)
 }
 
 /// Rejects a caller that is neither a reviewer nor a recipient.
@@ -24,7 +24,7 @@ pub(super) fn check_reader(contract: &str, terms: &ResultTerms, reader: &Princip
         return Ok(());
     }
     let message = format!("The caller is neither a recipient nor a reviewer of results under contract {contract}.");
-    Err(ApiError::forbidden("NotResultRecipient", message))
+    Err(ApiError::forbidden(codes::NOT_RESULT_RECIPIENT, message))
 }
 
 /// Builds the 403 `ResultNotApproved` error. If the terms make approval impossible, the message explains how to fix
@@ -58,7 +58,7 @@ pub(super) fn not_approved(
             terms.needs
         )
     };
-    ApiError::forbidden("ResultNotApproved", message)
+    ApiError::forbidden(codes::RESULT_NOT_APPROVED, message)
 }
 
 /// Returns the part of a contract's terms that governs results.
@@ -71,6 +71,6 @@ pub(super) fn require_result_terms(tx: &mut Tx, contract: &str) -> Result<Result
             "The terms of contract {contract} do not cover results. To submit results, the members must accept a \
              contract that lists reviewers and recipients."
         );
-        ApiError::forbidden("ResultTermsMissing", message)
+        ApiError::forbidden(codes::RESULT_TERMS_MISSING, message)
     })
 }

@@ -8,7 +8,7 @@ use crypto::{AesKey, Certificate, Digest, Zeroizing, hmac_sha256, hpke, sha256};
 use handler::{ApiError, Caller, Request, Result, to_js_text};
 use kv::Tx;
 use ledger::shares::{self, SHARE_LEN, Share};
-use protocol::ResultTerms;
+use protocol::{ResultTerms, codes};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -142,11 +142,11 @@ fn check_new(tx: &mut Tx, contract: &str, id: &str, description: &Description) -
             return Ok(());
         }
         let message = format!("Contract {contract} already has a result with ID '{id}'. Choose a different ID.");
-        return Err(ApiError::new(409, "ResultAlreadyAnnounced", message));
+        return Err(ApiError::new(409, codes::RESULT_ALREADY_ANNOUNCED, message));
     }
     if question_record::is_asked(tx, contract, id) {
         let message = format!("Contract {contract} already has a question with ID '{id}'. Choose a different ID.");
-        return Err(ApiError::new(409, "ResultAlreadyAnnounced", message));
+        return Err(ApiError::new(409, codes::RESULT_ALREADY_ANNOUNCED, message));
     }
     check_pending(tx, contract)
 }
@@ -160,7 +160,7 @@ pub(crate) fn check_pending(tx: &mut Tx, contract: &str) -> Result {
         return Ok(());
     }
     let message = format!("Contract {contract} already has {MAX_PENDING} results awaiting review, which is the limit.");
-    Err(ApiError::forbidden("ResultLimitReached", message))
+    Err(ApiError::forbidden(codes::RESULT_LIMIT_REACHED, message))
 }
 
 // Protection of a result's key between announcement and approval.
@@ -306,7 +306,7 @@ impl SplitKey {
         }
         let message = "share does not match this reviewer's share. The clean room may have announced the result \
              again, so fetch the current share.";
-        Err(ApiError::bad_request("ShareInvalid", message))
+        Err(ApiError::bad_request(codes::SHARE_INVALID, message))
     }
 
     /// Reconstructs the result key from the submitted shares. `own` adds the member ID and share of a reviewer whose

@@ -7,6 +7,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{sha256, streaming_aead};
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::{State, Tx};
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -49,7 +50,7 @@ pub(crate) fn check_answerable(tx: &mut Tx, contract: &str) -> Result {
             "The terms of contract {contract} do not allow any reviewer to see a result first, so no answer could be \
              approved. The parties can fix this by extending the contract (extend_contract with firstReviewers)."
         );
-        return Err(ApiError::forbidden("ResultTermsMissing", message));
+        return Err(ApiError::forbidden(codes::RESULT_TERMS_MISSING, message));
     }
     for reviewer in &terms.reviewers {
         if !tx.has(MEMBERS_CERTS, reviewer.as_bytes()) {
@@ -179,7 +180,7 @@ pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
                  clean room stored the file elsewhere."
             )
         };
-        ApiError::not_found("ResultContentNotFound", message)
+        ApiError::not_found(codes::RESULT_CONTENT_NOT_FOUND, message)
     })?;
     require_data_consent(tx, contract, id)?;
     Output::from_body(&ResultContent {

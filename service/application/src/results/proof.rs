@@ -2,6 +2,7 @@
 
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId};
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -86,7 +87,7 @@ impl RunRecords {
         let run = QuestionRecord::find(tx, contract, id)?.filter(|question| question.is_job);
         let run = run.ok_or_else(|| {
             let message = format!("Result {id} is not the output of a job, so it has no statement.");
-            ApiError::not_found("RunNotFound", message)
+            ApiError::not_found(codes::RUN_NOT_FOUND, message)
         })?;
         let document = records::get(tx, USER_DOCUMENT.accepted, run.analysis.as_bytes())?.unwrap_or_default();
         let proposal = document.text("proposalId").unwrap_or_default();

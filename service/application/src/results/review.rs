@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::{ApiError, Caller, Input, Output, Request, Result, UntypedBody};
 use kv::Tx;
-use protocol::ResultTerms;
+use protocol::{ResultTerms, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -62,12 +62,12 @@ impl<'a> Review<'a> {
                 "Member {} is not a reviewer of results under contract {contract}.",
                 caller.id
             );
-            return Err(ApiError::forbidden("NotResultReviewer", message));
+            return Err(ApiError::forbidden(codes::NOT_RESULT_REVIEWER, message));
         }
         let record = ResultRecord::require(tx, contract, id)?;
         if record.state != ResultState::Pending {
             let message = format!("Result {id} is already {}.", record.state.name());
-            return Err(ApiError::new(409, "ResultAlreadyDecided", message));
+            return Err(ApiError::new(409, codes::RESULT_ALREADY_DECIDED, message));
         }
         let time = terms::time(tx, contract, context.now())?;
         Ok(Self {
@@ -132,7 +132,7 @@ pub fn review(
              using a new ID if any reviewer has already decided.",
             review.id, caller.id
         );
-        ApiError::new(409, "ReviewerChanged", message)
+        ApiError::new(409, codes::REVIEWER_CHANGED, message)
     })?;
     let share = SealedShare {
         sealed: sealed.to_owned(),
@@ -257,7 +257,7 @@ fn verify_signed_decision(tx: &mut Tx, review: &Review<'_>, body: &Value, verdic
     let certificate = signed_message::member_certificate(tx, member);
     subject
         .verify(&request, verdict, member, &certificate)
-        .map_err(|why| ApiError::bad_request("DecisionInvalid", format!("The signed decision {why}.")))?;
+        .map_err(|why| ApiError::bad_request(codes::DECISION_INVALID, format!("The signed decision {why}.")))?;
     Ok(STANDARD.encode(request))
 }
 

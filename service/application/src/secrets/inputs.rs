@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Result};
 use kv::Tx;
 use protocol::{
-    SecretId,
+    SecretId, codes,
     jobs::GrantedInput,
     owner_access::{INPUT_LINE, grant_line},
 };
@@ -53,7 +53,7 @@ pub fn list_inputs(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
     // Only the vote settles who the parties are.
     if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
         let message = format!("Contract '{contract}' does not exist or has not been accepted yet.");
-        return Err(ApiError::not_found("ContractNotFound", message));
+        return Err(ApiError::not_found(codes::CONTRACT_NOT_FOUND, message));
     }
     let in_force = terms::read_terms(tx, contract)?;
     let parties = terms::effective_parties(tx, &in_force)?;

@@ -2,6 +2,7 @@
 
 use handler::{ApiError, Result, to_js_text};
 use kv::Tx;
+use protocol::codes;
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -207,7 +208,7 @@ fn limit_reached(contract: &str, at: usize, limit: &Limit) -> ApiError {
          Raising the limit requires the approval of all parties.",
         kind.name()
     );
-    ApiError::forbidden("LimitReached", message)
+    ApiError::forbidden(codes::LIMIT_REACHED, message)
 }
 
 /// Returns whether this limit applies to releases of the given item.

@@ -13,7 +13,7 @@
 use handler::{ApiError, Result};
 use kv::{Tx, TxId};
 use protocol::{
-    Principal, PrincipalKind,
+    Principal, PrincipalKind, codes,
     custody::{departure, has_level},
     tables::{ACCEPTED_USER_DOCUMENTS, CUSTODY},
 };
@@ -28,9 +28,6 @@ use crate::{
 /// Withdrawals of consent that a member made without having a vote. The key is the JSON array `[contract, member]`, and
 /// the value is `{}`. Such a withdrawal counts only once the member gets a vote (D14).
 pub const VOTELESS_WITHDRAWALS: &str = "public:cgs.voteless_withdrawals";
-
-/// The error code for a secret that is withheld because its owner has departed.
-pub(crate) const OWNER_LEFT: &str = "OwnerLeft";
 
 /// Rejects the release of a secret that its owner stored before it departed, even if the owner has a vote again. `table`
 /// holds the secret.
@@ -160,7 +157,7 @@ fn owner_left(secret: &str, owner: &str, left: TxId) -> ApiError {
         "Secret '{secret}' is withheld under every contract, because its owner m[{owner}] left or lost its vote in \
          transaction {left}. To allow its release, the owner must be a member and store it again."
     );
-    ApiError::forbidden(OWNER_LEFT, message)
+    ApiError::forbidden(codes::OWNER_LEFT, message)
 }
 
 #[cfg(test)]

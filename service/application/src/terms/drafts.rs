@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use handler::{ApiError, Caller, Result, to_js_text};
 use kv::{Tx, UNIT_KEY};
 use protocol::{
-    actions_in,
+    action_names, actions_in, codes,
     terms::{BUDGET_UNITS, EXACT_BUDGETS, FIRST_REVIEWERS, FIRST_REVIEWERS_POINTER, InvalidTerms, key},
 };
 use serde_json::Value;
@@ -75,7 +75,7 @@ fn check_units_kept(tx: &mut Tx, terms: &Terms) -> Result {
 pub(crate) fn not_party(caller: &str, contract: &str, action: &str) -> ApiError {
     let message =
         format!("m[{caller}] cannot {action} because it is not a party to contract '{contract}' (terms.parties).");
-    ApiError::forbidden("NotParty", message)
+    ApiError::forbidden(codes::NOT_PARTY, message)
 }
 
 fn terms_of(draft: &[u8]) -> Result<Terms> {
@@ -130,7 +130,10 @@ fn check_enforced(tx: &mut Tx, terms: &Value) -> Result {
 pub fn check_proposal(tx: &mut Tx, proposer: &str, proposal: &Value) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for (at, action) in actions_in(proposal).enumerate() {
-        let Some(id) = action.text("contractId").filter(|_| action.name == "set_contract") else {
+        let Some(id) = action
+            .text("contractId")
+            .filter(|_| action.name == action_names::SET_CONTRACT)
+        else {
             continue;
         };
         let contract = action.arguments.get("contract").unwrap_or(&Value::Null);
@@ -179,7 +182,7 @@ fn invalid(message: String) -> ApiError {
 }
 
 fn not_supported(name: &str, why: &str) -> ApiError {
-    ApiError::bad_request("TermsNotSupported", format!("terms.{name}: {why}."))
+    ApiError::bad_request(codes::TERMS_NOT_SUPPORTED, format!("terms.{name}: {why}."))
 }
 
 fn text(contract: &Value, field: &str) -> String {
@@ -192,7 +195,7 @@ fn draft_mismatch(at: usize, field: &str, id: &str) -> ApiError {
          '{id}'. A contract with terms must be proposed exactly as drafted, so fetch the current draft and propose \
          that."
     );
-    ApiError::bad_request("ProposalFailedToValidate", message)
+    ApiError::bad_request(codes::PROPOSAL_FAILED_TO_VALIDATE, message)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use handler::{ApiError, Result};
 use kv::{Tx, TxId};
 pub use protocol::tables::{RECOVERIES, RECOVERY_CONFIRMATIONS as CONFIRMATIONS};
-use protocol::{jobs::parse_document_id, tables::ACCEPTED_USER_DOCUMENTS};
+use protocol::{codes, jobs::parse_document_id, tables::ACCEPTED_USER_DOCUMENTS};
 use serde_json::Value;
 
 use super::{EffectiveTerms, Lineage, Moment, Terms, effective_parties, last_signed, moment_from_clock};
@@ -54,14 +54,14 @@ impl EffectiveTerms {
         } = &self.terms;
         if let Some(successor) = &self.replaced_by {
             let message = format!("Contract '{contract}' has been replaced by contract '{successor}'.");
-            return Ok(Some(ApiError::forbidden("ContractEnded", message)));
+            return Ok(Some(ApiError::forbidden(codes::CONTRACT_ENDED, message)));
         }
         if let Some(end) = valid_until.filter(|end| now >= *end) {
             let message = format!(
                 "Contract '{contract}' expired at {end} (terms.validUntil), so nothing more is released. Extending \
                  it requires the approval of all parties."
             );
-            return Ok(Some(ApiError::forbidden("ContractEnded", message)));
+            return Ok(Some(ApiError::forbidden(codes::CONTRACT_ENDED, message)));
         }
         if let Some(end) = *valid_until
             && let Some((member, date)) = last_signed(tx, &self.terms)?.filter(|(_, date)| *date >= end)
@@ -72,7 +72,7 @@ impl EffectiveTerms {
                  wrong, the member can resume the contract by running `cgs service verify` and `cgs service \
                  acknowledge`."
             );
-            return Ok(Some(ApiError::forbidden("ContractEnded", message)));
+            return Ok(Some(ApiError::forbidden(codes::CONTRACT_ENDED, message)));
         }
         for party in parties.iter().flatten() {
             if !is_active_voting_member(tx, party)? {
@@ -80,7 +80,7 @@ impl EffectiveTerms {
                     "Nothing is released under contract '{contract}' because its party m[{party}] (terms.parties) is \
                      not currently a voting member."
                 );
-                return Ok(Some(ApiError::forbidden("PartyMissing", message)));
+                return Ok(Some(ApiError::forbidden(codes::PARTY_MISSING, message)));
             }
         }
         Ok(None)
@@ -158,7 +158,7 @@ impl Lineage {
             last.text("lastTransactionId").unwrap_or_default(),
             missing.join(", ")
         );
-        Ok(Some(ApiError::new(503, "RecoveryNotConfirmed", message)))
+        Ok(Some(ApiError::new(503, codes::RECOVERY_NOT_CONFIRMED, message)))
     }
 
     /// Returns whether the contract depends on state that the recovery may have lost: usage counters, the runs of a

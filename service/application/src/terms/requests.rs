@@ -3,6 +3,7 @@
 
 use handler::{ApiError, Caller, Input};
 use kv::{Tx, UNIT_KEY};
+use protocol::codes;
 use serde_json::json;
 
 use super::{CONFIRMATIONS, CONTRACT_TERMS, RECOVERIES};
@@ -102,12 +103,12 @@ fn outcome_letter(request: &str, caller: &str, state: &str) -> char {
 
 fn refusal_letter(why: &ApiError) -> char {
     match why.code {
-        "NotParty" => 'N',
-        "ContractEnded" => 'E',
-        "PartyMissing" => 'M',
-        "ContractAlreadyAccepted" => 'A',
-        "ContractNotAccepted" => 'C',
-        "RecoveryNotConfirmed" => 'R',
+        codes::NOT_PARTY => 'N',
+        codes::CONTRACT_ENDED => 'E',
+        codes::PARTY_MISSING => 'M',
+        codes::CONTRACT_ALREADY_ACCEPTED => 'A',
+        codes::CONTRACT_NOT_ACCEPTED => 'C',
+        codes::RECOVERY_NOT_CONFIRMED => 'R',
         other => panic!("the table has no letter for {other}: {why}"),
     }
 }

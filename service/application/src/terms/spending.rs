@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use handler::{ApiError, Result, to_js_text};
 use kv::Tx;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
@@ -113,7 +114,7 @@ pub(crate) fn spend(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts) -> Result
         let budget = find(contract, &lineage.in_force.terms, name)?;
         // A constitution that does not know units could have accepted a version in which the unit is missing.
         if let Some(why) = unit_change(budget, &lineage.replaced) {
-            return Err(ApiError::forbidden("BudgetUnitMismatch", why));
+            return Err(ApiError::forbidden(codes::BUDGET_UNIT_MISMATCH, why));
         }
         let spent = spent(tx, lineage, name)?;
         let left = budget.total().minus(spent);
@@ -146,7 +147,7 @@ pub(crate) fn check_left(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts, rese
                  pending questions, but this request needs {amount}. Try again after those questions are answered, \
                  or ask all parties to approve a larger budget."
             );
-            return Err(ApiError::forbidden("BudgetExhausted", message));
+            return Err(ApiError::forbidden(codes::BUDGET_EXHAUSTED, message));
         }
     }
     Ok(())
@@ -189,7 +190,7 @@ pub(crate) fn find<'a>(contract: &str, terms: &'a Terms, name: &str) -> Result<&
         };
         let name: String = name.chars().take(MAX_SHOWN_CHARS).collect();
         ApiError::not_found(
-            "BudgetNotFound",
+            codes::BUDGET_NOT_FOUND,
             format!("Contract '{contract}' has no budget '{name}'. {known}"),
         )
     })
@@ -269,5 +270,5 @@ fn exhausted(contract: &str, budget: &Budget, left: Amount, amount: Amount) -> A
         budget.name,
         budget.total(),
     );
-    ApiError::forbidden("BudgetExhausted", message)
+    ApiError::forbidden(codes::BUDGET_EXHAUSTED, message)
 }

@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::{ApiError, Caller, Output, Request, Result, UncheckedField, to_js_text};
 use kv::Tx;
-use protocol::DocumentBallot;
+use protocol::{DocumentBallot, codes};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -55,13 +55,13 @@ pub fn submit_ballot(
     let voter = caller.principal();
     if !approvers.contains(&voter) {
         let message = "The caller is not an approver for this proposal.";
-        return Err(ApiError::forbidden("NotProposalApprover", message));
+        return Err(ApiError::forbidden(codes::NOT_PROPOSAL_APPROVER, message));
     }
     proposal.require_open()?;
     if proposal.ballots().any(|(other, _)| other == voter) {
         return Err(ApiError::new(
             409,
-            "BallotAlreadySubmitted",
+            codes::BALLOT_ALREADY_SUBMITTED,
             "The ballot has already been submitted.",
         ));
     }
@@ -90,7 +90,7 @@ fn check_job_approval(tx: &mut Tx, proposal: &Proposal, voter: &Principal, is_si
     if !is_signed {
         let message = "The approval of a job must be signed. Approve the job with `cgs job approve`, or include the \
              signed ballot in the request field.";
-        return Err(ApiError::bad_request("BallotNotSigned", message));
+        return Err(ApiError::bad_request(codes::BALLOT_NOT_SIGNED, message));
     }
     let contract = proposal.document().text("contractId").unwrap_or_default();
     jobs::drafts::require_party(tx, contract, voter, "approve a job")
@@ -118,7 +118,7 @@ pub(super) fn verify_signature(
     };
     let certificate = signed_message::member_certificate(tx, member);
     signed_ballot::verify(&message, &expected, member, &certificate)
-        .map_err(|why| ApiError::bad_request("BallotInvalid", format!("The signed ballot {why}.")))?;
+        .map_err(|why| ApiError::bad_request(codes::BALLOT_INVALID, format!("The signed ballot {why}.")))?;
     Ok(STANDARD.encode(message))
 }
 
@@ -208,7 +208,7 @@ fn parse_ballot(body: &UserBallot) -> Result<&'static str> {
         .find(|known| ballot == Some(known))
         .ok_or_else(|| {
             let message = "The ballot value must be either 'accepted' or 'rejected'.";
-            ApiError::bad_request("InvalidBallotValue", message)
+            ApiError::bad_request(codes::INVALID_BALLOT_VALUE, message)
         })
 }
 

@@ -7,6 +7,7 @@ use handler::ApiError;
 use kv::Tx;
 use ledger::tables;
 use protocol::{
+    codes,
     custody::{self, Confirmation, Epoch, Holder, MemberConfirmation, recovery_key_digest},
     tables::MEMBER_CONFIRMATIONS,
 };
@@ -29,8 +30,9 @@ pub(crate) fn record_confirmation(tx: &mut Tx, signed: &SignedRequest, is_activa
     if !custody::has_level(tx) {
         return Ok(());
     }
-    let confirmation: Confirmation = serde_json::from_value(stored::signed_json(&signed.payload)?)
-        .map_err(|why| ApiError::bad_request("InvalidInput", format!("The acknowledgement is invalid: {why}.")))?;
+    let confirmation: Confirmation = serde_json::from_value(stored::signed_json(&signed.payload)?).map_err(|why| {
+        ApiError::bad_request(codes::INVALID_INPUT, format!("The acknowledgement is invalid: {why}."))
+    })?;
     if confirmation == Confirmation::default() {
         return Ok(());
     }
@@ -42,7 +44,7 @@ pub(crate) fn record_confirmation(tx: &mut Tx, signed: &SignedRequest, is_activa
                 "The recovery key that is registered for member m[{member}] is not the key that the member holds. Ask \
                  the other members to add the member again with its own public key."
             );
-            return Err(ApiError::new(409, "RecoveryKeyMismatch", message));
+            return Err(ApiError::new(409, codes::RECOVERY_KEY_MISMATCH, message));
         }
         record.recovery_key = Some(confirmed);
     }
@@ -116,7 +118,7 @@ pub(super) fn all(tx: &mut Tx) -> Result<BTreeMap<String, MemberConfirmation>> {
 fn check_may_require_all_shares(tx: &mut Tx, member: &str, is_activation: bool) -> Result<(), ApiError> {
     let refuse = |why: &str| {
         Err(ApiError::bad_request(
-            "InvalidInput",
+            codes::INVALID_INPUT,
             format!("requireAllShares: {why}"),
         ))
     };

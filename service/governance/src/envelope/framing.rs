@@ -4,6 +4,7 @@
 use coset::cbor::{Value, de::from_reader_with_recursion_limit};
 use crypto::cose::REASON;
 use handler::{ApiError, Result};
+use protocol::codes;
 
 /// Maximum size of the protected and of the unprotected header, in bytes. CCF's tools produce headers smaller than 300
 /// bytes.
@@ -47,7 +48,7 @@ pub(super) struct Parts<'a> {
 
 pub(super) fn malformed(why: &str) -> ApiError {
     let message = format!("The request body is not a signed governance request (COSE_Sign1 with tag 18): {why}");
-    ApiError::bad_request("InvalidInput", message)
+    ApiError::bad_request(codes::INVALID_INPUT, message)
 }
 
 /// Checks the structure of a COSE_Sign1 message and returns its encoded headers.

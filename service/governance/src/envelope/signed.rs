@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use handler::{ApiError, Result};
+use protocol::codes;
 
 use crate::member_keys::SigningRole;
 
@@ -103,6 +104,6 @@ impl SignedRequest {
             "Member ID from path parameter (m[{member_id}]) does not match member ID from body signature (m[{}]).",
             self.member_id
         );
-        Err(ApiError::bad_request("InvalidAuthenticationInfo", message))
+        Err(ApiError::bad_request(codes::INVALID_AUTHENTICATION_INFO, message))
     }
 }

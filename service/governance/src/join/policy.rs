@@ -4,7 +4,7 @@ use crypto::sha256;
 use handler::{ApiError, Result};
 use kv::Tx;
 use ledger::tables;
-use protocol::JsonFields;
+use protocol::{JsonFields, action_names, codes};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
@@ -111,7 +111,7 @@ impl Claims {
             tables::NODES_SNP_HOST_DATA,
             "host data",
             &self.host_data,
-            "add_snp_host_data",
+            action_names::ADD_SNP_HOST_DATA,
         );
         let (Err(unlisted), Some(statement)) = (&listed, &self.host_data_statement) else {
             return listed;
@@ -133,7 +133,7 @@ impl Claims {
             tables::NODES_SNP_MEASUREMENTS,
             "measurement",
             &self.measurement,
-            "add_snp_measurement",
+            action_names::ADD_SNP_MEASUREMENT,
         );
         let (Err(unlisted), Some(UvmClaims { did, feed, svn })) = (&listed, &self.uvm_endorsement) else {
             return listed;
@@ -242,7 +242,7 @@ pub fn join_program(tx: &mut Tx) -> Result<Option<String>> {
 pub fn evaluate_statements(tx: &mut Tx, scripts: &mut Scripts<'_>, statements: Value, now: i64) -> Result<String> {
     let refused = |why: String| {
         let text = format!("The statement about the node's host data was rejected: {why}.");
-        ApiError::new(401, "InvalidQuote", text)
+        ApiError::new(401, codes::INVALID_QUOTE, text)
     };
     let missing = "the members have not approved a join program to evaluate it (action set_node_join_policy)";
     let program = join_program(tx)?.ok_or_else(|| refused(missing.into()))?;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use crypto::Certificate;
 use kv::Tx;
 use ledger::tables;
-use protocol::actions_in;
 pub use protocol::tables::MEMBER_KEYS;
+use protocol::{action_names, actions_in};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -114,7 +114,7 @@ pub fn replaced_by(tx: &mut Tx, fingerprint: &str) -> Result<Option<String>> {
 /// constitutions would add a duplicate member.
 #[must_use]
 pub fn sets_renewed_member(tx: &mut Tx, proposal: &Value) -> bool {
-    let set = actions_in(proposal).filter(|action| action.name == "set_member");
+    let set = actions_in(proposal).filter(|action| action.name == action_names::SET_MEMBER);
     let mut certificates = set.filter_map(|action| fingerprint_of(action.text("cert")?));
     certificates.any(|fingerprint| resolve_member_id(tx, &fingerprint) != fingerprint)
 }

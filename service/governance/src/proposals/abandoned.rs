@@ -5,7 +5,7 @@
 
 use kv::Tx;
 use ledger::tables;
-use protocol::actions_in;
+use protocol::{action_names, actions_in};
 use serde_json::Value;
 
 use super::{ProposalInfo, ProposalState};
@@ -13,13 +13,13 @@ use crate::{Result, custody, secret_chain::is_rekeyed, stored};
 
 /// The actions that can change the share holders, the threshold or who decides them.
 const CUSTODY_ACTIONS: [&str; 7] = [
-    "remove_member",
-    "set_cgs_runtime_options",
-    "set_constitution",
-    "set_member",
-    "set_member_data",
-    "set_recovery_threshold",
-    "set_service_configuration",
+    action_names::REMOVE_MEMBER,
+    action_names::SET_CGS_RUNTIME_OPTIONS,
+    action_names::SET_CONSTITUTION,
+    action_names::SET_MEMBER,
+    action_names::SET_MEMBER_DATA,
+    action_names::SET_RECOVERY_THRESHOLD,
+    action_names::SET_SERVICE_CONFIGURATION,
 ];
 
 /// Makes a rekey due if `tx` closes such a proposal after somebody has voted on it, and does not rekey itself.

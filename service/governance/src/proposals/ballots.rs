@@ -2,6 +2,7 @@
 
 use handler::{ApiError, Result};
 use kv::Tx;
+use protocol::codes;
 
 use super::{
     DecidedRequest, ProposalInfo, ProposalState, check_signed_id, note_request, record_history, records,
@@ -89,7 +90,7 @@ fn check_member(signed: &SignedRequest, member_id: &str) -> Result {
         return Ok(());
     }
     Err(ApiError::bad_request(
-        "InvalidResourceName",
+        codes::INVALID_RESOURCE_NAME,
         "Authenticated member id does not match URL",
     ))
 }
@@ -101,7 +102,7 @@ fn parse(payload: &[u8]) -> Result<String> {
             "The ballot is {} bytes long, but the limit is {MAX_BYTES} bytes",
             ballot.len()
         );
-        return Err(ApiError::bad_request("InvalidInput", message));
+        return Err(ApiError::bad_request(codes::INVALID_INPUT, message));
     }
     Ok(ballot)
 }
@@ -116,7 +117,7 @@ fn add(info: &mut ProposalInfo, member_id: &str, ballot: String, proposal_id: &s
         Some(earlier) if *earlier == ballot => Ok(false),
         Some(_) => {
             let message = format!("Different ballot already submitted by m[{member_id}] for {proposal_id}.");
-            Err(ApiError::bad_request("VoteAlreadyExists", message))
+            Err(ApiError::bad_request(codes::VOTE_ALREADY_EXISTS, message))
         }
     }
 }

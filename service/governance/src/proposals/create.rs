@@ -6,7 +6,7 @@ use bytes::Bytes;
 use handler::{ApiError, Result, StorableJsonError, changed_number, from_storable_json, from_unique_json};
 use kv::Tx;
 use ledger::tables;
-use protocol::JsonFields;
+use protocol::{JsonFields, codes};
 use serde_json::Value;
 
 use super::{
@@ -40,8 +40,9 @@ pub struct ValidatedProposal {
 /// - 500 if the constitution is defective.
 /// - 503 if no script host is available.
 pub fn validate(tx: &mut Tx, signed: &SignedRequest, scripts: &mut Scripts<'_>) -> Result<ValidatedProposal> {
-    let text = std::str::from_utf8(&signed.payload)
-        .map_err(|why| ApiError::bad_request("InvalidInput", format!("The proposal is not valid UTF-8: {why}.")))?;
+    let text = std::str::from_utf8(&signed.payload).map_err(|why| {
+        ApiError::bad_request(codes::INVALID_INPUT, format!("The proposal is not valid UTF-8: {why}."))
+    })?;
     let request = ScriptRequest {
         member_id: &signed.member_id,
         created_at: signed.created_at,
@@ -76,7 +77,7 @@ fn check_interoperable(text: &str) -> Result {
 
 fn not_interoperable(why: &impl Display) -> ApiError {
     let message = format!("Proposal failed to validate: the JSON is not interoperable: {why}");
-    ApiError::bad_request("ProposalFailedToValidate", message)
+    ApiError::bad_request(codes::PROPOSAL_FAILED_TO_VALIDATE, message)
 }
 
 /// Returns whether a value contains an integer that JavaScript would round when converting it to a double.
@@ -154,7 +155,7 @@ fn validation_error(fault: ScriptFault) -> ApiError {
         ScriptFault::Script(failure) | ScriptFault::Limit(failure) => {
             let trace = failure.trace.unwrap_or_default();
             let message = format!("Failed to execute validation: {} {trace}", failure.reason);
-            ApiError::bad_request("ProposalFailedToValidate", message.trim_end())
+            ApiError::bad_request(codes::PROPOSAL_FAILED_TO_VALIDATE, message.trim_end())
         }
         ScriptFault::Unusable(why) => {
             ApiError::internal(format!("Failed to execute validation: the constitution {why}"))
@@ -175,5 +176,5 @@ fn check_verdict(verdict: &Value) -> Result {
         .get(..description.floor_char_boundary(MAX_DESCRIPTION_BYTES))
         .unwrap_or_default();
     let message = format!("Proposal failed to validate: {description}");
-    Err(ApiError::bad_request("ProposalFailedToValidate", message))
+    Err(ApiError::bad_request(codes::PROPOSAL_FAILED_TO_VALIDATE, message))
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use handler::{ApiError, Output, Result};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
+use protocol::codes;
 use sandbox::Effect;
 use serde_json::{Map, Value, json};
 
@@ -95,10 +96,10 @@ pub fn assume_accepted(
     scripts: &mut Scripts<'_>,
     context: &ServiceContext<'_>,
 ) -> Result {
-    let failed = |failure: ScriptFailure| ApiError::bad_request("ProposalFailed", failure.reason);
+    let failed = |failure: ScriptFailure| ApiError::bad_request(codes::PROPOSAL_FAILED, failure.reason);
     let rejected = || {
         let message = "The constitution would reject the proposal, even if all remaining members voted for it.";
-        ApiError::bad_request("ProposalRejected", message)
+        ApiError::bad_request(codes::PROPOSAL_REJECTED, message)
     };
     stored::check("proposal", proposal_id)?;
     let info = ProposalInfo::existing(tx, proposal_id)?;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use handler::{ApiError, Result};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
-use protocol::actions_in;
+use protocol::{actions_in, codes};
 use sandbox::TableWrite;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -93,7 +93,7 @@ impl ProposalInfo {
             "Proposal {proposal_id} is currently in state {} - only open proposals {what}",
             self.state.lowercase_name()
         );
-        Err(ApiError::bad_request("ProposalNotOpen", message))
+        Err(ApiError::bad_request(codes::PROPOSAL_NOT_OPEN, message))
     }
 
     pub(super) fn open(proposer_id: &str) -> Self {
@@ -285,7 +285,7 @@ pub(super) fn check_quota(tx: &mut Tx, member_id: &str, text: usize) -> Result {
         "Member m[{member_id}] would have {count} open proposals totalling {bytes} bytes, but the limit is \
          {MAX_OPEN} proposals and {MAX_OPEN_BYTES} bytes. Withdraw some proposals or wait until they are decided."
     );
-    Err(ApiError::bad_request("TooManyOpenProposals", message))
+    Err(ApiError::bad_request(codes::TOO_MANY_OPEN_PROPOSALS, message))
 }
 
 /// Checks that a new ballot, whose JSON encoding is `bytes` long, fits within the member's quota.
@@ -304,7 +304,7 @@ pub(super) fn check_ballot_quota(tx: &mut Tx, member_id: &str, bytes: usize) -> 
         "The ballots that member m[{member_id}] has submitted on open proposals would total {bytes} bytes, but the \
          limit is {MAX_BALLOT_BYTES} bytes. Submit a shorter ballot or wait until some proposals are decided."
     );
-    Err(ApiError::bad_request("TooManyOpenProposals", message))
+    Err(ApiError::bad_request(codes::TOO_MANY_OPEN_PROPOSALS, message))
 }
 
 /// Returns the JSON-encoded length of a string, without the quotes. Escaping can expand one byte to six.
@@ -370,5 +370,8 @@ impl ProposalHead {
 }
 
 pub(super) fn not_found(proposal_id: &str) -> ApiError {
-    ApiError::not_found("ProposalNotFound", format!("Could not find proposal {proposal_id}."))
+    ApiError::not_found(
+        codes::PROPOSAL_NOT_FOUND,
+        format!("Could not find proposal {proposal_id}."),
+    )
 }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use handler::{ApiError, Result};
 use kv::Tx;
 use ledger::tables::{COSE_RECENT_PROPOSALS, PROPOSALS};
+use protocol::codes;
 use serde_json::Value;
 
 use super::ProposalInfo;
@@ -69,12 +70,12 @@ impl NewRequest {
     fn read(tx: &mut Tx, signed: &SignedRequest, digest: &[u8; 32]) -> Result<Self> {
         if signed.created_at > MAX_CREATED_AT {
             let message = "Header parameter created_at value is too large";
-            return Err(ApiError::bad_request("InvalidCreatedAt", message));
+            return Err(ApiError::bad_request(codes::INVALID_CREATED_AT, message));
         }
         let key = format!("{:010}:{}", signed.created_at, hex::encode(digest));
         if let Some(earlier) = stored::json::<String>(tx, COSE_RECENT_PROPOSALS, key.as_bytes())? {
             let message = format!("Proposal submission replay, already exists as proposal {earlier}");
-            return Err(ApiError::bad_request("ProposalReplay", message));
+            return Err(ApiError::bad_request(codes::PROPOSAL_REPLAY, message));
         }
         let entries = tx.entries(RECENT_PROPOSERS);
         let own = entries
@@ -106,7 +107,7 @@ impl NewRequest {
             "Proposal created too long ago, created_at must be greater than {median}. This may be a replay of an \
              identical proposal. Change the proposal, for example by adding a space, and sign it again"
         );
-        Err(ApiError::bad_request("ProposalCreatedTooLongAgo", message))
+        Err(ApiError::bad_request(codes::PROPOSAL_CREATED_TOO_LONG_AGO, message))
     }
 }
 
@@ -116,7 +117,7 @@ fn date(key: &str) -> &str {
 
 fn too_long_ago(median: &str) -> ApiError {
     let message = format!("Proposal created too long ago, created_at must be greater than {median}");
-    ApiError::bad_request("ProposalCreatedTooLongAgo", message)
+    ApiError::bad_request(codes::PROPOSAL_CREATED_TOO_LONG_AGO, message)
 }
 
 /// Returns whether the member has a previous proposal with the same text whose request is no longer remembered.

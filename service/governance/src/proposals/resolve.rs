@@ -6,7 +6,7 @@ use handler::{ApiError, Result, is_truthy};
 use kv::Tx;
 use ledger::{ballots::constant_vote, tables};
 use protocol::{
-    JsonFields,
+    JsonFields, codes,
     consent::{AppliedProposal, record_policy_votes},
 };
 use sandbox::{ScriptOutcome, TableWrite};
@@ -312,7 +312,7 @@ fn partition_ballots(tx: &mut Tx, info: &ProposalInfo) -> (BallotResults, Vec<(S
 /// Builds the 400 response for a ballot that does not compile or does not export `vote` (D4).
 fn unusable_ballot(why: &str) -> ApiError {
     ApiError::bad_request(
-        "InvalidInput",
+        codes::INVALID_INPUT,
         format!("The ballot {why}. It must be a JavaScript module that exports vote()."),
     )
 }

@@ -15,7 +15,7 @@ use kv::{State, Tx};
 use ledger::tables;
 pub use protocol::tables::WAITING_DECISIONS as WAITS;
 use protocol::{
-    actions_in,
+    action_names, actions_in,
     tables::{CONTRACT_TERMS, NEXT_POLICIES},
 };
 use serde::{Deserialize, Serialize};
@@ -213,7 +213,7 @@ pub(crate) fn members_pending_removal(tx: &mut Tx) -> Result<BTreeSet<String>> {
     let mut leaving = BTreeSet::new();
     for (id, wait) in running(tx)? {
         let proposal: Value = stored::json(tx, tables::PROPOSALS, id.as_bytes())?.unwrap_or_default();
-        let removals = actions_in(&proposal).filter(|action| action.name == "remove_member");
+        let removals = actions_in(&proposal).filter(|action| action.name == action_names::REMOVE_MEMBER);
         let removed: Vec<&str> = removals.filter_map(|action| action.text("member_id")).collect();
         leaving.extend(
             wait.members

@@ -14,6 +14,7 @@ use crypto::{Digest, sha256};
 use handler::{ApiError, Output};
 use kv::Tx;
 use ledger::{shares::expected_proof, tables};
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -56,11 +57,11 @@ pub fn rehearse(
     let proof = parse(&signed.payload)?;
     if service::status(tx)? != ServiceStatus::Open {
         let message = "A recovery drill can only be run while the service is open.";
-        return Err(ApiError::forbidden("ServiceNotOpen", message));
+        return Err(ApiError::forbidden(codes::SERVICE_NOT_OPEN, message));
     }
     if !issued_shares(tx)?.encrypted_shares.contains_key(member_id) {
         let message = format!("Member m[{member_id}] holds no recovery share, so it cannot run a recovery drill.");
-        return Err(ApiError::forbidden("NoRecoveryShare", message));
+        return Err(ApiError::forbidden(codes::NO_RECOVERY_SHARE, message));
     }
     let expected = recovery_shares::expected_proofs(tx)?;
     let only_renewed = expected.is_none();
@@ -68,7 +69,7 @@ pub fn rehearse(
     if expected.is_some_and(|expected| expected.get(member_id) != Some(&proof)) {
         let message = "The proof does not match the current recovery share. New shares are issued after every \
              recovery drill and every membership change, so fetch your share again.";
-        return Err(ApiError::new(409, "SharesRenewed", message));
+        return Err(ApiError::new(409, codes::SHARES_RENEWED, message));
     }
     let record = Rehearsal {
         at: signed.created_at,
@@ -79,7 +80,11 @@ pub fn rehearse(
     tx.put(REHEARSALS, member_id.to_owned(), serde_json::json!(record).to_string());
     note_request(tx, signed)?;
     recovery_shares::issue(tx, context)?;
-    let state = if only_renewed { "SharesRenewed" } else { "Rehearsed" };
+    let state = if only_renewed {
+        codes::SHARES_RENEWED
+    } else {
+        "Rehearsed"
+    };
     Ok(json_response(&RecoveryDrillResponse { state }).untyped())
 }
 
@@ -88,7 +93,7 @@ fn parse(payload: &[u8]) -> Result<Digest, ApiError> {
     let mut digest = Digest::default();
     hex::decode_to_slice(&proof, &mut digest).map_err(|_| {
         let message = "The \"proof\" field in the signed request body must be a digest of 64 hexadecimal digits";
-        ApiError::bad_request("InvalidInput", message)
+        ApiError::bad_request(codes::INVALID_INPUT, message)
     })?;
     Ok(digest)
 }

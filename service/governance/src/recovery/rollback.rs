@@ -8,7 +8,7 @@ use handler::ApiError;
 use kv::Tx;
 use ledger::tables;
 use protocol::{
-    AckStatement,
+    AckStatement, codes,
     tables::{ACCEPTED_ROLLBACKS, UNCONFIRMED_RECOVERY},
 };
 use serde_json::json;
@@ -33,7 +33,7 @@ pub(crate) fn record_statement(tx: &mut Tx, member_id: &str, statement: AckState
             if !members::info(tx, member_id)?.is_some_and(|info| info.is_voting_member()) {
                 let message =
                     format!("Member m[{member_id}] cannot accept a rollback because it is not a voting member.");
-                return Err(ApiError::forbidden("AuthorizationFailed", message));
+                return Err(ApiError::forbidden(codes::AUTHORIZATION_FAILED, message));
             }
             if !is_recorded {
                 tx.put(ACCEPTED_ROLLBACKS, member_id.to_owned(), "{}");
@@ -43,7 +43,7 @@ pub(crate) fn record_statement(tx: &mut Tx, member_id: &str, statement: AckState
             if service::status(tx)? != ServiceStatus::Open {
                 let message =
                     "Consent cannot be confirmed until the service is open. Try again after the recovery is complete.";
-                return Err(ApiError::bad_request("InvalidInput", message));
+                return Err(ApiError::bad_request(codes::INVALID_INPUT, message));
             }
             if is_recorded {
                 tx.remove(ACCEPTED_ROLLBACKS, member_id.to_owned());

@@ -9,7 +9,7 @@ use ledger::{
     shares::{RecoveryShares, Share, combine},
     tables,
 };
-use protocol::actions_in;
+use protocol::{action_names, actions_in, codes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -52,13 +52,16 @@ pub fn submit_share(
 ) -> Result<ShareSubmission, ApiError> {
     if service::status(tx)? != ServiceStatus::WaitingForRecoveryShares {
         let message = "Service is not waiting for recovery shares.";
-        return Err(ApiError::forbidden("ServiceNotWaitingForRecoveryShares", message));
+        return Err(ApiError::forbidden(
+            codes::SERVICE_NOT_WAITING_FOR_RECOVERY_SHARES,
+            message,
+        ));
     }
     let needed = service::recovery_threshold(tx)?;
     let mut submitted = read(tx, context.ledger_secret.key())?;
     if is_enough(&submitted, needed) {
         let message = "Node is already recovering private ledger.";
-        return Err(ApiError::forbidden("NodeAlreadyRecovering", message));
+        return Err(ApiError::forbidden(codes::NODE_ALREADY_RECOVERING, message));
     }
     stored::check("member", member_id)?;
     signed.check_signer(member_id)?;
@@ -101,11 +104,11 @@ fn parse(payload: &[u8]) -> Result<Share, ApiError> {
     let share = Zeroizing::new(stored::signed_text(payload, "share")?);
     let share = BASE64_STANDARD.decode(&*share).map(Zeroizing::new).map_err(|_| {
         ApiError::bad_request(
-            "InvalidInput",
+            codes::INVALID_INPUT,
             "The \"share\" field in the signed request body is not valid base64",
         )
     })?;
-    Share::from_bytes(&share).map_err(|why| ApiError::bad_request("InvalidRecoveryShare", not_a_share(&why)))
+    Share::from_bytes(&share).map_err(|why| ApiError::bad_request(codes::INVALID_RECOVERY_SHARE, not_a_share(&why)))
 }
 
 fn not_a_share(why: &LedgerError) -> String {
@@ -119,7 +122,7 @@ fn check_issued(tx: &mut Tx, member_id: &str, share: &Share) -> Result<(), ApiEr
             "Member m[{member_id}] does not hold a recovery share for this service. To see who does, call GET \
              /node/service/recoveries."
         );
-        return Err(ApiError::bad_request("InvalidRecoveryShare", message));
+        return Err(ApiError::bad_request(codes::INVALID_RECOVERY_SHARE, message));
     }
     let digests = recovery_shares::digests(tx)?;
     if digests.is_none_or(|digests| digests.get(member_id) == Some(&recovery_shares::digest(&share.to_bytes()))) {
@@ -134,7 +137,7 @@ fn not_current(member_id: &str) -> ApiError {
          from /gov/recovery/encrypted-shares/{member_id}, decrypt it with the member's encryption key, and submit it \
          again."
     );
-    ApiError::bad_request("InvalidRecoveryShare", message)
+    ApiError::bad_request(codes::INVALID_RECOVERY_SHARE, message)
 }
 
 pub(super) fn issued_shares(tx: &mut Tx) -> Result<RecoveryShares> {
@@ -307,7 +310,7 @@ fn opens_with_identities(text: &str, previous: &str, next: &str) -> bool {
                 .text(name)
                 .is_some_and(|given| is_same_certificate(given, expected))
         };
-        action.name == "transition_service_to_open"
+        action.name == action_names::TRANSITION_SERVICE_TO_OPEN
             && is("previous_service_identity", previous)
             && is("next_service_identity", next)
     })

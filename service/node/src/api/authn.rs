@@ -11,10 +11,9 @@ use handler::{ApiError, Caller, CallerPolicy, ErrorDetail};
 use http::HeaderMap;
 use kv::{State, Tx};
 use ledger::tables;
+use protocol::codes;
 
 use crate::{clock::now, server::tls::ClientCertificate};
-
-const CODE: &str = "InvalidAuthenticationInfo";
 
 /// A way in which a route allows callers to authenticate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,7 +94,11 @@ pub fn authenticate(
 }
 
 fn unauthenticated(reasons: Vec<(AuthnPolicy, String)>) -> ApiError {
-    let mut error = ApiError::new(401, CODE, "Invalid authentication credentials.");
+    let mut error = ApiError::new(
+        401,
+        codes::INVALID_AUTHENTICATION_INFO,
+        "Invalid authentication credentials.",
+    );
     for (policy, message) in reasons {
         if policy == AuthnPolicy::Jwt {
             let challenge = "Bearer realm=\"JWT bearer token access\", error=\"invalid_token\"";
@@ -103,7 +106,7 @@ fn unauthenticated(reasons: Vec<(AuthnPolicy, String)>) -> ApiError {
         }
         error = error.with_detail(ErrorDetail {
             auth_policy: Some(policy.name().to_owned()),
-            code: CODE.into(),
+            code: codes::INVALID_AUTHENTICATION_INFO.into(),
             message,
         });
     }

@@ -9,6 +9,7 @@ use governance::service::{self, ServiceStatus};
 use handler::{ApiError, Output, Result, UntypedBody};
 use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::tables;
+use protocol::codes;
 use serde::Serialize;
 
 use super::{actor::Actor, history::EventStreams, node::DownloadLimiter, proposal_list::ProposalListCache};
@@ -134,5 +135,5 @@ pub(crate) fn json<T: Serialize>(value: &T) -> Output<T> {
 }
 
 pub(crate) fn not_found(text: impl Into<String>) -> ApiError {
-    ApiError::not_found("ResourceNotFound", text)
+    ApiError::not_found(codes::RESOURCE_NOT_FOUND, text)
 }

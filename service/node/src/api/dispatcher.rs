@@ -11,6 +11,7 @@ use governance::{api_version, envelope, is_for_members_only, resume};
 use handler::{ApiError, Caller, Input, Output, Query, Result};
 use http::{HeaderMap, Method, Uri, header};
 use kv::{State, Tx, TxId};
+use protocol::codes;
 use replication::CommittedState;
 use tokio::sync::{mpsc, watch};
 
@@ -33,7 +34,7 @@ use crate::{
     },
     clock::{now, now_millis},
     cluster::forward::{self, ForwardOutcome, Forwarder},
-    execute::{admission, counters::RefusalReason, executor::NO_PRIMARY, signed},
+    execute::{admission, counters::RefusalReason, signed},
     server::http::{
         ErrorForm, HttpHandler, HttpInterface, HttpRequest, HttpResponse, error_response, respond, respond_within,
         stream,
@@ -82,7 +83,7 @@ impl Dispatcher {
         let interface = request.peer.interface.clone();
         let form = self.error_form(&request.uri, &request.headers);
         match self.dispatch(request).await {
-            Err(error) if error.code == NO_PRIMARY => None,
+            Err(error) if error.code == codes::PRIMARY_NOT_FOUND => None,
             outcome => Some(self.finish(&interface, form, outcome)),
         }
     }
@@ -136,7 +137,7 @@ impl Dispatcher {
                 return Ok(DispatchOutcome::Response(response));
             }
             match self.dispatch(request.clone()).await {
-                Err(error) if error.code == NO_PRIMARY => search.wait_before_retry(error).await?,
+                Err(error) if error.code == codes::PRIMARY_NOT_FOUND => search.wait_before_retry(error).await?,
                 outcome => return outcome,
             }
         }
@@ -148,7 +149,7 @@ impl Dispatcher {
         let found = self.table.find(actor, RouteMethod::from_http(&request.method), path);
         let served = matches!(&found, RouteMatch::Route(route, _) if route.served_while_closed);
         if actor == Actor::App && !served && !self.context.is_open(&committed.state) {
-            return Err(ApiError::not_found("FrontendNotOpen", "Frontend is not open."));
+            return Err(ApiError::not_found(codes::FRONTEND_NOT_OPEN, "Frontend is not open."));
         }
         match found {
             RouteMatch::Nothing => Err(unknown_path(path)),
@@ -467,7 +468,7 @@ fn presents_spare_key(credentials: &RequestCredentials<'_>, state: &State) -> bo
 /// Returns the 401 `SignInNeeded` error that outsiders receive under members-only governance.
 fn sign_in_needed() -> ApiError {
     let message = "This service uses members-only governance. Sign in as a member or registered user, with a client certificate or a token.";
-    ApiError::new(401, "SignInNeeded", message)
+    ApiError::new(401, codes::SIGN_IN_NEEDED, message)
 }
 
 enum DispatchOutcome {
@@ -541,16 +542,16 @@ fn check_accept(request: &HttpRequest) -> Result {
     }
     let text =
         format!("No supported content type in accept header: {accept}\nOnly application/json is currently supported");
-    Err(ApiError::new(406, "UnsupportedContentType", text))
+    Err(ApiError::new(406, codes::UNSUPPORTED_CONTENT_TYPE, text))
 }
 
 fn unknown_path(path: &str) -> ApiError {
-    ApiError::not_found("ResourceNotFound", format!("Unknown path: {path}."))
+    ApiError::not_found(codes::RESOURCE_NOT_FOUND, format!("Unknown path: {path}."))
 }
 
 fn method_not_allowed(path: &str, allow: &str) -> ApiError {
     let text = format!("Allowed methods for '{path}' are: {allow}.");
-    ApiError::new(405, "UnsupportedHttpVerb", text).with_header("allow", allow)
+    ApiError::new(405, codes::UNSUPPORTED_HTTP_VERB, text).with_header("allow", allow)
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use http::HeaderMap;
 use http_body_util::BodyExt;
 use kv::Tx;
 use limiter::{Limit, Limiter, Permit};
+use protocol::codes;
 use replication::{
     HistoricalTransaction, HistoricalWrite, HistoryRange, IndexProgress, QueryError, Replica, ScanOrder,
     TransactionQuery,
@@ -238,7 +239,12 @@ impl EventStreams {
 /// Returns the first seqno to send.
 fn first_seqno(headers: &HeaderMap, input: &Input, committed: u64) -> Result<u64> {
     let number = |text: &str, name: &str| {
-        let wrong = || ApiError::bad_request("InvalidQueryParameterValue", format!("{name} is not an integer"));
+        let wrong = || {
+            ApiError::bad_request(
+                codes::INVALID_QUERY_PARAMETER_VALUE,
+                format!("{name} is not an integer"),
+            )
+        };
         text.parse::<u64>().map_err(|_| wrong())
     };
     if let Some(last) = headers.get("last-event-id").and_then(|value| value.to_str().ok()) {

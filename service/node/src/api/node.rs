@@ -20,7 +20,7 @@ use handler::{ApiError, Body, Input, Output, Request, Result};
 use http::Method;
 use kv::{Tx, TxId, UNIT_KEY};
 use protocol::{
-    JsonFields,
+    JsonFields, codes,
     nodes::{NodeRecord, QuoteInfo},
 };
 use sandbox::RuntimeLimits;
@@ -48,8 +48,6 @@ pub(crate) use process::public_recoveries;
 
 pub(crate) use restart::resume_status;
 pub(crate) use witnesses::{public_witnesses, witnesses};
-
-const INVALID_QUERY_CODE: &str = "InvalidQueryParameterValue";
 
 /// A nonce for attestation evidence.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -130,7 +128,7 @@ pub(crate) fn all_proposals(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
         }
         if !paging.is_whole_list() {
             let message = "limit is required when order or after is specified";
-            return Err(ApiError::bad_request("InvalidQueryParameterValue", message));
+            return Err(ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message));
         }
         let (text, tx) = context.proposals.list(|| context.service.state()).await?;
         with_tx_id(
@@ -390,7 +388,7 @@ pub(crate) struct Transaction {
 pub(crate) fn transaction_status(context: &NodeContext, input: &Input) -> HandlerResult<Transaction> {
     let Some(text) = input.query.get("transaction_id") else {
         return Err(ApiError::bad_request(
-            INVALID_QUERY_CODE,
+            codes::INVALID_QUERY_PARAMETER_VALUE,
             "Missing query parameter 'transaction_id'",
         ));
     };
@@ -399,7 +397,7 @@ pub(crate) fn transaction_status(context: &NodeContext, input: &Input) -> Handle
             "The value '{text}' passed as query parameter 'transaction_id' could not be converted to a valid \
              Transaction ID."
         );
-        ApiError::bad_request(INVALID_QUERY_CODE, message)
+        ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message)
     })?;
     without_tx_id(json(&Transaction {
         status: ledger::status_name(context.service.tx_status(id)),
@@ -436,7 +434,7 @@ pub(crate) fn commit(context: &NodeContext, input: &Input) -> HandlerResult<Comm
 fn requested_history(input: &Input, current: u64) -> Result<Option<u64>> {
     let wrong = |name: &str, text: &str| {
         ApiError::bad_request(
-            INVALID_QUERY_CODE,
+            codes::INVALID_QUERY_PARAMETER_VALUE,
             format!("Unable to parse value '{text}' in parameter '{name}'"),
         )
     };
@@ -444,7 +442,7 @@ fn requested_history(input: &Input, current: u64) -> Result<Option<u64>> {
         let view = text.parse::<u64>().map_err(|_| wrong("view_history_since", text))?;
         if !(1..=current).contains(&view) {
             let message = format!("Invalid value for 'view_history_since': {view} is not between 1 and {current}.");
-            return Err(ApiError::bad_request(INVALID_QUERY_CODE, message));
+            return Err(ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message));
         }
         return Ok(Some(view));
     }
@@ -523,7 +521,11 @@ mod tests {
             "view_history_since=5",
             "view_history_since=x",
         ] {
-            assert_eq!(parse_history_query(bad).unwrap_err().code, INVALID_QUERY_CODE, "{bad}");
+            assert_eq!(
+                parse_history_query(bad).unwrap_err().code,
+                codes::INVALID_QUERY_PARAMETER_VALUE,
+                "{bad}"
+            );
         }
     }
 }

@@ -11,6 +11,7 @@ use http::HeaderMap;
 use http_body_util::BodyExt;
 use kv::{State, TxId};
 use node_transport::{PeerError, Refusal};
+use protocol::codes;
 use replication::{GroupView, Replica};
 use tokio::{
     sync::{Mutex, watch},
@@ -24,7 +25,6 @@ use super::{
 };
 use crate::{
     config::{Address, AppProtocol, Authority, HttpLimits, RedirectRole, RedirectTarget, RpcInterface},
-    execute::executor::NO_PRIMARY,
     server::http::{HttpInterface, HttpRequest, HttpResponse, Peer, TRANSACTION_ID, empty, relay},
 };
 use encoding::{RequestHead, ResponseHead};
@@ -364,7 +364,7 @@ pub(crate) fn interface() -> Arc<HttpInterface> {
 }
 
 fn node_behind(text: String) -> ApiError {
-    ApiError::new(503, "NodeBehind", text).with_header("retry-after", "1")
+    ApiError::new(503, codes::NODE_BEHIND, text).with_header("retry-after", "1")
 }
 
 fn no_primary(why: Option<&PeerError>) -> ApiError {
@@ -373,7 +373,7 @@ fn no_primary(why: Option<&PeerError>) -> ApiError {
         "The request was not processed because no primary is reachable{why}. A primary is elected as soon as a \
          majority of the nodes are connected. Try again later."
     );
-    ApiError::new(503, NO_PRIMARY, text).with_header("retry-after", "1")
+    ApiError::new(503, codes::PRIMARY_NOT_FOUND, text).with_header("retry-after", "1")
 }
 
 fn unknown_outcome(error: &PeerError) -> ApiError {
@@ -381,7 +381,7 @@ fn unknown_outcome(error: &PeerError) -> ApiError {
         "The request was forwarded to the primary, which did not respond ({error}). The request may have succeeded, \
          so check the current state before sending it again."
     );
-    ApiError::new(503, "TransactionReplicationFailed", text).with_header("retry-after", "2")
+    ApiError::new(503, codes::TRANSACTION_REPLICATION_FAILED, text).with_header("retry-after", "2")
 }
 
 // Redirects, for interfaces that configure `redirections`.
@@ -433,7 +433,7 @@ fn no_redirect_target(role: RedirectRole, interface: &str) -> ApiError {
         "The request could not be redirected because {why}, so it was not processed. Use another node, or ask an \
          operator to correct `redirections` in this node's configuration."
     );
-    ApiError::new(503, NO_PRIMARY, text).with_header("retry-after", "1")
+    ApiError::new(503, codes::PRIMARY_NOT_FOUND, text).with_header("retry-after", "1")
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use crypto::{Certificate, ExposedKey, PeerPublicKey, check_member_key, key_kind}
 use governance::{member_keys, members};
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::{actions_in, given_name};
+use protocol::{action_names, actions_in, codes, given_name};
 use serde_json::Value;
 
 use crate::server::tls::check_client_certificate;
@@ -33,7 +33,7 @@ pub(crate) fn check_public(body: &[u8]) -> Result {
     if key.form == "PEM" {
         message += " If the key is only an example, remove the lines in the middle.";
     }
-    Err(ApiError::bad_request("PrivateKeyNotAllowed", message))
+    Err(ApiError::bad_request(codes::PRIVATE_KEY_NOT_ALLOWED, message))
 }
 
 /// Checks a member's new certificate or spare key. A certificate that cannot be used for TLS would lock the member out.
@@ -48,7 +48,7 @@ pub(crate) fn check_key_change(payload: &[u8]) -> Result {
     };
     check_public(&statement)?;
     let checked = certificate.map_or(Ok(()), |certificate| check_client_certificate(&certificate));
-    checked.map_err(|why| ApiError::bad_request("InvalidInput", format!("certificate: {why}")))
+    checked.map_err(|why| ApiError::bad_request(codes::INVALID_INPUT, format!("certificate: {why}")))
 }
 
 /// Checks the member and user certificates in a new proposal.
@@ -62,13 +62,13 @@ pub(crate) fn check_proposal(tx: &mut Tx, proposal: &Value) -> Result {
             continue;
         };
         let checked = match action.name {
-            "set_member" => check_member(tx, &certificate, action.arguments)?,
-            "set_user" => check_user(&certificate),
+            action_names::SET_MEMBER => check_member(tx, &certificate, action.arguments)?,
+            action_names::SET_USER => check_user(&certificate),
             _ => Ok(()),
         };
         checked.map_err(|why| {
             let message = format!("Proposal failed to validate: actions[{index}].args.cert: {why}");
-            ApiError::bad_request("ProposalFailedToValidate", message)
+            ApiError::bad_request(codes::PROPOSAL_FAILED_TO_VALIDATE, message)
         })?;
     }
     Ok(())

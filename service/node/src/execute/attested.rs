@@ -18,6 +18,7 @@ use evidence::{Certificates, IntelService};
 use handler::{ApiError, Output, Result};
 use kv::Tx;
 use limiter::{Limit, Limiter};
+use protocol::codes;
 use replication::PendingTransaction;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -235,7 +236,7 @@ impl AttestedExecutor {
              later, or cache the released values.",
             self.rates.per_second()
         );
-        Err(ApiError::new(503, "TooManyReleases", text).with_header("retry-after", "1"))
+        Err(ApiError::new(503, codes::TOO_MANY_RELEASES, text).with_header("retry-after", "1"))
     }
 
     fn count_refusal(&self) {
@@ -348,7 +349,7 @@ impl Verifiers {
 pub(crate) fn invalid_quote(why: impl ToString) -> ApiError {
     ApiError::new(
         401,
-        "InvalidQuote",
+        codes::INVALID_QUOTE,
         format!("The node's evidence is invalid: {}.", why.to_string()),
     )
 }

@@ -11,15 +11,13 @@ use std::{
 
 use handler::{ApiError, Output, Result};
 use kv::{State, Tx, TxId};
+use protocol::codes;
 use replication::{CommittedState, ExclusiveSlot, PendingTransaction, Replica, SubmitError};
 
 use crate::execute::counters::{RefusalReason, RequestCounters};
 
 /// Maximum time that a request waits for the commit path, so that a stalled disk does not hold requests indefinitely.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Error code for a request that needs the primary and has not been processed.
-pub(crate) const NO_PRIMARY: &str = "PrimaryNotFound";
 
 /// A handler's output and the transaction that it relates to.
 #[derive(Debug)]
@@ -299,15 +297,15 @@ impl From<SubmitError> for CommitFailure {
 impl From<CommitFailure> for ApiError {
     fn from(why: CommitFailure) -> Self {
         let unavailable = |text: String, seconds: &str| {
-            ApiError::new(503, "TransactionReplicationFailed", text).with_header("retry-after", seconds)
+            ApiError::new(503, codes::TRANSACTION_REPLICATION_FAILED, text).with_header("retry-after", seconds)
         };
         match why {
             CommitFailure::Other(error @ SubmitError::TooLarge { .. }) => {
-                Self::new(413, "RequestBodyTooLarge", format!("{error}."))
+                Self::new(413, codes::REQUEST_BODY_TOO_LARGE, format!("{error}."))
             }
             CommitFailure::Other(error @ SubmitError::Busy { .. }) => {
                 let text = format!("Nothing was written because {error}. Try again later.");
-                Self::new(503, "TooManyPendingTransactions", text).with_header("retry-after", "1")
+                Self::new(503, codes::TOO_MANY_PENDING_TRANSACTIONS, text).with_header("retry-after", "1")
             }
             CommitFailure::Other(error @ SubmitError::PrivateMissing) => unavailable(
                 format!("Nothing was written because {error}. Try again when the service is open."),
@@ -327,14 +325,18 @@ impl From<CommitFailure> for ApiError {
             ),
             CommitFailure::Other(error @ (SubmitError::NoQuorum | SubmitError::NotLeader)) => {
                 let text = format!("Nothing was written because {error}. Try again later.");
-                Self::new(503, NO_PRIMARY, text).with_header("retry-after", "1")
+                Self::new(503, codes::PRIMARY_NOT_FOUND, text).with_header("retry-after", "1")
             }
-            _ => Self::new(503, "TransactionReplicationFailed", "Transaction failed to replicate."),
+            _ => Self::new(
+                503,
+                codes::TRANSACTION_REPLICATION_FAILED,
+                "Transaction failed to replicate.",
+            ),
         }
     }
 }
 
 fn too_many_conflicts(attempts: usize) -> ApiError {
     let text = format!("Transaction continued to conflict after {attempts} attempts. Retry later.");
-    ApiError::new(503, "TransactionCommitAttemptsExceedLimit", text).with_header("retry-after", "3")
+    ApiError::new(503, codes::TRANSACTION_COMMIT_ATTEMPTS_EXCEED_LIMIT, text).with_header("retry-after", "3")
 }

@@ -7,7 +7,7 @@ use governance::join::{self, Claims, JoinResponder, Platform};
 use handler::{ApiError, Result};
 use kv::{State, Tx, TxId};
 use ledger::{secrets::Secret, tables};
-use protocol::nodes::NodeStatus;
+use protocol::{codes, nodes::NodeStatus};
 use serde_json::{Value, json};
 
 use crate::{
@@ -88,14 +88,14 @@ impl NodeService {
         let network_info = match status {
             None => {
                 let text = format!("Node {id} has not requested to join, or the members rejected its request.");
-                return Err(ApiError::not_found("NodeUnknown", text));
+                return Err(ApiError::not_found(codes::NODE_UNKNOWN, text));
             }
             Some(NodeStatus::Retired | NodeStatus::Left) if self.is_voter(&id) => {
                 let text = format!(
                     "Node {id} was removed from the service, but remains a voter until the other nodes no longer \
                      need it."
                 );
-                return Err(ApiError::new(503, "NodeVotes", text).with_header("retry-after", "1"));
+                return Err(ApiError::new(503, codes::NODE_VOTES, text).with_header("retry-after", "1"));
             }
             Some(NodeStatus::Retired | NodeStatus::Left) => return Err(join::retired(&id)),
             Some(NodeStatus::Pending) => None,
@@ -211,7 +211,7 @@ fn virtual_claims(key: &PublicKey, quote: &[u8]) -> Result<Claims> {
 
 fn not_primary() -> ApiError {
     let text = "This node is not the primary or cannot reach enough other nodes. Use another node or try again later.";
-    ApiError::new(503, "PrimaryNotFound", text).with_header("retry-after", "1")
+    ApiError::new(503, codes::PRIMARY_NOT_FOUND, text).with_header("retry-after", "1")
 }
 
 /// Builds a joining node's `nodes.info` record, without the status field.

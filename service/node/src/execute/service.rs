@@ -8,6 +8,7 @@ use attestation::{Document, Proven};
 use crypto::{AesKey, Digest};
 use handler::{ApiError, Caller, Output, Result};
 use kv::{State, Tx, TxId};
+use protocol::codes;
 use replication::{CommittedState, PendingTransaction, Replica, Status};
 use tokio::sync::Mutex;
 
@@ -293,7 +294,7 @@ impl NodeService {
             "The publisher has used its burst allowance of {STATEMENT_BURST} statements and is now limited to \
              {STATEMENTS_PER_SECOND} per second. Try again later, or ask a member to register the statements."
         );
-        Err(ApiError::new(503, "TooManyRequests", text).with_header("retry-after", "1"))
+        Err(ApiError::new(503, codes::TOO_MANY_REQUESTS, text).with_header("retry-after", "1"))
     }
 
     #[must_use]

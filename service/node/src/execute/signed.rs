@@ -39,6 +39,7 @@ use governance::envelope::{CONTENT_TYPE, MAX_CREATED_AT, MessageType, Policy, Si
 use handler::{ApiError, Input, Result};
 use kv::{State, Tx};
 use limiter::{Limit, LimitExceeded, Limiter, Permit};
+use protocol::codes;
 use serde_json::Value;
 use supervisor::Mutex;
 use time::{Duration, OffsetDateTime, format_description::well_known::Rfc3339};
@@ -410,7 +411,7 @@ fn check_not_future_dated(signed: &SignedRequest, now: i64) -> Result {
         format_timestamp(now),
         MAX_SECONDS_AHEAD / 60
     );
-    Err(ApiError::bad_request("InvalidCreatedAt", message))
+    Err(ApiError::bad_request(codes::INVALID_CREATED_AT, message))
 }
 
 fn format_timestamp(seconds: i64) -> String {

@@ -12,6 +12,7 @@ pub(super) use start::start;
 
 use std::{sync::Arc, time::Duration};
 
+use ::protocol::codes;
 use base64::prelude::*;
 use crypto::{
     AesKey, Certificate, SigningKey,
@@ -244,7 +245,7 @@ impl<'a> Applicant<'a> {
                     tokio::time::sleep(self.command.retry_timeout).await;
                 }
                 Err(Failure::Refused { code, .. })
-                    if code == "NonceUnknown" || (code == "NodeUnknown" && !is_waiting) =>
+                    if code == codes::NONCE_UNKNOWN || (code == codes::NODE_UNKNOWN && !is_waiting) =>
                 {
                     return Ok(None);
                 }

@@ -154,10 +154,10 @@ fn d65_secrets_are_withheld_under_every_contract_after_departure() {
         }
         assert_eq!(service.release("c", "birch_key"), "released");
         service.set_member("birch", info);
-        assert_eq!(service.release("c", "birch_key"), OWNER_LEFT);
+        assert_eq!(service.release("c", "birch_key"), "OwnerLeft");
         assert_eq!(service.release("c", "active_key"), "released");
         service.replace(&json!({"active": true}));
-        assert_eq!(service.release("d", "birch_key"), OWNER_LEFT);
+        assert_eq!(service.release("d", "birch_key"), "OwnerLeft");
         assert_eq!(service.release("d", "active_key"), "released");
     }
 }
@@ -169,7 +169,7 @@ fn d70_only_owner_can_bring_secret_back_after_departure() {
         service.store("birch", &body);
         service.set_member("birch", None);
         service.set_member("birch", Some(VOTER));
-        assert_eq!(service.release("c", "birch_key"), OWNER_LEFT);
+        assert_eq!(service.release("c", "birch_key"), "OwnerLeft");
         service.store("birch", &body);
         assert_eq!(service.release("c", "birch_key"), "released", "{body}");
     }
@@ -189,7 +189,7 @@ fn grant_of_departed_owner_yields_no_token() {
     };
     assert_eq!(access(&service), "SigningKeyNotAvailable");
     service.set_member("birch", Some(OPERATOR));
-    assert_eq!(access(&service), OWNER_LEFT);
+    assert_eq!(access(&service), "OwnerLeft");
 }
 
 #[test]

@@ -57,7 +57,10 @@ fn d12_invalid_credentials_fall_back_to_anonymous_with_reason() {
     let stranger = ask(&open, Some(&certificate("x"))).unwrap();
     assert_eq!(stranger.policy, CallerPolicy::NoAuth);
     let refused = stranger.refused.unwrap();
-    assert_eq!((refused.status, refused.code, refused.details.len()), (401, CODE, 3));
+    assert_eq!(
+        (refused.status, refused.code, refused.details.len()),
+        (401, "InvalidAuthenticationInfo", 3)
+    );
     assert!(ask(&open, None).unwrap().refused.is_none());
     assert!(ask(&open, Some(&certificate("m1"))).unwrap().refused.is_none());
     // An unknown client certificate is not reported as a failed authentication if none of the route's policies checks
@@ -81,7 +84,8 @@ fn d12_invalid_credentials_fall_back_to_anonymous_with_reason() {
 fn missing_credentials_error_matches_ccf_response() {
     let error = ask(&ALL, None).unwrap_err();
     let body: serde_json::Value = serde_json::from_str(&error.body()).unwrap();
-    let detail = |policy: &str, message: &str| json!({"auth_policy": policy, "code": CODE, "message": message});
+    let code = "InvalidAuthenticationInfo";
+    let detail = |policy: &str, message: &str| json!({"auth_policy": policy, "code": code, "message": message});
     assert_eq!(
         body,
         json!({"error": {

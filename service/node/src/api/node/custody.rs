@@ -4,6 +4,7 @@ use handler::{ApiError, Input, Output, Result};
 use http::{HeaderMap, HeaderValue};
 use kv::{State, Tx};
 use protocol::{
+    codes,
     consent::code,
     custody::{self, CustodyHead, CustodyPage},
 };
@@ -65,6 +66,6 @@ fn first_entry(input: &Input) -> Result<u64> {
     let number = input.query.get("from").map_or(Ok(0), str::parse);
     number.map_err(|_| {
         let message = "The query parameter 'from' must be the number of an entry, counted from 0.";
-        ApiError::bad_request("InvalidQueryParameterValue", message)
+        ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message)
     })
 }

@@ -20,6 +20,7 @@ use ledger::{
     files,
     snapshot::SnapshotName,
 };
+use protocol::codes;
 
 use self::transfer::DownloadSource;
 use crate::{
@@ -228,7 +229,7 @@ impl Directories {
         let range = range.and_then(|name| Some((name.start, name.end?)));
         let (start, last) = range.ok_or_else(|| {
             ApiError::bad_request(
-                "InvalidResourceName",
+                codes::INVALID_RESOURCE_NAME,
                 format!("{text} is not a valid committed ledger prefix name"),
             )
         })?;
@@ -303,7 +304,7 @@ fn parse_error(text: &str, name: &str) -> ApiError {
 }
 
 fn invalid_query(text: String) -> ApiError {
-    ApiError::bad_request("InvalidQueryParameterValue", text)
+    ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, text)
 }
 
 #[cfg(test)]

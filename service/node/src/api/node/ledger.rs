@@ -12,6 +12,7 @@ use ledger::{
     receipt::{SERVICE_ENDORSEMENTS, attach_to_cose},
     signature::NodeSignature,
 };
+use protocol::codes;
 use replication::{IndexProgress, QueryError, Status};
 
 use crate::{
@@ -69,7 +70,7 @@ pub(super) fn status_name(status: Status) -> &'static str {
 
 pub(super) fn parse_transaction_id(text: Option<&str>) -> Result<TxId> {
     let id = text.and_then(|text| text.parse().ok());
-    id.ok_or_else(|| ApiError::not_found("TransactionInvalid", "Could not extract Transaction Id"))
+    id.ok_or_else(|| ApiError::not_found(codes::TRANSACTION_INVALID, "Could not extract Transaction Id"))
 }
 
 /// Returns the receipt of a transaction, or 202 while the ledger is being indexed.
@@ -112,7 +113,7 @@ fn check_recovered(context: &NodeContext, id: TxId) -> Result {
         "Historical transaction {id} is not signed by the current service identity key and cannot be retrieved until \
          recovery is complete."
     );
-    Err(ApiError::not_found("TransactionInvalid", text))
+    Err(ApiError::not_found(codes::TRANSACTION_INVALID, text))
 }
 
 fn read_receipt(service: &NodeService, id: TxId, format: ReceiptFormat) -> Result<Result<Output>, QueryError> {
@@ -138,7 +139,7 @@ fn read_receipt(service: &NodeService, id: TxId, format: ReceiptFormat) -> Resul
             let entry = ledger::entry::decode(&bytes)?;
             let Some(statement) = entry.public.get(REGISTERED_STATEMENT, &UNIT_KEY).flatten() else {
                 let text = format!("Transaction {id} did not register a statement.");
-                return Ok(Err(ApiError::not_found("StatementNotFound", text)));
+                return Ok(Err(ApiError::not_found(codes::STATEMENT_NOT_FOUND, text)));
             };
             cose_receipt(service, id)?.and_then(|receipt| {
                 if format == ReceiptFormat::Registration {
@@ -190,7 +191,7 @@ fn private_entry_error(id: TxId) -> ApiError {
     let text = format!(
         "The ledger entry for transaction {id} is not available because the transaction writes to private tables."
     );
-    ApiError::new(403, "PrivateTransaction", text)
+    ApiError::new(403, codes::PRIVATE_TRANSACTION, text)
 }
 
 fn unavailable(id: TxId, why: &QueryError) -> ApiError {
@@ -201,8 +202,8 @@ fn unavailable(id: TxId, why: &QueryError) -> ApiError {
     let name = status_name(*status);
     let text = format!("Only committed transactions can be queried. Transaction {id} is {name}");
     match status {
-        Status::Invalid => ApiError::not_found("TransactionInvalid", text),
-        _ => ApiError::not_found("TransactionPendingOrUnknown", text).with_header("cache-control", "no-cache"),
+        Status::Invalid => ApiError::not_found(codes::TRANSACTION_INVALID, text),
+        _ => ApiError::not_found(codes::TRANSACTION_PENDING_OR_UNKNOWN, text).with_header("cache-control", "no-cache"),
     }
 }
 

@@ -5,7 +5,10 @@ use crypto::{Certificate, PublicKey};
 use governance::service::{self, ServiceStatus};
 use handler::{ApiError, Input, Nullable, Result};
 use kv::{State, Tx};
-use protocol::nodes::{NodeInterface, NodeRecord, NodeStatus};
+use protocol::{
+    codes,
+    nodes::{NodeInterface, NodeRecord, NodeStatus},
+};
 use replication::{GroupMember, GroupRole, GroupStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -114,7 +117,7 @@ pub(crate) fn node_primary(context: &NodeContext, _: &Input) -> HandlerResult<Ne
 
 /// Returns the 503 error for when there is no primary, or this node does not know which node it is.
 pub(crate) fn primary_unknown() -> ApiError {
-    ApiError::new(503, "PrimaryNotFound", "Primary unknown").with_header("retry-after", "1")
+    ApiError::new(503, codes::PRIMARY_NOT_FOUND, "Primary unknown").with_header("retry-after", "1")
 }
 
 fn describe_node(context: &NodeContext, id: &str) -> HandlerResult<NetworkNode> {
@@ -255,7 +258,7 @@ impl<'a> NodeFilter<'a> {
         let status = input.query.get("status");
         if status.is_some_and(|status| NodeStatus::from_name(status).is_none()) {
             let message = "Query parameter 'status' is not a valid node status. Use Pending, Trusted or Retired.";
-            return Err(ApiError::bad_request("InvalidQueryParameterValue", message));
+            return Err(ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message));
         }
         Ok(Self {
             host: input.query.get("host"),
@@ -313,7 +316,7 @@ pub(crate) async fn join(
 
 /// Returns the public key of the client certificate, whose private key the caller proved to hold in the TLS handshake.
 fn caller_public_key(certificate: Option<&ClientCertificate>) -> Result<PublicKey> {
-    let refused = |why: &str| ApiError::new(401, "InvalidAuthenticationInfo", why);
+    let refused = |why: &str| ApiError::new(401, codes::INVALID_AUTHENTICATION_INFO, why);
     let certificate =
         certificate.ok_or_else(|| refused("A joining node must present its certificate in the TLS handshake."))?;
     let key = Certificate::from_der(&certificate.der).and_then(|certificate| certificate.public_key());

@@ -6,6 +6,7 @@ use crypto::{PublicKey, cose};
 use handler::{ApiError, Body, Input, Output};
 use kv::TxId;
 use ledger::tables::SERVICE_INFO;
+use protocol::codes;
 use serde_json::{Value, json};
 
 use super::ledger::{ReceiptFormat, receipt_response};
@@ -85,7 +86,7 @@ pub(crate) fn key(context: &NodeContext, input: &Input) -> HandlerResult {
     let key = keys.iter().find(|key| key.id() == id);
     let missing = || {
         ApiError::not_found(
-            "ResourceNotFound",
+            codes::RESOURCE_NOT_FOUND,
             format!("The service has never signed with key {id}."),
         )
     };

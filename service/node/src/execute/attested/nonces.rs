@@ -6,6 +6,7 @@ use std::{
 use attestation::Bound;
 use crypto::{Zeroizing, hmac_sha256};
 use handler::{ApiError, Result};
+use protocol::codes;
 use supervisor::Mutex;
 
 /// Lifetime of a nonce (D28).
@@ -120,7 +121,7 @@ fn millis(duration: Duration) -> u64 {
 fn unknown() -> ApiError {
     let text = "The nonce was not issued by this node, has already been used, or is more than five minutes old. \
          Request a new nonce with GET /app/nonce.";
-    ApiError::bad_request("NonceUnknown", text)
+    ApiError::bad_request(codes::NONCE_UNKNOWN, text)
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use governance::{
 use handler::{ApiError, Output, Result};
 use kv::{ReadSet, State, Tx, TxId};
 use ledger::secrets::{LedgerSecrets, Secret};
+use protocol::codes;
 use replication::{CommittedState, PendingTransaction, PreparedSecret};
 use sandbox::Engine;
 use serde_json::Value;
@@ -361,7 +362,7 @@ pub(super) fn admit(
             let message = "This member has renewed its certificate, and the service's constitution would treat the new \
                  certificate as a second member. First adopt the constitution from this cgs version by running `cgs \
                  constitution propose`.";
-            return Err(ApiError::bad_request("ProposalFailedToValidate", message));
+            return Err(ApiError::bad_request(codes::PROPOSAL_FAILED_TO_VALIDATE, message));
         }
     }
     let terms = terms::check_proposal(tx, &signed.member_id, proposal)?;

@@ -16,7 +16,7 @@ use governance::{
 use handler::{ApiError, Caller, CallerPolicy, Output, Result};
 use kv::Tx;
 use ledger::tables;
-use protocol::{JsonFields as _, Reason};
+use protocol::{JsonFields as _, Reason, action_names, codes};
 use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
 use serde_json::{Value, json};
 
@@ -58,7 +58,7 @@ impl Governance {
             if RULE_TABLES.iter().any(|table| tx.writes().map(table).is_some()) {
                 let message = "A dry run cannot continue after a step that changes the constitution or the script \
                      limits. Make that step the last one.";
-                return Err(ApiError::bad_request("InvalidInput", message));
+                return Err(ApiError::bad_request(codes::INVALID_INPUT, message));
             }
             // Take a turn for each step, so that a long dry run does not hold up previews and other dry runs.
             let _one = self.previews.turn.lock().await;
@@ -66,7 +66,7 @@ impl Governance {
             let outcome;
             (outcome, tx) = blocking(move || (run_step(&decider, &mut tx, &queue, &step), tx)).await?;
             let Err(error) = outcome else { continue };
-            if error.status >= 500 && error.code != "ServiceResuming" {
+            if error.status >= 500 && error.code != codes::SERVICE_RESUMING {
                 return Err(error);
             }
             refusal = Some(Reason {
@@ -103,17 +103,17 @@ fn check_steps(steps: &[DryRunStep]) -> Result {
     let count = steps.len();
     if count > MAX_DRY_RUN_STEPS {
         let message = format!("The dry run has {count} steps, but the limit is {MAX_DRY_RUN_STEPS}.");
-        return Err(ApiError::bad_request("TooManySteps", message));
+        return Err(ApiError::bad_request(codes::TOO_MANY_STEPS, message));
     }
     // Validating a constitution runs its code, and only a signed request may supply code.
-    let is_constitution = |action: &Value| action.text("name") == Some("set_constitution");
+    let is_constitution = |action: &Value| action.text("name") == Some(action_names::SET_CONSTITUTION);
     let supplies_code = |step: &DryRunStep| match step {
         DryRunStep::Propose { actions, .. } => actions.iter().any(is_constitution),
         DryRunStep::Accept(_) | DryRunStep::Activate(_) => false,
     };
     if steps.iter().any(supplies_code) {
         let message = "A dry run cannot propose set_constitution. Submit the proposal and preview it instead.";
-        return Err(ApiError::bad_request("InvalidInput", message));
+        return Err(ApiError::bad_request(codes::INVALID_INPUT, message));
     }
     Ok(())
 }
@@ -180,7 +180,7 @@ fn propose(
 fn activate(tx: &mut Tx, member: &str) -> Result {
     if members::info(tx, member)?.is_none() {
         return Err(ApiError::not_found(
-            "MemberNotFound",
+            codes::MEMBER_NOT_FOUND,
             format!("Member m[{member}] does not exist."),
         ));
     }

@@ -17,6 +17,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use limiter::{LimitExceeded, Limiter, Permit};
+use protocol::codes;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -242,7 +243,7 @@ impl<H: HttpHandler> SessionHandler<H> {
     async fn receive(&self, request: hyper::Request<Incoming>) -> Result<(HttpRequest, [Option<Permit>; 2])> {
         if self.surplus {
             let text = "Service is currently busy and unable to serve new connections";
-            return Err(ApiError::new(503, "SessionCapExhausted", text).with_header("retry-after", "1"));
+            return Err(ApiError::new(503, codes::SESSION_CAP_EXHAUSTED, text).with_header("retry-after", "1"));
         }
         let (parts, body) = request.into_parts();
         let interface = &self.peer.interface;
@@ -275,16 +276,16 @@ impl<H: HttpHandler> SessionHandler<H> {
                 increment(&interface.refused.body_too_large);
                 let most = &interface.limits.max_body_size.text;
                 let text = format!("HTTP request body is too large (max size allowed: {most})");
-                ApiError::new(413, "RequestBodyTooLarge", text)
+                ApiError::new(413, codes::REQUEST_BODY_TOO_LARGE, text)
             }
-            BodyReadError::Late => ApiError::new(408, "InvalidInput", "The request body did not arrive in time."),
+            BodyReadError::Late => ApiError::new(408, codes::INVALID_INPUT, "The request body did not arrive in time."),
             BodyReadError::NoMemory(exceeded) => {
                 increment(&interface.refused.no_room);
                 (*exceeded).into()
             }
             BodyReadError::Broken => {
                 increment(&interface.refused.parsing);
-                ApiError::bad_request("InvalidInput", "Failed to read the request body.")
+                ApiError::bad_request(codes::INVALID_INPUT, "Failed to read the request body.")
             }
         }
     }
@@ -347,5 +348,5 @@ fn admit_headers(head: &Parts, memory: &Limiter) -> Result<Option<Permit>, Limit
 }
 
 fn too_large(message: String) -> ApiError {
-    ApiError::new(431, "RequestHeaderTooLarge", message)
+    ApiError::new(431, codes::REQUEST_HEADER_TOO_LARGE, message)
 }

@@ -14,7 +14,7 @@ use disk::Disk;
 use http::Method;
 use kv::State;
 use ledger::snapshot::SnapshotName;
-use protocol::nodes::NodeRecord;
+use protocol::{codes, nodes::NodeRecord};
 use replication::{MemberRole, ReplicationError, log::LogError, member_role};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -60,7 +60,7 @@ pub(crate) async fn check_still_trusted(config: &Config, identity: &Identity, st
     }
     let standing = first_accepted_result(questions, BROADCAST_TIMEOUT, |answer| match answer {
         Ok(()) => Some(Ok(())),
-        Err(Failure::Refused { code, why }) if ["NodeRetired", "NodeUnknown"].contains(&code.as_str()) => {
+        Err(Failure::Refused { code, why }) if [codes::NODE_RETIRED, codes::NODE_UNKNOWN].contains(&code.as_str()) => {
             Some(Err(NodeError::Removed { why }))
         }
         // Any other failure does not show whether this node has been removed, so the other nodes are asked again later.

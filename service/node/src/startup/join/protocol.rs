@@ -6,6 +6,7 @@ use base64::prelude::*;
 use crypto::wrap::check_encryption_key;
 use governance::genesis::ResumeMode;
 use handler::{ApiError, Result, from_storable_json};
+use protocol::codes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -276,7 +277,7 @@ fn check_interface(name: &str, interface: &Interface) -> Result {
 
 /// Returns the 400 `InvalidInput` error for a malformed join request.
 pub(crate) fn invalid(why: impl std::fmt::Display) -> ApiError {
-    ApiError::bad_request("InvalidInput", format!("The join request is invalid: {why}."))
+    ApiError::bad_request(codes::INVALID_INPUT, format!("The join request is invalid: {why}."))
 }
 
 #[cfg(test)]

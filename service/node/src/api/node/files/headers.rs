@@ -6,6 +6,7 @@ use base64::prelude::*;
 use crypto::Digest;
 use handler::{ApiError, Body, Output, Result};
 use http::{HeaderMap, Method, header};
+use protocol::codes;
 
 use super::transfer::{DownloadSource, Transfer};
 
@@ -107,7 +108,7 @@ fn etag_matches(list: &str, digest: &Digest) -> bool {
 
 /// Parses a `Range` header for a file of `length` bytes. The returned range is never empty.
 fn parse_range(text: &str, length: u64) -> Result<Range<u64>> {
-    let wrong = |why: String| ApiError::bad_request("InvalidHeaderValue", why);
+    let wrong = |why: String| ApiError::bad_request(codes::INVALID_HEADER_VALUE, why);
     let (unit, ranges) = text.split_once('=').unwrap_or((text, ""));
     if unit != "bytes" {
         return Err(wrong("Only 'bytes' is supported as a Range header unit".into()));
