@@ -511,6 +511,7 @@ pub(crate) fn job_of(tx: &mut Tx, document: &str) -> Result<Option<Job>> {
 
 fn find(tx: &mut Tx, document: &str) -> Result<Option<Analysis>> {
     let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
+    // Older versions of cgs accepted documents with any data. Such a document is not an analysis, and cannot run.
     Ok(Analysis::from_document_data(accepted.get("data").unwrap_or(&Value::Null)).unwrap_or_default())
 }
 

@@ -134,7 +134,8 @@ fn enqueue_and_evict(tx: &mut Tx, contract: &str, digest: &Digest, bytes: usize)
         }
         count -= 1;
         total = total.saturating_sub(place.bytes);
-        tx.remove(&table(contract), hex::decode(&place.digest).unwrap_or_default());
+        let evicted = hex::decode(&place.digest).map_err(|why| records::invalid_record(&order, why))?;
+        tx.remove(&table(contract), evicted);
         tx.remove(&order, key);
     }
     let digest = hex::encode(digest);

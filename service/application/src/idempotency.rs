@@ -3,10 +3,11 @@
 
 use handler::{Result, to_js_text};
 use kv::{Tx, TxId};
-use serde_json::{Map, Value};
+use protocol::json_record;
+use serde_json::Map;
 
 use crate::{
-    records::{self, BUDGETS, JsonFields},
+    records::{self, BUDGETS},
     terms::Moment,
     uptime::Instant,
 };
@@ -29,6 +30,16 @@ pub(crate) enum Effect {
     Charge,
     /// Recording an event.
     Event,
+}
+
+json_record! {
+    /// The record in a slot.
+    struct RememberedRequest<'a> {
+        /// The digest that identifies the request.
+        request: Option<&'a str> = "request",
+        /// When the request took effect, in seconds since the Unix epoch.
+        since: Option<i64> = "since",
+    }
 }
 
 impl Effect {
@@ -66,11 +77,17 @@ pub(crate) fn find_earlier(
     let Some(record) = records::get(tx, table, &slot)? else {
         return Ok(None);
     };
-    let since = record.get("since").and_then(Value::as_i64).unwrap_or_default();
-    let is_same = record.text("request") == Some(request);
+    let stored = RememberedRequest::new(&record);
+    if stored.request != Some(request) {
+        return Ok(None);
+    }
+    // Without its time, the earlier attempt would look too old, and the request would take effect twice.
+    let since = stored
+        .since
+        .ok_or_else(|| records::invalid_record(table, "since is missing"))?;
     let passed = now.seconds_since(&Instant::from_record(Moment(since), &record));
     let is_recent = passed.is_some_and(|passed| passed < RETRY_WINDOW_SECONDS);
-    if is_same && is_recent {
+    if is_recent {
         Ok(tx.written(table, &slot))
     } else {
         Ok(None)
@@ -86,4 +103,31 @@ pub(crate) fn remember(tx: &mut Tx, effect: Effect, contract: &str, request: &st
     ]);
     now.add_uptime_to(&mut record);
     tx.put(table, slot, to_js_text(&record.into()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{commit, refused, world};
+
+    #[test]
+    fn retry_fails_if_earlier_attempt_has_no_time() {
+        let now = Instant {
+            date: Moment(1_800_000_000),
+            uptime: None,
+        };
+        let find = |tx: &mut Tx, request: &str| find_earlier(tx, Effect::Charge, "c", request, &now);
+        let mut tx = world();
+        remember(&mut tx, Effect::Charge, "c", "abc1", &now);
+        let mut tx = commit(tx);
+        assert_eq!(find(&mut tx, "abc1").unwrap(), Some(TxId::new(2, 2)));
+        let (table, slot) = Effect::Charge.slot("c", "abc1");
+        tx.put(table, slot, r#"{"request":"abc1"}"#);
+        assert_eq!(refused(find(&mut tx, "abc1")), (500, "InternalError"));
+        assert_eq!(
+            find(&mut tx, "abc2").unwrap(),
+            None,
+            "another request can reuse the slot"
+        );
+    }
 }

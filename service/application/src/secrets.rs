@@ -9,7 +9,7 @@ pub(crate) mod history;
 mod inputs;
 pub(crate) mod tie;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::Zeroizing;
@@ -331,7 +331,7 @@ fn attributes_of_value(tx: &mut Tx, contract: &str, id: &str, value: &str) -> Re
             continue;
         };
         // Compare digests, so that timing reveals nothing about the stored value.
-        let stored = record.text("value").unwrap_or_default();
+        let stored = stored_value(&table(&contract), &record)?;
         if crypto::sha256(stored.as_bytes()) == crypto::sha256(value.as_bytes()) {
             return Ok(Some(Attributes::of(&record)));
         }
@@ -359,8 +359,7 @@ pub fn get_secret(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Att
     let id = input.param("secretName");
     let verified = request.verify(tx, context, contract, Some(DelegateName { kind: "secrets", id }))?;
     let (table, record) = find(tx, &verified, id)?;
-    let value = record.text("value");
-    let value = value.ok_or_else(|| records::invalid_record(&table, "value is missing"))?;
+    let value = stored_value(&table, &record)?;
     grants::require_plain_secret(id, value)?;
     let value = Zeroizing::new(value.as_bytes().to_vec());
     let item = ReleasedItem {
@@ -422,6 +421,15 @@ pub(crate) fn locate(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<(St
     Ok(None)
 }
 
+/// Returns the value in a secret's record from `table`.
+///
+/// # Errors
+/// 500 if the record has no value.
+pub(crate) fn stored_value<'a>(table: &str, record: &'a Value) -> Result<&'a str> {
+    let value = record.text("value");
+    value.ok_or_else(|| records::invalid_record(table, "value is missing"))
+}
+
 /// Returns whether a secret exists, but the contract's terms or its owner's departure withhold it from all clean rooms.
 pub(crate) fn is_withheld(tx: &mut Tx, contract: &str, id: &str) -> bool {
     let Ok(Some((holder, _))) = locate(tx, contract, id) else {
@@ -453,19 +461,23 @@ pub(crate) fn owner_obstacle(tx: &mut Tx, id: &str) -> Result<Option<ApiError>> 
 /// from contracts that it replaced.
 ///
 /// # Errors
-/// Any error from [`authorise`].
+/// Any error from [`authorise`]; 500 if a record is invalid.
 pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<SecretReference>>> {
     authorise(tx, caller)?;
-    let mut records = BTreeMap::new();
-    for contract in terms::lineage(tx, input.param("contractId"))?.iter().rev() {
-        records.extend(tx.entries(&table(contract)));
+    let mut listed = BTreeMap::new();
+    for contract in terms::lineage(tx, input.param("contractId"))? {
+        let table = table(&contract);
+        for (id, record) in tx.entries(&table) {
+            // A secret hides any secret with the same ID in the contracts that were replaced.
+            if let Entry::Vacant(entry) = listed.entry(id) {
+                let allows_trusted_host = Attributes::of(&records::parse(&table, &record)?).allows_trusted_host;
+                let id = records::lossy(entry.key());
+                entry.insert(SecretReference::with_permission(id, allows_trusted_host));
+            }
+        }
     }
-    let listed = records.iter().map(|(id, record)| {
-        let record: Value = serde_json::from_slice(record).unwrap_or_default();
-        SecretReference::with_permission(records::lossy(id), Attributes::of(&record).allows_trusted_host)
-    });
     Output::from_body(&List {
-        value: listed.collect(),
+        value: listed.into_values().collect(),
     })
 }
 

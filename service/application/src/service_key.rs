@@ -94,15 +94,25 @@ impl ServiceKey {
     pub(crate) fn stored(&self, tx: &mut Tx) -> Result<Option<KeyPair>> {
         let record = records::get(tx, self.table, CURRENT)?;
         let pair = record.map(|record| self.parse(tx, CURRENT, record)).transpose()?;
-        Ok(pair.filter(|pair| !self.is_compromised(tx, &pair.request)))
+        match pair {
+            Some(pair) if !self.is_compromised(tx, &pair.request)? => Ok(Some(pair)),
+            _ => Ok(None),
+        }
     }
 
     /// Returns whether the members have voted the key pair generated for `request` compromised. Such a vote also covers
     /// every older key pair.
-    pub(crate) fn is_compromised(&self, tx: &mut Tx, request: &str) -> bool {
-        let number = |request: &str| request.parse::<u64>().unwrap_or_default();
-        let since = self.setting(tx, b"compromisedBefore");
-        since.is_some_and(|since| number(request) < number(&since))
+    ///
+    /// # Errors
+    /// 500 if the vote's record is invalid, because ignoring it would keep a compromised key in use.
+    pub(crate) fn is_compromised(&self, tx: &mut Tx, request: &str) -> Result<bool> {
+        let Some(before) = self.setting(tx, b"compromisedBefore") else {
+            return Ok(false);
+        };
+        let invalid = |_| records::invalid_record(self.settings, "compromisedBefore is not a request ID");
+        let before: u64 = before.parse().map_err(invalid)?;
+        // A key pair whose request ID is not a number counts as the oldest.
+        Ok(request.parse::<u64>().unwrap_or_default() < before)
     }
 
     /// Parses the key pair's record that is stored under `key`.

@@ -235,9 +235,8 @@ pub fn decrypt_carried_secret(writes: &WriteSet, known: &LedgerSecrets) -> Resul
     let record = writes
         .map(RESUMES)
         .and_then(|records| records.iter().find_map(|(_, record)| record.clone()));
-    let record = record
-        .and_then(|record| serde_json::from_slice::<Value>(&record).ok())
-        .unwrap_or_default();
+    let Some(record) = record else { return Ok(None) };
+    let record: Value = serde_json::from_slice(&record).map_err(|_| malformed("the record is not valid JSON"))?;
     let Some(carried) = record.text(CARRIED_SECRET_FIELD) else {
         return Ok(None);
     };

@@ -10,8 +10,7 @@ use serde_json::{Value, json};
 use super::{DAY, DEFAULT_LEAF_DAYS, SETTINGS};
 use crate::{
     key_age::{self, KeyInUse, Written},
-    records::{self, JsonFields},
-    terms,
+    records, terms,
 };
 
 /// Maps a contract ID to `{requestId, publicKey, privateKey, caCert, issuedUntil, earlier, writtenAt?}`.
@@ -184,8 +183,13 @@ impl Authority {
 /// for key requests with a lower number compromised.
 fn compromised_before(tx: &mut Tx, contract: &str) -> Result<u64> {
     let settings = records::get(tx, SETTINGS, contract.as_bytes())?;
-    let request = settings.as_ref().and_then(|record| record.text("compromisedBefore"));
-    Ok(request.map_or(0, parse_request_id))
+    let request = settings.as_ref().and_then(|record| record.get("compromisedBefore"));
+    let Some(request) = request.filter(|request| !request.is_null()) else {
+        return Ok(0);
+    };
+    // Ignoring an unreadable value would keep a compromised key in use.
+    let request = request.as_str().and_then(|request| request.parse().ok());
+    request.ok_or_else(|| records::invalid_record(SETTINGS, "compromisedBefore is not a request ID"))
 }
 
 /// Parses a key request ID. IDs start at 1.

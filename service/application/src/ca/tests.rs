@@ -133,6 +133,20 @@ fn compromised_ca_is_revoked_as_soon_as_vote_passes() {
 }
 
 #[test]
+fn unreadable_compromise_record_stops_ca_until_it_is_replaced() {
+    let mut tx = with_ca_enabled();
+    generate(&mut tx, "c").unwrap();
+    let mut issue_after = |compromised: Value| {
+        let settings = json!({"compromisedBefore": compromised, "enabled": "true", "requestId": "2"});
+        tx.put(SETTINGS, "c", settings.to_string());
+        refused(request_certificate(NOW, &mut tx, &request()))
+    };
+    assert_eq!(issue_after(json!(2)), (500, "InternalError"));
+    assert_eq!(issue_after(json!("NaN")), (500, "InternalError"));
+    assert_eq!(issue_after(json!("2")), (404, "NoCASigningKey"));
+}
+
+#[test]
 fn d11_ca_status_requires_authorisation() {
     let answer = get_status(
         &mut with_ca_enabled(),

@@ -66,3 +66,17 @@ fn d48_oldest_evidence_is_evicted_first() {
     let kept = |tx: &mut Tx, number| read(tx, "active", number).is_ok();
     assert!(!kept(&mut tx, 0) && !kept(&mut tx, 2) && kept(&mut tx, 3) && kept(&mut tx, 11));
 }
+
+#[test]
+fn eviction_fails_if_queue_entry_has_invalid_digest() {
+    let mut tx = with_policy();
+    let entry = json!(EvictionEntry {
+        digest: "not hexadecimal".into(),
+        bytes: MAX_STORED_BYTES
+    });
+    tx.put(&order_table("c"), 0_u64.to_be_bytes().to_vec(), entry.to_string());
+    assert_eq!(
+        refused(enqueue_and_evict(&mut tx, "c", &digest(1), 1)),
+        (500, "InternalError")
+    );
+}

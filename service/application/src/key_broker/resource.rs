@@ -236,8 +236,7 @@ fn read_document(tx: &mut Tx, id: &str) -> Result<LoadedResource> {
 
 fn read_secret(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<LoadedResource> {
     let (table, record) = secrets::find(tx, request, id)?;
-    let value = record.text("value");
-    let value = value.ok_or_else(|| records::invalid_record(&table, "value is missing"))?;
+    let value = secrets::stored_value(&table, &record)?;
     secrets::grants::require_plain_secret(id, value)?;
     let is_encoded = record.text("encoding") == Some(secrets::BASE64);
     let bytes = if is_encoded {

@@ -58,7 +58,7 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
     let verified = request.verify(tx, context, contract, Some(DelegateName { kind: "secrets", id }))?;
     let purpose = parse_purpose(input)?;
     let (table, record) = secrets::find(tx, &verified, id)?;
-    let grant = Zeroizing::new(record.text("value").unwrap_or_default().to_owned());
+    let grant = Zeroizing::new(secrets::stored_value(&table, &record)?.to_owned());
     // Compare digests of the digests, so that timing reveals nothing about the grant.
     let digest = hex::encode(sha256(grant.as_bytes()));
     let received = input.query.get("received");

@@ -148,7 +148,7 @@ fn stored_next_key(tx: &mut Tx) -> Result<Option<NextKey>> {
     // shorten the period to switch keys early.
     let signs_from = published.saturating_add(waiting_time(tx)?);
     let pair = KEY.parse(tx, NEXT, record)?;
-    let is_compromised = KEY.is_compromised(tx, &pair.request);
+    let is_compromised = KEY.is_compromised(tx, &pair.request)?;
     Ok((!is_compromised).then_some(NextKey { pair, signs_from }))
 }
 
@@ -237,7 +237,7 @@ fn retire_key(tx: &mut Tx, replaced: &KeyPair, now: u64) -> Result {
 pub(super) fn valid_retired_keys(tx: &mut Tx, now: u64) -> Result<Vec<RetiredKey>> {
     let mut keys = Vec::new();
     for key in all_retired_keys(tx)? {
-        let is_valid = key.until > now && !KEY.is_compromised(tx, request_id_from_kid(&key.kid));
+        let is_valid = key.until > now && !KEY.is_compromised(tx, request_id_from_kid(&key.kid))?;
         if is_valid && !key_age::is_withdrawn(tx, key.written)? {
             keys.push(key);
         }

@@ -320,6 +320,19 @@ fn d23_replaced_key_stays_published_until_last_token_expires() {
 }
 
 #[test]
+fn unreadable_compromise_record_stops_tokens_until_it_is_replaced() {
+    let mut tx = with_issuer_enabled();
+    generate(&mut tx).unwrap();
+    tx.put(KEY.settings, "compromisedBefore", "NaN");
+    assert_eq!(
+        refused(request_token(&mut tx, &token_query(&[]))),
+        (500, "InternalError")
+    );
+    tx.put(KEY.settings, "compromisedBefore", "1");
+    request_token(&mut tx, &token_query(&[])).unwrap();
+}
+
+#[test]
 fn d53_compromised_key_is_unpublished_as_soon_as_vote_passes() {
     let mut tx = with_issuer_enabled();
     tx.put(KEY.settings, "keyWaitingTime", "86400");

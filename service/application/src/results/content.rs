@@ -100,7 +100,8 @@ pub(crate) fn announce_answer(
 /// 500 if a record is invalid.
 pub(crate) fn is_answer(tx: &mut Tx, contract: &str, id: &str, content: &[u8]) -> Result<bool> {
     let description = PrivateRecord::read(tx, contract, id)?.description;
-    let description: Value = serde_json::from_str(&description).unwrap_or_default();
+    let description: Value =
+        serde_json::from_str(&description).map_err(|why| records::invalid_record("a result's description", why))?;
     Ok(description.text("digest") == Some(&hex::encode(sha256(content))))
 }
 
@@ -186,4 +187,25 @@ pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
     Output::from_body(&ResultContent {
         content: STANDARD.encode(content),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::testing::{refused, world};
+
+    #[test]
+    fn unreadable_description_is_not_reported_as_another_answer() {
+        let mut tx = world();
+        let record = PrivateRecord {
+            description: "{".into(),
+            salt: String::new(),
+            key: None,
+            reasons: BTreeMap::new(),
+        };
+        record.write(&mut tx, "c", "q");
+        assert_eq!(refused(is_answer(&mut tx, "c", "q", b"1")), (500, "InternalError"));
+    }
 }

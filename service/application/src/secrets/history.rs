@@ -116,8 +116,7 @@ pub(crate) fn current_fingerprints(tx: &mut Tx, contract: &str, id: &str) -> Res
     let Some(record) = records::get(tx, &table, id.as_bytes())? else {
         return Ok(BTreeSet::new());
     };
-    let value = record.text("value").map(fingerprints);
-    value.ok_or_else(|| records::invalid_record(&table, "value is missing"))
+    super::stored_value(&table, &record).map(fingerprints)
 }
 
 /// Returns the digest of each data key in a grant, or the digest of the whole value if it contains no data key. A grant

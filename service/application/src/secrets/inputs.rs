@@ -14,13 +14,9 @@ use serde::Deserialize;
 use super::{
     CLEAN_ROOM,
     grants::{is_data_grant, output_location, owner_of},
-    ids, is_withheld, locate,
+    ids, is_withheld, locate, stored_value, table,
 };
-use crate::{
-    authorisation::authorise,
-    records::{ACCEPTED_CONTRACTS, JsonFields},
-    terms,
-};
+use crate::{authorisation::authorise, records::ACCEPTED_CONTRACTS, terms};
 
 /// Maximum length of a file extension, in bytes.
 const MAX_FORMAT_BYTES: usize = 32;
@@ -81,10 +77,10 @@ pub fn granted_input(tx: &mut Tx, contract: &str, secret_id: &str) -> Result<Opt
     let Some(SecretId { owner, name: data }) = SecretId::parse(secret_id).filter(|id| id.owner != CLEAN_ROOM) else {
         return Ok(None);
     };
-    let Some((_, record)) = locate(tx, contract, secret_id)? else {
+    let Some((holder, record)) = locate(tx, contract, secret_id)? else {
         return Ok(None);
     };
-    let grant = record.text("value").unwrap_or_default();
+    let grant = stored_value(&table(&holder), &record)?;
     if !is_data_grant(secret_id, grant) || is_withheld(tx, contract, secret_id) {
         return Ok(None);
     }

@@ -284,6 +284,20 @@ fn clean_room_must_sign_secrets_it_stores() {
     );
 }
 
+#[test]
+fn unreadable_secret_is_an_error_and_not_an_empty_value() {
+    let mut tx = world();
+    tx.put(&table("c"), "active_s", "{");
+    let listed = list_secrets(&mut tx, &member("active"), &request("c", "", ""));
+    assert_eq!(refused(listed), (500, "InternalError"));
+
+    tx.put(&table("c"), "active_s", r#"{"value":7}"#);
+    let stored = put(&mut tx, &member("active"), "s", r#"{"valueIfAbsent":"v"}"#);
+    assert_eq!(refused(stored), (500, "InternalError"));
+    let granted = inputs::granted_input(&mut tx, "c", "active_s");
+    assert_eq!(refused(granted), (500, "InternalError"));
+}
+
 proptest! {
     #[test]
     fn d09_secret_storage_keys_do_not_collide(

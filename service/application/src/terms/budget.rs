@@ -3,6 +3,7 @@
 use handler::{ApiError, Result, to_js_text};
 use kv::Tx;
 use protocol::codes;
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -12,7 +13,7 @@ use super::{
 use crate::{
     attested::matching::NEXT_POLICIES,
     idempotency::{self, Effect},
-    records::{self, BUDGETS, JsonFields, RELEASES},
+    records::{self, BUDGETS, RELEASES},
     uptime::{Instant, Uptime},
 };
 
@@ -31,6 +32,18 @@ pub(crate) struct CountedRelease {
     pub(crate) is_limited: bool,
     /// Whether the key release was already counted for a previous attempt of the same request.
     pub(crate) is_repeat: bool,
+}
+
+/// The stored form of [`LimitUsage`]. Only a limit with `perSeconds` has fields other than `total`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct StoredUsage {
+    total: u64,
+    since: Option<i64>,
+    #[serde(default)]
+    window: u64,
+    #[serde(default)]
+    in_window: u64,
 }
 
 /// The key releases counted so far against one limit.
@@ -224,15 +237,17 @@ fn is_low(limit: &Limit, left: u64) -> bool {
 }
 
 impl LimitUsage {
+    /// Reads a limit's usage. An invalid record is an error, because counting from zero would restore the allowance.
     fn read(tx: &mut Tx, key: &[u8]) -> Result<Self> {
-        let record = records::get(tx, BUDGETS, key)?.unwrap_or_default();
-        let number = |name: &str| record.number(name).unwrap_or_default();
-        let since = record.get("since").and_then(Value::as_i64);
+        let Some(record) = records::get(tx, BUDGETS, key)? else {
+            return Ok(Self::default());
+        };
+        let stored = StoredUsage::deserialize(&record).map_err(|why| records::invalid_record(BUDGETS, why))?;
         Ok(Self {
-            total: number("total"),
-            since: since.map(|since| Instant::from_record(Moment(since), &record)),
-            window: number("window"),
-            in_window: number("inWindow"),
+            total: stored.total,
+            since: stored.since.map(|since| Instant::from_record(Moment(since), &record)),
+            window: stored.window,
+            in_window: stored.in_window,
         })
     }
 
@@ -313,5 +328,33 @@ impl LimitUsage {
             }
         }
         record.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{refused, world};
+
+    #[test]
+    fn invalid_usage_record_does_not_reset_limit() {
+        let mut tx = world();
+        assert_eq!(LimitUsage::read(&mut tx, b"limit").unwrap(), LimitUsage::default());
+        tx.put(BUDGETS, "limit", r#"{"total":3}"#);
+        assert_eq!(LimitUsage::read(&mut tx, b"limit").unwrap().total, 3);
+        for invalid in [
+            "null",
+            "{}",
+            r#"{"total":"3"}"#,
+            r#"{"total":3,"inWindow":-1}"#,
+            r#"{"total":3,"since":"0"}"#,
+        ] {
+            tx.put(BUDGETS, "limit", invalid);
+            assert_eq!(
+                refused(LimitUsage::read(&mut tx, b"limit")),
+                (500, "InternalError"),
+                "{invalid}"
+            );
+        }
     }
 }

@@ -281,4 +281,7 @@ fn secret_is_carried_only_if_a_node_does_not_keep_its_key() {
         "a node without the previous secret learns nothing"
     );
     assert_eq!(decrypt_carried_secret(&WriteSet::default(), &known(1)).unwrap(), None);
+    writes.put(RESUMES, "1", "{");
+    let corrupt = decrypt_carried_secret(&writes, &known(1));
+    assert!(matches!(corrupt, Err(LedgerError::Malformed { .. })), "{corrupt:?}");
 }
