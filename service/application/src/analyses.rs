@@ -25,7 +25,7 @@ use crate::{
     format_level::{has_level_2, require_level_2},
     jobs, languages,
     principal::stored_approvers,
-    records::{self, ACCEPTED_CONTRACTS, JsonFields},
+    records::{self, ACCEPTED_CONTRACTS, BallotRecord, DocumentRecord},
     runtime_options,
     table_documents::{self, NewDocument},
     terms::{
@@ -435,7 +435,8 @@ impl ApprovedAnalysis {
     /// 503 `ServiceResuming`.
     pub(crate) fn read(tx: &mut Tx, contract: &str, document: &str) -> Result<Self> {
         let accepted = runtime_options::require_document_consent(tx, contract, document)?;
-        let data = accepted.get("data").unwrap_or(&Value::Null);
+        let record = DocumentRecord::new(&accepted);
+        let data = record.data;
         let other = |why: &str| {
             let message = format!("UserDocument {document} is not an analysis: {why}");
             ApiError::forbidden(codes::NOT_AN_ANALYSIS, message)
@@ -447,7 +448,7 @@ impl ApprovedAnalysis {
             return Err(other("it contains a job, but does not have the ID of a job."));
         }
         let members = members_who_accepted(&accepted)?;
-        let has_signed = |member: &&String| accepted.list("signedBy").iter().any(|signer| signer == *member);
+        let has_signed = |member: &&String| record.signers().any(|signer| signer == member.as_str());
         Ok(Self {
             analysis,
             digest: digest_of(data),
@@ -512,7 +513,7 @@ pub(crate) fn job_of(tx: &mut Tx, document: &str) -> Result<Option<Job>> {
 fn find(tx: &mut Tx, document: &str) -> Result<Option<Analysis>> {
     let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
     // Older versions of cgs accepted documents with any data. Such a document is not an analysis, and cannot run.
-    Ok(Analysis::from_document_data(accepted.get("data").unwrap_or(&Value::Null)).unwrap_or_default())
+    Ok(Analysis::from_document_data(DocumentRecord::new(&accepted).data).unwrap_or_default())
 }
 
 /// The fields of an accepted analysis that decide whether its questions are offered to a clean room.
@@ -546,9 +547,9 @@ impl AnalysisAvailability {
 /// wait for approvers who have left.
 fn members_who_accepted(accepted: &Value) -> Result<BTreeSet<String>> {
     let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
-    for vote in accepted.list("finalVotes") {
-        let is_yes = vote.get("ballot").is_some_and(|ballot| ballot == "accepted");
-        if let Some(id) = vote.text("approverId").filter(|_| is_yes) {
+    let final_votes = DocumentRecord::new(accepted).final_votes.as_array();
+    for vote in final_votes.into_iter().flatten().map(BallotRecord::new) {
+        if let Some(id) = vote.approver_id.filter(|_| vote.accepts()) {
             *votes.entry(id).or_default() += 1;
         }
     }

@@ -19,7 +19,7 @@ use crate::{
     history::{HistoryError, LedgerHistory, Transaction, encode_url_component, invalid_query_value, query_number},
     option_status::EXECUTION_STATUS,
     records::{
-        self, ACCEPTANCES, FINALIZED, INVITATIONS, JsonFields, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, RELEASES,
+        self, ACCEPTANCES, FINALIZED, INVITATIONS, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, ProposalRecord, RELEASES,
         RESULTS, USER_IDENTITIES, USERS_CERTS,
     },
 };
@@ -226,7 +226,7 @@ fn authors(tx: &mut Tx, kind: &str, changes: &[Change], ledger: &dyn LedgerHisto
         "proposals" => {
             for Change { id, .. } in changes {
                 let record = records::get(tx, PROPOSALS_INFO, id.as_bytes())?.unwrap_or_default();
-                let proposer = record.text("proposer_id");
+                let proposer = ProposalRecord::new(&record).proposer_id;
                 authors
                     .by_id
                     .extend(proposer.map(|proposer| (id.clone(), proposer.to_owned())));

@@ -26,7 +26,7 @@ use crate::{
     },
     idempotency::{self, Effect},
     option_status::{NOT_ACCEPTED, require_consent},
-    records::{ACCEPTED_CONTRACTS, CHARGES, JsonFields, add_some, invalid, lossy},
+    records::{ACCEPTED_CONTRACTS, CHARGES, RecordedCharge, add_some, invalid, lossy},
     terms::{
         self, Lineage, Moment, RemainingBudget,
         spending::{self, Amounts},
@@ -552,7 +552,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
             record.get(name).unwrap_or(&Value::Null)
         )));
     }
-    let request = record.text("request");
+    let request = RecordedCharge::new(record).request;
     let uptime = Instant::from_record(time.unwrap_or_default(), record).uptime;
     let charged = match charge.apply_to_budgets(tx, contract, request, (clock, uptime)) {
         Ok(charged) => charged,
@@ -576,15 +576,16 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
 }
 
 fn charge_from_record(tx: &mut Tx, contract: &str, record: &Value) -> Result<Charge> {
-    if let Some(document) = record.text("analysis") {
+    let stored = RecordedCharge::new(record);
+    if let Some(document) = stored.analysis {
         let none = Map::new();
-        let given = record.get("parameters").and_then(Value::as_object).unwrap_or(&none);
+        let given = stored.parameters.unwrap_or(&none);
         let run = AnalysisRun::for_analysis(tx, contract, document, given)?;
-        let question = record.text("question").map(str::to_owned);
+        let question = stored.question.map(str::to_owned);
         return Ok(AnalysisRun { question, ..run }.charge());
     }
     let amounts = amounts_in(record, ["amounts", "exactAmounts"]);
-    let purpose = record.text("purpose");
+    let purpose = stored.purpose;
     let ChargeRequest { amounts, purpose } = ChargeRequest::read(&json!({ "amounts": amounts, "purpose": purpose }))?;
     Ok(Charge {
         amounts,

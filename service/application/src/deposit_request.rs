@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::{
     format_level::require_level_3,
-    records::{self, JsonFields, invalid},
+    records::{self, ServiceRecord, invalid},
     signed_consent::SignedConsent,
 };
 
@@ -134,7 +134,7 @@ pub(crate) fn check_custody(tx: &mut Tx, conditions: &DepositConditions) -> Resu
 
 fn is_open(tx: &mut Tx) -> Result<bool> {
     let service = records::get(tx, SERVICE_INFO, &UNIT_KEY)?;
-    Ok(service.is_some_and(|service| service.text("status") == Some("Open")))
+    Ok(service.is_some_and(|service| ServiceRecord::new(&service).status == Some("Open")))
 }
 
 #[cfg(test)]

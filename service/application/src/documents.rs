@@ -19,7 +19,7 @@ use crate::{
     history::{encode_url_component, invalid_query_value},
     principal::approvers,
     proposals,
-    records::{self, JsonFields, RawObject, invalid},
+    records::{self, DocumentRecord, RawObject, UserAction, UserProposalRecord, invalid},
     schemas::{ApproverBallot, Labels},
     table_documents::NewDocument,
     user_proposals::open_proposal_for,
@@ -406,8 +406,10 @@ fn read_proposed_user_document(tx: &mut Tx, id: &str) -> Result<Option<ProposedU
         data: document.stored("data"),
         labels: document.stored("labels"),
         version: document.stored("version"),
-        approvers: proposal.action.get("approvers").map(StoredJson::from),
-        proposer_id: proposal.info.get("proposerId").map(StoredJson::from),
+        approvers: UserAction::new(&proposal.action).approvers.map(StoredJson::from),
+        proposer_id: UserProposalRecord::new(&proposal.info)
+            .proposer_id
+            .map(StoredJson::from),
         proposal_id: proposal.id,
     }))
 }
@@ -478,7 +480,7 @@ fn accepted_document<D: Serialize>(
     };
     let document = typed_to_js_text(&document)?;
     let fields: Value = serde_json::from_str(&document).map_err(|why| records::invalid_record(noun, why))?;
-    let owner = fields.text("contractId").unwrap_or_default();
+    let owner = DocumentRecord::new(&fields).contract_id.unwrap_or_default();
     if owner != contract {
         let message =
             format!("The contractId value specified in the URL {contract} and that in the {noun} {owner} don't match.");

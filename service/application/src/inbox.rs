@@ -15,7 +15,10 @@ use crate::{
     authorisation::{PrincipalKind, authorise},
     principal::is_voting_member,
     proposals,
-    records::{self, JsonFields, MEMBER_KEYS, MEMBERS_CERTS, MEMBERS_INFO, RESUME_WITNESSES},
+    records::{
+        self, JsonFields, MEMBER_KEYS, MEMBERS_CERTS, MEMBERS_INFO, MemberRecord, RESUME_WITNESSES, TermsRecord,
+        WaitRecord, WitnessRecord,
+    },
     rehearsals, results, software,
     terms::{self, CONTRACT_TERMS, LowLimit},
     unconfirmed_members, user_proposals,
@@ -131,7 +134,7 @@ pub fn get_inbox(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<I
 /// milliseconds since the Unix epoch.
 fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     let info = records::get(tx, MEMBERS_INFO, me.as_bytes())?.unwrap_or_default();
-    if info.get("status").is_some_and(|status| status == "Accepted") {
+    if MemberRecord::new(&info).awaits_activation() {
         return Ok(vec![json!({ "kind": "membership", "id": me })]);
     }
     // Operators cannot vote but can hold a recovery share, so they may have a recovery drill due.
@@ -209,8 +212,9 @@ fn low_limit_item(low: LowLimit) -> Value {
 
 /// Returns an inbox item for the last service restart if the voting member `me` has not signed its confirmation.
 fn restart_item(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
-    let row = records::get(tx, RESUME_WITNESSES, me.as_bytes())?.filter(|row| row.get("request").is_none());
-    let counter = row.as_ref().and_then(|row| row.get("counter"));
+    let row = records::get(tx, RESUME_WITNESSES, me.as_bytes())?;
+    let unconfirmed = row.as_ref().map(WitnessRecord::new).filter(|row| !row.has_confirmed());
+    let counter = unconfirmed.and_then(|row| row.counter);
     Ok(counter.map(|counter| json!({ "kind": "resume", "id": counter.to_string() })))
 }
 
@@ -219,9 +223,10 @@ fn restart_item(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
 fn removal_items(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
     let mut items = Vec::new();
     for (proposal, wait) in unconfirmed_members::pending_removals(tx)? {
+        let until = WaitRecord::new(&wait).until;
         for member in unconfirmed_members::removed_members(&wait) {
             let kind = if member == me { "ownRemoval" } else { "removal" };
-            items.push(json!({ "kind": kind, "id": proposal, "memberId": member, "until": wait.get("until") }));
+            items.push(json!({ "kind": kind, "id": proposal, "memberId": member, "until": until }));
         }
     }
     Ok(items)
@@ -248,19 +253,21 @@ fn needs_vote(tx: &mut Tx, me: &str, actions: &[Value]) -> Result<bool> {
     let mut in_force = BTreeMap::new();
     for contract in matter.contracts() {
         let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes())?;
-        let parties = record.as_ref().and_then(|record| parties_in(record.get("terms")?));
+        let parties = record
+            .as_ref()
+            .and_then(|record| parties_in(TermsRecord::new(record).terms?));
         in_force.insert(contract.to_owned(), parties);
     }
     Ok(matter.deciders(&in_force).includes(me))
 }
 
 fn action_name(action: &Value) -> &str {
-    action.text("name").unwrap_or_default()
+    ActionView::of_json(action).name
 }
 
 /// Returns a copy of an action with only the arguments that identify its subject.
 fn summarise_action(action: &Value) -> Value {
-    let args = |name: &str| action.get("args")?.text(name);
+    let args = |name: &str| ActionView::of_json(action).text(name);
     let mut named: Map<String, Value> = SUBJECT_ARGS
         .into_iter()
         .filter_map(|name| Some((name.to_owned(), args(name)?.into())))

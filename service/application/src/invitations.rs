@@ -6,7 +6,7 @@
 
 use handler::{ApiError, Caller, Input, Output, Result, StoredJson, Token, to_js_text};
 use kv::Tx;
-use protocol::codes;
+use protocol::{codes, json_record};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -15,9 +15,7 @@ use crate::{
     authorisation::authorise,
     drafts::ids,
     personal_data::{self, Field, PersonalRecord, has_digest, reveal},
-    records::{
-        self, ACCEPTANCES, FINALIZED, INVITATIONS, JsonFields, RawObject, USER_IDENTITIES, add_some, invitation_claims,
-    },
+    records::{self, ACCEPTANCES, FINALIZED, INVITATIONS, RawObject, USER_IDENTITIES, add_some, invitation_claims},
     schemas::{AcceptedClaims, IdentityData, InvitedUser},
 };
 
@@ -134,6 +132,14 @@ fn not_found(id: &str) -> ApiError {
     )
 }
 
+json_record! {
+    /// The record of an invitation that a user has accepted.
+    struct AcceptanceRecord<'a> {
+        status: Option<&'a str> = "status",
+        user_info: Option<&'a Value> = "userInfo",
+    }
+}
+
 impl Invitation {
     fn find(tx: &mut Tx, id: &str) -> Result<Option<Self>> {
         let Some(record) = records::get(tx, INVITATIONS, id.as_bytes())? else {
@@ -168,7 +174,7 @@ impl Invitation {
     }
 
     fn status(&self) -> &str {
-        let accepted = || self.acceptance.as_ref()?.text("status");
+        let accepted = || AcceptanceRecord::new(self.acceptance.as_ref()?).status;
         if self.finalized {
             "Finalized"
         } else {
@@ -180,7 +186,7 @@ impl Invitation {
         let user = self
             .acceptance
             .as_ref()
-            .and_then(|acceptance| acceptance.get("userInfo"));
+            .and_then(|acceptance| AcceptanceRecord::new(acceptance).user_info);
         InvitationStatus {
             invitation_id: self.id.clone(),
             account_type: StoredJson::from(&self.account_type),

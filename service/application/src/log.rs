@@ -22,8 +22,8 @@ use crate::{
     },
     option_status::EXECUTION_STATUS,
     records::{
-        ACCEPTANCES, CHARGES, DELETED_SECRETS, JsonFields, MEMBER_KEYS, QUESTIONS, RELEASES, RESTARTS, RESULT_STEPS,
-        lossy,
+        ACCEPTANCES, CHARGES, DELETED_SECRETS, DocumentRecord, JsonFields, MEMBER_KEYS, QUESTIONS, RELEASES, RESTARTS,
+        RESULT_STEPS, lossy,
     },
     statements::STATEMENTS,
     user_proposals,
@@ -260,7 +260,7 @@ impl LogFilter {
         }
         let Some(id) = contract else { return Self::All };
         let state = tx.base();
-        let belongs = |record: &Value| record.text("contractId") == Some(id);
+        let belongs = |record: &Value| DocumentRecord::new(record).belongs_to(id);
         let mut documents = Set::new();
         for kind in [&MEMBER_DOCUMENT, &USER_DOCUMENT] {
             documents.extend(keys_mentioning(state, kind.drafts, id, belongs));

@@ -17,7 +17,7 @@ use crate::{
     authorisation::{Principal, PrincipalKind, authorise},
     drafts::{self, USER_DOCUMENT},
     option_status,
-    records::{self, ACCEPTED_CONTRACTS, JsonFields, RawObject},
+    records::{self, ACCEPTED_CONTRACTS, DocumentRecord, RawObject, TermsRecord},
     runtime_options, secrets,
     terms::{self, CONTRACT_TERMS},
     unconfirmed_members,
@@ -84,7 +84,9 @@ fn contract_consents(tx: &mut Tx, member: &str) -> BTreeSet<Permission> {
         // Read only the parties from the contract's terms, without validating the rest. A contract whose consent status
         // cannot be read is listed, and that must not include contracts between other members.
         let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes()).ok().flatten();
-        let parties = record.as_ref().and_then(|record| parties_in(record.get("terms")?));
+        let parties = record
+            .as_ref()
+            .and_then(|record| parties_in(TermsRecord::new(record).terms?));
         let is_party = parties.is_none_or(|parties| parties.iter().any(|party| party == member));
         if is_party && option_status::member_consents(tx, &contract, member).unwrap_or(true) {
             permissions.insert(Permission::new(&contract, "contract", &contract));
@@ -103,7 +105,7 @@ fn document_consents(tx: &mut Tx, me: &Principal) -> BTreeSet<Permission> {
         let id = records::lossy(&id);
         let accepted = json!({ "contractId": record.get("contractId"), "approvers": record.get("approvers") });
         if runtime_options::approver_consents(tx, &id, &accepted, me) {
-            let contract = accepted.text("contractId").unwrap_or_default();
+            let contract = DocumentRecord::new(&accepted).contract_id.unwrap_or_default();
             permissions.insert(Permission::new(contract, "document", &id));
         }
     }
@@ -128,6 +130,7 @@ fn stored_secrets(tx: &mut Tx, owner: &str) -> BTreeSet<Permission> {
 
 #[cfg(test)]
 mod tests {
+    use protocol::JsonFields;
     use protocol::tables::ACCEPTED_ROLLBACKS;
     use serde_json::Value;
 

@@ -5,7 +5,7 @@ use kv::Tx;
 use protocol::{Principal, PrincipalKind, SecretId};
 use serde_json::Value;
 
-use crate::records::{self, MEMBERS_INFO, USER_IDENTITIES, USERS_CERTS, invalid};
+use crate::records::{self, MEMBERS_INFO, MemberRecord, USER_IDENTITIES, USERS_CERTS, invalid};
 
 /// Returns whether `principal` is still a registered member or user. Removed principals cannot vote (D14).
 pub(crate) fn is_registered(tx: &mut Tx, principal: &Principal) -> bool {
@@ -50,7 +50,7 @@ pub(crate) fn stored_approvers(record: &Value) -> Result<Vec<Principal>> {
 /// Returns whether `member` exists and is not an operator, so that its vote counts.
 pub(crate) fn is_voting_member(tx: &mut Tx, member: &str) -> Result<bool> {
     let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?;
-    Ok(info.is_some_and(|info| info.get("member_data").is_none_or(protocol::is_counted)))
+    Ok(info.is_some_and(|info| MemberRecord::new(&info).member_data.is_none_or(protocol::is_counted)))
 }
 
 /// Returns the ID of a secret's owner, which never contains an underscore.

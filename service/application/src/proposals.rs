@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::{
     authorisation::authorise,
     history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode_url_component, respond_page},
-    records::{self, JsonFields, OPEN_PROPOSALS, PROPOSALS, PROPOSALS_INFO},
+    records::{self, JsonFields, OPEN_PROPOSALS, PROPOSALS, PROPOSALS_INFO, ProposalRecord},
 };
 
 /// Describes a proposal action that accepts a contract or document: the action's name, and the names of its ID and
@@ -88,8 +88,9 @@ pub(crate) fn open_without_ballot(tx: &mut Tx, member: &str) -> Result<Vec<OpenP
         let Some(info) = records::get(tx, PROPOSALS_INFO, &id)? else {
             continue;
         };
-        let has_voted = info.get("ballots").is_some_and(|ballots| ballots.get(member).is_some());
-        if has_voted || info.get("state").is_none_or(|state| state != "Open") {
+        let info = ProposalRecord::new(&info);
+        let has_voted = info.ballots.is_some_and(|ballots| ballots.contains_key(member));
+        if has_voted || !info.is_open() {
             continue;
         }
         let mut proposal = records::get(tx, PROPOSALS, &id)?.unwrap_or_default();
@@ -97,7 +98,7 @@ pub(crate) fn open_without_ballot(tx: &mut Tx, member: &str) -> Result<Vec<OpenP
             Some(Value::Array(actions)) => actions,
             _ => Vec::new(),
         };
-        let proposer = text(&info, "proposer_id").unwrap_or_default();
+        let proposer = info.proposer_id.unwrap_or_default().to_owned();
         found.push(OpenProposal {
             id: records::lossy(&id),
             proposer,
@@ -151,7 +152,7 @@ fn text(args: &Value, name: &str) -> Option<String> {
 /// be stale.
 pub(crate) fn is_open(tx: &mut Tx, proposal_id: &[u8]) -> Result<bool> {
     let record = records::get(tx, PROPOSALS_INFO, proposal_id)?;
-    Ok(record.is_some_and(|record| record.get("state").is_some_and(|state| state == "Open")))
+    Ok(record.is_some_and(|record| ProposalRecord::new(&record).is_open()))
 }
 
 /// Returns the arguments of the proposal's actions called `name`. Actions whose name is not a string were never
@@ -210,7 +211,7 @@ fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistor
 fn entry(input: &Input, write: &Write) -> Result<Value> {
     let record = records::parse(PROPOSALS_INFO, &write.value)?;
     let id = input.param("proposalId");
-    Ok(json!({ "seqno": write.seqno, "proposalId": id, "proposalState": record.get("state") }))
+    Ok(json!({ "seqno": write.seqno, "proposalId": id, "proposalState": ProposalRecord::new(&record).state }))
 }
 
 #[cfg(test)]

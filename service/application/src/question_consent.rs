@@ -22,7 +22,7 @@ use crate::{
     languages::{PEOPLE_1, PEOPLE_2},
     principal::stored_approvers,
     question_record::QuestionRecord,
-    records::{self, JsonFields},
+    records::{self, DocumentRecord},
     runtime_options::require_document_consent,
     secrets,
     table_documents::table_key_name,
@@ -107,7 +107,8 @@ impl QuestionTable {
     fn find(tx: &mut Tx, contract: &str, name: &str, analysis: &ApprovedAnalysis) -> Result<Option<Self>> {
         let id = document_id(contract, name, 1);
         let document = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
-        let Some(key_name) = table_key_name(&document).filter(|_| document.text("contractId") == Some(contract)) else {
+        let Some(key_name) = table_key_name(&document).filter(|_| DocumentRecord::new(&document).belongs_to(contract))
+        else {
             return Ok(None);
         };
         // A clean room reads a table only if the table's owner accepted the analysis, so ignore any other owner. Any
@@ -119,7 +120,7 @@ impl QuestionTable {
             let Some(wider) = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())? else {
                 break;
             };
-            let is_table = wider.text("contractId") == Some(contract) && wider.pointer("/data/table").is_some();
+            let is_table = DocumentRecord::new(&wider).belongs_to(contract) && wider.pointer("/data/table").is_some();
             if is_table && stored_approvers(&wider)? == owners {
                 documents.push(id);
             }

@@ -1,5 +1,8 @@
 //! Table names, and helpers for JSON records in tables and for request and response bodies.
 
+mod contracts;
+mod governance;
+
 use std::{borrow::Cow, collections::BTreeMap, fmt::Display};
 
 use bytes::Bytes;
@@ -18,6 +21,14 @@ pub(crate) use protocol::{
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, value::RawValue};
+
+pub(crate) use contracts::{
+    BallotRecord, DocumentRecord, RecordedCharge, RecordedRelease, SecretRecord, TermsRecord, UserAction,
+    UserActionArguments, UserProposalRecord,
+};
+pub(crate) use governance::{
+    AckRecord, MemberRecord, ProposalRecord, RecoveryRecord, ServiceRecord, WaitRecord, WitnessRecord,
+};
 
 /// Maps a contract ID to its draft, `{data, terms?}`. The draft is retained after the contract is accepted.
 pub const CONTRACTS: &str = "public:contracts";

@@ -7,7 +7,7 @@ use kv::{Tx, UNIT_KEY};
 use ledger::{shares::RecoveryShares, tables};
 use protocol::{Rehearsal, tables::RECOVERY_REHEARSALS};
 
-use crate::records::{self, JsonFields};
+use crate::records::{self, ServiceRecord};
 
 /// Time after a member's last recovery drill at which it is reminded, in seconds (about eleven months).
 const REMIND_AFTER: i64 = 335 * 86_400;
@@ -40,7 +40,9 @@ pub(crate) fn is_due(tx: &mut Tx, member: &str, now: i64) -> Result<bool> {
         return Ok(now > last.saturating_add(REMIND_AFTER));
     }
     let service = records::get(tx, tables::SERVICE_INFO, &UNIT_KEY)?;
-    let certificate = service.as_ref().and_then(|service| service.text("cert"));
+    let certificate = service
+        .as_ref()
+        .and_then(|service| ServiceRecord::new(service).certificate);
     let began = certificate.and_then(|pem| Some(Certificate::from_pem(pem).ok()?.not_before()));
     Ok(began.is_some_and(|began| now > began.saturating_add(FIRST_REMINDER_AFTER)))
 }

@@ -18,7 +18,7 @@ use crate::{
     drafts::USER_DOCUMENT,
     option_status::{self, EXECUTION, NOT_ACCEPTED, OptionStatus, StatusMap, StatusTable},
     principal::stored_approvers,
-    records::{self, ACCEPTED_CONTRACTS, JsonFields},
+    records::{self, ACCEPTED_CONTRACTS, DocumentRecord},
     signed_consent::{self, SignedConsent},
     terms::{self, EffectiveTerms, departures},
     unconfirmed_members,
@@ -256,7 +256,7 @@ fn requested_contract(tx: &mut Tx, input: &Input, document: &str) -> Result<Stri
 }
 
 fn contract_of(accepted: &Value) -> &str {
-    accepted.text("contractId").unwrap_or_default()
+    DocumentRecord::new(accepted).contract_id.unwrap_or_default()
 }
 
 fn document_status(tx: &mut Tx, input: &Input, document: &str, option: &str) -> Result<OptionStatus> {

@@ -19,7 +19,7 @@ use crate::{
     deposit_request::{DepositRequest, check_custody},
     drafts::{CONTRACT, ContractDraft},
     proposals::{self, proposed},
-    records::{self, CONTRACTS},
+    records::{self, CONTRACTS, DocumentRecord},
     signed_consent::replayed,
     terms,
     trusted_host::require_hardware,
@@ -73,7 +73,8 @@ pub fn put_text(
         )
         .into());
     };
-    let Some(sealing) = terms::non_empty_terms(body.get("terms")).filter(|terms| is_sealed(terms)) else {
+    let Some(sealing) = terms::non_empty_terms(DocumentRecord::new(&body).terms).filter(|terms| is_sealed(terms))
+    else {
         let message = "This endpoint requires terms.sealed to be true. To write a public draft, use PUT \
              /app/contracts/{contractId}.";
         return Err(ApiError::bad_request(codes::INVALID_TERMS, message).into());
@@ -84,7 +85,7 @@ pub fn put_text(
     let salt = context.random("salt of a sealed text");
     let commitment = hex::encode(hmac_sha256(&*salt, document.as_bytes()));
     let draft = json!({ "data": { "sealed": commitment }, "terms": sealing });
-    CONTRACT.put(tx, caller, id, body.get("version"), &draft)?;
+    CONTRACT.put(tx, caller, id, DocumentRecord::new(&body).version, &draft)?;
     let mut record = to_js_text(&json!({ "document": document, "salt": hex::encode(*salt) }));
     record.extend(std::iter::repeat_n(
         ' ',

@@ -33,7 +33,7 @@ use crate::{
     deposit_request::{ConditionalDeposit, DepositRequest, check_custody},
     drafts,
     format_level::has_level_2,
-    records::{self, DELETED_SECRETS, JsonFields, add_some},
+    records::{self, DELETED_SECRETS, SecretRecord, add_some},
     signed_consent::{self, SignedConsent},
     terms, trusted_host, unconfirmed_members,
     withdrawals::{Grant, Precondition},
@@ -155,7 +155,9 @@ pub fn put_secret(
     let if_absent = body.get("valueIfAbsent");
     let value = value(if_absent.or(body.get("value")))?;
     let requested = Attributes {
-        is_encoded: body.text("encoding") == Some(BASE64),
+        is_encoded: SecretRecord::new(&body)
+            .encoding
+            .is_some_and(|encoding| encoding == BASE64),
         allows_trusted_host: requested_permission(tx, &body)? || owner == TRUSTED_HOST,
     };
     let id = SecretId::new(owner, name).to_string();
@@ -191,7 +193,7 @@ struct Attributes {
 impl Attributes {
     fn of(record: &Value) -> Self {
         Self {
-            is_encoded: record.get("encoding").is_some(),
+            is_encoded: SecretRecord::new(record).encoding.is_some(),
             allows_trusted_host: record.get(ALLOW_TRUSTED_HOST) == Some(&Value::Bool(true)),
         }
     }
@@ -283,7 +285,7 @@ impl SecretWrite {
         let policy = self.conditions.policy.as_deref();
         let tie = policy.map(|digest| Tie::new(tx, contract, id, digest, self.clock));
         tie::set(tx, contract, id, tie.transpose()?.as_ref());
-        history::record_change(tx, contract, id, record.text("value"))?;
+        history::record_change(tx, contract, id, SecretRecord::new(record).value)?;
         if let Some(signed) = &self.signed {
             signed.record(tx);
         }
@@ -426,7 +428,7 @@ pub(crate) fn locate(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<(St
 /// # Errors
 /// 500 if the record has no value.
 pub(crate) fn stored_value<'a>(table: &str, record: &'a Value) -> Result<&'a str> {
-    let value = record.text("value");
+    let value = SecretRecord::new(record).value;
     value.ok_or_else(|| records::invalid_record(table, "value is missing"))
 }
 

@@ -16,7 +16,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::{
-    records::{self, JsonFields},
+    records::{self, JsonFields, ServiceRecord},
     signed_message,
 };
 
@@ -160,7 +160,9 @@ fn verify(tx: &mut Tx, member: &str, request: &[u8]) -> Result<ConsentMessage, S
 
 fn service_key(tx: &mut Tx) -> Option<String> {
     let service = records::get(tx, SERVICE_INFO, &UNIT_KEY).ok()??;
-    Some(service_key_digest(&Certificate::from_pem(service.text("cert")?).ok()?))
+    Some(service_key_digest(
+        &Certificate::from_pem(ServiceRecord::new(&service).certificate?).ok()?,
+    ))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     attested::matching::{self, PolicyMismatch},
     authorisation::authorise,
-    records::{self, JsonFields, invalid_record},
+    records::{self, JsonFields, RecordedRelease, invalid_record},
     terms::{self, EffectiveTerms},
 };
 
@@ -368,7 +368,10 @@ pub(crate) fn difference(
     if kind.software_claims().is_empty() || (rules.is_none() && !needs_release) {
         return Ok(None);
     }
-    let Some(software) = record.get("software").and_then(ProvenSoftware::from_json) else {
+    let Some(software) = RecordedRelease::new(record)
+        .software
+        .and_then(ProvenSoftware::from_json)
+    else {
         // Not all evidence identifies its software. That is acceptable unless the policy requires a signed statement or
         // a party has withdrawn something.
         let is_in_doubt = needs_release || rules.is_some_and(|rules| !rules.withdrawn.is_empty());

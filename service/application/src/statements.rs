@@ -19,7 +19,7 @@ use crypto::{Certificate, Digest, PublicKey, cose::Sign1, sha256};
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::tables::{PROPOSALS, PROPOSALS_INFO, SERVICE_INFO};
-use protocol::{actions_in, codes};
+use protocol::{actions_in, codes, json_record};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, value::RawValue};
@@ -27,7 +27,7 @@ use serde_json::{Map, Value, value::RawValue};
 use crate::{
     authorisation::{Principal, authorise, authorise_write, require_active_member},
     history::{encode_url_component, query_number},
-    records::{self, JsonFields, MEMBERS_INFO, RawObject, add_some, lossy},
+    records::{self, JsonFields, MEMBERS_INFO, ProposalRecord, RawObject, add_some, lossy},
     terms::RECOVERIES,
 };
 
@@ -194,8 +194,9 @@ pub fn compose_decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
         )
     };
     let info = records::get(tx, PROPOSALS_INFO, proposal.as_bytes())?.ok_or_else(missing)?;
-    let state = info.text("state").unwrap_or_default();
-    if state != "Accepted" {
+    let info = ProposalRecord::new(&info);
+    let state = info.state.as_str().unwrap_or_default();
+    if !info.is_accepted() {
         let text =
             format!("Proposal {proposal} is {state}. The service only issues statements for accepted proposals.");
         return Err(ApiError::new(409, codes::PROPOSAL_NOT_ACCEPTED, text));
@@ -212,7 +213,7 @@ pub fn compose_decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
         proposal_id: proposal,
         state,
         transaction_id: decided.map(|id| id.to_string()).unwrap_or_default(),
-        proposer: info.text("proposer_id").unwrap_or_default(),
+        proposer: info.proposer_id.unwrap_or_default(),
         votes: votes(tx, &info)?,
         proposal_digest: hex::encode(sha256(&text)),
         actions: actions.map(Into::into),
@@ -248,10 +249,9 @@ struct Vote {
     accepts: bool,
 }
 
-fn votes(tx: &mut Tx, info: &Value) -> Result<BTreeMap<String, Vote>> {
-    let counted = info.get("final_votes").and_then(Value::as_object);
+fn votes(tx: &mut Tx, info: &ProposalRecord<'_>) -> Result<BTreeMap<String, Vote>> {
     let mut votes = BTreeMap::new();
-    for (member, vote) in counted.into_iter().flatten() {
+    for (member, vote) in info.final_votes.into_iter().flatten() {
         let record = records::get(tx, MEMBERS_INFO, member.as_bytes())?.unwrap_or_default();
         let name = |field: &str| {
             record
@@ -334,6 +334,16 @@ pub struct StatementList {
     next_link: Option<String>,
 }
 
+json_record! {
+    /// The public record of a registered statement.
+    struct StatementRecord<'a> {
+        issuer: Option<&'a str> = "issuer",
+        subject: Option<&'a str> = "subject",
+        digest: Option<&'a str> = "digest",
+        svn: Option<u64> = "svn",
+    }
+}
+
 /// `GET /app/entries?subject=&to_seqno=`: lists the registered statements, newest first.
 ///
 /// # Errors
@@ -349,18 +359,20 @@ pub fn list(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Statem
             continue;
         }
         let record = records::parse(STATEMENTS, &value)?;
-        let text = |name: &str| record.text(name).unwrap_or_default().to_owned();
-        if wanted.is_some_and(|wanted| text("subject") != wanted) {
+        let record = StatementRecord::new(&record);
+        let subject = record.subject.unwrap_or_default();
+        let digest = record.digest.unwrap_or_default();
+        if wanted.is_some_and(|wanted| subject != wanted) {
             continue;
         }
         let key = lossy(&key);
         let entry = StatementEntry {
             transaction_id: written.to_string(),
-            issuer: text("issuer"),
-            subject: text("subject"),
-            svn: record.number("svn"),
-            proposal_id: Some(key).filter(|key| *key != text("digest")),
-            digest: text("digest"),
+            issuer: record.issuer.unwrap_or_default().to_owned(),
+            subject: subject.to_owned(),
+            svn: record.svn,
+            proposal_id: Some(key).filter(|key| key != digest),
+            digest: digest.to_owned(),
         };
         found.push((written.seqno, entry));
     }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::{
     authorisation::{Principal, PrincipalKind},
     drafts::CONTRACT,
-    records::{self, ACCEPTED_CONTRACTS},
+    records::{self, ACCEPTED_CONTRACTS, DocumentRecord},
     terms::{self, Terms},
 };
 
@@ -80,7 +80,10 @@ pub(crate) fn current_terms(tx: &mut Tx, contract: &str) -> Result<Terms> {
         return terms::read_terms(tx, contract);
     }
     let draft = records::get(tx, CONTRACT.drafts, contract.as_bytes())?.unwrap_or_default();
-    Ok(draft.get("terms").map(Terms::from_json_lossy).unwrap_or_default())
+    Ok(DocumentRecord::new(&draft)
+        .terms
+        .map(Terms::from_json_lossy)
+        .unwrap_or_default())
 }
 
 #[cfg(test)]

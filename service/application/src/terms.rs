@@ -36,7 +36,7 @@ use serde_json::Value;
 pub use crate::records::BUDGETS;
 use crate::{
     principal::is_voting_member,
-    records::{self, ACCEPTED_CONTRACTS, JsonFields, MEMBERS_INFO},
+    records::{self, ACCEPTED_CONTRACTS, JsonFields, MEMBERS_INFO, MemberRecord, TermsRecord},
 };
 pub(crate) use budget::{
     CountedRelease, LowLimit, charge, evaluation_time, low as low_limits, remaining_releases as limits_left,
@@ -81,15 +81,18 @@ impl EffectiveTerms {
         let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes())?.unwrap_or_default();
         let terms = terms_in(&record).as_ref().map(Terms::parse).transpose();
         let terms = terms.map_err(|why| records::invalid_record(CONTRACT_TERMS, why.0))?;
-        let former = record.get("formerParties").and_then(Value::as_object);
+        let record = TermsRecord::new(&record);
         let successor = |(id, now): (&String, &Value)| Some((id.clone(), now.as_str()?.to_owned()));
         Ok(Self {
             terms: terms.unwrap_or_default(),
-            is_unanimous: record
-                .get("unanimous")
-                .is_none_or(|unanimous| *unanimous == Value::Bool(true)),
-            replaced_by: record.text("replacedBy").map(str::to_owned),
-            former_parties: former.into_iter().flatten().filter_map(successor).collect(),
+            is_unanimous: record.unanimous.is_none_or(|unanimous| *unanimous == Value::Bool(true)),
+            replaced_by: record.replaced_by.and_then(Value::as_str).map(str::to_owned),
+            former_parties: record
+                .former_parties
+                .into_iter()
+                .flatten()
+                .filter_map(successor)
+                .collect(),
         })
     }
 
@@ -155,8 +158,9 @@ fn replaced_contracts(tx: &mut Tx, terms: &Terms) -> Result<Vec<(String, Effecti
 /// owners. Constitutions from older versions of cgs do not know these fields, and leave them unchanged when a party
 /// gets a new ID.
 pub(crate) fn terms_in(record: &Value) -> Option<Value> {
-    let mut terms = record.get("terms")?.clone();
-    let Some(former) = record.get("formerParties").and_then(Value::as_object) else {
+    let record = TermsRecord::new(record);
+    let mut terms = record.terms?.clone();
+    let Some(former) = record.former_parties else {
         return Some(terms);
     };
     let follow = |ids: Option<&mut Value>| {
@@ -254,7 +258,7 @@ pub(crate) fn effective_parties(tx: &mut Tx, terms: &Terms) -> Result<Vec<String
     for (id, info) in tx.entries(MEMBERS_INFO) {
         let id = records::lossy(&id);
         let info = records::parse(MEMBERS_INFO, &info)?;
-        if info.get("status").is_some_and(|status| status == "Active") && is_voting_member(tx, &id)? {
+        if MemberRecord::new(&info).is_active() && is_voting_member(tx, &id)? {
             members.push(id);
         }
     }

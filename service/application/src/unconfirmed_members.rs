@@ -13,7 +13,9 @@ use serde_json::Value;
 
 use crate::{
     proposals,
-    records::{self, JsonFields, MEMBERS_INFO, RESUME_WITNESSES, UNCONFIRMED_RECOVERY, WAITING_DECISIONS},
+    records::{
+        self, MEMBERS_INFO, RESUME_WITNESSES, UNCONFIRMED_RECOVERY, WAITING_DECISIONS, WaitRecord, WitnessRecord,
+    },
 };
 
 /// Returns the member removals that all other members have approved and that can still be cancelled, as pairs of
@@ -35,7 +37,7 @@ pub(crate) fn pending_removals(tx: &mut Tx) -> Result<Vec<(String, Value)>> {
 
 /// Returns the members to be removed according to a waiting period record from [`pending_removals`].
 pub(crate) fn removed_members(wait: &Value) -> impl Iterator<Item = &str> {
-    wait.list("members").iter().filter_map(Value::as_str)
+    WaitRecord::new(wait).members.iter().filter_map(Value::as_str)
 }
 
 /// Returns the members that were absent when the recovered service was opened and have not confirmed its state since.
@@ -82,7 +84,7 @@ pub(crate) fn obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> boo
     for (_, wait) in pending_removals(tx)? {
         for member in removed_members(&wait).filter(|member| belongs_to(member)) {
             let row = records::get(tx, RESUME_WITNESSES, member.as_bytes())?;
-            if row.is_some_and(|row| row.get("request").is_none()) {
+            if row.is_some_and(|row| !WitnessRecord::new(&row).has_confirmed()) {
                 let message = format!(
                     "Member m[{member}] has not confirmed the last service restart and is being removed by all other \
                      members. {what} is blocked until that member confirms the restart by running `cgs member \

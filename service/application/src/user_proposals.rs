@@ -24,7 +24,7 @@ use crate::{
     drafts::{USER_DOCUMENT, check_version},
     jobs,
     principal::{approvers, stored_approvers},
-    records::{self, JsonFields, invalid},
+    records::{self, BallotRecord, DocumentRecord, UserAction, UserActionArguments, UserProposalRecord, invalid},
     schemas::{ApproverBallot, Labels},
     table_documents::NewDocument,
 };
@@ -197,7 +197,7 @@ pub fn withdraw(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Us
 fn check_action(tx: &mut Tx, caller: &Caller, action: &Value) -> Result<String> {
     let approvers = parse_approvers(action)?;
     check_type(action)?;
-    let args = action.get("args").filter(|args| args.is_object());
+    let args = Some(UserAction::new(action).args).filter(|args| args.is_object());
     let args = args.ok_or_else(|| invalid("args must be an object with documentId and document."))?;
     let Some(id) = records::truthy_field(args, "documentId") else {
         let message = "The UserDocumentId is required for set_user_document action.";
@@ -206,12 +206,12 @@ fn check_action(tx: &mut Tx, caller: &Caller, action: &Value) -> Result<String> 
     let id = records::text(id, "args.documentId")?;
     USER_DOCUMENT.check_changeable(tx, id)?;
     check_not_proposed(tx, id)?;
-    check_matches_draft(tx, caller, id, args.get("document").unwrap_or(&Value::Null), &approvers)?;
+    check_matches_draft(tx, caller, id, UserActionArguments::new(args).document, &approvers)?;
     Ok(id.to_owned())
 }
 
 fn parse_approvers(action: &Value) -> Result<Vec<Principal>> {
-    let Some(list) = action.get("approvers").filter(|list| !list.is_null()) else {
+    let Some(list) = UserAction::new(action).approvers.filter(|list| !list.is_null()) else {
         let message = "The approvers field is required in the proposal.";
         return Err(ApiError::bad_request(codes::APPROVERS_MISSING, message));
     };
@@ -225,7 +225,7 @@ fn parse_approvers(action: &Value) -> Result<Vec<Principal>> {
 }
 
 fn check_type(action: &Value) -> Result {
-    let name = action.get("name").unwrap_or(&Value::Null);
+    let name = UserAction::new(action).name;
     if name == action_names::SET_USER_DOCUMENT {
         return Ok(());
     }
@@ -252,7 +252,10 @@ fn check_matches_draft(tx: &mut Tx, caller: &Caller, id: &str, document: &Value,
     let Some(draft) = records::get(tx, USER_DOCUMENT.drafts, id.as_bytes())? else {
         return Err(USER_DOCUMENT.not_found());
     };
-    let Some(read) = document.get("version").filter(|version| is_truthy(version)) else {
+    let Some(read) = DocumentRecord::new(document)
+        .version
+        .filter(|version| is_truthy(version))
+    else {
         let message = "args.document.version must be the version of the draft being proposed.";
         return Err(ApiError::bad_request(codes::VERSION_MISSING, message));
     };
@@ -265,8 +268,8 @@ fn check_matches_draft(tx: &mut Tx, caller: &Caller, id: &str, document: &Value,
         }
     }
     check_approvers(named, stored_approvers(&draft)?)?;
-    let contract = draft.text("contractId").unwrap_or_default();
-    let data = draft.get("data").unwrap_or(&Value::Null);
+    let DocumentRecord { contract_id, data, .. } = DocumentRecord::new(&draft);
+    let contract = contract_id.unwrap_or_default();
     analyses::check_new_document(
         tx,
         caller,
@@ -311,23 +314,27 @@ pub(crate) struct Proposal {
 
 impl Proposal {
     pub(crate) fn document(&self) -> &Value {
-        self.action
-            .get("args")
-            .and_then(|args| args.get("document"))
-            .unwrap_or(&Value::Null)
+        self.arguments().document
+    }
+
+    fn arguments(&self) -> UserActionArguments<'_> {
+        UserActionArguments::new(UserAction::new(&self.action).args)
+    }
+
+    fn record(&self) -> UserProposalRecord<'_> {
+        UserProposalRecord::new(&self.info)
     }
 
     fn is_job(&self, tx: &mut Tx) -> bool {
-        jobs::is_job(tx, self.document().get("data").unwrap_or(&Value::Null))
+        jobs::is_job(tx, DocumentRecord::new(self.document()).data)
     }
 
     fn document_id(&self) -> &str {
-        let id = self.action.get("args").and_then(|args| args.get("documentId"));
-        id.and_then(Value::as_str).unwrap_or_default()
+        self.arguments().document_id.unwrap_or_default()
     }
 
     fn state(&self) -> &str {
-        self.info.text("state").unwrap_or_default()
+        self.record().state.unwrap_or_default()
     }
 
     /// Checks that the proposal is Open.
@@ -365,21 +372,18 @@ impl Proposal {
 
     /// Returns the members that signed their ballots, or `None` if no ballot is signed.
     fn signed_by(&self) -> Option<Vec<String>> {
-        let signed = self
-            .info
-            .list("ballots")
-            .iter()
-            .filter(|ballot| ballot.get("request").is_some());
-        let members = signed.filter_map(|ballot| ballot.text("approverId").map(str::to_owned));
+        let ballots = self.record().ballots.iter().map(BallotRecord::new);
+        let signed = ballots.filter(|ballot| ballot.request.is_some());
+        let members = signed.filter_map(|ballot| ballot.approver_id.map(str::to_owned));
         Some(members.collect::<Vec<_>>()).filter(|members| !members.is_empty())
     }
 
     /// Returns each ballot with the approver that cast it.
     fn ballots(&self) -> impl Iterator<Item = (Principal, &str)> {
-        let ballots = self.info.list("ballots").iter();
+        let ballots = self.record().ballots.iter();
         ballots.filter_map(|ballot| {
             let approver = Principal::from_record(ballot, "approverId", "approverIdType")?;
-            Some((approver, ballot.text("ballot")?))
+            Some((approver, BallotRecord::new(ballot).choice?))
         })
     }
 
@@ -395,8 +399,9 @@ impl Proposal {
 /// Returns the principal that made the last change to a proposal's status record: the proposer if the proposal is new
 /// or withdrawn, and otherwise the last voter.
 pub(crate) fn last_actor(info: &Value) -> Option<Principal> {
-    let is_withdrawn = info.get("state").is_some_and(|state| state == "Withdrawn");
-    match info.list("ballots").last().filter(|_| !is_withdrawn) {
+    let record = UserProposalRecord::new(info);
+    let is_withdrawn = record.state == Some("Withdrawn");
+    match record.ballots.last().filter(|_| !is_withdrawn) {
         Some(ballot) => Principal::from_record(ballot, "approverId", "approverIdType"),
         None => Principal::from_record(info, "proposerId", "proposerIdType"),
     }

@@ -17,7 +17,7 @@ use base64::prelude::*;
 use handler::{ApiError, Output};
 use kv::Tx;
 use ledger::tables;
-use protocol::JsonFields;
+use protocol::json_record;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -295,26 +295,43 @@ pub fn issuers(tx: &mut Tx) -> Result<Output<TokenIssuers>, ApiError> {
     }))
 }
 
+json_record! {
+    /// The fields of an issuer's record that are listed, even if the rest of the record is invalid.
+    struct StoredIssuer<'a> {
+        auto_refresh: bool = "auto_refresh",
+        ca_bundle: Option<&'a Value> = "ca_cert_bundle_name",
+    }
+}
+
 fn describe_issuer(stored: Value) -> Value {
+    let stored = StoredIssuer::new(&stored);
     let mut issuer = Map::new();
-    issuer.insert(
-        "autoRefresh".into(),
-        json!(stored.get("auto_refresh").and_then(Value::as_bool).unwrap_or_default()),
-    );
-    if let Some(bundle) = stored.get("ca_cert_bundle_name").filter(|bundle| !bundle.is_null()) {
+    issuer.insert("autoRefresh".into(), stored.auto_refresh.into());
+    if let Some(bundle) = stored.ca_bundle.filter(|bundle| !bundle.is_null()) {
         issuer.insert("caCertBundleName".into(), bundle.clone());
     }
     Value::Object(issuer)
 }
 
+json_record! {
+    /// The fields of a key's record that are listed, even if the rest of the record is invalid.
+    struct StoredKey<'a> {
+        constraint: &'a Value = "constraint",
+        issuer: &'a Value = "issuer",
+        public_key: Option<&'a str> = "public_key",
+        discovered_issuer: Option<&'a Value> = "discovered_issuer",
+    }
+}
+
 fn describe_keys(stored: Value) -> Value {
     let describe = |key: &Value| {
+        let key = StoredKey::new(key);
         let mut shown = json!({
-            "constraint": key.get("constraint"),
-            "issuer": key.get("issuer"),
-            "publicKey": key.text("public_key").and_then(pem),
+            "constraint": key.constraint,
+            "issuer": key.issuer,
+            "publicKey": key.public_key.and_then(pem),
         });
-        if let (Some(members), Some(issuer)) = (shown.as_object_mut(), key.get("discovered_issuer")) {
+        if let (Some(members), Some(issuer)) = (shown.as_object_mut(), key.discovered_issuer) {
             members.insert("discoveredIssuer".into(), issuer.clone());
         }
         shown

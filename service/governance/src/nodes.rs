@@ -8,7 +8,7 @@ use handler::{ApiError, Output};
 use kv::Tx;
 use ledger::tables;
 use protocol::{
-    JsonFields, codes,
+    codes, json_record,
     nodes::{NodeRecord, NodeStatus, QuoteInfo},
 };
 use schemars::JsonSchema;
@@ -295,15 +295,22 @@ pub fn join_policy(tx: &mut Tx) -> Result<Output<JoinPolicy>, ApiError> {
     }))
 }
 
+json_record! {
+    /// The fields of a node's recorded claims that show how its host data was admitted.
+    struct HostDataClaims<'a> {
+        host_data: Option<&'a str> = "host_data",
+        statement: Option<&'a Value> = "host_data_statement",
+    }
+}
+
 /// Returns the host data of the trusted nodes that joined with a signed statement. Clients accept these values as if
 /// the join policy listed them.
 fn signed_host_data(tx: &mut Tx) -> Result<BTreeSet<String>, ApiError> {
     let mut signed = BTreeSet::new();
     for (id, record) in tx.entries(CLAIMS) {
         let claims: Value = stored::parse(CLAIMS, &record)?;
-        let host_data = claims.text("host_data");
-        let has_statement = claims.get("host_data_statement").is_some();
-        if let Some(host_data) = host_data.filter(|_| has_statement)
+        let claims = HostDataClaims::new(&claims);
+        if let Some(host_data) = claims.host_data.filter(|_| claims.statement.is_some())
             && is_trusted(tx, &stored::lossy(&id))?
         {
             signed.insert(host_data.to_owned());

@@ -6,7 +6,7 @@ use attestation::EvidenceKind;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Hash, PeerPublicKey, Scheme};
 use handler::{ApiError, Caller, Input, Result};
-use protocol::codes;
+use protocol::{codes, json_record};
 use serde_json::Value;
 
 use crate::records::{self, invalid};
@@ -20,6 +20,14 @@ const NONCE_BYTES: usize = 32;
 /// A request whose evidence has not been verified yet.
 pub(crate) struct AttestedRequest {
     body: Value,
+}
+
+json_record! {
+    /// The `sign` or `encrypt` field of a clean room's request.
+    struct KeySection<'a> {
+        public_key: Option<&'a Value> = "publicKey",
+        signature: Option<&'a Value> = "signature",
+    }
 }
 
 impl AttestedRequest {
@@ -78,10 +86,7 @@ impl AttestedRequest {
         let data = base64(self.body.get("data"), "data, the signed payload,")?;
         let mismatch =
             |_| ApiError::bad_request(codes::SIGNATURE_MISMATCH, "Signature verification was not successful.");
-        let signature = base64(
-            self.body.get("sign").and_then(|sign| sign.get("signature")),
-            "sign.signature",
-        )?;
+        let signature = base64(self.key_section("sign").signature, "sign.signature")?;
         let key = PeerPublicKey::from_pem(&self.public_key("sign")?).map_err(mismatch)?;
         key.verify(Scheme::RsaPss(Hash::Sha256), &data, &signature)
             .map_err(mismatch)?;
@@ -139,7 +144,7 @@ impl AttestedRequest {
     /// Returns the PEM public key in `section`, byte for byte as the evidence binds it.
     pub(super) fn public_key(&self, section: &str) -> Result<String> {
         let mismatch = |message: String| ApiError::bad_request(codes::REPORT_DATA_MISMATCH, message);
-        let key = self.body.get(section).and_then(|section| section.get("publicKey"));
+        let key = self.key_section(section).public_key;
         let key = key.ok_or_else(|| {
             mismatch(format!(
                 "{section}.publicKey is missing. It must contain the key that is bound to the evidence."
@@ -155,14 +160,13 @@ impl AttestedRequest {
             .map_err(|_| invalid(format!("{section}.publicKey must be a PEM key, encoded as base64.")))
     }
 
+    fn key_section(&self, name: &str) -> KeySection<'_> {
+        KeySection::new(self.body.get(name).unwrap_or(&Value::Null))
+    }
+
     /// Rejects a request whose signing and encryption keys differ, because the evidence binds only one key (D8).
     pub(super) fn check_single_key(&self) -> Result {
-        let has_key = |section: &str| {
-            self.body
-                .get(section)
-                .and_then(|section| section.get("publicKey"))
-                .is_some()
-        };
+        let has_key = |section: &str| self.key_section(section).public_key.is_some();
         if !(has_key("sign") && has_key("encrypt")) {
             return Ok(());
         }

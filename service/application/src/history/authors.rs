@@ -8,7 +8,7 @@ use super::{Transaction, Write, parse_or_null};
 use crate::{
     authorisation::Principal,
     drafts::{CONTRACT, MEMBER_DOCUMENT, USER_DOCUMENT},
-    records::{self, JsonFields, RESULT_STEPS},
+    records::{self, AckRecord, RESULT_STEPS},
     user_proposals,
 };
 
@@ -28,7 +28,7 @@ impl Transaction {
     /// Returns the member whose acknowledgement of the state is recorded in the transaction.
     pub(crate) fn acknowledged_by(&self) -> Option<String> {
         let (member, record) = self.writes.map(MEMBERS_ACKS)?.first_key_value()?;
-        parse_or_null(record.as_ref()?).text("cose_sign1_req")?;
+        AckRecord::new(&parse_or_null(record.as_ref()?)).signed_request?;
         Some(records::lossy(member))
     }
 

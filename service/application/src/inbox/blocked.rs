@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use handler::Result;
 use kv::{Tx, TxId};
-use protocol::codes;
+use protocol::{codes, json_record};
 use serde_json::{Value, json};
 
 use crate::{
     option_status::{self, EXECUTION},
-    records::{self, CHARGES, DELETED_SECRETS, JsonFields, RELEASES},
+    records::{self, CHARGES, DELETED_SECRETS, RELEASES, RecordedRelease},
     secrets, software,
     terms::{self, EffectiveTerms, WARNING_SECONDS},
 };
@@ -48,7 +48,7 @@ fn active_contracts(tx: &mut Tx, clock: u64) -> BTreeMap<String, Activity> {
                 }
                 record => (
                     terms::recorded_time(&record).0.map(|time| time.0),
-                    record.get("software").cloned(),
+                    RecordedRelease::new(&record).software.cloned(),
                 ),
             };
             let Some(transaction) = tx.written(table, &key).filter(|_| time.is_none_or(|time| time > from)) else {
@@ -112,6 +112,14 @@ fn contract_items(
     Ok(items)
 }
 
+json_record! {
+    /// A contract's latest secret deletion.
+    struct DeletionRecord<'a> {
+        secret_id: Option<&'a str> = "secretId",
+        deleted_by: Option<&'a str> = "id",
+    }
+}
+
 /// Returns an item for each secret that someone else has deleted since the clean rooms last received something. A
 /// contract inherits the secrets of the contracts that it replaced, and the state holds the last deletion under each.
 fn deleted_secret_items(tx: &mut Tx, contract: &str, activity: &Activity, me: &str) -> Result<Vec<Value>> {
@@ -122,13 +130,13 @@ fn deleted_secret_items(tx: &mut Tx, contract: &str, activity: &Activity, me: &s
             continue;
         }
         let record = records::get(tx, DELETED_SECRETS, key)?.unwrap_or_default();
-        let (Some(secret), Some(by)) = (record.text("secretId"), record.text("id")) else {
+        let deletion = DeletionRecord::new(&record);
+        let (Some(secret), Some(by)) = (deletion.secret_id, deletion.deleted_by) else {
             continue;
         };
         if by != me && !lineage.iter().any(|holder| secrets::ids(tx, holder).contains(secret)) {
-            items.push(
-                json!({ "kind": "blocked", "id": codes::SECRET_NOT_FOUND, "contractId": contract, "by": by, "name": secret }),
-            );
+            let code = codes::SECRET_NOT_FOUND;
+            items.push(json!({ "kind": "blocked", "id": code, "contractId": contract, "by": by, "name": secret }));
         }
     }
     Ok(items)
@@ -136,6 +144,8 @@ fn deleted_secret_items(tx: &mut Tx, contract: &str, activity: &Activity, me: &s
 
 #[cfg(test)]
 mod tests {
+    use protocol::JsonFields;
+
     use super::*;
     use crate::{
         authorisation::Principal,

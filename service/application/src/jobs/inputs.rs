@@ -11,7 +11,7 @@ use protocol::{
 
 use crate::{
     principal::{is_voting_member, stored_approvers},
-    records::{self, JsonFields},
+    records::{self, DocumentRecord},
     runtime_options::require_document_consent,
     secrets,
     table_documents::table_key_name,
@@ -128,7 +128,8 @@ fn table_descriptions(tx: &mut Tx, contract: &str, job: &Job, in_force: &Effecti
     let mut descriptions = Vec::new();
     for id in ids {
         let document = records::get(tx, ACCEPTED_USER_DOCUMENTS, id.as_bytes())?.unwrap_or_default();
-        let Some(key_name) = table_key_name(&document).filter(|_| document.text("contractId") == Some(contract)) else {
+        let Some(key_name) = table_key_name(&document).filter(|_| DocumentRecord::new(&document).belongs_to(contract))
+        else {
             continue;
         };
         let mut approvers = stored_approvers(&document)?;

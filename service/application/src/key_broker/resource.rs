@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use crate::{
     attested::{AdmittedRequest, matching::DelegateName},
     drafts::MEMBER_DOCUMENT,
-    records::{self, JsonFields},
+    records::{self, DocumentRecord, SecretRecord},
     secrets,
     terms::{self, Owners},
 };
@@ -101,7 +101,7 @@ impl ResourceLocation {
         let name = secret_name(kind, tag);
         let document = format!("{contract}.{name}");
         let voted = records::get(tx, MEMBER_DOCUMENT.accepted, document.as_bytes())?;
-        if voted.is_some_and(|record| record.text("contractId") == Some(contract)) {
+        if voted.is_some_and(|record| DocumentRecord::new(&record).belongs_to(contract)) {
             return Ok(Self::Document(document));
         }
         // Treat the URI's second component (`kind`) as a secret's owner only if it is a certificate fingerprint. Token
@@ -221,7 +221,7 @@ fn non_party_hint(contract: &str, name: &str, others: &BTreeSet<String>) -> Stri
 
 fn read_document(tx: &mut Tx, id: &str) -> Result<LoadedResource> {
     let record = records::get(tx, MEMBER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
-    let text = match record.get("data").unwrap_or(&Value::Null) {
+    let text = match DocumentRecord::new(&record).data {
         Value::String(text) => text.clone(),
         other => to_js_text(other),
     };
@@ -238,7 +238,9 @@ fn read_secret(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<Loade
     let (table, record) = secrets::find(tx, request, id)?;
     let value = secrets::stored_value(&table, &record)?;
     secrets::grants::require_plain_secret(id, value)?;
-    let is_encoded = record.text("encoding") == Some(secrets::BASE64);
+    let is_encoded = SecretRecord::new(&record)
+        .encoding
+        .is_some_and(|encoding| encoding == secrets::BASE64);
     let bytes = if is_encoded {
         STANDARD
             .decode(value)

@@ -12,15 +12,12 @@ use base64::{
 use crypto::{Digest, Zeroizing, hmac_sha256, sha256};
 use handler::{ApiError, from_unique_json, to_js_text};
 use kv::{Tx, UNIT_KEY};
-use protocol::custody;
-use serde_json::{Value, json};
+use protocol::{custody, json_record};
+use serde_json::{Map, Value, json};
 use time::{OffsetDateTime, format_description::BorrowedFormatItem, macros::format_description};
 
 use super::evidence::Tee;
-use crate::{
-    attested::{AttestedContext, SessionProof},
-    records::JsonFields,
-};
+use crate::attested::{AttestedContext, SessionProof};
 
 /// Private table that holds the MAC key below format level 3: 32 random bytes, generated on the first request.
 const KEYS: &str = "key_broker_keys";
@@ -177,11 +174,12 @@ impl SessionKeys {
             .and_then(Result::ok)
             .and_then(|json| from_unique_json(&json).ok());
         let claims = claims.ok_or(FOREIGN)?;
-        let end = claims.number("exp").unwrap_or_default();
+        let token = TokenPayload::new(&claims);
+        let end = token.expiry.unwrap_or_default();
         if end <= now / 1000 {
             return Err("it has expired");
         }
-        proof_of(&claims).ok_or(FOREIGN)
+        proof_of(&token).ok_or(FOREIGN)
     }
 
     fn mac(&self, purpose: &str, data: &[u8]) -> Digest {
@@ -190,19 +188,32 @@ impl SessionKeys {
     }
 }
 
-fn proof_of(token: &Value) -> Option<SessionProof> {
-    let text = |name: &str| token.text(name);
-    let claims = token.get("claims")?.as_object()?;
-    let kind = EvidenceKind::named(Tee::named(text("tee")?).ok()?.kind)?;
+json_record! {
+    /// The payload of a token that the key broker issued to a pod.
+    struct TokenPayload<'a> {
+        /// Seconds since the Unix epoch.
+        expiry: Option<u64> = "exp",
+        id: Option<&'a str> = "jti",
+        tee: Option<&'a str> = "tee",
+        claims: Option<&'a Map<String, Value>> = "claims",
+        /// The hex-encoded digest of the evidence.
+        evidence: Option<&'a str> = "evidence",
+        public_key: Option<&'a Value> = "tee-pubkey",
+    }
+}
+
+fn proof_of(token: &TokenPayload<'_>) -> Option<SessionProof> {
+    let claims = token.claims?;
+    let kind = EvidenceKind::named(Tee::named(token.tee?).ok()?.kind)?;
     Some(SessionProof {
         kind,
         claims: claims
             .iter()
             .map(|(name, value)| (name.clone(), value.clone()))
             .collect(),
-        evidence: hex::decode(text("evidence")?).ok()?.try_into().ok()?,
-        key: Some(to_js_text(token.get("tee-pubkey")?)),
-        id: Some(text("jti")?.to_owned()),
+        evidence: hex::decode(token.evidence?).ok()?.try_into().ok()?,
+        key: Some(to_js_text(token.public_key?)),
+        id: Some(token.id?.to_owned()),
     })
 }
 

@@ -18,8 +18,8 @@ use crate::{
     option_status::EXECUTION_STATUS,
     question_record,
     records::{
-        ACCEPTANCES, CHARGES, DELETED_SECRETS, JsonFields, MEMBER_KEYS, MEMBERS_CERTS, QUESTIONS, RELEASES, RESTARTS,
-        RESULT_STEPS, lossy,
+        ACCEPTANCES, BallotRecord, CHARGES, DELETED_SECRETS, DocumentRecord, JsonFields, MEMBER_KEYS, MEMBERS_CERTS,
+        QUESTIONS, RELEASES, RESTARTS, RESULT_STEPS, RecordedCharge, UserProposalRecord, lossy,
     },
     statements::STATEMENTS,
     user_proposals,
@@ -326,15 +326,15 @@ fn describe_question(contract: Option<String>, id: String, record: &Value) -> Lo
 /// Returns whether a contract's charge record is for the run of a job.
 fn is_for_job(tx: &Tx, contract: &[u8], charge: &Value) -> bool {
     let table = question_record::table(&lossy(contract));
-    let question = charge
-        .text("question")
+    let question = RecordedCharge::new(charge)
+        .question
         .and_then(|id| tx.base().get(&table, id.as_bytes()));
     question.is_some_and(|question| parse_or_null(&question.value).get("job").is_some())
 }
 
 fn contract_of_document(tx: &Tx, document: &str) -> Option<String> {
     let record = parse_or_null(&tx.base().get(USER_DOCUMENT.accepted, document.as_bytes())?.value);
-    record.text("contractId").map(str::to_owned)
+    DocumentRecord::new(&record).contract_id.map(str::to_owned)
 }
 
 /// Builds the log entry for a change to a user document proposal: its submission, its withdrawal, or a vote that may
@@ -348,10 +348,12 @@ fn describe_user_proposal(tx: &Tx, id: String, info: &Value) -> LogEntry {
         .as_ref()
         .and_then(|proposal| proposal.pointer("/actions/0/args"));
     let text = |at: &str| args.and_then(|args| args.pointer(at)?.as_str()).map(truncate_text);
-    let state = info.text("state").unwrap_or_default();
-    let last = info
-        .get("ballots")
-        .and_then(|ballots| ballots.as_array()?.last()?.text("ballot"));
+    let stored = UserProposalRecord::new(info);
+    let state = stored.state.unwrap_or_default();
+    let last = stored
+        .ballots
+        .last()
+        .and_then(|ballot| BallotRecord::new(ballot).choice);
     let (kind, done) = match last {
         _ if state == "Withdrawn" => ("documentWithdrawal", None),
         None => ("documentProposal", None),

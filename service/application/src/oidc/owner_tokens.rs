@@ -28,7 +28,7 @@ use crate::{
         release_with_transaction,
     },
     authorisation::authorise,
-    records::{self, ACCEPTED_CONTRACTS, JsonFields, add_some, invalid},
+    records::{self, ACCEPTED_CONTRACTS, JsonFields, SecretRecord, add_some, invalid},
     secrets::{
         self,
         grants::{OwnerService, is_data_grant, key_service, output_location, owner_of, owner_service},
@@ -148,7 +148,7 @@ fn own_grants(tx: &mut Tx, contract: &str, owner: &str) -> Result<Vec<OwnGrant>>
     let grants = own.iter().filter_map(|(id, record)| {
         let id = records::lossy(id);
         let record: Value = serde_json::from_slice(record).ok()?;
-        let grant = record.text("value")?;
+        let grant = SecretRecord::new(&record).value?;
         let stored = grant_line(grant, STORE_LINE).and_then(|line| serde_json::from_str::<Value>(line).ok());
         Some(OwnGrant {
             name: id.strip_prefix(&prefix)?.to_owned(),

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use handler::{Caller, Input, Output, Result, to_js_text};
 use kv::Tx;
+use protocol::json_record;
 use serde_json::json;
 
 use super::{KEY, now_seconds};
@@ -250,13 +251,20 @@ fn request_id_from_kid(kid: &str) -> &str {
     kid.rsplit_once('-').map_or("", |(_, request)| request)
 }
 
+json_record! {
+    /// The stored form of a [`RetiredKey`].
+    struct RetiredKeyRecord<'a> {
+        public_key: Option<&'a str> = "publicKey",
+        until: Option<u64> = "until",
+    }
+}
+
 fn all_retired_keys(tx: &mut Tx) -> Result<Vec<RetiredKey>> {
     let entries = tx.entries(RETIRED);
     let parse = |(kid, record): &(Bytes, Bytes)| {
         let record = records::parse(RETIRED, record)?;
-        let public = record.text("publicKey");
-        let until = record.number("until");
-        let (Some(public), Some(until)) = (public, until) else {
+        let stored = RetiredKeyRecord::new(&record);
+        let (Some(public), Some(until)) = (stored.public_key, stored.until) else {
             return Err(records::invalid_record(RETIRED, "publicKey or until is missing"));
         };
         Ok(RetiredKey {

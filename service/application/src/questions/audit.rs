@@ -11,7 +11,7 @@ use crate::{
     attested::policy_difference,
     option_status::require_consent,
     question_record::{QuestionRecord, QuestionState},
-    records::JsonFields,
+    records::RecordedCharge,
     results, signed_message,
     signed_question::SignedQuestion,
     terms::{self, Lineage},
@@ -46,7 +46,9 @@ pub fn inconsistency(tx: &mut Tx, step: QuestionStep<'_>) -> Result<Option<Strin
         Ok(after) => after,
         Err(why) => return Ok(Some(why.message)),
     };
-    let charge = step.charge.filter(|charge| charge.text("question") == Some(step.id));
+    let charge = step
+        .charge
+        .filter(|&charge| RecordedCharge::new(charge).question == Some(step.id));
     let Some(before) = QuestionRecord::find(tx, step.contract, step.id)? else {
         if after.state != QuestionState::Asked {
             return Ok(Some(format!(
@@ -118,9 +120,10 @@ fn audit_begin(
     if before.state_at(&now) != QuestionState::Asked {
         return Ok(Some("the question had expired".into()));
     }
-    let is_same = charge.text("analysis") == Some(&before.analysis)
-        && charge.text("digest") == Some(&before.digest)
-        && charge.get("parameters").and_then(Value::as_object) == Some(&before.parameters);
+    let charged = RecordedCharge::new(charge);
+    let is_same = charged.analysis == Some(&before.analysis)
+        && charged.digest == Some(&before.digest)
+        && charged.parameters == Some(&before.parameters);
     if !is_same {
         return Ok(Some("the charge does not match the question".into()));
     }

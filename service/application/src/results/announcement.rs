@@ -8,7 +8,7 @@ use crypto::{AesKey, Certificate, Digest, Zeroizing, hmac_sha256, hpke, sha256};
 use handler::{ApiError, Caller, Request, Result, to_js_text};
 use kv::Tx;
 use ledger::shares::{self, SHARE_LEN, Share};
-use protocol::{ResultTerms, codes};
+use protocol::{ResultTerms, codes, json_record};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -24,7 +24,7 @@ use crate::{
     authorisation::Principal,
     option_status::require_consent,
     question_record,
-    records::{self, JsonFields, MEMBERS_CERTS, invalid, text},
+    records::{self, MEMBERS_CERTS, invalid, text},
     result_record::{Action, RecordedStep, ResultRecord, index::ResultIndex},
     terms,
 };
@@ -341,6 +341,17 @@ impl SplitKey {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Description(pub(super) String);
 
+json_record! {
+    /// The fields of a result's description that identify its file.
+    struct FileDescription<'a> {
+        name: Option<&'a str> = "name",
+        /// The hex-encoded SHA-256 of the file.
+        digest: Option<&'a str> = "digest",
+        /// The size in bytes.
+        size: Option<u64> = "size",
+    }
+}
+
 impl Description {
     /// Parses `{name, digest, size, summary, location?}` and adds the contract and result IDs. For a trusted host, it
     /// also adds the operator's name, so that reviewers and recipients know that no attested software made the result.
@@ -376,14 +387,15 @@ impl Description {
             }
             all.insert(name.into(), value.into());
         }
-        let digest = data.text("digest").unwrap_or_default();
+        let file = FileDescription::new(data);
+        let digest = file.digest.unwrap_or_default();
         if digest.len() != 64 || !digest.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f')) {
             return Err(invalid(
                 "digest must be the file's SHA-256 hash, written as 64 lowercase hexadecimal digits.",
             ));
         }
         all.insert("digest".into(), digest.into());
-        let size = data.number("size").filter(|size| *size <= MAX_SIZE);
+        let size = file.size.filter(|size| *size <= MAX_SIZE);
         let size = size.ok_or_else(|| invalid("size must be an integer that gives the file size in bytes."))?;
         all.insert("size".into(), size.into());
         if let Some(run) = run {
@@ -401,6 +413,6 @@ impl Description {
     /// Extracts the result's name from a description's JSON text.
     pub(super) fn name(text: &str) -> Option<String> {
         let description: Value = serde_json::from_str(text).ok()?;
-        description.text("name").map(str::to_owned)
+        FileDescription::new(&description).name.map(str::to_owned)
     }
 }

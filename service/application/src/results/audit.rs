@@ -11,7 +11,7 @@ use super::review::DecisionSubject;
 use crate::{
     authorisation::Principal,
     option_status::{self, EXECUTION},
-    records::{self, JsonFields, MEMBERS_INFO},
+    records::{self, JsonFields, MEMBERS_INFO, MemberRecord},
     result_record::{Action, Decision, ResultRecord, ResultState, Verdict},
     signed_message, terms,
 };
@@ -122,7 +122,7 @@ fn audit_decision(
         return Ok(Some(format!("the decision of {} is missing", by.id)));
     };
     let info = records::get(tx, MEMBERS_INFO, by.id.as_bytes())?;
-    let is_active = info.is_some_and(|info| info.text("status") == Some("Active"));
+    let is_active = info.is_some_and(|info| MemberRecord::new(&info).is_active());
     if !terms.is_reviewer(by) || !is_active || expected.state != ResultState::Pending {
         return Ok(Some(format!(
             "member {} was not allowed to decide on the result",

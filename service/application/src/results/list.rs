@@ -20,7 +20,7 @@ use crate::{
     authorisation::{Principal, authorise},
     history::{encode_url_component, invalid_query_value},
     question_record::{QuestionRecord, index::QuestionIndex, is_asked},
-    records::{self, add_some},
+    records::{self, TermsRecord, add_some},
     result_record::{ResultRecord, ResultState, index::ResultIndex, table},
     terms::{self, CONTRACT_TERMS},
 };
@@ -106,7 +106,7 @@ pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result
         let Ok(record) = records::parse(CONTRACT_TERMS, &record) else {
             continue;
         };
-        if record.pointer("/terms/results").is_none() || record.get("replacedBy").is_some() {
+        if record.pointer("/terms/results").is_none() || TermsRecord::new(&record).replaced_by.is_some() {
             continue;
         }
         let contract = records::lossy(&contract);

@@ -5,7 +5,6 @@ use kv::{Tx, TxId};
 use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::Value;
 
 use super::{
     access::{check_reader, not_approved, require_result_terms},
@@ -18,7 +17,7 @@ use crate::{
     option_status::require_consent,
     question_consent::require_data_consent,
     question_record::{self, QuestionRecord},
-    records::{self, JsonFields},
+    records::{self, BallotRecord, DocumentRecord, UserProposalRecord},
     result_record::{self, ResultRecord, ResultState},
     signed_message::member_certificate,
     user_proposals::PROPOSALS_INFO,
@@ -90,14 +89,15 @@ impl RunRecords {
             ApiError::not_found(codes::RUN_NOT_FOUND, message)
         })?;
         let document = records::get(tx, USER_DOCUMENT.accepted, run.analysis.as_bytes())?.unwrap_or_default();
-        let proposal = document.text("proposalId").unwrap_or_default();
+        let document = DocumentRecord::new(&document);
+        let proposal = document.proposal_id.unwrap_or_default();
         let proposal = records::get(tx, PROPOSALS_INFO, proposal.as_bytes())?.unwrap_or_default();
         let mut signed = |member: &str, message: &str| MemberMessage {
             certificate: member_certificate(tx, member),
             message: message.to_owned(),
         };
-        let ballots = proposal.list("ballots").iter();
-        let ballots = ballots.filter_map(|ballot| Some(signed(ballot.text("approverId")?, ballot.text("request")?)));
+        let ballots = UserProposalRecord::new(&proposal).ballots.iter().map(BallotRecord::new);
+        let ballots = ballots.filter_map(|ballot| Some(signed(ballot.approver_id?, ballot.request?.as_str()?)));
         let ballots = ballots.collect();
         let decisions = result.decisions.iter();
         let decisions = decisions.map(|decision| signed(&decision.member_id, &decision.request));
@@ -110,7 +110,7 @@ impl RunRecords {
             written.as_ref().map(TxId::to_string).unwrap_or_default()
         };
         Ok(Self {
-            document: to_js_text(document.get("data").unwrap_or(&Value::Null)),
+            document: to_js_text(document.data),
             ballots,
             question_transaction_id: last_write(&questions),
             approval_transaction_id: last_write(&result_record::table(contract)),

@@ -7,7 +7,7 @@ use handler::Result;
 use kv::Tx;
 
 use super::{Moment, Terms, effective_parties, read_terms};
-use crate::records::{self, COSE_HISTORY, JsonFields, MEMBERS_ACKS};
+use crate::records::{self, AckRecord, COSE_HISTORY, MEMBERS_ACKS};
 
 /// The COSE header that holds the time at which a member signed a request, in seconds since the Unix epoch.
 const CREATED_AT: &str = "ccf.gov.msg.created_at";
@@ -63,7 +63,7 @@ pub(crate) fn last_signed_date(tx: &mut Tx, member: &str) -> Option<Moment> {
     let in_history = |tx: &mut Tx| signed_date(records::get(tx, COSE_HISTORY, key).ok()??.as_str()?);
     let in_ack = |tx: &mut Tx| {
         let ack = records::get(tx, MEMBERS_ACKS, key).ok()??;
-        signed_date(ack.text("cose_sign1_req")?)
+        signed_date(AckRecord::new(&ack).signed_request?)
     };
     if decided_last {
         in_history(tx).or_else(|| in_ack(tx))

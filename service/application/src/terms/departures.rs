@@ -22,7 +22,7 @@ use serde_json::json;
 use super::Lineage;
 use crate::{
     principal::{is_registered, is_voting_member, owner_of},
-    records::{self, ACCEPTED_CONTRACTS, MEMBERS_INFO, USERS_CERTS},
+    records::{self, ACCEPTED_CONTRACTS, DocumentRecord, MEMBERS_INFO, USERS_CERTS},
 };
 
 /// Withdrawals of consent that a member made without having a vote. The key is the JSON array `[contract, member]`, and
@@ -123,9 +123,7 @@ pub(crate) fn withdrawal_counts(tx: &mut Tx, lineage: &Lineage, recorded_under: 
         return Ok(true);
     }
     let accepted = records::get(tx, ACCEPTED_CONTRACTS, lineage.contract.as_bytes())?.unwrap_or_default();
-    Ok(accepted
-        .get("finalVotes")
-        .is_some_and(|votes| votes.get(member).is_some()))
+    Ok(DocumentRecord::new(&accepted).final_votes.get(member).is_some())
 }
 
 /// Records whether `member`'s current choice for a contract is a withdrawal that it made without a vote.

@@ -14,7 +14,7 @@ use super::{ENFORCED, Terms, replaced_contracts, spending};
 use crate::{
     format_level::require_level_2,
     principal::is_voting_member,
-    records::{self, CONSTITUTION, CONTRACTS, JsonFields, RawObject},
+    records::{self, CONSTITUTION, CONTRACTS, DocumentRecord, JsonFields, RawObject},
 };
 
 const NO_FEATURES: &str = "this service's constitution has no features() function, so it would accept the contract \
@@ -138,8 +138,8 @@ pub fn check_proposal(tx: &mut Tx, proposer: &str, proposal: &Value) -> Result<B
         };
         let contract = action.arguments.get("contract").unwrap_or(&Value::Null);
         let stored = records::get(tx, CONTRACTS, id.as_bytes())?.unwrap_or_default();
-        let given = non_empty_terms(contract.get("terms"));
-        let kept = non_empty_terms(stored.get("terms"));
+        let given = non_empty_terms(DocumentRecord::new(contract).terms);
+        let kept = non_empty_terms(DocumentRecord::new(&stored).terms);
         if given.is_none() && kept.is_none() {
             continue;
         }

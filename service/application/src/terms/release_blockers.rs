@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::{EffectiveTerms, Lineage, Moment, Terms, effective_parties, last_signed, moment_from_clock};
 use crate::{
     principal::is_voting_member,
-    records::{self, ACCEPTED_CONTRACTS, JsonFields, MEMBERS_INFO},
+    records::{self, ACCEPTED_CONTRACTS, DocumentRecord, MEMBERS_INFO, MemberRecord, RecoveryRecord},
     software, unconfirmed_members,
 };
 
@@ -89,7 +89,7 @@ impl EffectiveTerms {
 
 fn is_active_voting_member(tx: &mut Tx, member: &str) -> Result<bool> {
     let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?.unwrap_or_default();
-    Ok(info.get("status").is_some_and(|status| status == "Active") && is_voting_member(tx, member)?)
+    Ok(MemberRecord::new(&info).is_active() && is_voting_member(tx, member)?)
 }
 
 // Contracts that wait for their parties after a disaster recovery.
@@ -155,7 +155,7 @@ impl Lineage {
              released until every party has acknowledged the recovered service by running `cgs service verify` and \
              `cgs service acknowledge`. Missing: {}.",
             self.contract,
-            last.text("lastTransactionId").unwrap_or_default(),
+            RecoveryRecord::new(&last).last_transaction_id.unwrap_or_default(),
             missing.join(", ")
         );
         Ok(Some(ApiError::new(503, codes::RECOVERY_NOT_CONFIRMED, message)))
@@ -184,14 +184,14 @@ impl Lineage {
         let Some(last) = last_recovery(tx)? else {
             return Ok(Vec::new());
         };
-        let created = last.text("createTransactionId").unwrap_or_default();
+        let created = RecoveryRecord::new(&last).create_transaction_id.unwrap_or_default();
         let since = created
             .parse::<TxId>()
             .map_err(|why| records::invalid_record(RECOVERIES, why))?;
         let mut missing = Vec::new();
         for member in effective_parties(tx, &self.in_force.terms)? {
             let confirmed = records::get(tx, CONFIRMATIONS, member.as_bytes())?.unwrap_or_default();
-            if confirmed.text("createTransactionId") != Some(created) {
+            if RecoveryRecord::new(&confirmed).create_transaction_id != Some(created) {
                 missing.push(member);
             }
         }
@@ -210,7 +210,7 @@ fn has_job_before(tx: &mut Tx, contract: &str, seqno: u64) -> Result<bool> {
             continue;
         }
         let document = records::get(tx, ACCEPTED_USER_DOCUMENTS, id.as_bytes())?.unwrap_or_default();
-        if document.text("contractId") == Some(contract) && document.pointer("/data/analysis/job").is_some() {
+        if DocumentRecord::new(&document).belongs_to(contract) && document.pointer("/data/analysis/job").is_some() {
             return Ok(true);
         }
     }

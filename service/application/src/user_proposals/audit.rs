@@ -12,7 +12,12 @@ use super::{
     ballots::{accepted_record, verify_signature},
     find_proposal,
 };
-use crate::{authorisation::Principal, jobs, principal::stored_approvers, records::JsonFields};
+use crate::{
+    authorisation::Principal,
+    jobs,
+    principal::stored_approvers,
+    records::{BallotRecord, DocumentRecord, UserProposalRecord},
+};
 
 /// The table of proposals, which these checks read.
 pub const PROPOSALS: &str = super::PROPOSALS;
@@ -26,25 +31,25 @@ pub const PROPOSALS_INFO: &str = super::PROPOSALS_INFO;
 /// # Errors
 /// 500 if a stored record is invalid.
 pub fn ballot_inconsistency(tx: &mut Tx, id: &str, info: &Value) -> Result<Option<String>> {
-    let ballots = info.list("ballots");
+    let ballots = UserProposalRecord::new(info).ballots;
     let Some(proposal) = find_proposal(tx, id)? else {
         return Ok((!ballots.is_empty()).then(|| "ballots on a proposal that did not exist".to_owned()));
     };
-    let Some(added) = ballots.strip_prefix(proposal.info.list("ballots")) else {
+    let Some(added) = ballots.strip_prefix(proposal.record().ballots) else {
         return Ok(Some("a previous ballot was changed or removed".to_owned()));
     };
-    for ballot in added {
-        let Some(signed) = ballot.get("request") else {
-            if ballot.text("ballot") == Some("accepted") && proposal.is_job(tx) {
+    for ballot in added.iter().map(BallotRecord::new) {
+        let Some(signed) = ballot.request else {
+            if ballot.accepts() && proposal.is_job(tx) {
                 return Ok(Some("an unsigned approval of a job".to_owned()));
             }
             continue;
         };
-        if ballot.text("approverIdType") != Some("member") {
+        if ballot.approver_kind != Some("member") {
             return Ok(Some("a signed ballot whose approver is not a member".to_owned()));
         }
-        let member = ballot.text("approverId").unwrap_or_default();
-        let choice = ballot.text("ballot").unwrap_or_default();
+        let member = ballot.approver_id.unwrap_or_default();
+        let choice = ballot.choice.unwrap_or_default();
         if let Err(why) = verify_signature(tx, &proposal, member, choice, signed) {
             return Ok(Some(why.message));
         }
@@ -59,24 +64,24 @@ pub fn ballot_inconsistency(tx: &mut Tx, id: &str, info: &Value) -> Result<Optio
 /// # Errors
 /// 500 if a stored record is invalid.
 pub fn acceptance_inconsistency(tx: &mut Tx, id: &str, record: &Value, info: Option<&Value>) -> Result<Option<String>> {
-    if jobs::is_job(tx, record.get("data").unwrap_or(&Value::Null)) {
+    let document = DocumentRecord::new(record);
+    if jobs::is_job(tx, document.data) {
         let approvers = stored_approvers(record)?;
-        let signers = record.list("signedBy").iter().filter_map(Value::as_str);
-        let has_signed = |approver: &Principal| signers.clone().any(|signer| approver.is_member(signer));
+        let has_signed = |approver: &Principal| document.signers().any(|signer| approver.is_member(signer));
         if approvers.is_empty() || !approvers.iter().all(has_signed) {
             return Ok(Some("a job that not all of its approvers have signed".to_owned()));
         }
     }
-    let proposal = find_proposal(tx, record.text("proposalId").unwrap_or_default())?;
+    let proposal = find_proposal(tx, document.proposal_id.unwrap_or_default())?;
     let (Some(proposal), Some(info)) = (proposal, info) else {
-        let is_signed = record.get("signedBy").is_some();
+        let is_signed = document.signed_by.is_some();
         return Ok(is_signed.then(|| "signed approvals without a decision on the proposal".to_owned()));
     };
     let proposal = Proposal {
         info: info.clone(),
         ..proposal
     };
-    if proposal.signed_by().is_none() && record.get("signedBy").is_none() {
+    if proposal.signed_by().is_none() && document.signed_by.is_none() {
         return Ok(None);
     }
     if proposal.document_id() != id || proposal.ballots().any(|(_, ballot)| ballot != "accepted") {

@@ -16,7 +16,7 @@ use crate::{
     format_level::has_level_2,
     jobs,
     principal::{is_registered, stored_approvers},
-    records::{self, JsonFields, add_some},
+    records::{self, DocumentRecord, UserProposalRecord, add_some},
     signed_ballot, signed_message, user_proposals,
 };
 
@@ -92,7 +92,7 @@ fn check_job_approval(tx: &mut Tx, proposal: &Proposal, voter: &Principal, is_si
              signed ballot in the request field.";
         return Err(ApiError::bad_request(codes::BALLOT_NOT_SIGNED, message));
     }
-    let contract = proposal.document().text("contractId").unwrap_or_default();
+    let contract = DocumentRecord::new(proposal.document()).contract_id.unwrap_or_default();
     jobs::drafts::require_party(tx, contract, voter, "approve a job")
 }
 
@@ -108,12 +108,12 @@ pub(super) fn verify_signature(
     signed: &Value,
 ) -> Result<String> {
     let message = signed_message::decode(signed, MAX_REQUEST_BYTES)?;
-    let document = proposal.document();
+    let document = DocumentRecord::new(proposal.document());
     let expected = DocumentBallot {
-        contract_id: document.text("contractId").unwrap_or_default().to_owned(),
+        contract_id: document.contract_id.unwrap_or_default().to_owned(),
         document_id: proposal.document_id().to_owned(),
         proposal_id: proposal.id.clone(),
-        digest: digest_of(document.get("data").unwrap_or(&Value::Null)),
+        digest: digest_of(document.data),
         ballot: ballot.to_owned(),
     };
     let certificate = signed_message::member_certificate(tx, member);
@@ -162,7 +162,7 @@ pub(crate) fn awaiting(tx: &mut Tx, approver: &Principal) -> Result<Vec<Value>> 
                 "kind": "userDocument",
                 "id": proposal.document_id(),
                 "contractId": proposal.document().get("contractId"),
-                "by": proposal.info.get("proposerId"),
+                "by": proposal.record().proposer_id,
             }));
         }
     }
@@ -181,7 +181,7 @@ pub(super) fn registered_approvers(tx: &mut Tx, action: &Value) -> Result<Value>
 /// Returns the approvers, excluding any that have been removed since the proposal was made. Approvers that have not
 /// registered yet are kept.
 fn remaining_approvers(tx: &mut Tx, info: &Value, mut approvers: Vec<Principal>) -> Vec<Principal> {
-    let present = info.list("present").iter();
+    let present = UserProposalRecord::new(info).present.iter();
     let present: Vec<Principal> = present
         .filter_map(|approver| Principal::from_record(approver, "approverId", "approverIdType"))
         .collect();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use handler::{ApiError, Result, StorableJsonError, changed_number, from_storable_json, from_unique_json};
 use kv::Tx;
 use ledger::tables;
-use protocol::{JsonFields, codes};
+use protocol::{codes, json_record};
 use serde_json::Value;
 
 use super::{
@@ -164,14 +164,23 @@ fn validation_error(fault: ScriptFault) -> ApiError {
     }
 }
 
+json_record! {
+    /// The result of the constitution's `validate` function.
+    struct Validation<'a> {
+        is_valid: bool = "valid",
+        description: Option<&'a str> = "description",
+    }
+}
+
 fn check_verdict(verdict: &Value) -> Result {
     if !verdict.is_object() {
         return Err(ApiError::internal("Validation failed to return an object"));
     }
-    if verdict.get("valid") == Some(&Value::Bool(true)) {
+    let verdict = Validation::new(verdict);
+    if verdict.is_valid {
         return Ok(());
     }
-    let description = verdict.text("description").unwrap_or_default();
+    let description = verdict.description.unwrap_or_default();
     let description = description
         .get(..description.floor_char_boundary(MAX_DESCRIPTION_BYTES))
         .unwrap_or_default();

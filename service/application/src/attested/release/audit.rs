@@ -13,7 +13,7 @@ use crate::{
         matching::{EvidenceAgeCheck, MatchingRules, parse_without_defaults},
     },
     option_status::{self, EXECUTION},
-    records::JsonFields,
+    records::{JsonFields, RecordedRelease},
     secrets, software,
     terms::{self, Lineage, departures},
     uptime::Instant,
@@ -33,10 +33,12 @@ const ENDORSEMENT_CLAIMS: [&str; 3] = ["uvm_endorsements-did", "uvm_endorsements
 /// # Errors
 /// 500 if a consent or policy record is invalid.
 pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Option<String>> {
-    let text = |name: &str| record.text(name).unwrap_or_default();
-    let option = match text("kind") {
+    let release = RecordedRelease::new(record);
+    let kind = release.kind.unwrap_or_default();
+    let item = release.item.unwrap_or_default();
+    let option = match kind {
         "document-consent" => None,
-        "consent" => Some(text("item")),
+        "consent" => Some(item),
         _ => Some(EXECUTION),
     };
     let (time, clock) = terms::recorded_time(record);
@@ -53,20 +55,18 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
     {
         return Ok(Some(format!("the contract's {option} option did not have consent")));
     }
-    if ["secret", RENEWAL_KIND].contains(&text("kind"))
-        && let Some(why) =
-            secrets::owner_obstacle(tx, text("item"))?.or_else(|| departures::removed_owner(tx, text("item")))
+    if ["secret", RENEWAL_KIND].contains(&kind)
+        && let Some(why) = secrets::owner_obstacle(tx, item)?.or_else(|| departures::removed_owner(tx, item))
     {
         return Ok(Some(why.message));
     }
-    if let Some(why) = wrong_subject(&lineage, record) {
+    if let Some(why) = wrong_subject(&lineage, &release) {
         return Ok(Some(why));
     }
-    let request = record.text("request");
     let uptime = Instant::from_record(time.unwrap_or_default(), record).uptime;
-    match terms::charge(tx, &lineage, (text("kind"), text("item")), request, (clock, uptime)) {
+    match terms::charge(tx, &lineage, (kind, item), release.request, (clock, uptime)) {
         Err(why) => return Ok(Some(why.message)),
-        Ok(charge) if charge.is_repeat != record.get("repeated").is_some() => {
+        Ok(charge) if charge.is_repeat != release.repeated.is_some() => {
             let which = if charge.is_repeat {
                 "was a repeat, but the record does not say so"
             } else {
@@ -80,18 +80,18 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
 }
 
 /// Checks that a token for a data owner's services has that owner's subject, and that no other token has such a subject.
-fn wrong_subject(lineage: &Lineage, record: &Value) -> Option<String> {
-    let subject = record.text("subject")?;
-    if record.get("access").is_none() {
+fn wrong_subject(lineage: &Lineage, release: &RecordedRelease<'_>) -> Option<String> {
+    let subject = release.subject?;
+    if release.access.is_none() {
         let lowered = subject.trim_start().to_ascii_lowercase();
         let rest = lowered.strip_prefix(RESERVED_PREFIX)?;
         let is_owners = rest.strip_prefix("trusted-host:").unwrap_or(rest).starts_with("owner:");
-        let is_taken = record.text("kind") == Some("token") && is_owners;
+        let is_taken = release.kind == Some("token") && is_owners;
         return is_taken.then(|| format!("the token's subject {subject:?} is reserved for a data owner's services"));
     }
-    let owner = secrets::grants::owner_of(record.text("item").unwrap_or_default());
+    let owner = secrets::grants::owner_of(release.item.unwrap_or_default());
     let (first, _) = lineage.all().next_back()?;
-    let expected = owner_subject(owner, first, record.get("trustedHost").is_some());
+    let expected = owner_subject(owner, first, release.trusted_host.is_some());
     (subject != expected).then(|| format!("the tokens' subject is {subject:?}, but the grant requires {expected:?}"))
 }
 
@@ -100,9 +100,9 @@ fn wrong_subject(lineage: &Lineage, record: &Value) -> Option<String> {
 /// # Errors
 /// 500 if a policy is invalid.
 pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clock: u64) -> Result<Option<String>> {
-    let text = |name: &str| record.text(name).unwrap_or_default();
-    let policy = text("policy");
-    let version = text("policyVersion");
+    let release = RecordedRelease::new(record);
+    let policy = release.policy.unwrap_or_default();
+    let version = release.policy_version.unwrap_or_default();
     let current = admission::versions(tx, contract, policy, MatchingRules::from_record(record), clock)?;
     let Some(matched) = current.iter().find(|candidate| candidate.id == version) else {
         let current: Vec<&str> = current.iter().map(|candidate| candidate.id.as_str()).collect();
@@ -111,7 +111,7 @@ pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clo
             current.join(" or ")
         )));
     };
-    if let Some(difference) = operator_difference(matched, record) {
+    if let Some(difference) = operator_difference(matched, &release) {
         return Ok(Some(difference));
     }
     if let Some(difference) = software::difference(tx, contract, matched.parts(), record)? {
@@ -122,8 +122,8 @@ pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clo
     }
     let judged_at = terms::time(tx, contract, clock)?;
     let (time, _) = terms::recorded_time(record);
-    let date = record.number("evidenceDate");
-    let dated = date
+    let dated = release
+        .evidence_date
         .filter(|_| time == Some(judged_at))
         .map(|date| EvidenceAgeCheck { date, judged_at });
     Ok(match dated {
@@ -140,9 +140,9 @@ pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clo
 
 /// Checks that a record names an operator exactly if its policy is for trusted hosts, and that a trusted host received
 /// nothing that is reserved for attested clean rooms.
-fn operator_difference(policy: &PolicyVersion, record: &Value) -> Option<String> {
+fn operator_difference(policy: &PolicyVersion, release: &RecordedRelease<'_>) -> Option<String> {
     let (kind, claims) = policy.parts();
-    let recorded = record.get("trustedHost");
+    let recorded = release.trusted_host;
     if !kind.has(TrustedOperator::CLAIM) {
         return recorded.map(|name| {
             format!(
@@ -155,8 +155,8 @@ fn operator_difference(policy: &PolicyVersion, record: &Value) -> Option<String>
     if !TrustedOperator::listed_in(claims).iter().any(is_recorded) {
         return Some("the policy is for trusted hosts, but the record names none of its operators".into());
     }
-    let reserved = record
-        .text("kind")
+    let reserved = release
+        .kind
         .filter(|item| ["certificate", "signature", "text"].contains(item));
     reserved.map(|item| format!("a trusted host received a {item}, which is reserved for attested clean rooms"))
 }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use super::TiedRelease;
 use crate::{
     attested::{delegation, matching::DelegateName},
-    records::{self, JsonFields, PROPOSALS_INFO},
+    records::{self, PROPOSALS_INFO, ProposalRecord},
     secrets::grants::owner_of,
     software::{self, LEDGERS},
 };
@@ -58,8 +58,9 @@ fn has_voted_in(tx: &Tx, member: &str, transaction: TxId) -> Result<bool> {
     for (_, stored) in tx.base().iter(PROPOSALS_INFO) {
         if stored.written.seqno == transaction.seqno {
             let info = records::parse(PROPOSALS_INFO, &stored.value)?;
-            if info.text("state") == Some("Accepted") {
-                votes.push(info.get("final_votes").and_then(|votes| votes.get(member)?.as_bool()));
+            let info = ProposalRecord::new(&info);
+            if info.is_accepted() {
+                votes.push(info.final_votes.and_then(|votes| votes.get(member)?.as_bool()));
             }
         }
     }

@@ -16,7 +16,7 @@ use governance::{
 use handler::{ApiError, Caller, CallerPolicy, Output, Result};
 use kv::Tx;
 use ledger::tables;
-use protocol::{JsonFields as _, Reason, action_names, codes};
+use protocol::{ActionView, Reason, action_names, codes};
 use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
 use serde_json::{Value, json};
 
@@ -106,7 +106,7 @@ fn check_steps(steps: &[DryRunStep]) -> Result {
         return Err(ApiError::bad_request(codes::TOO_MANY_STEPS, message));
     }
     // Validating a constitution runs its code, and only a signed request may supply code.
-    let is_constitution = |action: &Value| action.text("name") == Some(action_names::SET_CONSTITUTION);
+    let is_constitution = |action: &Value| ActionView::of_json(action).name == action_names::SET_CONSTITUTION;
     let supplies_code = |step: &DryRunStep| match step {
         DryRunStep::Propose { actions, .. } => actions.iter().any(is_constitution),
         DryRunStep::Accept(_) | DryRunStep::Activate(_) => false,
