@@ -1,17 +1,19 @@
 //! The prerequisites that a test can declare with `#[ignore = "needs A, B"]`, and how each one is detected.
 
+mod samples;
+
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
 use crate::debian;
-use crate::places::{repository, target};
+use crate::places::target;
 use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
 
 /// The directory of sample data from other projects. A test can list any path below it as a prerequisite in
 /// `#[ignore = "needs …"]`.
-const SAMPLES: &str = "../shared/testdata/";
+const SAMPLES: &str = "$CGS_SAMPLES/";
 
 /// Environment variables that `cargo xtask test` always sets for the tests.
 const VARIABLES: [&str; 5] = [
@@ -28,7 +30,7 @@ struct HostFeature {
     is_present: fn() -> bool,
 }
 
-const HOST_FEATURES: [HostFeature; 8] = [
+const HOST_FEATURES: [HostFeature; 7] = [
     HostFeature {
         name: "user namespaces",
         is_present: can_create_namespaces,
@@ -57,10 +59,6 @@ const HOST_FEATURES: [HostFeature; 8] = [
         name: "a world-readable target directory",
         is_present: is_target_world_readable,
     },
-    HostFeature {
-        name: "unexpired sample certificates",
-        is_present: are_sample_certificates_valid,
-    },
 ];
 
 /// Splits an `#[ignore]` reason into prerequisites. Returns `None` if the reason lists anything that cannot be detected.
@@ -88,8 +86,8 @@ impl Availability {
 
     pub(crate) fn has(&mut self, prerequisite: &str) -> bool {
         *self.0.entry(prerequisite.to_owned()).or_insert_with(|| {
-            if prerequisite.starts_with(SAMPLES) {
-                return repository().join(prerequisite).exists();
+            if let Some(sample) = prerequisite.strip_prefix(SAMPLES) {
+                return samples::is_present(&outside_samples::path(""), samples::MANIFEST, sample);
             }
             let feature = HOST_FEATURES.iter().find(|feature| feature.name == prerequisite);
             feature.is_none_or(|feature| (feature.is_present)())
@@ -122,17 +120,6 @@ fn is_target_world_readable() -> bool {
     target.is_ok_and(|target| target.ancestors().all(is_searchable))
 }
 
-/// Returns whether the service certificates in the archived node directories of older versions are still valid. The
-/// `drill` suite starts these services, and clients cannot connect once the certificates have expired.
-fn are_sample_certificates_valid() -> bool {
-    // Require the certificate to stay valid for another hour, which covers the rest of the test run.
-    let script = r#"tar xJOf "$0" net/service_cert.pem | openssl x509 -checkend 3600 -noout"#;
-    ["3f34a2b", "b4d24f8"].iter().all(|version| {
-        let archive = repository().join(format!("{SAMPLES}compat/{version}.tar.xz"));
-        succeeds(Command::new("sh").args(["-c", script]).arg(archive))
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::{Availability, parse};
@@ -140,8 +127,8 @@ mod tests {
     #[test]
     fn reasons_must_list_known_prerequisites() {
         assert_eq!(
-            parse("needs age, root, ../shared/testdata/age").unwrap(),
-            ["age", "root", "../shared/testdata/age"]
+            parse("needs age, root, $CGS_SAMPLES/age").unwrap(),
+            ["age", "root", "$CGS_SAMPLES/age"]
         );
         for reason in ["", "flaky", "needs ", "needs luck", "needs age and root"] {
             assert_eq!(parse(reason), None, "{reason}");
@@ -153,7 +140,7 @@ mod tests {
         let mut availability = Availability::default();
         availability.mark_missing("age");
         assert!(!availability.has("age") && availability.has("umoci"));
-        assert!(!availability.has("../shared/testdata/no-such-sample"));
+        assert!(!availability.has("$CGS_SAMPLES/no-such-sample"));
         assert_ne!(availability.has("root"), availability.has("a non-root user"));
     }
 }

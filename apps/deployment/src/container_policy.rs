@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs ../shared/testdata/deployment/generated"]
+    #[ignore = "needs $CGS_SAMPLES/deployment/generated"]
     fn written_policy_matches_azure_release() {
         for sample in ["small", "full"] {
             let text = samples::read(&format!("generated/{sample}/cleanroom-policy.rego"));
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs ../shared/testdata/deployment/aci-minimal"]
+    #[ignore = "needs $CGS_SAMPLES/deployment/aci-minimal"]
     fn policies_from_other_versions_are_parsed() {
         let text = samples::read("aci-minimal/policy.rego");
         let policy = ContainerPolicy::read(&text).unwrap();

@@ -127,7 +127,7 @@ mod tests {
     use crate::{samples, synthetic};
 
     #[test]
-    #[ignore = "needs ../shared/testdata/deployment/generated"]
+    #[ignore = "needs $CGS_SAMPLES/deployment/generated"]
     fn generated_files_match_azure_tools_byte_for_byte() {
         let release = Release::read(&samples::read_release(), None).unwrap();
         for (sample, host_data) in [

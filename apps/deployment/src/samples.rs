@@ -1,16 +1,11 @@
 //! Sample output from Azure's tools, which is stored outside the repository.
 
-use std::{
-    fs::DirEntry,
-    path::{Path, PathBuf},
-};
+use std::{fs::DirEntry, path::PathBuf};
 
 use crate::release::Files;
 
 fn path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../../shared/testdata/deployment")
-        .join(name)
+    outside_samples::path("deployment").join(name)
 }
 
 /// Reads a sample, and panics if it is missing.

@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs ../shared/testdata/attestation, ../shared/testdata/key-broker"]
+    #[ignore = "needs $CGS_SAMPLES/attestation, $CGS_SAMPLES/key-broker"]
     fn recorded_evidence_verifies_with_only_vcek() {
         let proven = verify(recorded_evidence()).unwrap();
         assert!(matches!(proven.bound, Bound::ReportData(data) if data.starts_with("7e7320889600c7ac")));

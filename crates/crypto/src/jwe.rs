@@ -178,11 +178,10 @@ mod tests {
         Ok(data)
     }
 
-    /// Reads a recorded key broker session from `shared/testdata/key-broker`, which is outside the repository.
+    /// Reads a recorded key broker session from `$CGS_SAMPLES/key-broker`, which is outside the repository.
     fn recording(name: &str) -> Value {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/testdata/key-broker");
-        let file = format!("{folder}/{name}.json");
-        serde_json::from_slice(&std::fs::read(&file).expect(&file)).unwrap()
+        let file = outside_samples::path(&format!("key-broker/{name}.json"));
+        serde_json::from_slice(&std::fs::read(file).expect(name)).unwrap()
     }
 
     /// Returns the public key as a JWK, in the form that clients send.
@@ -202,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs ../shared/testdata/key-broker"]
+    #[ignore = "needs $CGS_SAMPLES/key-broker"]
     fn jwe_matches_recorded_key_broker_responses() {
         for (name, header) in [
             (

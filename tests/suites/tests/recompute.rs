@@ -169,19 +169,19 @@ fn assert_both_audits_pass(ledger: &Path, certificate: &Path) -> Result<()> {
 
 #[test]
 fn both_audits_accept_ledgers_from_older_versions() -> Result<()> {
-    audit_archives("tests/data/released", "recompute-released")
+    audit_archives(&repository().join("tests/data/released"), "recompute-released")
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/compat"]
+#[ignore = "needs $CGS_SAMPLES/compat"]
 fn both_audits_agree_on_sample_ledgers() -> Result<()> {
-    audit_archives("../shared/testdata/compat", "recompute-samples")
+    audit_archives(&outside_samples::path("compat"), "recompute-samples")
 }
 
-fn audit_archives(folder: &str, scratch_name: &str) -> Result<()> {
+fn audit_archives(folder: &Path, scratch_name: &str) -> Result<()> {
     let directory = scratch(scratch_name)?;
     let mut audited = HashSet::new();
-    for archive in std::fs::read_dir(repository().join(folder))? {
+    for archive in std::fs::read_dir(folder)? {
         let archive = archive?.path();
         let stored = directory.join(archive.file_name().unwrap_or_default());
         std::fs::create_dir(&stored)?;

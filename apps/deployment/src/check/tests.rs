@@ -126,7 +126,7 @@ fn count(findings: &[DeploymentFinding], level: Level) -> usize {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/deployment/generated"]
+#[ignore = "needs $CGS_SAMPLES/deployment/generated"]
 fn deployments_from_azure_tools_have_no_wrong_findings() {
     // Some findings are unknown: image layers and variables cannot be checked without the release files, and Azure may
     // not treat a bracketed list as a literal string.
@@ -278,7 +278,7 @@ fn contract_without_specification_is_reported_as_unknown() {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/deployment/published-template"]
+#[ignore = "needs $CGS_SAMPLES/deployment/published-template"]
 fn early_published_template_produces_warning() {
     let text = samples::read("published-template/arm_template.json");
     let template = serde_json::from_str(&text).unwrap();

@@ -407,9 +407,9 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs ../shared/testdata/deployment/aci-minimal"]
+    #[ignore = "needs $CGS_SAMPLES/deployment/aci-minimal"]
     fn published_azure_sample_is_parsed() {
-        let printed = std::fs::read("../../../shared/testdata/deployment/aci-minimal/policy.rego").unwrap();
+        let printed = std::fs::read(outside_samples::path("deployment/aci-minimal/policy.rego")).unwrap();
         let machine = String::from_utf8(printed.clone()).unwrap();
         assert_eq!(host_data(&printed), digest(machine.trim_end()));
     }

@@ -38,7 +38,7 @@ fn claims(maker: &mut TestUvmVendor) -> &mut Vec<(Value, Value)> {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/attestation/uvm"]
+#[ignore = "needs $CGS_SAMPLES/attestation/uvm"]
 fn genuine_cwt_endorsement_is_accepted() {
     let message = external_sample("uvm/uvm_0.2.10.cose");
     let endorsement = verify(&message).unwrap();

@@ -225,7 +225,7 @@ fn modified_reference_values_are_rejected() {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/attestation/nvidia"]
+#[ignore = "needs $CGS_SAMPLES/attestation/nvidia"]
 fn genuine_measurements_match_reference_values() {
     let expected = external_sample("nvidia/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
@@ -273,7 +273,7 @@ fn gpus_are_rejected_for_evidence_kinds_without_gpu_claims() {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/attestation/nvidia"]
+#[ignore = "needs $CGS_SAMPLES/attestation/nvidia"]
 fn genuine_gpus_and_switches_verify() {
     let expected = external_sample("nvidia/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();

@@ -73,7 +73,7 @@ fn results_match_nvidia_verifier() {
 }
 
 #[test]
-#[ignore = "needs nv-local-gpu-verifier, ../shared/testdata/attestation/nvidia"]
+#[ignore = "needs nv-local-gpu-verifier, $CGS_SAMPLES/attestation/nvidia"]
 fn nvidia_verifier_agrees_on_matching_reference_values() {
     // NVIDIA's verifier package does not include the reference values for its own sample report, so load them from the
     // external samples.

@@ -85,7 +85,7 @@ fn bit_flip_in_document_fails_corresponding_check() {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/attestation/nitro"]
+#[ignore = "needs $CGS_SAMPLES/attestation/nitro"]
 fn genuine_documents_verify_unless_in_debug_mode() {
     let expected = external_sample("nitro/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();

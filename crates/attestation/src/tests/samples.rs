@@ -21,12 +21,9 @@ pub(super) fn bytes(name: &str) -> Vec<u8> {
     std::fs::read(data.join(name)).unwrap()
 }
 
-/// Reads a sample that is not part of the repository, from the directory in `CGS_SAMPLES` or next to the repository.
+/// Reads a sample that is not part of the repository, from `$CGS_SAMPLES/attestation`.
 pub(crate) fn external_sample(name: &str) -> Vec<u8> {
-    let beside = || PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared/testdata/attestation");
-    let file = std::env::var_os("CGS_SAMPLES")
-        .map_or_else(beside, PathBuf::from)
-        .join(name);
+    let file = outside_samples::path("attestation").join(name);
     std::fs::read(&file).unwrap_or_else(|err| panic!("{}: {err}", file.display()))
 }
 

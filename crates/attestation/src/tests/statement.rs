@@ -217,7 +217,7 @@ fn corrupted_byte_in_registered_statement_is_rejected() {
 }
 
 fn samples() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared/testdata/releases")
+    outside_samples::path("releases")
 }
 
 /// Returns the keys of the ledger that issued a genuine receipt.
@@ -231,7 +231,7 @@ fn genuine_keys(folder: &std::path::Path, receipt: &Value) -> Ledgers {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/releases"]
+#[ignore = "needs $CGS_SAMPLES/releases"]
 fn genuine_statements_verify_as_expected() {
     let folder = samples();
     let expected: Value = serde_json::from_slice(&fs::read(folder.join("expected.json")).unwrap()).unwrap();
@@ -292,7 +292,7 @@ fn genuine_statements_verify_as_expected() {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/releases"]
+#[ignore = "needs $CGS_SAMPLES/releases"]
 fn digest_is_read_from_both_hash_envelope_formats() {
     let folder = samples();
     let digest = |name: &str| {
@@ -333,7 +333,7 @@ fn ledger_keys_are_parsed_in_all_formats() {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/releases"]
+#[ignore = "needs $CGS_SAMPLES/releases"]
 fn published_ledger_keys_are_parsed() {
     let folder = samples();
     for (file, count) in [

@@ -265,7 +265,7 @@ fn policy_rejects_outdated_tcb_status() {
 /// Verifies genuine quotes against all recorded collateral for their CPU models, and compares the outcomes with the
 /// results of an independent verifier.
 #[test]
-#[ignore = "needs ../shared/testdata/attestation/tdx"]
+#[ignore = "needs $CGS_SAMPLES/attestation/tdx"]
 fn genuine_quotes_have_expected_tcb_status() {
     let expected = external_sample("tdx/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
@@ -377,7 +377,7 @@ fn azure_machine() -> Value {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/attestation/tdx"]
+#[ignore = "needs $CGS_SAMPLES/attestation/tdx"]
 fn genuine_azure_tdx_vm_verifies() {
     let json = azure_machine();
     let verify = |json: &Value| {

@@ -134,7 +134,7 @@ fn every_modified_token_character_is_rejected() {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/attestation/verifier-tokens"]
+#[ignore = "needs $CGS_SAMPLES/attestation/verifier-tokens"]
 fn genuine_tokens_verify_with_their_verifier_keys() {
     let expected = external_sample("verifier-tokens/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();

@@ -139,7 +139,7 @@ fn rejection_identifies_chip_secret_vcek() {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/attestation/reports"]
+#[ignore = "needs $CGS_SAMPLES/attestation/reports"]
 fn genuine_vlek_report_from_other_provider_is_accepted() {
     let (report, chip) = (
         external_sample("reports/vlek-report.bin"),

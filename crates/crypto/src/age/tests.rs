@@ -1,7 +1,6 @@
 use std::{
     fs,
     io::{Cursor, Read as _, Write as _},
-    path::Path,
 };
 
 use super::*;
@@ -184,9 +183,9 @@ const TAG_LEN: usize = 16;
 
 /// Runs the C2SP/CCTV test vectors, which cover valid and invalid headers and payloads.
 #[test]
-#[ignore = "needs ../shared/testdata/age"]
+#[ignore = "needs $CGS_SAMPLES/age"]
 fn matches_published_test_vectors() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/testdata/age");
+    let directory = outside_samples::path("age");
     let files = fs::read_dir(&directory).unwrap();
     let mut count = 0;
     for path in files.map(|file| file.unwrap().path()) {

@@ -64,11 +64,9 @@ fn samples_verify_at_each_signature() {
 
 /// Uses the complete sample ledger from `shared/testdata`. `tests/data` contains only its first part.
 #[test]
-#[ignore = "needs ../shared/testdata/ccf-ledgers/eol_service"]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers/eol_service"]
 fn ccf_1_ledger_with_four_recoveries_verifies() {
-    let sample = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../../shared/testdata/ccf-ledgers")
-        .join(EOL);
+    let sample = outside_samples::path("ccf-ledgers").join(EOL);
     let pem = std::fs::read_to_string(sample.join("service_cert.pem")).unwrap();
     let service = crypto::Certificate::from_pem(&pem).unwrap();
     let options = Options {

@@ -36,11 +36,10 @@ struct Pod {
     ledger_secret: AesKey,
 }
 
-/// Reads a recorded JSON test input from `shared/testdata/key-broker`, which is outside the repository.
+/// Reads a recorded JSON test input from `$CGS_SAMPLES/key-broker`, which is outside the repository.
 fn recording(name: &str) -> Value {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/testdata/key-broker");
-    let file = format!("{folder}/{name}.json");
-    serde_json::from_slice(&std::fs::read(&file).expect(&file)).unwrap()
+    let file = outside_samples::path(&format!("key-broker/{name}.json"));
+    serde_json::from_slice(&std::fs::read(file).expect(name)).unwrap()
 }
 
 /// Generates a session key in the JWK form that a client sends.
@@ -234,7 +233,7 @@ fn resource_is_released_to_session_key_and_recorded() {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/key-broker"]
+#[ignore = "needs $CGS_SAMPLES/key-broker"]
 fn binding_digest_matches_recorded_clients() {
     let mut count = 0;
     for name in [
@@ -313,7 +312,7 @@ fn refused_handshake_reports_cause() {
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/key-broker/evidence"]
+#[ignore = "needs $CGS_SAMPLES/key-broker/evidence"]
 fn valid_evidence_from_another_session_fails_binding_check() {
     let genuine = recording("evidence/snp-genoa");
     let mut tx = service_without_tee();

@@ -143,10 +143,10 @@ impl Player<'_> {
     }
 }
 
-/// Loads all recorded KBS exchanges from `../shared/testdata/key-broker`, keyed by file name without the extension.
+/// Loads all recorded KBS exchanges from `$CGS_SAMPLES/key-broker`, keyed by file name without the extension.
 fn recordings() -> Result<BTreeMap<String, Value>> {
     let mut found = BTreeMap::new();
-    let folder = repository().join("../shared/testdata/key-broker");
+    let folder = outside_samples::path("key-broker");
     for entry in std::fs::read_dir(&folder)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "json") {
@@ -179,7 +179,7 @@ async fn play(node: &Node, recordings: &BTreeMap<String, Value>, refused: bool) 
 }
 
 #[tokio::test]
-#[ignore = "needs ../shared/testdata/key-broker"]
+#[ignore = "needs $CGS_SAMPLES/key-broker"]
 async fn responses_match_recordings_except_intended_differences() -> Result<()> {
     let recordings = recordings()?;
     let (directory, node, consortium) = open_service("pods-recorded").await?;

@@ -50,7 +50,7 @@ fn verify_as_bound(document: &str, gpus: Option<Gpus>, quoted: &[u8]) -> Result<
 }
 
 #[test]
-#[ignore = "needs ../shared/testdata/attestation/cvm/nested"]
+#[ignore = "needs $CGS_SAMPLES/attestation/cvm/nested"]
 fn genuine_evidence_binds_key_through_its_document() {
     let sample: Value = serde_json::from_slice(&external_sample("cvm/nested/attestation.json")).unwrap();
     let key = sample["publicKey"].as_str().unwrap().as_bytes();

@@ -1,0 +1,20 @@
+//! Locates the test samples that are stored outside the repository. The `README.md` of this package lists them.
+
+use std::path::{Path, PathBuf};
+
+/// The default sample directory, relative to the repository.
+const DEFAULT_DIRECTORY: &str = "../shared/testdata";
+
+/// Returns the path of a file or directory in the sample directory, which `CGS_SAMPLES` specifies. A relative
+/// `CGS_SAMPLES` is resolved against the repository, because Cargo runs each test in its own package's directory.
+///
+/// A test that calls this function must declare the sample with `#[ignore = "needs $CGS_SAMPLES/NAME"]`.
+#[must_use]
+pub fn path(name: &str) -> PathBuf {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let repository = package.ancestors().nth(2).unwrap_or(package);
+    let directory = std::env::var_os("CGS_SAMPLES").filter(|directory| !directory.is_empty());
+    repository
+        .join(directory.unwrap_or_else(|| DEFAULT_DIRECTORY.into()))
+        .join(name)
+}
