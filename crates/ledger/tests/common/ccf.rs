@@ -344,6 +344,11 @@ impl CcfLedger {
 
     /// Appends an entry in the format of the current CCF version.
     pub fn commit(&mut self, writes: &WriteSet) {
+        self.commit_claiming(writes, [0; 32]);
+    }
+
+    /// Appends an entry with a claims digest, which CCF 1 does not record.
+    pub fn commit_claiming(&mut self, writes: &WriteSet, claims_digest: Digest) {
         let tx_id = self.next();
         let (version, key) = self.secrets.last().unwrap();
         let mut domain = Vec::new();
@@ -354,7 +359,7 @@ impl CcfLedger {
         } else {
             domain.push(4);
             domain.extend(tx_id.seqno.to_le_bytes());
-            domain.extend([0; 32]);
+            domain.extend(claims_digest);
             domain.extend(Secret::new(*version, key.clone()).commit_evidence_digest(tx_id));
             domain.extend([0; 8]);
         }

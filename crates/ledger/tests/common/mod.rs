@@ -1,5 +1,7 @@
-//! Test fixtures: the ledgers and keys of real CCF services, from `tests/data`.
+//! Test fixtures: generated ledgers, and the ledgers and keys of real CCF services from `$CGS_SAMPLES/ccf-ledgers`.
 #![allow(dead_code, unreachable_pub, reason = "only tests use it, each a part")]
+
+mod generated;
 
 use std::{
     collections::BTreeMap,
@@ -23,14 +25,17 @@ use ledger::{
 };
 use proptest::test_runner::Config as ProptestConfig;
 
+pub use generated::{PLAIN, RECOVERED};
+
+// Real CCF services. A test that uses them must declare the samples as a prerequisite.
 pub const EXPIRED: &str = "expired_service";
 pub const FLIPFLOP: &str = "cose_flipflop_service";
 pub const EOL: &str = "eol_service";
 
+/// Returns the directory of a generated service or a real CCF service.
 pub fn service(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../tests/data/ccf-ledgers")
-        .join(name)
+    generated::with_service(name, |service| service.directory.path().to_owned())
+        .unwrap_or_else(|| outside_samples::path("ccf-ledgers").join(name))
 }
 
 pub fn ledger(name: &str) -> PathBuf {
@@ -67,8 +72,13 @@ pub fn latest(entries: &[Entry<'_>], table: &str) -> Option<(u64, Vec<u8>)> {
     })
 }
 
-/// Recovers a fixture's ledger secrets by decrypting its recovery shares with the members' keys.
+/// Returns a fixture's ledger secrets.
 pub fn secrets(name: &str, entries: &[Entry<'_>]) -> LedgerSecrets {
+    generated::with_service(name, |service| service.secrets.clone()).unwrap_or_else(|| recover_secrets(name, entries))
+}
+
+/// Recovers a CCF service's ledger secrets by decrypting its recovery shares with the members' keys.
+fn recover_secrets(name: &str, entries: &[Entry<'_>]) -> LedgerSecrets {
     let (_, json) = latest(entries, tables::RECOVERY_SHARES).unwrap();
     let record = RecoveryShares::from_json(&json).unwrap();
     let shares: Vec<Share> = record

@@ -18,7 +18,7 @@ use ledger::{
 
 use crate::{
     ccf::{CcfLedger, CcfVersion, MlDsaIdentity},
-    common::{EOL, EXPIRED, FLIPFLOP, LedgerCopy, ledger, service, stride},
+    common::{EOL, EXPIRED, FLIPFLOP, LedgerCopy, PLAIN, RECOVERED, ledger, service, stride},
 };
 
 /// Verifies a ledger and each of its prefixes that ends with a signature, since every such prefix was once the complete
@@ -52,8 +52,9 @@ fn entries_in(directory: &Path) -> Vec<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn samples_verify_at_each_signature() {
-    for (name, signatures) in [(EOL, 25), (EXPIRED, 26), (FLIPFLOP, 23)] {
+    for (name, signatures) in [(EOL, 85), (EXPIRED, 26), (FLIPFLOP, 23)] {
         assert_eq!(
             verify_at_each_signature(&entries_in(&ledger(name))).signatures,
             signatures,
@@ -62,11 +63,10 @@ fn samples_verify_at_each_signature() {
     }
 }
 
-/// Uses the complete sample ledger from `shared/testdata`. `tests/data` contains only its first part.
 #[test]
 #[ignore = "needs $CGS_SAMPLES/ccf-ledgers/eol_service"]
 fn ccf_1_ledger_with_four_recoveries_verifies() {
-    let sample = outside_samples::path("ccf-ledgers").join(EOL);
+    let sample = service(EOL);
     let pem = std::fs::read_to_string(sample.join("service_cert.pem")).unwrap();
     let service = crypto::Certificate::from_pem(&pem).unwrap();
     let options = Options {
@@ -88,7 +88,6 @@ fn ccf_1_ledger_with_four_recoveries_verifies() {
         (report.nodes_alone, report.snapshots[0].voucher),
         (None, Voucher::Ledger)
     );
-    verify_at_each_signature(&entries_in(&sample.join("ledger")));
 }
 
 /// Asserts that the ledger verifies against its current service certificate, and that the identity chain has `links`
@@ -320,10 +319,20 @@ fn directory(files: &[(&str, &[u8])]) -> tempfile::TempDir {
 /// A node that joined from a snapshot has a ledger that starts after that snapshot.
 #[test]
 fn ledger_can_start_after_snapshot() {
-    let files = LedgerCopy::from_fixture(EXPIRED).files;
+    check_start_after_snapshot(RECOVERED);
+}
+
+#[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
+fn ccf_ledger_can_start_after_snapshot() {
+    check_start_after_snapshot(EXPIRED);
+}
+
+fn check_start_after_snapshot(name: &str) {
+    let files = LedgerCopy::from_fixture(name).files;
     let later = directory(&[("ledger_62", &files["ledger_62"])]);
-    let snapshots: PathBuf = service(EXPIRED).join("snapshots");
-    let certificate = crate::common::certificate(EXPIRED);
+    let snapshots: PathBuf = service(name).join("snapshots");
+    let certificate = crate::common::certificate(name);
     let options = Options {
         service: Some(&certificate),
         ..Options::default()
@@ -342,14 +351,14 @@ fn ledger_can_start_after_snapshot() {
         error.contains("first chunk is ledger_62") && error.contains("snapshot_61_"),
         "{error}"
     );
-    let other = crate::common::certificate(FLIPFLOP);
+    let other = crate::common::certificate(PLAIN);
     let of_other = Options {
         service: Some(&other),
         ..Options::default()
     };
     assert!(verify_directories(later.path(), &[&snapshots], of_other, &mut |_| {}).is_err());
     // Leave out the last transaction, which the `every_byte` tests cover.
-    let mut reader = files::open(&ledger(EXPIRED), "ledger_62".parse().unwrap()).unwrap();
+    let mut reader = files::open(&ledger(name), "ledger_62".parse().unwrap()).unwrap();
     let end = std::iter::from_fn(|| reader.next_entry().unwrap())
         .last()
         .unwrap()
@@ -369,7 +378,7 @@ fn ledger_can_start_after_snapshot() {
 /// several chunks with no end seqno.
 #[test]
 fn consecutive_uncommitted_chunks_verify() {
-    let mut copy = LedgerCopy::from_fixture(EXPIRED);
+    let mut copy = LedgerCopy::from_fixture(RECOVERED);
     for (committed, start) in [
         ("ledger_47-48.committed", "ledger_47"),
         ("ledger_49-61.committed", "ledger_49"),

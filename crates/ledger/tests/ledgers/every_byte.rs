@@ -18,8 +18,13 @@ use ledger::{
 
 use crate::{
     ccf::{CcfLedger, CcfVersion},
-    common::{EOL, EXPIRED, FLIPFLOP, LedgerCopy, decoded, entries, ledger, secrets, service, stride},
+    common::{
+        EOL, EXPIRED, FLIPFLOP, LedgerCopy, PLAIN, RECOVERED, decoded, entries, ledger, secrets, service, stride,
+    },
 };
+
+/// The number of transactions at the start of [`EOL`] that these tests modify. They include two recoveries.
+const EOL_PREFIX: u64 = 93;
 
 /// Feeds a modified transaction and the transactions after it to `validator`. Returns the reported seqno and error, or
 /// `None` if the change goes undetected.
@@ -122,6 +127,7 @@ fn uncovered_offsets(entry: &Entry<'_>, with_secrets: bool) -> BTreeSet<usize> {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn modified_bytes_are_detected_in_ccf_ledgers() {
     for name in [EXPIRED, FLIPFLOP] {
         let bytes = entries(name);
@@ -139,10 +145,12 @@ fn modified_bytes_are_detected_in_ccf_ledgers() {
     }
 }
 
-/// The ledger secrets of this fixture are not available, so it is verified without them.
+/// The sample is verified without its ledger secrets.
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn modified_bytes_are_detected_in_ccf_1_ledger() {
-    let bytes = entries(EOL);
+    let mut bytes = entries(EOL);
+    bytes.truncate(EOL_PREFIX as usize);
     let unfound = flip_all(EOL, &bytes, None, stride(997));
     let allowed = uncovered_offsets(&decode(bytes.last().unwrap()).unwrap(), false);
     assert!(unfound.is_subset(&allowed), "{:?}", unfound.difference(&allowed));
@@ -245,9 +253,8 @@ fn last_entry(file: &str, bytes: &[u8]) -> usize {
 
 #[test]
 fn modified_chunk_structure_is_detected() {
-    flip_structure(&LedgerCopy::from_fixture(EXPIRED), stride(127));
-    flip_structure(&LedgerCopy::from_fixture(FLIPFLOP), stride(89));
-    flip_structure(&LedgerCopy::from_fixture(EOL), stride(613));
+    flip_structure(&LedgerCopy::from_fixture(RECOVERED), stride(127));
+    flip_structure(&LedgerCopy::from_fixture(PLAIN), stride(89));
     let directory = tempfile::tempdir().unwrap();
     crate::own::build(directory.path());
     flip_structure(&LedgerCopy::read(directory.path()), stride(199));
@@ -284,17 +291,28 @@ fn truncate(original: &LedgerCopy, step: usize) {
 
 #[test]
 fn truncated_files_are_detected() {
-    truncate(&LedgerCopy::from_fixture(EXPIRED), stride(3001));
-    truncate(&LedgerCopy::from_fixture(FLIPFLOP), stride(4001));
-    truncate(&LedgerCopy::from_fixture(EOL), stride(40009));
+    truncate(&LedgerCopy::from_fixture(RECOVERED), stride(3001));
+    truncate(&LedgerCopy::from_fixture(PLAIN), stride(4001));
     let directory = tempfile::tempdir().unwrap();
     crate::own::build(directory.path());
     truncate(&LedgerCopy::read(directory.path()), stride(1801));
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
+fn modified_or_truncated_ccf_chunks_are_detected() {
+    for (name, flip_step, truncate_step) in [(EXPIRED, 127, 3001), (FLIPFLOP, 89, 4001), (EOL, 613, 40009)] {
+        let mut copy = LedgerCopy::from_fixture(name);
+        copy.files
+            .retain(|file, _| file.parse::<ChunkName>().unwrap().start <= EOL_PREFIX);
+        flip_structure(&copy, stride(flip_step));
+        truncate(&copy, stride(truncate_step));
+    }
+}
+
+#[test]
 fn duplicated_or_renamed_files_are_rejected() {
-    let original = LedgerCopy::from_fixture(EXPIRED);
+    let original = LedgerCopy::from_fixture(RECOVERED);
     for file in original.files.keys() {
         let name: ChunkName = file.parse().unwrap();
         let fails = |other: String, keep: bool| {
@@ -346,14 +364,24 @@ fn verify_with_snapshot(ledger: &Path, snapshot: &[u8], name: &str) -> Result<Vo
 }
 
 #[test]
+fn snapshot_verifies_with_and_without_later_transactions() {
+    check_snapshot_against_ledger(RECOVERED);
+}
+
+#[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn ccf_snapshot_verifies_with_and_without_later_transactions() {
-    let bytes = std::fs::read(service(EXPIRED).join("snapshots").join(SNAPSHOT)).unwrap();
+    check_snapshot_against_ledger(EXPIRED);
+}
+
+fn check_snapshot_against_ledger(fixture: &str) {
+    let bytes = std::fs::read(service(fixture).join("snapshots").join(SNAPSHOT)).unwrap();
     assert_eq!(
-        verify_with_snapshot(&ledger(EXPIRED), &bytes, SNAPSHOT),
+        verify_with_snapshot(&ledger(fixture), &bytes, SNAPSHOT),
         Ok(Voucher::Ledger)
     );
     let shorter = tempfile::tempdir().unwrap();
-    for (file, bytes) in LedgerCopy::from_fixture(EXPIRED)
+    for (file, bytes) in LedgerCopy::from_fixture(fixture)
         .files
         .iter()
         .filter(|(file, _)| *file != "ledger_62")
@@ -365,7 +393,7 @@ fn ccf_snapshot_verifies_with_and_without_later_transactions() {
         Ok(Voucher::Receipt)
     );
 
-    let (file, error) = verify_with_snapshot(&ledger(FLIPFLOP), &bytes, SNAPSHOT).unwrap_err();
+    let (file, error) = verify_with_snapshot(&ledger(PLAIN), &bytes, SNAPSHOT).unwrap_err();
     assert!(
         file == SNAPSHOT && error.contains("was not issued by the service"),
         "another's: {error}"
@@ -374,7 +402,7 @@ fn ccf_snapshot_verifies_with_and_without_later_transactions() {
         HEADER_LEN + u64::from_le_bytes([bytes[2], bytes[3], bytes[4], bytes[5], bytes[6], bytes[7], 0, 0]) as usize;
     let body = &bytes[..entry];
     assert_eq!(
-        verify_with_snapshot(&ledger(EXPIRED), body, "snapshot_61_62"),
+        verify_with_snapshot(&ledger(fixture), body, "snapshot_61_62"),
         Ok(Voucher::Ledger)
     );
     assert_eq!(
@@ -388,7 +416,7 @@ fn ccf_snapshot_verifies_with_and_without_later_transactions() {
         (&bytes, "snapshot_60_62.committed"),
         (body, "snapshot_61_63"),
     ] {
-        assert!(verify_with_snapshot(&ledger(EXPIRED), bytes, name).is_err(), "{name}");
+        assert!(verify_with_snapshot(&ledger(fixture), bytes, name).is_err(), "{name}");
     }
     // A wrong evidence seqno in the file name is detected through the receipt, even if the ledger lacks the evidence
     // transaction.
@@ -397,13 +425,13 @@ fn ccf_snapshot_verifies_with_and_without_later_transactions() {
 
 #[test]
 fn modified_snapshot_bytes_are_detected() {
-    let bytes = std::fs::read(service(EXPIRED).join("snapshots").join(SNAPSHOT)).unwrap();
+    let bytes = std::fs::read(service(RECOVERED).join("snapshots").join(SNAPSHOT)).unwrap();
     let name = SNAPSHOT.parse().unwrap();
     let receipt = bytes.iter().position(|byte| *byte == b'{').unwrap();
     let body_end = bytes.windows(9).rposition(|part| part == b"{\"cert\":\"").unwrap();
     assert!(receipt <= body_end);
     let shorter = tempfile::tempdir().unwrap();
-    for (file, bytes) in LedgerCopy::from_fixture(EXPIRED)
+    for (file, bytes) in LedgerCopy::from_fixture(RECOVERED)
         .files
         .iter()
         .filter(|(file, _)| *file != "ledger_62")
@@ -428,7 +456,7 @@ fn modified_snapshot_bytes_are_detected() {
     for (index, offset) in (body_end..bytes.len()).enumerate().step_by(stride(83)) {
         let mut changed = bytes.clone();
         changed[offset] ^= 1 << (index % 8);
-        for ledger in [&ledger(EXPIRED), &shorter.path().to_owned()] {
+        for ledger in [&ledger(RECOVERED), &shorter.path().to_owned()] {
             let found = verify_with_snapshot(ledger, &changed, SNAPSHOT);
             assert!(
                 found.as_ref().is_err_and(|(file, _)| file == SNAPSHOT),
@@ -441,7 +469,7 @@ fn modified_snapshot_bytes_are_detected() {
 /// An unfinished recovery leaves its chunks with a `.recovery` suffix.
 #[test]
 fn recovery_chunks_are_read_only_when_selected() {
-    let mut copy = LedgerCopy::from_fixture(EXPIRED);
+    let mut copy = LedgerCopy::from_fixture(RECOVERED);
     for (from, to) in [
         ("ledger_29-46.committed", "ledger_29-46.committed.recovery"),
         ("ledger_47-48.committed", "ledger_47-48.committed.recovery"),

@@ -19,6 +19,7 @@ mod ccf_releases;
 mod continuation;
 mod every_byte;
 mod exposure;
+mod fuzz_seeds;
 mod identities;
 mod mutations;
 mod own_ledger;

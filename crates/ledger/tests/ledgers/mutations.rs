@@ -1,4 +1,4 @@
-//! Corrupts CCF ledgers and checks that every change is detected and located.
+//! Corrupts generated ledgers and checks that every change is detected and located.
 
 use std::io::Cursor;
 
@@ -11,7 +11,7 @@ use ledger::{
 };
 use proptest::prelude::*;
 
-use crate::common::{EXPIRED, FLIPFLOP, LedgerCopy, cases, certificate, decoded, entries, secrets, stride};
+use crate::common::{LedgerCopy, PLAIN, RECOVERED, cases, certificate, decoded, entries, secrets, stride};
 
 const OPEN: &str = "ledger_62";
 
@@ -50,7 +50,7 @@ fn seqno_at(copy: &LedgerCopy, name: &str, offset: usize) -> Option<u64> {
 }
 
 fn last_seqno(name: &str) -> u64 {
-    if name == EXPIRED { 74 } else { 46 }
+    if name == RECOVERED { 74 } else { 46 }
 }
 
 /// Modifies one byte of a ledger and asserts that the change is reported at the right position.
@@ -100,7 +100,7 @@ fn assert_error_location(error: &VerifyError, file: &str, seqno: Option<u64>, wh
 #[test]
 fn every_modified_byte_is_located() {
     let mut runner = proptest::test_runner::TestRunner::new(cases(60));
-    for name in [EXPIRED, FLIPFLOP] {
+    for name in [RECOVERED, PLAIN] {
         let bytes = entries(name);
         let secrets = secrets(name, &decoded(&bytes));
         let with_secrets = Options {
@@ -119,7 +119,7 @@ fn every_modified_byte_is_located() {
 /// Covers the whole last entry, and the last chunk's header and position table.
 #[test]
 fn bit_flips_at_end_of_ledger_are_detected() {
-    for (name, file) in [(EXPIRED, OPEN), (FLIPFLOP, "ledger_15-46.committed")] {
+    for (name, file) in [(RECOVERED, OPEN), (PLAIN, "ledger_15-46.committed")] {
         let copy = LedgerCopy::from_fixture(name);
         let before: usize = copy
             .files
@@ -142,12 +142,12 @@ fn bit_flips_at_end_of_ledger_are_detected() {
 
 #[test]
 fn ledger_prefix_verifies_up_to_its_end() {
-    let mut copy = LedgerCopy::from_fixture(EXPIRED);
+    let mut copy = LedgerCopy::from_fixture(RECOVERED);
     copy.files.remove(OPEN);
     let report = copy.verify(Options::default()).unwrap();
     assert_eq!(report.verified.unwrap().seqno, 61);
 
-    let entries: Vec<Vec<u8>> = positioned(&LedgerCopy::from_fixture(EXPIRED), OPEN)
+    let entries: Vec<Vec<u8>> = positioned(&LedgerCopy::from_fixture(RECOVERED), OPEN)
         .into_iter()
         .map(|entry| entry.bytes)
         .collect();
@@ -166,7 +166,7 @@ fn ledger_prefix_verifies_up_to_its_end() {
 
 #[test]
 fn incomplete_tail_is_accepted_only_when_allowed() {
-    let mut copy = LedgerCopy::from_fixture(EXPIRED);
+    let mut copy = LedgerCopy::from_fixture(RECOVERED);
     let bytes = copy.files.get_mut(OPEN).unwrap();
     bytes.truncate(bytes.len() - 100);
     let error = copy.verify(Options::default()).unwrap_err();
@@ -199,7 +199,7 @@ fn ledger_without_transactions_is_rejected() {
     };
     // The second input parses as the start of a long, incomplete transaction.
     for rubbish in [vec![0; 8], [vec![0; 8], vec![1, 0], vec![b'x'; 1014]].concat()] {
-        let mut copy = LedgerCopy::from_fixture(EXPIRED);
+        let mut copy = LedgerCopy::from_fixture(RECOVERED);
         copy.files = [("ledger_1".to_owned(), rubbish)].into();
         let error = copy.verify(options).unwrap_err();
         assert_eq!(error.file, "ledger_1");
@@ -210,7 +210,7 @@ fn ledger_without_transactions_is_rejected() {
 #[test]
 fn removed_added_or_reordered_transactions_are_rejected() {
     let name = "ledger_15-46.committed";
-    let original = LedgerCopy::from_fixture(FLIPFLOP);
+    let original = LedgerCopy::from_fixture(PLAIN);
     let entries: Vec<Vec<u8>> = positioned(&original, name)
         .into_iter()
         .map(|entry| entry.bytes)
@@ -244,7 +244,7 @@ fn removed_added_or_reordered_transactions_are_rejected() {
 #[test]
 fn missing_or_misnamed_files_are_rejected() {
     let fails = |change: &dyn Fn(&mut LedgerCopy), expected: &str| {
-        let mut copy = LedgerCopy::from_fixture(EXPIRED);
+        let mut copy = LedgerCopy::from_fixture(RECOVERED);
         change(&mut copy);
         let error = copy.verify(Options::default()).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
@@ -281,7 +281,7 @@ proptest! {
         flips in prop::collection::vec((any::<usize>(), any::<u8>()), 1..4),
         cut in any::<usize>(),
     ) {
-        thread_local!(static ENTRIES: Vec<Vec<u8>> = [entries(EXPIRED), entries(FLIPFLOP)].concat());
+        thread_local!(static ENTRIES: Vec<Vec<u8>> = [entries(RECOVERED), entries(PLAIN)].concat());
         let mut bytes = ENTRIES.with(|entries| entries[pick % entries.len()].clone());
         for (at, with) in flips {
             // Mutate only the first kilobyte, which holds the entry's structure. The rest is mostly one large value.
@@ -301,7 +301,7 @@ proptest! {
     fn reading_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let _ = decode(&bytes);
         let _ = NodeSignature::from_json(&bytes);
-        let _ = verify_cose_receipt(&bytes, &certificate(FLIPFLOP));
+        let _ = verify_cose_receipt(&bytes, &certificate(PLAIN));
         let mut reader = ChunkReader::open(ChunkName::open(1), Cursor::new(&bytes));
         while let Ok(Ok(Some(_))) = reader.as_mut().map(ChunkReader::next_entry) {}
     }

@@ -1,4 +1,4 @@
-//! Verifies and decrypts ledgers written by CCF, and reproduces them byte for byte.
+//! Verifies and decrypts complete ledgers, both generated and written by CCF, and reproduces them byte for byte.
 
 use crypto::{Certificate, sha256};
 use kv::{TxId, UNIT_KEY};
@@ -13,9 +13,10 @@ use ledger::{
     verify::{Options, verify_directory},
 };
 
-use crate::common::{EXPIRED, FLIPFLOP, certificate, decoded, entries, ledger, secrets};
+use crate::common::{EXPIRED, FLIPFLOP, PLAIN, RECOVERED, certificate, decoded, entries, ledger, secrets};
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn ccf_sample_ledgers_verify_completely() {
     for (name, last, signatures, cose, private) in [
         (EXPIRED, TxId::new(4, 74), 26, 18, 3),
@@ -51,16 +52,17 @@ fn ccf_sample_ledgers_verify_completely() {
 
 #[test]
 fn wrong_service_certificate_is_rejected() {
-    let other = certificate(FLIPFLOP);
+    let other = certificate(PLAIN);
     let options = Options {
         service: Some(&other),
         ..Options::default()
     };
-    let error = verify_directory(&ledger(EXPIRED), options).unwrap_err().to_string();
+    let error = verify_directory(&ledger(RECOVERED), options).unwrap_err().to_string();
     assert!(error.contains("identity at the last signature"), "{error}");
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn report_lists_statuses_of_recovered_service() {
     let report = verify_directory(&ledger(EXPIRED), Options::default()).unwrap();
     let seen: Vec<_> = report
@@ -81,10 +83,20 @@ fn report_lists_statuses_of_recovered_service() {
     assert_eq!(certificates[2], certificates[4]);
 }
 
-/// Recovers the ledger secrets from the shares, decrypts the private domains and re-encodes every entry.
 #[test]
 fn entries_decrypt_and_reencode_byte_for_byte() {
-    for name in [EXPIRED, FLIPFLOP] {
+    check_reencoding([RECOVERED, PLAIN]);
+}
+
+#[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
+fn ccf_entries_decrypt_and_reencode_byte_for_byte() {
+    check_reencoding([EXPIRED, FLIPFLOP]);
+}
+
+/// Decrypts the private domains and re-encodes every entry.
+fn check_reencoding(names: [&str; 2]) {
+    for name in names {
         let bytes = entries(name);
         let entries = decoded(&bytes);
         let secrets = secrets(name, &entries);
@@ -110,6 +122,7 @@ fn entries_decrypt_and_reencode_byte_for_byte() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn recovered_secrets_have_expected_versions() {
     let versions = |secrets: &LedgerSecrets| secrets.iter().map(|secret| secret.version()).collect::<Vec<_>>();
     let bytes = entries(EXPIRED);
@@ -122,6 +135,7 @@ fn recovered_secrets_have_expected_versions() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn transaction_2_17_decodes_to_known_values() {
     let bytes = entries(FLIPFLOP);
     let entries = decoded(&bytes);
@@ -139,6 +153,7 @@ fn transaction_2_17_decodes_to_known_values() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn signatures_serialise_identically_to_ccf() {
     for name in [EXPIRED, FLIPFLOP] {
         let bytes = entries(name);
@@ -156,10 +171,21 @@ fn signatures_serialise_identically_to_ccf() {
     }
 }
 
-/// Builds each transaction's receipt as the node that wrote the next signature would return it.
 #[test]
 fn receipt_of_every_transaction_verifies() {
-    for (name, expected_cose) in [(EXPIRED, 45), (FLIPFLOP, 10)] {
+    check_receipts([(RECOVERED, 46), (PLAIN, 45)]);
+}
+
+#[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
+fn receipt_of_every_ccf_transaction_verifies() {
+    check_receipts([(EXPIRED, 45), (FLIPFLOP, 10)]);
+}
+
+/// Builds each transaction's receipt as the node that wrote the next signature would return it. Each ledger is given
+/// with its expected number of COSE receipts.
+fn check_receipts(ledgers: [(&str, usize); 2]) {
+    for (name, expected_cose) in ledgers {
         let bytes = entries(name);
         let entries = decoded(&bytes);
         let secrets = secrets(name, &entries);
@@ -213,10 +239,10 @@ fn receipt_of_every_transaction_verifies() {
 
 #[test]
 fn modified_receipt_error_identifies_failed_step() {
-    let bytes = entries(FLIPFLOP);
+    let bytes = entries(PLAIN);
     let entries = decoded(&bytes);
-    let secrets = secrets(FLIPFLOP, &entries);
-    let service = certificate(FLIPFLOP);
+    let secrets = secrets(PLAIN, &entries);
+    let service = certificate(PLAIN);
     let mut tree = Tree::new();
     entries.iter().for_each(|entry| tree.append(entry.leaf()));
     let (signature, _) = signature_after(&entries, 17).unwrap();
@@ -271,7 +297,7 @@ fn modified_receipt_error_identifies_failed_step() {
     fails(&|r| r.service_endorsements = vec!["x".into()], "service endorsement 0");
     assert_eq!(leaf(&mut receipt.clone()).commit_evidence, components.commit_evidence);
 
-    let error = verify(&receipt, &crate::common::certificate(EXPIRED))
+    let error = verify(&receipt, &crate::common::certificate(RECOVERED))
         .unwrap_err()
         .to_string();
     assert!(
@@ -293,7 +319,7 @@ fn modified_receipt_error_identifies_failed_step() {
 #[test]
 fn show_directory_lists_transaction_contents() {
     let mut records = Vec::new();
-    show_directory(&ledger(FLIPFLOP), &Filter::default(), |record| records.push(record)).unwrap();
+    show_directory(&ledger(PLAIN), &Filter::default(), |record| records.push(record)).unwrap();
     assert_eq!(
         records.iter().map(|record| record.seqno).collect::<Vec<_>>(),
         (1..=46).collect::<Vec<_>>()
@@ -303,8 +329,8 @@ fn show_directory_lists_transaction_contents() {
         (0, 70, 195)
     );
 
-    let bytes = entries(FLIPFLOP);
-    let secrets = secrets(FLIPFLOP, &decoded(&bytes));
+    let bytes = entries(PLAIN);
+    let secrets = secrets(PLAIN, &decoded(&bytes));
     let table: &dyn Fn(&str) -> bool = &|name| name == "records";
     let filter = Filter {
         seqnos: 16..=20,
@@ -313,7 +339,7 @@ fn show_directory_lists_transaction_contents() {
         ..Filter::default()
     };
     let mut records = Vec::new();
-    show_directory(&ledger(FLIPFLOP), &filter, |record| records.push(record)).unwrap();
+    show_directory(&ledger(PLAIN), &filter, |record| records.push(record)).unwrap();
     assert_eq!(records.iter().map(|record| record.seqno).collect::<Vec<_>>(), [17, 19]);
     let json = serde_json::to_value(&records[0]).unwrap();
     assert_eq!(

@@ -470,6 +470,7 @@ fn replay(name: &str, upto: u64) -> (State, LedgerSecrets, Tree) {
 /// CCF's snapshot must equal the replayed state of its ledger. A snapshot written by this crate may differ only in the
 /// order of entries.
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn ccf_snapshot_matches_replayed_ledger_state() {
     let name: SnapshotName = "snapshot_61_62.committed".parse().unwrap();
     let bytes = std::fs::read(service(EXPIRED).join("snapshots").join(name.to_string())).unwrap();
