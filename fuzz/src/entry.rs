@@ -11,7 +11,7 @@ use ledger::{
 };
 
 /// Ledger secret of the test service that produced the corpus.
-const KEY: &str = "d917951c0773a06148d2ff5bf0c984d075fdceb601255157ac004bb53b351079";
+const KEY: [u8; 32] = [1; 32];
 /// Byte range of the commit evidence digest in an entry. It follows the header, tag, IV, length, entry type, seqno and
 /// claims digest.
 const EVIDENCE: std::ops::Range<usize> = 85..117;
@@ -61,11 +61,5 @@ pub fn run(data: &[u8]) {
 
 fn secrets() -> &'static LedgerSecrets {
     static SECRETS: OnceLock<LedgerSecrets> = OnceLock::new();
-    SECRETS.get_or_init(|| {
-        let mut key = [0; 32];
-        for (index, byte) in key.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(&KEY[2 * index..2 * index + 2], 16).expect("hex");
-        }
-        LedgerSecrets::from_keys([(1, AesKey::from_bytes(key).expect("a key"))]).expect("one key")
-    })
+    SECRETS.get_or_init(|| LedgerSecrets::from_keys([(1, AesKey::from_bytes(KEY).expect("a key"))]).expect("one key"))
 }

@@ -1,5 +1,5 @@
-//! A fixture state with two Active members. One has a known key, and the other comes from a different service and
-//! signed the messages in the corpus.
+//! A fixture state with two Active members. One has a known key, and the other signed the messages in the corpus.
+//! `crates/ledger/tests/ledgers/fuzz_seeds.rs` generates that member and its messages.
 
 use std::{sync::OnceLock, time::Duration};
 
@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 /// ID of the member whose key is known. The ID is arbitrary rather than a certificate hash.
 pub(crate) const ID: &str = "f022f022f022f022f022f022f022f022f022f022f022f022f022f022f022f022";
 /// ID of the member that signed the genuine messages in the corpus.
-pub(crate) const GENUINE: &str = "46d2a7518877166654dfa07d9c4c5aaa0ba82a3f62648216f45fdd7de0e79b38";
+pub(crate) const GENUINE: &str = "5eed5eed5eed5eed5eed5eed5eed5eed5eed5eed5eed5eed5eed5eed5eed5eed";
 /// Certificate of the member that signed the genuine messages in the corpus.
-const CERTIFICATE: &str = include_str!("../../tests/data/ccf-ledgers/cose_flipflop_service/keys/member0_cert.pem");
+const CERTIFICATE: &str = include_str!("../corpus/certificate/member");
 /// The last signed Merkle root, which the genuine acknowledgement in the corpus confirms.
-pub(crate) const ROOT: &str = "560e72c2db78020d6322854e59dbc69ed34f718e93ba377031d32e0247c3f65e";
+pub(crate) const ROOT: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 /// ID of an open proposal in the fixture state.
 pub(crate) const OPEN: &str = "abababababababababababababababababababababababababababababababab";
 pub(crate) const VALIDITY: Validity = Validity {

@@ -7,7 +7,7 @@ use kv::TxId;
 use ledger::receipt::{Receipt, attached_to_cose, cose_components, verify, verify_cose_receipt};
 
 /// Certificate of the service that produced the corpus.
-const SERVICE: &str = include_str!("../../tests/data/ccf-ledgers/cose_flipflop_service/service_cert.pem");
+const SERVICE: &str = include_str!("../corpus/certificate/service");
 
 /// Verifies the input as a receipt.
 ///
