@@ -181,19 +181,10 @@ impl<'a> Cursor<'a> {
 mod tests {
     use super::*;
 
-    fn genuine(name: &str) -> Vec<Entry> {
-        read(
-            &crate::repository()
-                .join("tests/data/ccf-ledgers")
-                .join(name)
-                .join("ledger"),
-        )
-        .unwrap()
-    }
-
     #[test]
+    #[ignore = "needs $CGS_SAMPLES/ccf-ledgers/cose_flipflop_service"]
     fn reads_genuine_ccf_ledger() {
-        let entries = genuine("cose_flipflop_service");
+        let entries = read(&outside_samples::path("ccf-ledgers/cose_flipflop_service/ledger")).unwrap();
         assert_eq!(entries.len(), 46);
         assert_eq!(entries[16].id(), "2.17");
         let genesis = entries[0].public_tables().unwrap();
@@ -204,9 +195,11 @@ mod tests {
 
     #[test]
     fn rejects_chunk_truncated_mid_entry() {
-        let entry = genuine("cose_flipflop_service").remove(0);
+        // An open chunk with one entry, whose body has a tag, an IV, an empty public domain and four private bytes.
         let mut chunk = vec![0; 8];
-        chunk.extend(&entry.bytes);
+        chunk.extend([1, 0, 40, 0, 0, 0, 0, 0]);
+        chunk.extend([0; 40]);
+        read_chunk(&chunk, &mut Vec::new()).unwrap();
         chunk.pop();
         assert!(read_chunk(&chunk, &mut Vec::new()).is_err());
     }

@@ -149,8 +149,9 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs $CGS_SAMPLES/ccf-ledgers/cose_flipflop_service"]
     fn recovers_ledger_secret_of_real_ccf_service() {
-        let folder = crate::repository().join("tests/data/ccf-ledgers/cose_flipflop_service");
+        let folder = outside_samples::path("ccf-ledgers/cose_flipflop_service");
         let entries = crate::chunks::read(&folder.join("ledger")).unwrap();
         let share_key = std::fs::read_to_string(folder.join("keys/member0_enc_privk.pem")).unwrap();
         let secrets = LedgerSecrets::recover(&entries, &share_key).unwrap();

@@ -56,11 +56,14 @@ fn demo_runs_to_completion() -> Result<()> {
 
 #[test]
 fn ledger_verify_accepts_genuine_ledger_and_explains_tampering() -> Result<()> {
-    let genuine = repository().join("tests/data/ccf-ledgers/cose_flipflop_service/ledger");
+    let stored = scratch("genuine-ledger")?;
+    let archive = repository().join("tests/data/released/b4d24f8-three-nodes.tar.xz");
+    run(Command::new("tar").arg("xJf").arg(archive).arg("-C").arg(&stored))?.expect_success("tar")?;
+    let genuine = stored.join("node-0/ledger");
     verify(&genuine)?.expect_success("cgs ledger verify")?;
     let changed = scratch("changed-ledger")?;
     copy_directory(&genuine, &changed)?;
-    let chunk = changed.join("ledger_15-46.committed");
+    let chunk = changed.join("ledger_1-22.committed");
     let mut bytes = std::fs::read(&chunk)?;
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
@@ -68,7 +71,7 @@ fn ledger_verify_accepts_genuine_ledger_and_explains_tampering() -> Result<()> {
     let finished = verify(&changed)?;
     let said = format!("{}{}", finished.stdout, finished.stderr);
     assert_ne!(finished.code, 0, "{said}");
-    assert!(said.contains("ledger_15-46.committed"), "the file is not named: {said}");
+    assert!(said.contains("ledger_1-22.committed"), "the file is not named: {said}");
     Ok(())
 }
 

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use suites::{
-    API_VERSION, Consortium, KeyFolder, Node, ProgramOutput, Result, Settings, action, cgs_binary, copy_directory,
-    python, read_ledger_with_ccf, repository, run, run_with_ccf, scratch,
+    API_VERSION, Consortium, KeyFolder, Node, ProgramOutput, Result, Settings, action, cgs_binary, python,
+    read_ledger_with_ccf, repository, run, run_with_ccf, scratch,
 };
 
 /// Starts a node for a new service that is not yet open, and returns it with the members' keys.
@@ -198,8 +198,9 @@ fn verify_with_cgs(ledger: &Path) -> Result<(String, u64)> {
 /// Uses ledgers from real CCF services. One of the services was recovered, has expired, and has entries of deprecated
 /// types.
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn python_and_cgs_agree_on_ccf_ledgers() -> Result<()> {
-    let ledgers = repository().join("tests/data/ccf-ledgers");
+    let ledgers = outside_samples::path("ccf-ledgers");
     for service in ["expired_service", "cose_flipflop_service"] {
         let ledger = ledgers.join(service).join("ledger");
         let (last, signatures) = verify_with_cgs(&ledger)?;
@@ -217,13 +218,17 @@ fn python_and_cgs_agree_on_ccf_ledgers() -> Result<()> {
 
 /// CCF's Python package and cgs both reject a ledger in which one byte of a transaction was modified.
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers/cose_flipflop_service"]
 fn python_and_cgs_reject_modified_ccf_ledger() -> Result<()> {
     let directory = scratch("interop-changed")?;
     let file = "ledger_15-46.committed";
-    let genuine = repository().join("tests/data/ccf-ledgers/cose_flipflop_service/ledger");
+    let genuine = outside_samples::path("ccf-ledgers/cose_flipflop_service/ledger");
     for place in [200, 9_000, 20_000] {
         let ledger = directory.join(place.to_string());
-        copy_directory(&genuine, &ledger)?;
+        // The samples may be read-only, so copy their contents without their permissions.
+        let first = "ledger_1-14.committed";
+        std::fs::create_dir(&ledger)?;
+        std::fs::write(ledger.join(first), std::fs::read(genuine.join(first))?)?;
         let mut bytes = std::fs::read(genuine.join(file))?;
         bytes[place] ^= 0x10;
         std::fs::write(ledger.join(file), bytes)?;

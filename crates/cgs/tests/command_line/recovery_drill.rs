@@ -310,12 +310,23 @@ fn drill_compares_copy_with_running_service() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers"]
 fn d60_ccf_ledgers_are_verified_but_not_recovered() {
     let scratch = tempfile::tempdir().unwrap();
     let user = TestUser::new(scratch.path(), "nobody");
-    let ledgers = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/ccf-ledgers");
+    let ledgers = outside_samples::path("ccf-ledgers");
     for name in ["cose_flipflop_service", "eol_service", "expired_service"] {
         copy(&ledgers.join(name), &scratch.path().join(name));
+        // The samples may be read-only, and the copy has their permissions.
+        let mut chmod = std::process::Command::new("chmod");
+        assert!(
+            chmod
+                .args(["-R", "u+w"])
+                .arg(scratch.path())
+                .status()
+                .unwrap()
+                .success()
+        );
         user.run_line(&format!("ledger verify {name}")).expect_exit(0);
         let (code, record) = drill(&user, name);
         assert_eq!((code, &record["isRecoverable"]), (13, &json!(false)), "{record:#}");

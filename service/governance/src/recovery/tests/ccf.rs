@@ -17,7 +17,7 @@ use super::*;
 /// Returns the directory of a CCF ledger whose service was recovered at seqno 29, voted open at 52 and opened with
 /// shares at 60.
 fn folder() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/ccf-ledgers/expired_service")
+    outside_samples::path("ccf-ledgers/expired_service")
 }
 
 /// Returns the public writes of all transactions.
@@ -90,6 +90,7 @@ fn secrets(ledger: &[(TxId, WriteSet)], seqno: usize) -> LedgerSecrets {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers/expired_service"]
 fn first_recovery_transaction_matches_ccf() {
     let ledger = ledger();
     let (mut tx, recorded) = before(&ledger, 29);
@@ -111,6 +112,7 @@ fn first_recovery_transaction_matches_ccf() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers/expired_service"]
 fn vote_to_open_matches_ccf() {
     let ledger = ledger();
     let (mut tx, recorded) = before(&ledger, 52);
@@ -123,6 +125,7 @@ fn vote_to_open_matches_ccf() {
 /// The recovery shares in the test ledger come from CCF 2, which used a different share format, so this test checks
 /// only how a submitted share is encrypted.
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers/expired_service"]
 fn submitted_shares_are_encrypted_as_in_ccf() {
     let ledger = ledger();
     let secrets = secrets(&ledger, 60);
@@ -146,6 +149,7 @@ fn submitted_shares_are_encrypted_as_in_ccf() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/ccf-ledgers/expired_service"]
 fn recovery_completion_matches_ccf() {
     let ledger = ledger();
     let (mut tx, recorded) = before(&ledger, 60);
