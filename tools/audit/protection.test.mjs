@@ -49,8 +49,8 @@ function levelOf({ id = BOUND_ID, quote = QUOTE, images = [IMAGE], hostData = [P
   return protection.summary(state, agrees).protection;
 }
 
-test("the launch measurement equals the value in the sev crate's tests", () => {
-  const expected = "6d287813eb5222d770f75005c664e34c204f385ce832cc2ce7d0d6f354454362f390ef83a92046c042e706363b4b08fa";
+test("the launch measurement equals the value that sev-snp-measure computes", () => {
+  const expected = "2524edec80b7db43bfb15e5a2080be45768e43b4446e8d44d62adf8d456d120fecda26b0908caa59229337bbb1a8d84d";
   assert.equal(launchMeasurement(GUEST), expected);
   assert.throws(() => launchMeasurement({ ...GUEST, firmware: Buffer.alloc(4096) }), /no GUID table/);
 });

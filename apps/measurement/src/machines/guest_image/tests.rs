@@ -33,7 +33,7 @@ fn measurement_matches_sev_snp_measure() {
     let image = GuestImage::open(&write_image(directory.path(), |_| {})).unwrap();
     assert_eq!(
         image.measurement(1).unwrap(),
-        "6d287813eb5222d770f75005c664e34c204f385ce832cc2ce7d0d6f354454362f390ef83a92046c042e706363b4b08fa"
+        "2524edec80b7db43bfb15e5a2080be45768e43b4446e8d44d62adf8d456d120fecda26b0908caa59229337bbb1a8d84d"
     );
     assert_ne!(image.measurement(2).unwrap(), image.measurement(1).unwrap());
     assert!(matches!(image.measurement(0), Err(Error::Setting(_))));
