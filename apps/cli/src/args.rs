@@ -1,7 +1,6 @@
 use clap::{Parser, Subcommand};
+use toolkit::error;
 
-#[cfg(feature = "web")]
-use crate::commands::{agent, dev, ui};
 use crate::{
     commands::{
         attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
@@ -10,9 +9,11 @@ use crate::{
         software, statement, status, user, user_document,
     },
     context::Global,
-    error,
     subcommands::Noun,
 };
+
+#[cfg(feature = "web")]
+use crate::commands::{agent, dev, ui};
 
 const FOOTER: &str = include_str!("args/footer.txt");
 
@@ -165,7 +166,7 @@ mod tests {
     use super::*;
     use clap::CommandFactory;
 
-    use crate::output::Format;
+    use toolkit::output::Format;
 
     #[test]
     fn cli_definition_is_consistent() {

@@ -9,11 +9,11 @@ use clap::{
     Command, CommandFactory as _, FromArgMatches as _,
     error::{ContextKind, ContextValue, ErrorKind},
 };
+use process::environment;
 
 use crate::{
     args::Cli,
     subcommands::{global_arguments, refine},
-    support::environment,
 };
 
 /// Synonyms that are not the name of any real subcommand, and so must not be suggested in errors.
@@ -216,7 +216,7 @@ fn exit(mut error: clap::Error, typed: &[OsString]) -> ! {
     // Print the help for a bare `cgs` explicitly. If `CGS_PROFILE` is set, clap counts it as an argument and reports a
     // missing subcommand instead.
     if error.kind() == ErrorKind::MissingSubcommand && typed.len() == 1 {
-        crate::logging::line(command().render_help().to_string().trim_end());
+        process::logging::line(command().render_help().to_string().trim_end());
         std::process::exit(error.exit_code())
     }
     process::report::exit_with(&error, typed)

@@ -1,22 +1,20 @@
-pub(crate) mod rollback_notice;
-
 use std::{fmt::Display, ops::Deref, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
 use client::{ContractState, LiveService, PinPolicy, ProfileSource, Profiles, Service, SpareKey, recovery::Recovered};
+use operations::{ActiveProfile, recovery::rollback_notice};
+use process::environment::{unless_empty, variable};
 use serde::Serialize;
-
-use crate::{
+use toolkit::{
     error::{CliError, Result, did_you_mean, usage},
+    key_files,
+    members::MemberDirectory,
     output::{Format, Printer, one_line},
-    support::{
-        environment::{unless_empty, variable},
-        key_files,
-        known_names::NameCache,
-        members::MemberDirectory,
-        suggested_commands::FollowUp,
-    },
+    reporter::Reporter,
+    suggested_commands::FollowUp,
 };
+
+use crate::support::known_names::NameCache;
 
 /// Timeout for updating the pinned receipt after Ctrl-C.
 const PIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -60,7 +58,7 @@ pub(crate) struct Context {
     pub(crate) verbose: bool,
     profile: Option<String>,
     pin: PinPolicy,
-    follow_up: FollowUp,
+    reporter: Reporter,
     /// Returns the command-line arguments that are neither subcommands nor options.
     typed: fn() -> Vec<String>,
 }
@@ -75,13 +73,14 @@ pub(crate) struct Session {
 impl Context {
     /// Creates the context. `typed` returns the command-line arguments that are neither subcommands nor options.
     pub(crate) fn new(global: Global, typed: fn() -> Vec<String>) -> Self {
-        let follow_up = global.follow_up();
+        let output = Printer::new(global.output);
+        let reporter = Reporter::new(global.follow_up(), move |note| output.remark(note));
         Self {
             profiles: global
                 .profile_dir
                 .or_else(default_directory)
                 .map(Profiles::in_directory),
-            output: Printer::new(global.output),
+            output,
             verbose: global.verbose,
             profile: global.profile,
             pin: if global.accept_rollback {
@@ -89,7 +88,7 @@ impl Context {
             } else {
                 PinPolicy::Enforce
             },
-            follow_up,
+            reporter,
             typed,
         }
     }
@@ -136,12 +135,31 @@ impl Context {
 
     /// Returns the caller's global options, for use in suggested follow-up commands.
     pub(crate) fn follow_up(&self) -> &FollowUp {
-        &self.follow_up
+        self.reporter.follow_up()
+    }
+
+    pub(crate) fn reporter(&self) -> &Reporter {
+        &self.reporter
+    }
+
+    /// Returns the selected profile in the form that operations take.
+    pub(crate) fn active_profile(&self) -> Result<ActiveProfile<'_>> {
+        self.active_profile_named(self.profile()?)
+    }
+
+    /// Like [`Self::active_profile`], for a profile that the command has already resolved.
+    pub(crate) fn active_profile_named(&self, name: String) -> Result<ActiveProfile<'_>> {
+        Ok(ActiveProfile {
+            profiles: self.profiles()?,
+            name,
+            pin: self.pin,
+            reporter: &self.reporter,
+        })
     }
 
     /// Formats a suggested follow-up command that selects the same profile.
     pub(crate) fn command(&self, words: &str) -> String {
-        self.follow_up.command(words)
+        self.reporter.command(words)
     }
 
     /// Formats the commands to accept and to reject, one per line. `words` is the vote command for the proposal or
@@ -153,7 +171,7 @@ impl Context {
 
     /// Adds the profile options to the follow-up commands in `text`. See [`FollowUp::complete`].
     pub(crate) fn complete(&self, text: &str) -> String {
-        self.follow_up.complete(text)
+        self.reporter.complete(text)
     }
 
     /// Prints a command's result: `value` in JSON mode, and the output of `text` otherwise.
@@ -199,7 +217,7 @@ impl Context {
         let service = live.service().await?;
         self.report_recoveries(service.recovered());
         match service.report_rollback().await {
-            Ok(report) => rollback_notice::print_report(report, self),
+            Ok(report) => rollback_notice::print_report(report, &self.active_profile_named(profile.clone())?),
             // If an accepted rollback cannot be reported, only warn, so that withdrawing consent still works. Any
             // request that would confirm the service's state retries the report first, and fails if it cannot be
             // delivered.

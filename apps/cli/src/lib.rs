@@ -7,12 +7,12 @@
 //! 2. `run`, below, dispatches to the group's module, such as [`commands::contract`]. That module's doc comments are
 //!    the help text for its commands.
 //! 3. [`context`] opens the profile and connects to its service as a [`context::Session`].
-//! 4. [`output`] prints the result as text or JSON. [`error`] defines the exit codes, and
-//!    [`support::suggested_commands`] formats suggested next commands.
+//! 4. [`toolkit::output`] prints the result as text or JSON. [`toolkit::error`] defines the exit codes, and
+//!    [`toolkit::suggested_commands`] formats suggested next commands.
 //!
 //! Commands share [`support::voting`] for proposals and ballots, [`support::draft`] for texts that several members
-//! edit, [`support::review`] to ensure that texts are read before they are signed, and [`support::members`] for member
-//! names. [`commands::demo`] and [`commands::dev`] run complete local services using [`support::local_service`].
+//! edit, and [`support::review`] to ensure that texts are read before they are signed. The rules for recovery, node
+//! replacement and `consortium.yaml` are in the [`operations`] crate.
 
 // The shared modules also contain code that only the commands of the `web` feature use.
 #![cfg_attr(not(feature = "web"), allow(dead_code, unused_imports))]
@@ -21,21 +21,24 @@ mod args;
 mod command_line;
 mod commands;
 mod context;
-mod error;
-mod output;
 mod subcommands;
 mod support;
+#[cfg(test)]
+mod testing;
 
 use std::process::ExitCode;
 
-use args::{Cli, Command};
-use cgs_node::{THIS_PROGRAM, script_hosts};
 use clap::CommandFactory;
-use context::Context;
-use output::Printer;
-use process::{logging, signals};
+use process::logging;
+use toolkit::{
+    error::Result,
+    output::{self, Printer},
+    program,
+    runtime::async_runtime,
+};
 
-use crate::{error::Result, support::program};
+use args::{Cli, Command};
+use context::Context;
 
 /// Runs the command in this process's arguments, prints any error and returns the exit code.
 #[must_use]
@@ -86,7 +89,7 @@ fn run(cli: Cli) -> Result {
             &Context::new(cli.global, command_line::values),
         ));
     }
-    client::ask_passphrases_with(support::key_files::ask_passphrase);
+    client::ask_passphrases_with(toolkit::key_files::ask_passphrase);
     let context = Context::new(cli.global, command_line::values);
     match cli.command {
         Command::Node(args) if !args.is_online() => commands::node::run(&args, &context),
@@ -100,10 +103,6 @@ fn run(cli: Cli) -> Result {
         Command::Profile(verb) => commands::profile::run(&verb, &context),
         command => async_runtime()?.block_on(run_online(command, &context)),
     }
-}
-
-fn async_runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
 async fn run_online(command: Command, context: &Context) -> Result {

@@ -12,11 +12,10 @@ use crypto::{
     issue::{Validity, carrier},
 };
 use serde_json::{Map, Value, json};
-
-use crate::{
+use toolkit::{
     error::{CliError, Result, bail},
+    files,
     output::Printer,
-    support::files,
 };
 
 /// JWK parameters that hold private values (RFC 7518, section 6), which must never reach the public ledger.
@@ -26,7 +25,7 @@ const CARRIER_VALIDITY_DAYS: u32 = 3650;
 
 /// Reads the keys that can verify tokens of `issuer`, in a form that every constitution accepts. Skips the other keys with a
 /// warning.
-pub(crate) fn read(file: &Path, issuer: &str, output: Printer) -> Result<Value> {
+pub fn read(file: &Path, issuer: &str, output: Printer) -> Result<Value> {
     let set = normalise_key_set(file, files::object(file)?)?;
     let (set, had_secrets) = without_secrets(set);
     if had_secrets {
@@ -56,7 +55,7 @@ pub(crate) fn read(file: &Path, issuer: &str, output: Printer) -> Result<Value> 
 }
 
 /// Returns the keys that the service holds for an issuer, in the format that [`read`] accepts.
-pub(crate) fn from_service(known: &TokenIssuers, issuer: &str) -> Result<Value> {
+pub fn from_service(known: &TokenIssuers, issuer: &str) -> Result<Value> {
     let mut keys = Vec::new();
     for (id, with_id) in &known.keys {
         for key in with_id.iter().filter(|key| key.issuer.as_deref() == Some(issuer)) {
@@ -128,7 +127,7 @@ mod tests {
     use crypto::{Certificate, rsa_numbers, wrap::generate_rsa_pair};
 
     use super::*;
-    use crate::output::Format;
+    use toolkit::output::Format;
 
     const ISSUER: &str = "https://login.example";
 

@@ -1,30 +1,29 @@
 //! Requests to the local API of a clean room's sidecar.
 
-pub(crate) use cgs_sidecar::PORT;
+pub use cgs_sidecar::PORT;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
+use process::environment::variable;
 use serde_json::Value;
-
-use super::environment::variable;
 
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// Returns the address of the sidecar in the same clean room. Like the SDKs, it takes the port from `GOVERNANCE_PORT`.
-pub(crate) fn address() -> String {
+pub fn address() -> String {
     let port = variable("GOVERNANCE_PORT").map_or(PORT.to_string(), |port| port.display().to_string());
     format!("localhost:{port}")
 }
 
 #[derive(Debug)]
-pub(crate) struct SidecarResponse {
-    pub(crate) status: u16,
-    pub(crate) body: Value,
+pub struct SidecarResponse {
+    pub status: u16,
+    pub body: Value,
 }
 
 impl SidecarResponse {
     /// Returns the string at a JSON pointer in the body, or an empty string if there is none.
-    pub(crate) fn text(&self, pointer: &str) -> &str {
+    pub fn text(&self, pointer: &str) -> &str {
         self.body.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
     }
 }
@@ -33,7 +32,7 @@ impl SidecarResponse {
 ///
 /// # Errors
 /// Returns a message that describes why the request failed.
-pub(crate) async fn send_request(
+pub async fn send_request(
     address: &str,
     method: Method,
     path: &str,

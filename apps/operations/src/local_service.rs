@@ -1,12 +1,8 @@
 //! A local service for `cgs demo` and `cgs dev`: its nodes, its members and a clean room.
 
-mod processes;
-
 use std::{
-    net::TcpListener,
-    os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Stdio,
     time::Duration,
 };
 
@@ -16,28 +12,25 @@ use crypto::Certificate;
 use hyper::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::{
-    THIS_PROGRAM,
-    commands::member::MemberFiles,
+use toolkit::{
+    address::free_port,
+    child_process::{Process, this_program},
     error::{CliError, Result, bail, usage},
-    support::{
-        files::extend,
-        local_api::{self, SidecarResponse},
-        new_file::make_directory,
-    },
+    files::extend,
+    new_file::make_directory,
 };
-pub(crate) use processes::Process;
+
+use crate::local_api::{self, SidecarResponse};
 
 /// Genuine recorded evidence from a confidential container. Its private key is public, so it proves nothing about this
 /// machine.
-pub(crate) const EVIDENCE: &str = include_str!("../../../../tests/data/attestation/caci/encryption/attestation.json");
+pub const EVIDENCE: &str = include_str!("../../../tests/data/attestation/caci/encryption/attestation.json");
 
 /// Values from the recorded evidence, one per line: the base64-encoded container policy and its SHA-256 hash.
-const VALUES: &str = include_str!("../../../../tests/data/attestation/caci/values.txt");
+const VALUES: &str = include_str!("../../../tests/data/attestation/caci/values.txt");
 
 /// A placeholder for the issuer URL of ID tokens.
-pub(crate) const ISSUER: &str = "https://cgs.example/oidc";
+pub const ISSUER: &str = "https://cgs.example/oidc";
 
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -51,43 +44,17 @@ const CERTIFICATE: &str = "service_cert.pem";
 
 const LOG_TAIL_LINES: usize = 12;
 
-/// Lowest port to choose, which is above the ports of well-known services.
-const MIN_PORT: u16 = 10_000;
-
-/// Number of attempts to find a free port below the ephemeral port range.
-const MAX_ATTEMPTS: usize = 50;
-
-/// Returns a free port, preferably below the ephemeral range. A client that polls an ephemeral port before the server
-/// listens could connect to itself and take the port.
-pub(crate) fn free_port() -> Result<u16> {
-    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
-    let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
-    let first_outgoing = range
-        .split_whitespace()
-        .next()
-        .and_then(|first| first.parse::<u16>().ok());
-    let count = first_outgoing.unwrap_or_default().saturating_sub(MIN_PORT);
-    for _ in 0..MAX_ATTEMPTS {
-        let random = u16::from_be_bytes(crypto::random_bytes()?);
-        let port = random.checked_rem(count).map(|offset| MIN_PORT + offset);
-        if let Some(port) = port.filter(is_free) {
-            return Ok(port);
-        }
-    }
-    Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port())
-}
-
 /// The working directory of a local service, which is temporary unless the user chooses a directory.
 #[derive(Debug)]
-pub(crate) struct WorkingDirectory {
-    pub(crate) path: PathBuf,
+pub struct WorkingDirectory {
+    pub path: PathBuf,
     /// Deletes the directory on drop.
-    pub(crate) temporary: Option<TempDir>,
+    pub temporary: Option<TempDir>,
 }
 
 impl WorkingDirectory {
     /// Uses the chosen directory, which must be empty or not exist yet, or creates a temporary directory.
-    pub(crate) fn new(chosen: Option<&Path>, prefix: &str) -> Result<Self> {
+    pub fn new(chosen: Option<&Path>, prefix: &str) -> Result<Self> {
         let Some(directory) = chosen else {
             let temporary = tempfile::Builder::new().prefix(prefix).tempdir()?;
             return Ok(Self {
@@ -108,7 +75,7 @@ impl WorkingDirectory {
 }
 
 /// Returns the last lines of a log file, for inclusion in an error message.
-pub(crate) fn log_tail(log: &Path) -> String {
+pub fn log_tail(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
     lines
@@ -117,16 +84,9 @@ pub(crate) fn log_tail(log: &Path) -> String {
         .join("\n")
 }
 
-/// Returns a command that runs the current executable, with `cgs` as its name in process listings.
-pub(crate) fn this_program() -> Command {
-    let mut command = Command::new(THIS_PROGRAM);
-    command.arg0("cgs");
-    command
-}
-
 /// Runs `cgs` as a subprocess and parses its JSON output. The subprocess inherits no profile, and so has no key or
 /// service URL.
-pub(crate) fn run_cgs(arguments: &[&str], files: &[&Path]) -> Result<Value> {
+pub fn run_cgs(arguments: &[&str], files: &[&Path]) -> Result<Value> {
     let mut command = this_program();
     command
         .args(arguments)
@@ -152,28 +112,25 @@ pub(crate) fn run_cgs(arguments: &[&str], files: &[&Path]) -> Result<Value> {
 
 /// A founding member of a local service.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Founder<'a> {
+pub struct Founder<'a> {
     /// The name in the founder's member record.
-    pub(crate) name: &'a str,
-    pub(crate) files: &'a MemberFiles,
+    pub name: &'a str,
+    pub files: &'a MemberFiles,
 }
-
-/// `cgs` arguments that run a node with the configuration in its working directory.
-pub(crate) const NODE_ARGS: [&str; 3] = ["node", "--config", "node.json"];
 
 /// A node process on this machine, with its own directory.
 #[derive(Debug)]
-pub(crate) struct LocalNode {
-    pub(crate) directory: PathBuf,
+pub struct LocalNode {
+    pub directory: PathBuf,
     /// The node's address, as `HOST:PORT`.
-    pub(crate) address: String,
-    pub(crate) process: Process,
+    pub address: String,
+    pub process: Process,
 }
 
 impl LocalNode {
-    /// Starts the first node of a new service with `arguments`, such as [`NODE_ARGS`]. If `outlives` is set, the node keeps
+    /// Starts the first node of a new service with `arguments`, such as `NODE_ARGS`. If `outlives` is set, the node keeps
     /// running after this process exits. `configure` can change the node's configuration.
-    pub(crate) fn start_new_service(
+    pub fn start_new_service(
         directory: PathBuf,
         founders: &[Founder<'_>],
         arguments: &[&str],
@@ -208,7 +165,7 @@ impl LocalNode {
     }
 
     /// Starts an additional node that joins the service through this node.
-    pub(crate) fn start_joining_node(&self, directory: PathBuf, arguments: &[&str], outlives: bool) -> Result<Self> {
+    pub fn start_joining_node(&self, directory: PathBuf, arguments: &[&str], outlives: bool) -> Result<Self> {
         make_directory(&directory)?;
         let certificate = directory.join(CERTIFICATE);
         std::fs::copy(self.certificate(), &certificate).map_err(CliError::file(&certificate))?;
@@ -233,21 +190,21 @@ impl LocalNode {
         })
     }
 
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("https://{}", self.address)
     }
 
-    pub(crate) fn certificate(&self) -> PathBuf {
+    pub fn certificate(&self) -> PathBuf {
         self.directory.join(CERTIFICATE)
     }
 
     /// Returns the last lines of the node's log, for inclusion in an error message.
-    pub(crate) fn log_tail(&self) -> String {
+    pub fn log_tail(&self) -> String {
         log_tail(&self.directory.join(LOG))
     }
 
     /// Waits until the node responds, and returns the service certificate.
-    pub(crate) async fn wait_until_ready(&mut self) -> Result<String> {
+    pub async fn wait_until_ready(&mut self) -> Result<String> {
         let deadline = tokio::time::Instant::now() + READY_TIMEOUT;
         while tokio::time::Instant::now() < deadline {
             if let Some(status) = self.process.exit_status()? {
@@ -278,12 +235,12 @@ impl LocalNode {
     }
 }
 
-pub(crate) fn write(file: &Path, content: impl AsRef<[u8]>) -> Result {
+pub fn write(file: &Path, content: impl AsRef<[u8]>) -> Result {
     std::fs::write(file, content).map_err(CliError::file(file))
 }
 
 /// Saves a member's profile and connects to the service, as `cgs login` does.
-pub(crate) async fn log_in(
+pub async fn log_in(
     login: &str,
     files: &MemberFiles,
     (url, certificate): (&str, &str),
@@ -302,7 +259,7 @@ pub(crate) async fn log_in(
 }
 
 /// Casts each party's vote for a proposal while it is still open, and returns the proposal's resulting state.
-pub(crate) async fn vote_for(proposal: Proposal, parties: &[&Service]) -> Result<String> {
+pub async fn vote_for(proposal: Proposal, parties: &[&Service]) -> Result<String> {
     let mut state = proposal.state;
     for service in parties {
         if state == "Open" {
@@ -313,7 +270,7 @@ pub(crate) async fn vote_for(proposal: Proposal, parties: &[&Service]) -> Result
 }
 
 /// Waits until the service is open for clean rooms. On timeout, builds the error with `failed`.
-pub(crate) async fn wait_until_open(service: &Service, failed: fn(String) -> CliError) -> Result {
+pub async fn wait_until_open(service: &Service, failed: fn(String) -> CliError) -> Result {
     let opening = async {
         while !service.is_open().await? {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -327,7 +284,7 @@ pub(crate) async fn wait_until_open(service: &Service, failed: fn(String) -> Cli
 // Clean rooms.
 
 /// Returns a named value from the recorded evidence.
-pub(crate) fn evidence_value(name: &str) -> &'static str {
+pub fn evidence_value(name: &str) -> &'static str {
     VALUES
         .lines()
         .find_map(|line| line.strip_prefix(name))
@@ -337,7 +294,7 @@ pub(crate) fn evidence_value(name: &str) -> &'static str {
 
 /// Returns attestation policy claims that the recorded evidence satisfies: its container policy, a Microsoft-endorsed
 /// utility VM, and debugging disabled.
-pub(crate) fn policy() -> Value {
+pub fn policy() -> Value {
     json!({
         "x-ms-sevsnpvm-hostdata": [evidence_value("hostdata:")],
         "x-ms-sevsnpvm-is-debuggable": false,
@@ -348,26 +305,26 @@ pub(crate) fn policy() -> Value {
 
 /// A running `cgs sidecar` that presents recorded evidence.
 #[derive(Debug)]
-pub(crate) struct Sidecar {
-    pub(crate) process: Process,
+pub struct Sidecar {
+    pub process: Process,
     port: u16,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SidecarSetup<'a> {
+pub struct SidecarSetup<'a> {
     /// Directory for the evidence, the log and the pinned receipt written on exit.
-    pub(crate) directory: &'a Path,
-    pub(crate) node: &'a LocalNode,
-    pub(crate) contract: &'a str,
-    pub(crate) port: u16,
+    pub directory: &'a Path,
+    pub node: &'a LocalNode,
+    pub contract: &'a str,
+    pub port: u16,
     /// The evidence that the sidecar presents, such as [`EVIDENCE`].
-    pub(crate) evidence: &'a str,
+    pub evidence: &'a str,
 }
 
 impl Sidecar {
     /// Starts a sidecar and waits until it is ready. If a previous sidecar left a pinned receipt in the directory, the
     /// new sidecar loads it.
-    pub(crate) async fn start(room: SidecarSetup<'_>, options: &[&str]) -> Result<Self> {
+    pub async fn start(room: SidecarSetup<'_>, options: &[&str]) -> Result<Self> {
         let directory = room.directory;
         make_directory(directory)?;
         write(&directory.join("attestation.json"), room.evidence)?;
@@ -410,7 +367,7 @@ impl Sidecar {
         )))
     }
 
-    pub(crate) async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
+    pub async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
         let failed = |why: String| CliError::Demo(format!("the sidecar request to {path} failed: {why}"));
         local_api::send_request(&format!("127.0.0.1:{}", self.port), method, path, body)
             .await
@@ -418,11 +375,20 @@ impl Sidecar {
     }
 }
 
-pub(crate) fn utf8(path: &Path) -> Result<&str> {
+pub fn utf8(path: &Path) -> Result<&str> {
     path.to_str().ok_or_else(|| {
         usage!(
             "the path {} is not valid UTF-8. Choose a different --dir",
             path.display()
         )
     })
+}
+
+/// A member's ID and the paths of its generated files.
+#[derive(Debug, Clone)]
+pub struct MemberFiles {
+    pub id: String,
+    pub certificate: PathBuf,
+    pub key: PathBuf,
+    pub encryption_certificate: Option<PathBuf>,
 }

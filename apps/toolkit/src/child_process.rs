@@ -1,4 +1,4 @@
-//! Child processes of a local service.
+//! Child processes that run this executable, such as local nodes and sidecars.
 
 use std::{
     fs::{File, OpenOptions},
@@ -10,24 +10,28 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{POLL_INTERVAL, this_program};
 use crate::{
     error::{CliError, Result},
-    support::new_file,
+    new_file,
 };
+
+/// Path to the running executable, which stays valid even if its file has been replaced or deleted since startup.
+const THIS_PROGRAM: &str = "/proc/self/exe";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A child process that runs `cgs` as a node or a sidecar.
 #[derive(Debug)]
-pub(crate) struct Process {
+pub struct Process {
     child: Option<Child>,
 }
 
 impl Process {
     /// Starts `cgs` with `arguments`, using [`Self::start`]. Unless `outlives` is set, the child stops when this
     /// process exits for any reason.
-    pub(crate) fn spawn(arguments: &[&str], log: &Path, output: Option<&Path>, outlives: bool) -> Result<Self> {
+    pub fn spawn(arguments: &[&str], log: &Path, output: Option<&Path>, outlives: bool) -> Result<Self> {
         let mut command = this_program();
         command.args(arguments);
         if !outlives {
@@ -38,7 +42,7 @@ impl Process {
 
     /// Starts a command in the directory that contains `log`. Standard output also goes to the log, unless an `output`
     /// file is given.
-    pub(crate) fn start(mut command: Command, log: &Path, output: Option<&Path>) -> Result<Self> {
+    pub fn start(mut command: Command, log: &Path, output: Option<&Path>) -> Result<Self> {
         let directory = new_file::directory(log);
         let log = OpenOptions::new()
             .create(true)
@@ -59,7 +63,7 @@ impl Process {
     }
 
     /// Returns the exit status, or `None` if the process has not exited.
-    pub(crate) fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
+    pub fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
         match &mut self.child {
             Some(child) => Ok(child.try_wait()?),
             None => Ok(None),
@@ -67,7 +71,7 @@ impl Process {
     }
 
     /// Sends SIGTERM, and kills the process if it has not exited after a timeout.
-    pub(crate) async fn stop(&mut self) {
+    pub async fn stop(&mut self) {
         let Some(mut child) = self.child.take() else { return };
         // An error means that the process has already exited.
         let _ = kill_process(Pid::from_child(&child), Signal::TERM);
@@ -83,7 +87,7 @@ impl Process {
     }
 
     /// Detaches the process so that it keeps running, and returns its process ID.
-    pub(crate) fn detach(&mut self) -> u32 {
+    pub fn detach(&mut self) -> u32 {
         self.child.take().map_or(0, |child| child.id())
     }
 }
@@ -95,4 +99,14 @@ impl Drop for Process {
             let _ = child.wait();
         }
     }
+}
+
+/// `cgs` arguments that run a node with the configuration in its working directory.
+pub const NODE_ARGS: [&str; 3] = ["node", "--config", "node.json"];
+
+/// Returns a command that runs the current executable, with `cgs` as its name in process listings.
+pub fn this_program() -> Command {
+    let mut command = Command::new(THIS_PROGRAM);
+    command.arg0("cgs");
+    command
 }

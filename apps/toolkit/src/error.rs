@@ -2,7 +2,7 @@
 
 mod spelling;
 
-pub(crate) use process::exit::{Exit, MEANINGS, help};
+pub use process::exit::{Exit, MEANINGS, help};
 use std::{io, path::PathBuf, process::ExitCode};
 
 use cli_support::error::{CommandError, client_exit_code};
@@ -11,12 +11,11 @@ use ledger::{LedgerError, receipt::ReceiptError, verify::VerifyError};
 use process::report::with_advice;
 use sidecar::SidecarError;
 
-pub(crate) type Result<T = (), E = CliError> = std::result::Result<T, E>;
+pub type Result<T = (), E = CliError> = std::result::Result<T, E>;
 
 /// An error from a command. Each message suggests the next step.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub(crate) enum CliError {
+pub enum CliError {
     /// A request to the service failed.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -152,15 +151,6 @@ impl From<CommandError> for CliError {
     }
 }
 
-impl From<cgs_node::CommandError> for CliError {
-    fn from(error: cgs_node::CommandError) -> Self {
-        match error {
-            cgs_node::CommandError::Node(message) => Self::Node(message),
-            cgs_node::CommandError::Io(source) => Self::Io(source),
-        }
-    }
-}
-
 impl From<VerifyError> for CliError {
     /// Reports I/O errors as read failures, because an unreadable file is not evidence that the ledger is invalid.
     fn from(error: VerifyError) -> Self {
@@ -172,6 +162,7 @@ impl From<VerifyError> for CliError {
 }
 
 /// Creates a `CliError::Usage` error for invalid arguments or input. Takes the same arguments as `format!`.
+#[macro_export]
 macro_rules! usage {
     ($($text:tt)+) => {
         $crate::error::CliError::Usage(format!($($text)+))
@@ -179,6 +170,7 @@ macro_rules! usage {
 }
 
 /// Creates a `CliError::Argument` error for an invalid option value, which has the same exit code as an unknown option.
+#[macro_export]
 macro_rules! argument {
     ($($text:tt)+) => {
         $crate::error::CliError::Argument(format!($($text)+))
@@ -186,29 +178,30 @@ macro_rules! argument {
 }
 
 /// Returns early with a `CliError::Usage` error.
+#[macro_export]
 macro_rules! bail {
     ($($text:tt)+) => {
         return Err($crate::error::usage!($($text)+))
     };
 }
 
-pub(crate) use {argument, bail, usage};
+pub use {argument, bail, usage};
 
-pub(crate) use spelling::did_you_mean;
+pub use spelling::did_you_mean;
 
 impl CliError {
-    pub(crate) fn usage(text: impl Into<String>) -> Self {
+    pub fn usage(text: impl Into<String>) -> Self {
         Self::Usage(text.into())
     }
 
     /// Returns a closure for `map_err` that attaches `path` to an I/O error.
-    pub(crate) fn file(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
+    pub fn file(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         let path = path.into();
         move |source| Self::File { path, source }
     }
 
     /// Creates an error for a command that completed its work before a later step failed with `why`.
-    pub(crate) fn done(text: impl Into<String>, why: &Self) -> Self {
+    pub fn done(text: impl Into<String>, why: &Self) -> Self {
         Self::Done {
             text: text.into(),
             exit: why.exit(),
@@ -217,7 +210,7 @@ impl CliError {
 
     /// Returns a closure for `map_err` that attaches an object's ID to a client error. If the error message suggests
     /// `command`, the ID is appended to that command.
-    pub(crate) fn for_object(command: &'static str, id: &str) -> impl FnOnce(ClientError) -> Self {
+    pub fn for_object(command: &'static str, id: &str) -> impl FnOnce(ClientError) -> Self {
         let id = id.to_owned();
         move |error| Self::About {
             source: Box::new(error),
@@ -227,7 +220,7 @@ impl CliError {
     }
 
     /// Returns the message for standard error, or `None` if the output already says everything.
-    pub(crate) fn stderr_message(&self) -> Option<String> {
+    pub fn stderr_message(&self) -> Option<String> {
         match self {
             Self::Verdict(_) => None,
             Self::Client(ClientError::NoProfile { name, directory }) => {
@@ -242,21 +235,21 @@ impl CliError {
         }
     }
 
-    pub(crate) fn is_contract_not_found(&self) -> bool {
+    pub fn is_contract_not_found(&self) -> bool {
         self.code() == Some("ContractNotFound")
     }
 
     /// Whether the service refused the request because it does not recognise the caller.
-    pub(crate) fn is_unknown_caller(&self) -> bool {
+    pub fn is_unknown_caller(&self) -> bool {
         matches!(self.code(), Some("InvalidAuthenticationInfo" | "CallerNotAuthorized"))
     }
 
-    pub(crate) fn is_refused_with(&self, code: &str) -> bool {
+    pub fn is_refused_with(&self, code: &str) -> bool {
         self.code() == Some(code)
     }
 
     /// The error code in the service's response, if there is one.
-    pub(crate) fn code(&self) -> Option<&str> {
+    pub fn code(&self) -> Option<&str> {
         match self {
             Self::Client(error) => error.code(),
             Self::About { source, .. } => source.code(),
@@ -266,13 +259,13 @@ impl CliError {
     }
 
     /// Whether the process reading standard output has closed the pipe, so no further output is needed.
-    pub(crate) fn is_broken_pipe(&self) -> bool {
+    pub fn is_broken_pipe(&self) -> bool {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
 
     /// Returns the service's error message including the constitution script's stack trace, which helps constitution
     /// authors.
-    pub(crate) fn with_script_trace(&self) -> Option<&str> {
+    pub fn with_script_trace(&self) -> Option<&str> {
         let source = match self {
             Self::Client(error) => error,
             Self::About { source, .. } => source,
@@ -286,7 +279,7 @@ impl CliError {
     }
 
     /// The status that the process should exit with, which is the workload's own code if a workload failed.
-    pub(crate) fn exit_code(&self) -> ExitCode {
+    pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Program { code, .. } => ExitCode::from(*code),
             other => other.exit().into(),
@@ -294,7 +287,7 @@ impl CliError {
     }
 
     /// Maps this error to one of the documented exit codes.
-    pub(crate) fn exit(&self) -> Exit {
+    pub fn exit(&self) -> Exit {
         match self {
             Self::Client(error) | Self::CleanRoom(SidecarError::Service(error)) => client_exit_code(error),
             Self::Backup(BackupError::Client(error)) => client_exit_code(error),
@@ -316,7 +309,7 @@ impl CliError {
         }
     }
 
-    pub(crate) fn status(&self) -> Option<u16> {
+    pub fn status(&self) -> Option<u16> {
         match self {
             Self::Client(ClientError::Refused { status, .. }) => Some(*status),
             Self::Named { source, .. } => source.status(),

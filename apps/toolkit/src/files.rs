@@ -12,29 +12,30 @@ use crypto::Zeroizing;
 use deployment::yaml;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
-use strict_input::json::StorableJsonError;
-use strict_input::text::Access;
-pub(crate) use text_diff::editable;
+use strict_input::{json::StorableJsonError, text::Access};
 
-use super::new_file::make_directory;
-use crate::error::{CliError, Result, bail, usage};
+use crate::{
+    error::{CliError, Result, bail, usage},
+    new_file::make_directory,
+};
+pub use text_diff::editable;
 
 /// Number of leading bytes of a file that are scanned for a private key.
 const KEY_SCAN_BYTES: u64 = 16 << 10;
 
 /// Options that name a document.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Source {
+pub struct Source {
     /// File to read, in JSON, YAML (.yaml, .yml) or Markdown (.md) format; use `-` for standard input
     #[arg(long, short, value_name = "FILE")]
-    pub(crate) file: PathBuf,
+    pub file: PathBuf,
     /// Treat the file as plain text
     #[arg(long)]
-    pub(crate) text: bool,
+    pub text: bool,
 }
 
 impl Source {
-    pub(crate) fn read(&self) -> Result<Value> {
+    pub fn read(&self) -> Result<Value> {
         let text = text(&self.file)?;
         if self.text {
             return Form::Text.parse(&self.file, &text);
@@ -44,7 +45,7 @@ impl Source {
 }
 
 /// Parses a file's contents as JSON, or otherwise in the format that its extension indicates.
-pub(crate) fn document(file: &Path, text: &str) -> Result<Value> {
+pub fn document(file: &Path, text: &str) -> Result<Value> {
     // Valid JSON is parsed as JSON regardless of the file extension.
     let document = Form::Json.parse(file, text).or_else(|why| {
         if is_yaml(file) {
@@ -64,12 +65,12 @@ pub(crate) fn document(file: &Path, text: &str) -> Result<Value> {
 }
 
 /// Reads a JSON document from a file, or from standard input if `path` is `-`.
-pub(crate) fn json(path: &Path) -> Result<Value> {
+pub fn json(path: &Path) -> Result<Value> {
     parse(path, &text(path)?)
 }
 
 /// Reads a JSON object from a file, or from standard input if `path` is `-`.
-pub(crate) fn object(path: &Path) -> Result<Map<String, Value>> {
+pub fn object(path: &Path) -> Result<Map<String, Value>> {
     match json(path)? {
         Value::Object(object) => Ok(object),
         other => Err(usage!(
@@ -82,7 +83,7 @@ pub(crate) fn object(path: &Path) -> Result<Map<String, Value>> {
 
 /// Parses JSON strictly, so that every parser interprets the signed document identically. Duplicate keys and numbers
 /// that JavaScript would round are rejected.
-pub(crate) fn parse(path: &Path, text: &str) -> Result<Value> {
+pub fn parse(path: &Path, text: &str) -> Result<Value> {
     strict_input::json::from_storable_json(text.as_bytes()).map_err(|why| {
         let file = input_name(path);
         CliError::usage(match why {
@@ -95,7 +96,7 @@ pub(crate) fn parse(path: &Path, text: &str) -> Result<Value> {
 }
 
 /// Returns the name of a value's JSON type for error messages, such as "a string".
-pub(crate) fn kind_of(value: &Value) -> &'static str {
+pub fn kind_of(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
         Value::Bool(_) => "a boolean",
@@ -106,45 +107,42 @@ pub(crate) fn kind_of(value: &Value) -> &'static str {
     }
 }
 
-pub(crate) fn text(path: &Path) -> Result<String> {
+pub fn text(path: &Path) -> Result<String> {
     Ok(cli_support::files::text(path)?)
 }
 
-pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>> {
+pub fn bytes(path: &Path) -> Result<Vec<u8>> {
     Ok(cli_support::files::bytes(path)?)
 }
 
 /// Converts encoded text to UTF-8, as [`text`] does. Binary data is returned unchanged.
-pub(crate) fn plain(bytes: Vec<u8>) -> Vec<u8> {
+pub fn plain(bytes: Vec<u8>) -> Vec<u8> {
     strict_input::text::decode(bytes.clone()).map_or(bytes, String::into_bytes)
 }
 
 /// Writes a document to a file for editing: a string verbatim, and anything else as JSON.
-pub(crate) fn write(file: &Path, document: &Value) -> Result {
+pub fn write(file: &Path, document: &Value) -> Result {
     save(file, &editable(document).0)
 }
 
 /// Like [`write()`], but makes the file readable only by its owner.
-pub(crate) fn write_private(file: &Path, document: &Value) -> Result {
+pub fn write_private(file: &Path, document: &Value) -> Result {
     save_private(file, &editable(document).0)
 }
 
 /// Replaces a file atomically, so that no partial file is left behind. Devices such as `/dev/stdout` are written to
 /// directly.
-pub(crate) fn save(file: &Path, text: &str) -> Result {
+pub fn save(file: &Path, text: &str) -> Result {
     save_bytes(file, text.as_bytes())
 }
 
-pub(crate) fn save_bytes(file: &Path, content: &[u8]) -> Result {
+pub fn save_bytes(file: &Path, content: &[u8]) -> Result {
     refuse_key(file)?;
     strict_input::text::replace(file, content, Access::Kept).map_err(CliError::file(file))
 }
 
 /// Creates `directory` and [`save`]s each (name, text) pair in it. Returns the paths of the files.
-pub(crate) fn save_all<'a>(
-    directory: &Path,
-    files: impl IntoIterator<Item = (&'a str, &'a String)>,
-) -> Result<Vec<PathBuf>> {
+pub fn save_all<'a>(directory: &Path, files: impl IntoIterator<Item = (&'a str, &'a String)>) -> Result<Vec<PathBuf>> {
     make_directory(directory)?;
     let mut paths = Vec::new();
     for (name, text) in files {
@@ -156,14 +154,14 @@ pub(crate) fn save_all<'a>(
 }
 
 /// Like [`save`], but makes the file readable only by its owner.
-pub(crate) fn save_private(file: &Path, text: &str) -> Result {
+pub fn save_private(file: &Path, text: &str) -> Result {
     refuse_key(file)?;
     strict_input::text::replace(file, text.as_bytes(), Access::Owner).map_err(CliError::file(file))
 }
 
 /// Fails if the file contains a private key, to prevent overwriting it. The file is often the only copy, and a file
 /// name is easy to mistype.
-pub(crate) fn refuse_key(file: &Path) -> Result {
+pub fn refuse_key(file: &Path) -> Result {
     if !file.is_file() {
         return Ok(());
     }
@@ -187,7 +185,7 @@ pub(crate) fn refuse_key(file: &Path) -> Result {
 }
 
 /// Removes an object's null fields, which represent options that were not given.
-pub(crate) fn without_nulls(mut object: Value) -> Value {
+pub fn without_nulls(mut object: Value) -> Value {
     if let Some(members) = object.as_object_mut() {
         members.retain(|_, value| !value.is_null());
     }
@@ -195,14 +193,14 @@ pub(crate) fn without_nulls(mut object: Value) -> Value {
 }
 
 /// Adds fields to the object at a JSON pointer. An empty pointer refers to the whole document.
-pub(crate) fn extend(document: &mut Value, pointer: &str, members: Value) {
+pub fn extend(document: &mut Value, pointer: &str, members: Value) {
     if let (Some(Value::Object(object)), Value::Object(members)) = (document.pointer_mut(pointer), members) {
         object.extend(members);
     }
 }
 
 /// Formats a document for display, or reports the file that it was written to.
-pub(crate) fn display_or_location(file: Option<&Path>, document: &Value) -> String {
+pub fn display_or_location(file: Option<&Path>, document: &Value) -> String {
     match file {
         Some(file) => format!("data written to {}", file.display()),
         None => text_diff::lines(document),
@@ -210,7 +208,7 @@ pub(crate) fn display_or_location(file: Option<&Path>, document: &Value) -> Stri
 }
 
 /// Returns the hex-encoded SHA-256 digest of a string.
-pub(crate) fn digest(text: &str) -> String {
+pub fn digest(text: &str) -> String {
     hex::encode(crypto::sha256(text.as_bytes()))
 }
 
@@ -278,7 +276,7 @@ fn is_meant_as_json(path: &Path, text: &str) -> bool {
 
 /// The format of a document. YAML and plain text are stored verbatim as strings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub enum Form {
     Json,
     Yaml,
     Text,
@@ -286,7 +284,7 @@ pub(crate) enum Form {
 
 impl Form {
     /// Detects the format of a stored document. A string that parses as a YAML mapping or sequence counts as YAML.
-    pub(crate) fn detect(document: &Value) -> Self {
+    pub fn detect(document: &Value) -> Self {
         match document.as_str() {
             Some(text) if yaml::check(text) == Ok(true) => Self::Yaml,
             Some(_) => Self::Text,
@@ -295,7 +293,7 @@ impl Form {
     }
 
     /// Returns the format's display name, or `None` for JSON, which is the default.
-    pub(crate) fn name(self) -> Option<&'static str> {
+    pub fn name(self) -> Option<&'static str> {
         match self {
             Self::Json => None,
             Self::Yaml => Some("YAML"),
@@ -303,7 +301,7 @@ impl Form {
         }
     }
 
-    pub(crate) fn extension(self) -> &'static str {
+    pub fn extension(self) -> &'static str {
         match self {
             Self::Json => "json",
             Self::Yaml => "yaml",
@@ -312,7 +310,7 @@ impl Form {
     }
 
     /// Parses `text` in this format. `file` is used only in error messages.
-    pub(crate) fn parse(self, file: &Path, text: &str) -> Result<Value> {
+    pub fn parse(self, file: &Path, text: &str) -> Result<Value> {
         let document = match self {
             Self::Json => parse(file, text)?,
             Self::Yaml => yaml::check(text)

@@ -2,21 +2,19 @@
 
 use std::path::Path;
 
-use super::{
+use crate::{
+    error::{Result, bail},
     program,
     python::{EmbeddedPackage, Libraries, PythonWorkload},
-};
-use crate::{
-    context::Context,
-    error::{Result, bail},
+    reporter::Reporter,
 };
 
-pub(crate) static JOB_RUNNER: EmbeddedPackage = EmbeddedPackage {
+pub static JOB_RUNNER: EmbeddedPackage = EmbeddedPackage {
     title: "the job runner",
     module: "cgs_jobs",
     sources: include!(concat!(env!("OUT_DIR"), "/cgs_jobs.rs")),
     libraries: Libraries {
-        requirements: include_str!("../../../../packages/jobs/requirements.txt"),
+        requirements: include_str!("../../../packages/jobs/requirements.txt"),
         names: &["duckdb", "pandas", "pyarrow", "scikit-learn", "statsmodels"],
         oldest_python: 11,
         download_mb: 180,
@@ -27,7 +25,7 @@ pub(crate) static JOB_RUNNER: EmbeddedPackage = EmbeddedPackage {
 };
 
 /// Installs the runner for a clean room. A missing bubblewrap is reported before the libraries are downloaded.
-pub(crate) async fn install(folder: &Path, context: &Context) -> Result<PythonWorkload> {
+pub async fn install(folder: &Path, reporter: &Reporter) -> Result<PythonWorkload> {
     let is_runnable = |name: &str| program::require_runnable(&[name.into()]).is_ok();
     if !is_runnable("/usr/bin/bwrap") && !is_runnable("bwrap") {
         bail!(
@@ -35,7 +33,7 @@ pub(crate) async fn install(folder: &Path, context: &Context) -> Result<PythonWo
              bubblewrap (on Debian and Ubuntu: apt install bubblewrap)"
         );
     }
-    JOB_RUNNER.install(folder, context).await
+    JOB_RUNNER.install(folder, reporter).await
 }
 
 #[cfg(test)]

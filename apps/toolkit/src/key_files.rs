@@ -21,16 +21,16 @@ use signer::{ExternalKey, KeyReference, SignerError};
 
 use crate::{
     error::{CliError, Result, bail, usage},
+    new_file::{directory, sync_directory},
     output::{Printer, visible},
-    support::new_file::{directory, sync_directory},
 };
-pub(crate) use renewed_certificates::{explain_renewed_files, explain_vault_renewal, login_command, without_number};
+pub use renewed_certificates::{explain_renewed_files, explain_vault_renewal, login_command, without_number};
 
 /// Passphrases entered at the terminal, cached so that each is prompted for only once.
 static PASSPHRASE_CACHE: Mutex<Vec<(PathBuf, Zeroizing<String>)>> = Mutex::new(Vec::new());
 
 /// Prompts at the terminal for a key file's passphrase or a token's PIN, unless it is cached.
-pub(crate) fn ask_passphrase(file: &Path) -> Result<Zeroizing<String>, String> {
+pub fn ask_passphrase(file: &Path) -> Result<Zeroizing<String>, String> {
     let mut typed = PASSPHRASE_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((_, passphrase)) = typed.iter().find(|(path, _)| path == file) {
         return Ok(passphrase.clone());
@@ -55,7 +55,7 @@ fn prompt(question: &str) -> Result<Zeroizing<String>, String> {
 
 /// Obtains a passphrase for a new key from the same sources as for an existing key. A passphrase typed at the terminal
 /// must be entered twice.
-pub(crate) fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
+pub fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
     let needed = |why: String| usage!("{} requires a passphrase: {why}", file.display());
     let passphrase = client::passphrase_for(file).map_err(needed)?;
     let is_typed = PASSPHRASE_CACHE
@@ -90,23 +90,23 @@ fn extract_public<T>(
     Ok(taken)
 }
 
-pub(crate) fn read_service_certificate(file: &Path) -> Result<Certificate> {
+pub fn read_service_certificate(file: &Path) -> Result<Certificate> {
     Ok(cli_support::key_files::of_service(file)?)
 }
 
 /// Reads a member certificate, whose key must be suitable for signing requests.
-pub(crate) fn read_member_certificate(file: &Path, output: Printer) -> Result<Certificate> {
+pub fn read_member_certificate(file: &Path, output: Printer) -> Result<Certificate> {
     extract_public(file, "a member certificate", output, |keys| {
         keys.member_certificate().cloned()
     })
 }
 
-pub(crate) fn read_user_certificate(file: &Path, output: Printer) -> Result<Certificate> {
+pub fn read_user_certificate(file: &Path, output: Printer) -> Result<Certificate> {
     extract_public(file, "a certificate", output, |keys| keys.certificate().cloned())
 }
 
 /// Reads all certificates in a file and returns them as concatenated PEM.
-pub(crate) fn read_bundle(file: &Path, output: Printer) -> Result<String> {
+pub fn read_bundle(file: &Path, output: Printer) -> Result<String> {
     extract_public(file, "a certificate bundle", output, |keys| {
         keys.certificate()
             .or_else(|why| keys.certificates().first().ok_or(why))?;
@@ -115,11 +115,11 @@ pub(crate) fn read_bundle(file: &Path, output: Printer) -> Result<String> {
 }
 
 /// Reads the public key used to encrypt a recovery share, and returns it as PEM.
-pub(crate) fn read_share_encryption_key(file: &Path, output: Printer) -> Result<String> {
+pub fn read_share_encryption_key(file: &Path, output: Printer) -> Result<String> {
     extract_public(file, "an encryption key", output, KeyFile::encryption_key)
 }
 
-pub(crate) fn read_signing_key(file: &Path) -> Result<SigningKey> {
+pub fn read_signing_key(file: &Path) -> Result<SigningKey> {
     take(file, "a member's private key", |keys| {
         keys.signing_key(&|| client::passphrase_for(file))
     })
@@ -128,7 +128,7 @@ pub(crate) fn read_signing_key(file: &Path) -> Result<SigningKey> {
 }
 
 /// Reads the private key used to decrypt a recovery share, and returns it as PEM.
-pub(crate) fn read_share_decryption_key(file: &Path) -> Result<Zeroizing<String>> {
+pub fn read_share_decryption_key(file: &Path) -> Result<Zeroizing<String>> {
     take(file, "a private key for decrypting recovery shares", |keys| {
         keys.decryption_key(&|| client::passphrase_for(file))
     })
@@ -138,7 +138,7 @@ pub(crate) fn read_share_decryption_key(file: &Path) -> Result<Zeroizing<String>
 
 /// Creates a file and syncs it to disk before returning, because a service may rely on the key from then on. Removes
 /// the file on failure.
-pub(crate) fn write_new(path: &Path, content: &[u8], mode: u32) -> Result {
+pub fn write_new(path: &Path, content: &[u8], mode: u32) -> Result {
     let mut options = std::fs::OpenOptions::new();
     let opened = options.write(true).create_new(true).mode(mode).open(path);
     let mut file = opened.map_err(CliError::file(path))?;
@@ -154,7 +154,7 @@ pub(crate) fn write_new(path: &Path, content: &[u8], mode: u32) -> Result {
 }
 
 /// Writes a private key to a new file that only its owner can read, encrypted if there is a passphrase.
-pub(crate) fn write_private(path: &Path, pem: &str, passphrase: Option<&str>) -> Result {
+pub fn write_private(path: &Path, pem: &str, passphrase: Option<&str>) -> Result {
     match passphrase {
         Some(passphrase) => write_new(path, encrypt_private_key(pem, passphrase)?.as_bytes(), 0o600),
         None => write_new(path, pem.as_bytes(), 0o600),
@@ -163,13 +163,13 @@ pub(crate) fn write_private(path: &Path, pem: &str, passphrase: Option<&str>) ->
 
 /// Returns whether the private key in a file is encrypted with a passphrase, or `None` if the file cannot be read as
 /// text.
-pub(crate) fn has_passphrase(file: &Path) -> Option<bool> {
+pub fn has_passphrase(file: &Path) -> Option<bool> {
     let content = std::fs::read_to_string(file).map(Zeroizing::new).ok()?;
     Some(content.contains("ENCRYPTED"))
 }
 
 /// Pins a vault reference to the key's current version. File paths and other references are returned unchanged.
-pub(crate) fn with_version(path: &Path) -> Result<PathBuf> {
+pub fn with_version(path: &Path) -> Result<PathBuf> {
     let Some(reference) = KeyReference::parse(path) else {
         return Ok(path.to_path_buf());
     };
@@ -179,16 +179,16 @@ pub(crate) fn with_version(path: &Path) -> Result<PathBuf> {
 
 /// A key that never leaves its hardware token or vault.
 #[derive(Debug)]
-pub(crate) struct PlacedKey {
-    pub(crate) key: Arc<dyn ExternalKey>,
+pub struct PlacedKey {
+    pub key: Arc<dyn ExternalKey>,
     /// The key's reference, as stored in profiles.
-    pub(crate) place: PathBuf,
-    pub(crate) is_new: bool,
+    pub place: PathBuf,
+    pub is_new: bool,
 }
 
 impl PlacedKey {
     /// Opens the key that `place` refers to, or generates it if it does not exist.
-    pub(crate) fn open_or_generate(place: &Path) -> Result<Self> {
+    pub fn open_or_generate(place: &Path) -> Result<Self> {
         let reference = KeyReference::parse(place).ok_or_else(|| {
             let file = place.display();
             usage!(
@@ -213,7 +213,7 @@ impl PlacedKey {
 
     /// Creates a member certificate for this key. A replacement certificate includes `member_id`, the ID derived from
     /// the member's first certificate.
-    pub(crate) fn certify(&self, name: &str, member_id: Option<&str>, validity: Validity) -> Result<Certificate> {
+    pub fn certify(&self, name: &str, member_id: Option<&str>, validity: Validity) -> Result<Certificate> {
         let failure = Cell::new(None);
         let sign = |data: &[u8]| self.key.sign(data).map_err(|why| failure.set(Some(why))).ok();
         let certificate = member_certificate(self.key.public(), name, member_id, validity, sign);

@@ -3,10 +3,10 @@
 use client::{Member, Names, Removal};
 use serde_json::{Map, Value};
 
-use super::time_format::format_minute;
 use crate::{
     error::{Result, argument, did_you_mean, usage},
     output::{cut, one_line, short},
+    time_format::format_minute,
 };
 
 const MIN_ID_PREFIX: usize = 4;
@@ -15,33 +15,33 @@ const MAX_NAME_WIDTH: usize = 40;
 
 /// A service's members, searchable by ID and by name.
 #[derive(Debug)]
-pub(crate) struct MemberDirectory {
+pub struct MemberDirectory {
     members: Vec<Member>,
     names: Names,
 }
 
 impl MemberDirectory {
-    pub(crate) fn new(members: Vec<Member>) -> Self {
+    pub fn new(members: Vec<Member>) -> Self {
         Self {
             names: Names::new(&members),
             members,
         }
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Member> {
+    pub fn iter(&self) -> impl Iterator<Item = &Member> {
         self.members.iter()
     }
 
-    pub(crate) fn names(&self) -> &Names {
+    pub fn names(&self) -> &Names {
         &self.names
     }
 
-    pub(crate) fn name<'a>(&'a self, id: &'a str) -> &'a str {
+    pub fn name<'a>(&'a self, id: &'a str) -> &'a str {
         self.names.of(id)
     }
 
     /// Describes a pending removal that all other members have voted for, including when it takes effect.
-    pub(crate) fn describe_removal(&self, id: &str, removal: &Removal) -> String {
+    pub fn describe_removal(&self, id: &str, removal: &Removal) -> String {
         format!(
             "all other members have voted to remove {}. The removal takes effect on {} unless the member signs any \
              request before then",
@@ -52,7 +52,7 @@ impl MemberDirectory {
 
     /// Replaces member IDs in `text` with names, even where an ID is part of a longer one such as `ID_data-key`. Names
     /// are escaped so that they cannot close a quotation or start a new line.
-    pub(crate) fn replace_ids_with_names(&self, text: &str) -> String {
+    pub fn replace_ids_with_names(&self, text: &str) -> String {
         self.members
             .iter()
             .filter(|member| text.contains(&member.id))
@@ -64,7 +64,7 @@ impl MemberDirectory {
     }
 
     /// Replaces each `m[ID]` in a service error message with the member's name and short ID.
-    pub(crate) fn replace_ids_in_refusal(&self, text: &str) -> String {
+    pub fn replace_ids_in_refusal(&self, text: &str) -> String {
         self.members.iter().fold(text.to_owned(), |text, member| {
             let (name, id) = (one_line(self.name(&member.id)), short(&member.id));
             // Append the short ID only if the display name does not already include it, as it does if the member has no
@@ -78,16 +78,16 @@ impl MemberDirectory {
         })
     }
 
-    pub(crate) fn id(&self, who: &str) -> Result<String> {
+    pub fn id(&self, who: &str) -> Result<String> {
         self.find(who).map(|member| member.id.clone())
     }
 
-    pub(crate) fn ids(&self, who: &[String]) -> Result<Vec<String>> {
+    pub fn ids(&self, who: &[String]) -> Result<Vec<String>> {
         who.iter().map(|who| self.id(who)).collect()
     }
 
     /// Finds a member by name, ID or ID prefix.
-    pub(crate) fn find(&self, who: &str) -> Result<&Member> {
+    pub fn find(&self, who: &str) -> Result<&Member> {
         if let Some(member) = self.members.iter().find(|member| member.id == who) {
             return Ok(member);
         }
@@ -114,12 +114,12 @@ impl MemberDirectory {
 }
 
 /// Returns a member's name, truncated to fit in a table column.
-pub(crate) fn name_in_column(member: &Member) -> String {
+pub fn name_in_column(member: &Member) -> String {
     cut(member.name().unwrap_or("-"), MAX_NAME_WIDTH).into_owned()
 }
 
 /// Returns a member's roles as a comma-separated list. A member without an operator role can vote.
-pub(crate) fn roles(member: &Member) -> String {
+pub fn roles(member: &Member) -> String {
     let flags = [("isOperator", "operator"), ("isRecoveryOperator", "recovery operator")];
     let mut roles: Vec<&str> = flags
         .into_iter()
@@ -138,7 +138,7 @@ pub(crate) fn roles(member: &Member) -> String {
 }
 
 /// Finds an ID by a unique prefix. `list` is the command to suggest for listing all IDs.
-pub(crate) fn find_id<'a>(noun: &str, list: &str, ids: impl Iterator<Item = &'a str>, who: &str) -> Result<&'a str> {
+pub fn find_id<'a>(noun: &str, list: &str, ids: impl Iterator<Item = &'a str>, who: &str) -> Result<&'a str> {
     let meant = |id: &&str| *id == who || (who.len() >= MIN_ID_PREFIX && id.starts_with(&who.to_ascii_lowercase()));
     let mut found = ids.filter(meant);
     match (found.next(), found.next()) {
@@ -153,7 +153,7 @@ pub(crate) fn find_id<'a>(noun: &str, list: &str, ids: impl Iterator<Item = &'a 
 // Member data and user data, which a proposal replaces as a whole.
 
 /// Returns a warning that lists the stored fields missing from the new data, or `None` if no field would be removed.
-pub(crate) fn removed_fields(now: &Value, new: &Map<String, Value>) -> Option<String> {
+pub fn removed_fields(now: &Value, new: &Map<String, Value>) -> Option<String> {
     let names = now.as_object()?.keys().filter(|name| !new.contains_key(*name));
     let names: Vec<String> = names.map(|name| Value::from(name.as_str()).to_string()).collect();
     (!names.is_empty()).then(|| {
@@ -165,26 +165,21 @@ pub(crate) fn removed_fields(now: &Value, new: &Map<String, Value>) -> Option<St
     })
 }
 
+/// Converts a member's name to a file name that `cgs member keygen` accepts.
+pub fn file_name(name: &str) -> String {
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let plain: String = name.chars().map(|c| if allowed(c) { c } else { '-' }).collect();
+    match plain.trim_matches(['.', '-']) {
+        "" => "member".into(),
+        plain => plain.chars().take(64).collect(),
+    }
+}
+
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use serde_json::json;
 
     use super::*;
-
-    pub(crate) fn people() -> MemberDirectory {
-        let member = |id: &str, name: &str| {
-            let data = json!({ "identifier": name });
-            let member = json!({
-                "memberId": id, "certificate": "", "memberData": data, "recoveryRole": "Participant", "status": "Active",
-            });
-            serde_json::from_value(member).unwrap()
-        };
-        MemberDirectory::new(vec![
-            member("aaaa1111", "ada"),
-            member("aaaa2222", "birch"),
-            member("bbbb", "birch"),
-        ])
-    }
 
     #[test]
     fn members_are_found_by_name_id_or_id_prefix() {
@@ -239,5 +234,20 @@ pub(crate) mod tests {
         );
         assert_eq!(of(now.clone(), now), None);
         assert_eq!(of(Value::Null, json!({"a": 1})), None);
+    }
+
+    fn people() -> MemberDirectory {
+        let member = |id: &str, name: &str| {
+            let data = json!({ "identifier": name });
+            let member = json!({
+                "memberId": id, "certificate": "", "memberData": data, "recoveryRole": "Participant", "status": "Active",
+            });
+            serde_json::from_value(member).unwrap()
+        };
+        MemberDirectory::new(vec![
+            member("aaaa1111", "ada"),
+            member("aaaa2222", "birch"),
+            member("bbbb", "birch"),
+        ])
     }
 }

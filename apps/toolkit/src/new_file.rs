@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-pub(crate) use cli_support::files::is_in_memory;
+use process::signals::stop_requested;
 use rustix::{
     fs::{CWD, FallocateFlags, RenameFlags, fallocate, renameat_with, syncfs},
     io::Errno,
@@ -21,17 +21,15 @@ use rustix::{
 use tempfile::NamedTempFile;
 use tokio::sync::oneshot;
 
-use crate::{
-    error::{CliError, Result, bail},
-    signals::stop_requested,
-};
+use crate::error::{CliError, Result, bail};
+pub use cli_support::files::is_in_memory;
 
 /// Time allowed for work to stop after a signal. The work may be blocked on a pipe.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const PARTIAL_SUFFIX: &str = ".partial";
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
-pub(crate) fn refuse_existing(file: &Path) -> Result {
+pub fn refuse_existing(file: &Path) -> Result {
     if file.symlink_metadata().is_ok() {
         bail!("{} already exists. Choose a different file name", file.display());
     }
@@ -39,12 +37,12 @@ pub(crate) fn refuse_existing(file: &Path) -> Result {
 }
 
 /// Atomically creates a file that only its owner can read.
-pub(crate) fn write_new<T>(file: &Path, write: impl FnOnce(&mut BufWriter<&File>) -> Result<T>) -> Result<T> {
+pub fn write_new<T>(file: &Path, write: impl FnOnce(&mut BufWriter<&File>) -> Result<T>) -> Result<T> {
     InterruptibleWork::default().write_new(file, 0o600, write)
 }
 
 /// A temporary file with disk space reserved, which does not have its final name yet.
-pub(crate) struct ReservedFile {
+pub struct ReservedFile {
     file: PathBuf,
     whole: NamedTempFile,
 }
@@ -52,7 +50,7 @@ pub(crate) struct ReservedFile {
 impl ReservedFile {
     /// Reserves space for a file of `length` bytes that only its owner can read. Succeeds without a reservation if the
     /// file system does not support one.
-    pub(crate) fn new(file: &Path, length: u64) -> Result<Self> {
+    pub fn new(file: &Path, length: u64) -> Result<Self> {
         let whole = new_partial(file, 0o600)?;
         match fallocate(&whole, FallocateFlags::KEEP_SIZE, 0, length) {
             Err(why @ (Errno::NOSPC | Errno::DQUOT | Errno::FBIG)) => Err(CliError::file(file)(why.into())),
@@ -64,19 +62,19 @@ impl ReservedFile {
     }
 
     /// Writes the content, then gives the file its final name.
-    pub(crate) fn write<T>(self, write: impl FnOnce(&mut BufWriter<&File>) -> Result<T>) -> Result<T> {
+    pub fn write<T>(self, write: impl FnOnce(&mut BufWriter<&File>) -> Result<T>) -> Result<T> {
         InterruptibleWork::default().fill(self.whole, &self.file, write)
     }
 }
 
 /// Returns a file's parent directory, or `.` for a bare file name.
-pub(crate) fn directory(file: &Path) -> &Path {
+pub fn directory(file: &Path) -> &Path {
     file.parent()
         .filter(|parent| !parent.as_os_str().is_empty())
         .unwrap_or(Path::new("."))
 }
 
-pub(crate) fn make_directory(directory: &Path) -> Result {
+pub fn make_directory(directory: &Path) -> Result {
     fs::create_dir_all(directory).map_err(CliError::file(directory))
 }
 
@@ -93,7 +91,7 @@ fn new_partial(file: &Path, mode: u32) -> Result<NamedTempFile> {
 
 /// A long-running write that a signal can interrupt without leaving partial files behind.
 #[derive(Debug, Default)]
-pub(crate) struct InterruptibleWork {
+pub struct InterruptibleWork {
     is_stopping: AtomicBool,
     /// Path of the incomplete file or directory.
     partial: Mutex<Option<PathBuf>>,
@@ -101,7 +99,7 @@ pub(crate) struct InterruptibleWork {
 
 impl InterruptibleWork {
     /// Runs `work` on a dedicated thread until it finishes or a signal arrives.
-    pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce(&Self) -> Result<T> + Send + 'static) -> Result<T> {
+    pub async fn run<T: Send + 'static>(work: impl FnOnce(&Self) -> Result<T> + Send + 'static) -> Result<T> {
         let state = Arc::new(Self::default());
         let (done, mut outcome) = oneshot::channel();
         let its_own = state.clone();
@@ -126,7 +124,7 @@ impl InterruptibleWork {
     }
 
     /// Returns `CliError::Interrupted` once a signal has asked the work to stop.
-    pub(crate) fn check(&self) -> Result {
+    pub fn check(&self) -> Result {
         if self.is_stopping.load(Ordering::Relaxed) {
             Err(CliError::Interrupted)
         } else {
@@ -136,7 +134,7 @@ impl InterruptibleWork {
 
     /// Creates a file with permissions no wider than `mode`. The content is synced to disk before the file gets its
     /// final name.
-    pub(crate) fn write_new<T>(
+    pub fn write_new<T>(
         &self,
         file: &Path,
         mode: u32,
@@ -169,7 +167,7 @@ impl InterruptibleWork {
     }
 
     /// Atomically creates a directory that only its owner can access, populated by `fill`.
-    pub(crate) fn make_folder<T>(&self, folder: &Path, fill: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
+    pub fn make_folder<T>(&self, folder: &Path, fill: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
         let parent = directory(folder);
         let whole = tempfile::Builder::new()
             .prefix(&prefix(folder))
@@ -198,7 +196,7 @@ impl InterruptibleWork {
 
 /// Atomically replaces or creates a file that only its owner can read. Readers see either the complete old content or
 /// the complete new content.
-pub(crate) fn replace(file: &Path, content: &[u8]) -> Result {
+pub fn replace(file: &Path, content: &[u8]) -> Result {
     let mut whole = new_partial(file, 0o600)?;
     whole.write_all(content).map_err(CliError::file(file))?;
     whole.as_file().sync_all().map_err(CliError::file(file))?;
@@ -214,7 +212,7 @@ fn prefix(file: &Path) -> String {
 }
 
 /// Syncs a directory so that new entries are durable, if the file system supports it.
-pub(crate) fn sync_directory(directory: &Path) -> Result {
+pub fn sync_directory(directory: &Path) -> Result {
     strict_input::text::sync_directory(directory).map_err(CliError::file(directory))
 }
 

@@ -1,24 +1,21 @@
 //! Command output: results as text, tables or JSON, as well as notes and progress.
 
-pub(crate) mod confirmation;
+pub mod confirmation;
 mod progress;
 mod table;
 
-pub(crate) use process::output::{Format, Printer};
-pub(crate) use text_diff::{indent_continuation_lines, one_line, visible, visible_in_json};
+pub use process::output::{Format, Printer};
+pub use text_diff::{indent_continuation_lines, one_line, visible, visible_in_json};
 
-use std::path::Path;
-
-use ::ledger::{chunk::ChunkName, files};
 use serde::Serialize;
 
 use crate::error::{CliError, Result};
-pub(crate) use progress::ProgressLine;
-pub(crate) use table::{Columns, Table, cut};
+pub use progress::ProgressLine;
+pub use table::{Columns, Table, cut};
 
 /// Prints content that is usually redirected to a file. If there is no content in text mode, returns the reason as an
 /// error, so that the file is not mistaken for a complete one.
-pub(crate) fn show_file<T: Serialize>(output: Printer, value: &T, text: Result<&str, String>) -> Result {
+pub fn show_file<T: Serialize>(output: Printer, value: &T, text: Result<&str, String>) -> Result {
     match text {
         Err(why) if !output.is_json() => Err(CliError::Usage(why)),
         text => Ok(output.show(value, || text.unwrap_or_default().to_owned())?),
@@ -26,31 +23,21 @@ pub(crate) fn show_file<T: Serialize>(output: Printer, value: &T, text: Result<&
 }
 
 /// Returns the 12-character prefix of an ID, which commands accept in place of the full ID.
-pub(crate) fn short(id: &str) -> &str {
+pub fn short(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
 /// Formats a Unix time as `YYYY-MM-DD`.
-pub(crate) fn date(seconds: i64) -> String {
+pub fn date(seconds: i64) -> String {
     let date = time::OffsetDateTime::from_unix_timestamp(seconds).map(time::OffsetDateTime::date);
     date.map_or_else(|_| seconds.to_string(), |date| date.to_string())
 }
 /// The current time as `YYYY-MM-DD HH:MM:SS` in UTC.
-pub(crate) fn format_now() -> String {
+pub fn format_now() -> String {
     let form = time::macros::format_description!("[year]-[month]-[day] [hour]:[minute]:[second]");
     time::OffsetDateTime::now_utc().format(&form).unwrap_or_default()
 }
-/// Returns the total size of the ledger chunks in bytes. Unreadable files are skipped here and reported by the
-/// verifier.
-fn total_chunk_bytes(directory: &Path) -> u64 {
-    let names = files::names(directory).unwrap_or_default();
-    let chunks = names.iter().filter(|name| name.parse::<ChunkName>().is_ok());
-    chunks
-        .filter_map(|name| std::fs::metadata(directory.join(name)).ok())
-        .map(|file| file.len())
-        .sum()
-}
 /// Formats a number with a noun that has a regular plural.
-pub(crate) fn pluralise(count: u64, noun: &str) -> String {
+pub fn pluralise(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 

@@ -16,23 +16,23 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
+    child_process::this_program,
     error::{CliError, Result, bail, usage},
-    support::local_service::this_program,
 };
 
 /// Time allowed for the workload to exit after Ctrl-C, which the terminal also delivers to it.
 const EXIT_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// First argument that makes `cgs` exec another program, which is then terminated when its parent exits for any reason.
-pub(crate) const WITH_PARENT: &str = "run-with-parent";
+pub const WITH_PARENT: &str = "run-with-parent";
 
 /// Replaces this process with the program in `arguments`, which receives SIGTERM when its parent exits. Returns only if
 /// the program cannot be started.
-pub(crate) fn run_with_parent(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
+pub fn run_with_parent(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let program = arguments.next().unwrap_or_default();
     let _ = set_parent_process_death_signal(Some(Signal::TERM));
     let why = Command::new(&program).args(arguments).exec();
-    crate::logging::line(&format!("cgs: failed to start {}: {why}", program.display()));
+    process::logging::line(&format!("cgs: failed to start {}: {why}", program.display()));
     ExitCode::from(127)
 }
 
@@ -56,7 +56,7 @@ fn why_not_runnable(program: &OsStr) -> Option<&'static str> {
 }
 
 /// Returns the name of the program in a command line, or an error if the program cannot be started.
-pub(crate) fn require_runnable(words: &[OsString]) -> Result<String> {
+pub fn require_runnable(words: &[OsString]) -> Result<String> {
     let program = words.first().ok_or_else(|| CliError::usage("no command was given"))?;
     let name = program.display().to_string();
     if let Some(why) = why_not_runnable(program) {
@@ -66,21 +66,21 @@ pub(crate) fn require_runnable(words: &[OsString]) -> Result<String> {
 }
 
 /// Returns a command that runs `words`, and that receives SIGTERM when this process exits for any reason.
-pub(crate) fn command(words: &[impl AsRef<OsStr>]) -> Command {
+pub fn command(words: &[impl AsRef<OsStr>]) -> Command {
     let mut command = this_program();
     command.arg(WITH_PARENT).args(words);
     command
 }
 
 /// A workload process, which shares this process's standard output and standard error.
-pub(crate) struct Program {
+pub struct Program {
     name: String,
-    pub(crate) child: Child,
+    pub child: Child,
 }
 
 impl Program {
     /// Starts a command line, with `settings` added to this process's environment.
-    pub(crate) fn start(words: &[OsString], settings: &[(&str, String)]) -> Result<Self> {
+    pub fn start(words: &[OsString], settings: &[(&str, String)]) -> Result<Self> {
         let name = require_runnable(words)?;
         let mut command = command(words);
         command.envs(settings.iter().map(|(name, value)| (name, value)));
@@ -88,13 +88,13 @@ impl Program {
     }
 
     /// Starts a command from [`command`]. Messages call the workload `name`.
-    pub(crate) fn spawn(name: String, mut command: Command) -> Result<Self> {
+    pub fn spawn(name: String, mut command: Command) -> Result<Self> {
         let child = command.spawn().map_err(|why| usage!("failed to start {name}: {why}"))?;
         Ok(Self { name, child })
     }
 
     /// Waits for the workload to exit.
-    pub(crate) async fn wait(&mut self) -> Result<ExitStatus> {
+    pub async fn wait(&mut self) -> Result<ExitStatus> {
         let mut exits = signal(SignalKind::child())?;
         loop {
             if let Some(status) = self.child.try_wait()? {
@@ -104,7 +104,7 @@ impl Program {
         }
     }
 
-    pub(crate) fn outcome(&self, status: ExitStatus) -> Result {
+    pub fn outcome(&self, status: ExitStatus) -> Result {
         if status.success() {
             return Ok(());
         }
@@ -119,7 +119,7 @@ impl Program {
 
     /// Waits for the workload to exit on the signal that it also received from the terminal, and kills it after a grace
     /// period.
-    pub(crate) async fn stop(mut self) {
+    pub async fn stop(mut self) {
         if tokio::time::timeout(EXIT_GRACE_PERIOD, self.wait()).await.is_err() {
             let _ = self.child.kill();
             let _ = self.child.wait();

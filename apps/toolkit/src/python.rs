@@ -8,15 +8,13 @@ use std::{
     process::Command,
 };
 
-#[cfg(feature = "web")]
-pub(super) use libraries::{KillOnDrop, POLL_INTERVAL};
-pub(crate) use libraries::{Libraries, data_folder};
-
 use crate::{
-    context::Context,
     error::{CliError, Result},
-    support::{new_file::make_directory, program},
+    new_file::make_directory,
+    program,
+    reporter::Reporter,
 };
+pub use libraries::{KillOnDrop, Libraries, POLL_INTERVAL, data_folder};
 
 /// Source files, as pairs of relative path and contents.
 type Sources = &'static [(&'static str, &'static str)];
@@ -26,44 +24,44 @@ const SDK: Sources = include!(concat!(env!("OUT_DIR"), "/cgs.rs"));
 
 /// A Python workload whose sources are embedded in this binary.
 #[derive(Debug)]
-pub(crate) struct EmbeddedPackage {
+pub struct EmbeddedPackage {
     /// The workload's name in messages.
-    pub(crate) title: &'static str,
+    pub title: &'static str,
     /// The argument of `python3 -m`.
-    pub(crate) module: &'static str,
-    pub(super) sources: Sources,
-    pub(super) libraries: Libraries,
+    pub module: &'static str,
+    pub sources: Sources,
+    pub libraries: Libraries,
     /// The subdirectory of the working directory in which the workload keeps unencrypted data.
-    pub(crate) plaintext_directory: &'static str,
+    pub plaintext_directory: &'static str,
 }
 
 /// An embedded package that is ready to run.
 #[derive(Debug, Clone)]
-pub(crate) struct PythonWorkload {
-    pub(crate) package: &'static EmbeddedPackage,
-    pub(super) python: PathBuf,
+pub struct PythonWorkload {
+    pub package: &'static EmbeddedPackage,
+    pub python: PathBuf,
     /// Folder that contains the Python modules.
-    pub(super) sources: PathBuf,
+    pub sources: PathBuf,
 }
 
 impl EmbeddedPackage {
     /// Writes the sources into `folder`, and finds a suitable Python or creates a virtual environment.
-    pub(crate) async fn install(&'static self, folder: &Path, context: &Context) -> Result<PythonWorkload> {
+    pub async fn install(&'static self, folder: &Path, reporter: &Reporter) -> Result<PythonWorkload> {
         let python = match self.libraries.find_python()? {
             Some(python) => python,
-            None => self.libraries.install(context).await?,
+            None => self.libraries.install(reporter).await?,
         };
         self.write(python, folder)
     }
 
     /// Returns the folder in the user's data directory that is reserved for this version of the sources.
-    pub(crate) fn shared_folder(&self) -> Result<PathBuf> {
+    pub fn shared_folder(&self) -> Result<PathBuf> {
         let sources: String = self.files().map(|(path, text)| format!("{path}\n{text}\n")).collect();
         data_folder(self.module, &sources)
     }
 
     /// Writes the sources into `folder`, to be run by `python`.
-    pub(super) fn write(&'static self, python: PathBuf, folder: &Path) -> Result<PythonWorkload> {
+    pub fn write(&'static self, python: PathBuf, folder: &Path) -> Result<PythonWorkload> {
         for (path, text) in self.files() {
             let file = folder.join(path);
             // Do not rewrite a source file that is up to date, because another process may be reading it.
@@ -80,12 +78,12 @@ impl EmbeddedPackage {
         })
     }
 
-    pub(super) fn files(&self) -> impl Iterator<Item = &'static (&'static str, &'static str)> {
+    pub fn files(&self) -> impl Iterator<Item = &'static (&'static str, &'static str)> {
         self.sources.iter().chain(SDK)
     }
 
     #[cfg(test)]
-    pub(super) fn assert_complete(&self) {
+    pub(crate) fn assert_complete(&self) {
         let own = ["__main__.py", "py.typed"].map(|file| format!("{}/{file}", self.module));
         for path in own.iter().map(String::as_str).chain(["cgs/testing/__init__.py"]) {
             assert!(self.files().any(|(source, _)| *source == path), "{path}");
@@ -98,19 +96,19 @@ impl EmbeddedPackage {
 
 impl PythonWorkload {
     /// Returns the command `python3 -m MODULE`, which receives SIGTERM when this process exits.
-    pub(crate) fn command(&self) -> Command {
+    pub fn command(&self) -> Command {
         let mut command = program::command(&self.command_line());
         command.envs(self.variables());
         command
     }
 
-    pub(super) fn command_line(&self) -> [&std::ffi::OsStr; 3] {
+    pub fn command_line(&self) -> [&std::ffi::OsStr; 3] {
         [self.python.as_os_str(), "-m".as_ref(), self.package.module.as_ref()]
     }
 
     /// Returns the environment variables that make Python import the workload, and not modules from the working
     /// directory.
-    pub(super) fn variables(&self) -> [(&'static str, String); 3] {
+    pub fn variables(&self) -> [(&'static str, String); 3] {
         [
             ("PYTHONPATH", self.sources.display().to_string()),
             ("PYTHONSAFEPATH", "1".to_owned()),

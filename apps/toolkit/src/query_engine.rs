@@ -1,19 +1,13 @@
 //! The query engine (`packages/answers`).
 
-#[cfg(feature = "web")]
-mod dry_run;
+use crate::python::{EmbeddedPackage, Libraries};
 
-#[cfg(feature = "web")]
-pub(crate) use dry_run::AnalysisTestRunner;
-
-use super::python::{EmbeddedPackage, Libraries};
-
-pub(crate) static QUERY_ENGINE: EmbeddedPackage = EmbeddedPackage {
+pub static QUERY_ENGINE: EmbeddedPackage = EmbeddedPackage {
     title: "the query engine",
     module: "answers",
     sources: include!(concat!(env!("OUT_DIR"), "/answers.rs")),
     libraries: Libraries {
-        requirements: include_str!("../../../../packages/answers/requirements.txt"),
+        requirements: include_str!("../../../packages/answers/requirements.txt"),
         names: &["duckdb", "opendp"],
         oldest_python: 10,
         download_mb: 100,

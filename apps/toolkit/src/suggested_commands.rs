@@ -4,8 +4,7 @@
 use std::path::Path;
 
 use crypto::shell_word;
-
-use crate::support::environment::arguments;
+use process::environment::arguments;
 
 /// Commands that need no profile, or that a different person runs with their own profile.
 const WITHOUT_PROFILE: [&str; 13] = [
@@ -30,13 +29,13 @@ const COMMAND_PREFIXES: [&str; 5] = ["`", ": ", ", ", " or ", "\n"];
 
 /// The global options that select a profile, as the caller gave them on the command line or in the environment.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct FollowUp {
+pub struct FollowUp {
     profile_dir: Option<String>,
     profile: Option<String>,
 }
 
 impl FollowUp {
-    pub(crate) fn new(profile_dir: Option<&Path>, profile: Option<&str>) -> Self {
+    pub fn new(profile_dir: Option<&Path>, profile: Option<&str>) -> Self {
         Self {
             profile_dir: profile_dir.map(|dir| dir.display().to_string()),
             profile: profile.map(str::to_owned),
@@ -44,13 +43,13 @@ impl FollowUp {
     }
 
     /// Formats a follow-up command with the caller's global options.
-    pub(crate) fn command(&self, words: &str) -> String {
+    pub fn command(&self, words: &str) -> String {
         format!("cgs {}{words}", self.options(|_| true))
     }
 
     /// Formats a follow-up command for a newly saved profile. That profile is now the default, so `--profile` is
     /// included only if the caller selected a profile explicitly.
-    pub(crate) fn command_as(&self, profile: &str, words: &str) -> String {
+    pub fn command_as(&self, profile: &str, words: &str) -> String {
         let selected = self.profile.as_ref().map(|_| profile.to_owned());
         Self {
             profile_dir: self.profile_dir.clone(),
@@ -60,12 +59,12 @@ impl FollowUp {
     }
 
     /// Returns this process's command line with a different `--version` value, or `None` if it has no such option.
-    pub(crate) fn repeat_with_version(&self, version: &str) -> Option<String> {
+    pub fn repeat_with_version(&self, version: &str) -> Option<String> {
         with_version(&arguments(), version).map(|arguments| self.repeat(&arguments))
     }
 
     /// Formats `arguments` as a command line, adding any global options that came from the environment.
-    pub(crate) fn repeat(&self, arguments: &[String]) -> String {
+    pub fn repeat(&self, arguments: &[String]) -> String {
         let is_given = |flag: &str| {
             arguments
                 .iter()
@@ -77,7 +76,7 @@ impl FollowUp {
 
     /// Adds the caller's global options to each command in `text`, unless `text` already selects a profile. Do not use
     /// this on messages that quote documents, which could contain something that looks like a command.
-    pub(crate) fn complete(&self, text: &str) -> String {
+    pub fn complete(&self, text: &str) -> String {
         if text.contains("--profile") {
             return text.to_owned();
         }

@@ -1,33 +1,10 @@
-//! Interface to an external program that test-runs analyses on synthetic rows. The web UI includes no implementation.
+//! Test runs of analyses on synthetic rows, and the reasons why they fail.
 
-use std::{
-    fmt::{self, Debug},
-    time::Duration,
-};
+mod runner;
 
-use serde_json::Value;
+use std::{fmt, time::Duration};
 
-/// Runs analyses on synthetic rows that are generated from the table descriptions alone, so that parties can see a
-/// sample answer before they agree.
-pub trait AnalysisDryRun: Debug + Send + Sync {
-    /// Test-runs an analysis, blocking until it finishes. `request` has the fields `tables` (descriptions keyed by
-    /// name), `analysis` and `parameters`. The response is an answer in the clean room's format, or
-    /// `{"refused": {"line", "text", "wayOut"}}`.
-    ///
-    /// # Errors
-    /// Fails if the program produces no response.
-    fn answer(&self, request: &Value) -> Result<Value, AnalysisDryRunError>;
-
-    /// Returns the margins of error that every answer to an analysis will have, as the clean room computes them. This
-    /// call blocks. `request` is the same as for [`Self::answer`].
-    ///
-    /// The response contains `peopleWithin`, `sumWithin`, `sumBounds` and `smallestShown`, each of which is null if it
-    /// depends on the parameter values. It contains `refused` instead if the clean room would refuse all values.
-    ///
-    /// # Errors
-    /// Fails if the program produces no response.
-    fn accuracy(&self, request: &Value) -> Result<Value, AnalysisDryRunError>;
-}
+pub use runner::AnalysisDryRun;
 
 /// The reason why an [`AnalysisDryRun`] produced no response. Displays as a complete sentence.
 #[derive(Debug, Clone, PartialEq, Eq)]

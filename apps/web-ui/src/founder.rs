@@ -1,17 +1,10 @@
-//! The interface through which the web UI starts a new service. The implementation lives outside this crate.
+//! Starts a new service for a founding member.
 
-use std::{fmt::Debug, path::PathBuf};
+mod subprocess;
 
-use agent::MemberKey;
+use std::path::PathBuf;
 
-pub trait Founder: Debug + Send + Sync {
-    /// Starts a service on this machine with the key's owner as its first member, and blocks until the service
-    /// responds. `address` is the `HOST:PORT` at which other members can reach this machine.
-    ///
-    /// # Errors
-    /// Returns a user-facing message with the reason.
-    fn found(&self, key: &MemberKey, address: &str) -> Result<FoundedService, String>;
-}
+pub use subprocess::Founder;
 
 #[derive(Debug, Clone)]
 pub struct FoundedService {

@@ -99,11 +99,11 @@ pub fn pages(agent: Agent) -> client::Result<Router> {
 #[derive(Debug, Clone, Default)]
 pub struct Tools {
     /// Produces ledger audit reports.
-    pub auditor: Option<Arc<dyn Auditor>>,
+    pub auditor: Option<Arc<Auditor>>,
     /// Starts a new service for its founding member.
-    pub founder: Option<Arc<dyn Founder>>,
+    pub founder: Option<Arc<Founder>>,
     /// Runs analyses on synthetic data.
-    pub trial: Option<Arc<dyn AnalysisDryRun>>,
+    pub trial: Option<Arc<AnalysisDryRun>>,
     /// The local simulation that the web UI is part of.
     pub simulation: Option<Arc<Simulation>>,
 }

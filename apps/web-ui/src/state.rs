@@ -54,9 +54,9 @@ struct SiteState {
     in_the_clear: CachedValue<bool>,
     protection: CachedValue<Protection>,
     confirmed: Mutex<Option<i64>>,
-    auditor: Option<Arc<dyn Auditor>>,
-    founder: Option<Arc<dyn Founder>>,
-    trial: Option<Arc<dyn AnalysisDryRun>>,
+    auditor: Option<Arc<Auditor>>,
+    founder: Option<Arc<Founder>>,
+    trial: Option<Arc<AnalysisDryRun>>,
     simulation: Option<Arc<Simulation>>,
     readings: ReadTracker,
     /// Tracks which of the organisation's users wrote what. Unset in single-user mode.
@@ -140,17 +140,17 @@ impl Site {
     }
 
     /// Returns the audit report generator, or `None` if this program has none.
-    pub(crate) fn auditor(&self) -> Option<Arc<dyn Auditor>> {
+    pub(crate) fn auditor(&self) -> Option<Arc<Auditor>> {
         self.0.auditor.clone()
     }
 
     /// Returns the tool that starts a new service, or `None` if this program has none.
-    pub(crate) fn founder(&self) -> Option<Arc<dyn Founder>> {
+    pub(crate) fn founder(&self) -> Option<Arc<Founder>> {
         self.0.founder.clone()
     }
 
     /// Returns the tool that test-runs analyses on synthetic rows, or `None` if this program has none.
-    pub(crate) fn trial(&self) -> Option<Arc<dyn AnalysisDryRun>> {
+    pub(crate) fn trial(&self) -> Option<Arc<AnalysisDryRun>> {
         self.0.trial.clone()
     }
 

@@ -11,15 +11,15 @@ use std::{
 use ::agent::{Agent, AgentError, DockerAddress, DockerApi, Reminders, Settings};
 use clap::Subcommand;
 use client::Profiles;
+use process::{logging, signals::serve_until_stopped};
 use tokio::net::TcpListener;
-
-use crate::{
-    context::Context,
+use toolkit::{
     error::{CliError, Result},
-    logging,
-    signals::serve_until_stopped,
-    support::{files, query_engine::AnalysisTestRunner},
+    files,
 };
+use web_ui::AnalysisDryRun;
+
+use crate::context::Context;
 
 /// Directory, inside the profile store, of an agent that has no profile. It is not a valid profile name.
 const STANDALONE_AGENT_DIR: &str = ".agent";
@@ -140,7 +140,7 @@ async fn serve(args: &AgentArgs, context: &Context) -> Result {
 
 /// Serves until a signal arrives, then drains in-flight requests unless a second signal arrives.
 pub(crate) async fn until_stopped(listener: TcpListener, agent: Agent, docker: Option<DockerApi>) -> Result {
-    serve_with_test_runs(listener, agent, docker, AnalysisTestRunner::default(), None).await
+    serve_with_test_runs(listener, agent, docker, AnalysisDryRun::default(), None).await
 }
 
 /// Like [`until_stopped`], but with the given program for test-running analyses, and optionally as part of a local
@@ -149,12 +149,12 @@ pub(crate) async fn serve_with_test_runs(
     listener: TcpListener,
     agent: Agent,
     docker: Option<DockerApi>,
-    trials: AnalysisTestRunner,
+    trials: AnalysisDryRun,
     simulation: Option<std::sync::Arc<web_ui::Simulation>>,
 ) -> Result {
     let tools = web_ui::Tools {
-        auditor: Some(std::sync::Arc::new(crate::commands::audit::web::WebUiAuditor)),
-        founder: Some(std::sync::Arc::new(crate::commands::ui::SubprocessFounder)),
+        auditor: Some(std::sync::Arc::new(web_ui::Auditor::new(cgs_node::script_hosts()))),
+        founder: Some(std::sync::Arc::new(web_ui::Founder)),
         trial: Some(std::sync::Arc::new(trials)),
         simulation,
     };

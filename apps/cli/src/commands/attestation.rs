@@ -12,13 +12,9 @@ use ::attestation::{
     policy::{self, Explanation, Policy},
     statement::Ledgers,
 };
+use toolkit::error::{CliError, Result, usage};
 
-use crate::{
-    commands::software,
-    context::Context,
-    error::{CliError, Result, usage},
-    support,
-};
+use crate::{commands::software, context::Context};
 use files::{NamedPolicy, policies};
 pub(crate) use files::{SupportingFiles, read};
 pub(crate) use text::{format_claim, policy};
@@ -129,7 +125,7 @@ pub(crate) fn verify(args: &VerifyArgs, context: &Context) -> Result {
         .map(|file| policies(file))
         .collect::<Result<Vec<_>, _>>()?
         .concat();
-    let key = args.key.as_deref().map(support::files::bytes).transpose()?;
+    let key = args.key.as_deref().map(toolkit::files::bytes).transpose()?;
     let endorsement = document
         .as_ref()
         .ok()
@@ -140,7 +136,7 @@ pub(crate) fn verify(args: &VerifyArgs, context: &Context) -> Result {
         verdict.add_registration(&endorsement, &ledgers);
     }
     if let Some(file) = &args.software.statement {
-        verdict.add_release(&support::files::bytes(file)?, &ledgers);
+        verdict.add_release(&toolkit::files::bytes(file)?, &ledgers);
     }
     if let Some(proven) = &verdict.proven {
         verdict.policy = explain(&policies, proven.platform.kind(), &proven.claims)?;

@@ -1,30 +1,29 @@
 //! `cgs audit`, which audits a ledger offline.
 
 #[cfg(feature = "web")]
-pub(crate) mod web;
+mod web;
 
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use ::audit::{
     AnsweredRow, AuditError, AuditInput, Budget, Checklist, ChecklistAnswer, ChecklistAnswers, CommandPaths,
     Contradiction, CustodySummary, MAX_CHECKLIST_BYTES, Report, TimeZone, Verdict,
 };
+use cgs_node::script_hosts;
 use client::protection::{Protection, ServiceProtection};
 use crypto::shell_path;
-use sandbox::{Pool, PoolOptions};
 use serde_json::json;
-
-use crate::{
-    context::Context,
+use toolkit::{
+    audit_report,
     error::{CliError, Exit, Result, bail},
-    output::{ProgressLine, Table, one_line, pluralise, short, visible, visible_in_json},
-    script_hosts,
-    support::{expected_programs::ProgramArgs, files, key_files},
+    files, key_files,
+    output::{ProgressLine, Table, one_line, pluralise, short},
 };
+
+use crate::{context::Context, support::expected_programs::ProgramArgs};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -166,7 +165,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
         .collect::<Result<Vec<_>>>()?;
     #[cfg(not(feature = "web"))]
     let records = [];
-    let pool = script_pool().map_err(CliError::Audit)?;
+    let pool = audit_report::script_pool(script_hosts()).map_err(CliError::Audit)?;
     let directory = crate::commands::ledger::resolve_ledger_directory(&args.dir)?;
     let ledger = shell_path(&args.dir);
     let service_cert = shell_path(&args.service_cert);
@@ -195,7 +194,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
     crate::commands::ledger::note_strays(&directory, context);
     let report = report.map_err(|why| match why {
         AuditError::WrongService(wrong) => {
-            crate::commands::ledger::wrong_service(&wrong, &args.service_cert, &service, &directory)
+            operations::recovery::service_identity::wrong_service(&wrong, &args.service_cert, &service, &directory)
         }
         AuditError::Incomplete { .. } => CliError::Argument(format!("{}: {why}", directory.display())),
         AuditError::OtherDesk { .. } => CliError::Argument(why.to_string()),
@@ -255,44 +254,14 @@ impl Drop for EntriesFile<'_> {
     }
 }
 
-/// Starts a pool of script processes, one per CPU.
-fn script_pool() -> Result<Pool, String> {
-    let options = script_hosts();
-    let size = std::thread::available_parallelism().map_or(options.size, usize::from);
-    // Give the scripts a generous timeout. An audit is not latency-sensitive, and a decision that cannot be replayed
-    // spoils the report.
-    let patience = Duration::from_secs(60);
-    Pool::new(PoolOptions {
-        size,
-        patience,
-        ..options
-    })
-    .map_err(|why| why.to_string())
-}
-
 /// Writes the report as HTML or JSON, depending on the file extension.
 fn save(file: &Path, report: &Report, zone: &TimeZone) -> Result {
     let text = if has_extension(file, "json") {
-        json(report)?
+        audit_report::json(report)?
     } else {
-        html(report, zone)?
+        audit_report::html(report, zone)?
     };
     files::save(file, &text)
-}
-
-fn json(report: &Report) -> Result<String> {
-    Ok(visible_in_json(&serde_json::to_string_pretty(report).map_err(std::io::Error::from)?).into_owned())
-}
-
-fn html(report: &Report, zone: &TimeZone) -> Result<String> {
-    let now = format!("{} UTC", crate::output::format_now());
-    let made = format!(
-        "generated {} by cgs {}",
-        zone.shown(&now).unwrap_or(now),
-        env!("CARGO_PKG_VERSION")
-    );
-    let page = ::audit::page(report, &made, zone).map_err(|why| CliError::Audit(why.to_string()))?;
-    Ok(visible(&page).into_owned())
 }
 
 fn summary(report: &Report, args: &ReportArgs) -> serde_json::Value {

@@ -2,11 +2,13 @@
 
 use client::{Action, Authority};
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result, bail},
+    output::{short, show_file},
+};
 
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result, bail},
-    output::{short, show_file},
     support::{service_key::propose_and_generate, voting::ProposeOptions},
 };
 

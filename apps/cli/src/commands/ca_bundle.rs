@@ -4,15 +4,15 @@ use std::path::PathBuf;
 
 use client::Action;
 use serde_json::json;
+use toolkit::{
+    error::{Result, bail},
+    key_files,
+    output::Table,
+};
 
 use crate::{
     context::Context,
-    error::{Result, bail},
-    output::Table,
-    support::{
-        key_files,
-        voting::{self, ProposeOptions},
-    },
+    support::voting::{self, ProposeOptions},
 };
 
 /// Subcommands.

@@ -6,11 +6,13 @@ use clap::{Arg, ArgAction, Command, ValueHint};
 use clap_complete::Shell;
 use client::{Profile, Profiles, Service};
 use protocol::jobs::parse_document_id;
+use toolkit::{
+    error::{CliError, Exit, Result},
+    output::{one_line, short, visible},
+};
 
 use crate::{
     context::Context,
-    error::{CliError, Exit, Result},
-    output::{one_line, short, visible},
     support::known_names::{CachedName, NameCache},
 };
 

@@ -2,13 +2,15 @@
 
 use client::{Status, Switch};
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result},
+    members::MemberDirectory,
+    output::one_line,
+};
 
 use crate::{
     commands::user_document,
     context::{Context, Session},
-    error::{CliError, Result},
-    output::one_line,
-    support::members::MemberDirectory,
 };
 
 /// What continues after consent to a contract is withdrawn.

@@ -2,20 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
+use cgs_node::script_hosts;
 use client::Action;
 use sandbox::{Budget, DEFAULT_CONSTITUTION_FILES, Pool, check_constitution};
 use serde_json::{Map, json};
+use toolkit::{
+    error::{CliError, Result, bail, usage},
+    files::{self, digest},
+};
 
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result, bail, usage},
-    script_hosts,
-    support::{
-        files::{self, digest},
-        gate::AcceptArgs,
-        review::ReviewText,
-        voting::ProposeOptions,
-    },
+    support::{gate::AcceptArgs, review::ReviewText, voting::ProposeOptions},
 };
 
 /// Subcommands.

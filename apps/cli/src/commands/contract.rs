@@ -7,18 +7,19 @@ mod write;
 use std::path::PathBuf;
 
 use client::ContractState;
+use operations::{
+    policy_input::InitialPolicyArgs,
+    terms::args::{ExpiryAndLimitArgs, TermsArgs},
+};
+use toolkit::{error::Result, files::Source};
 use workflows::TextKind;
 
 use crate::{
-    commands::policy::InitialPolicyArgs,
     context::Context,
-    error::Result,
     support::{
         draft::{AtVersion, Base, OutputFile, TextTarget},
-        files::Source,
         gate::AcceptArgs,
         review::ReviewArgs,
-        terms::{ExpiryAndLimitArgs, TermsArgs},
         voting::{Choice, ProposeOptions},
     },
 };

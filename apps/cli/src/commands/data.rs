@@ -32,15 +32,13 @@ use crypto::{
     shell_path,
 };
 use serde_json::json;
-
-use crate::{
-    context::Context,
+use toolkit::{
     error::{CliError, Result, argument, usage},
-    support::{
-        files,
-        new_file::{InterruptibleWork, refuse_existing, write_new},
-    },
+    files,
+    new_file::{InterruptibleWork, refuse_existing, write_new},
 };
+
+use crate::context::Context;
 use copy::{IoLocation, Progress};
 pub(crate) use input_version::grant_of_file;
 

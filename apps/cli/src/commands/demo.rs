@@ -13,18 +13,20 @@ mod state;
 mod training;
 
 use crypto::shell_path;
-
-#[cfg(feature = "web")]
-use crate::commands::{agent::agent_directory, ui::wait_for_ui_url};
-use crate::{
-    context::Context,
+use operations::local_service::utf8;
+use process::signals::stop_requested;
+use toolkit::{
+    child_process::Process,
     error::{CliError, Result},
-    signals::stop_requested,
-    support::local_service::{Process, utf8},
 };
+
+use crate::context::Context;
 use environment::Environment;
 use narration::Timeline;
 use parties::{ADA, BIRCH, HELIO};
+
+#[cfg(feature = "web")]
+use crate::commands::{agent::agent_directory, ui::wait_for_ui_url};
 
 /// Closing message for a demo that leaves nothing running.
 const TRY_NEXT: &str = "\

@@ -18,17 +18,25 @@ use ::agent::{Agent, Settings};
 use client::Profiles;
 use crypto::age::Identity;
 use futures_util::future::{join_all, select_all};
+use operations::{
+    local_api,
+    local_service::{self, Founder, LocalNode, Sidecar, SidecarSetup, WorkingDirectory},
+};
+use process::signals::stop_requested;
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
 };
-use web_ui::{SampleAnalysis, SimulatedParty, Simulation};
-
-use consortium::{DevConsortium, DevContract, DevWorkload, Party};
-use instructions::{Instructions, JobSetup, WARNING};
-use options::OwnedArgument;
-use room::RunningWorkload;
-use sample::{EncryptedTable, SampleParty};
+use toolkit::{
+    address, child_process,
+    error::{CliError, Result, usage},
+    job_runner,
+    new_file::make_directory,
+    program::Program,
+    python::PythonWorkload,
+    query_engine::QUERY_ENGINE,
+};
+use web_ui::{AnalysisDryRun, SampleAnalysis, SimulatedParty, Simulation};
 
 use crate::{
     commands::{
@@ -37,17 +45,12 @@ use crate::{
         member::generate_files,
     },
     context::Context,
-    error::{CliError, Result, usage},
-    signals::stop_requested,
-    support::{
-        job_runner, local_api,
-        local_service::{self, Founder, LocalNode, Sidecar, SidecarSetup, WorkingDirectory},
-        new_file::make_directory,
-        program::Program,
-        python::PythonWorkload,
-        query_engine::{AnalysisTestRunner, QUERY_ENGINE},
-    },
 };
+use consortium::{DevConsortium, DevContract, DevWorkload, Party};
+use instructions::{Instructions, JobSetup, WARNING};
+use options::OwnedArgument;
+use room::RunningWorkload;
+use sample::{EncryptedTable, SampleParty};
 
 /// ID of the contract that the simulated clean room runs under.
 const CONTRACT: &str = "trial";
@@ -172,7 +175,7 @@ impl DevEnvironment {
         let is_for_program = !args.program.is_empty();
         let port = match args.port {
             Some(port) => port,
-            None if is_for_program => local_service::free_port()?,
+            None if is_for_program => address::free_port()?,
             None => local_api::PORT,
         };
         // Bind the sidecar's port briefly, to detect a port conflict before starting the service.
@@ -184,11 +187,11 @@ impl DevEnvironment {
         })?);
         let sources = self.place.path.join("python");
         let answers = match args.answers {
-            true => Some(QUERY_ENGINE.install(&sources, context).await?),
+            true => Some(QUERY_ENGINE.install(&sources, context.reporter()).await?),
             false => None,
         };
         let runner = match args.jobs {
-            true => Some(job_runner::install(&sources, context).await?),
+            true => Some(job_runner::install(&sources, context.reporter()).await?),
             false => None,
         };
         let data = self.data_directory();
@@ -234,7 +237,7 @@ impl DevEnvironment {
         let serving = agents.into_iter().map(|listening| {
             let trials = answers
                 .clone()
-                .map_or_else(AnalysisTestRunner::default, AnalysisTestRunner::from_engine);
+                .map_or_else(AnalysisDryRun::default, AnalysisDryRun::from_engine);
             let simulation = Some(Arc::clone(&simulation));
             Box::pin(serve_with_test_runs(
                 listening.listener,
@@ -297,7 +300,7 @@ impl DevEnvironment {
         let room = RoomSetup {
             contract: sample::CONTRACT,
             directory: self.place.path.join(sample::CONTRACT),
-            port: local_service::free_port()?,
+            port: address::free_port()?,
         };
         let data = self.data_directory();
         let ((), analysis) = tokio::try_join!(
@@ -324,7 +327,7 @@ impl DevEnvironment {
         let node = LocalNode::start_new_service(
             self.place.path.join("node"),
             &founders,
-            &local_service::NODE_ARGS,
+            &child_process::NODE_ARGS,
             false,
             |_| {},
         )?;

@@ -2,16 +2,14 @@
 
 use client::ChangeKind;
 use serde_json::{Value, json};
+use toolkit::{error::Result, files::Source, members::MemberDirectory};
 use workflows::{DraftDetails, TextKind};
 
 use crate::{
     context::{Context, Session},
-    error::Result,
     support::{
         dates::ChangeDates,
         draft::{AtVersion, Base, OutputFile, TextTarget},
-        files::Source,
-        members::MemberDirectory,
         review::ReviewArgs,
         voting::{self, Choice, ProposeOptions},
     },

@@ -1,10 +1,10 @@
 //! `cgs event`: audit events that clean rooms record.
 
 use client::{Event, Events};
+use toolkit::error::Result;
 
 use crate::{
     context::Context,
-    error::Result,
     support::history::{self, Entry, FollowOptions, RangeArgs},
 };
 

@@ -1,16 +1,16 @@
 use client::{Inbox, InboxItem, InboxKind};
 use serde_json::{Value, json};
+use toolkit::{
+    error::Result,
+    output::{one_line, short},
+    time_format::{format_minute, timestamp},
+};
 use workflows::{
     check::{Severity, check_actions},
     jobs::describe_runs,
 };
 
-use crate::{
-    context::{Context, Session},
-    error::Result,
-    output::{one_line, short},
-    support::time_format::{format_minute, timestamp},
-};
+use crate::context::{Context, Session};
 
 /// List proposals, results and other items that need your attention
 ///

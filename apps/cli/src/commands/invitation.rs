@@ -2,15 +2,13 @@
 
 use client::{Action, ChangeKind, UserInvitation};
 use serde_json::{Value, json};
+use toolkit::{error::Result, files::without_nulls, output::Table};
 
 use crate::{
     commands::user::identity::ACCOUNT_TYPE,
     context::{Context, Session},
-    error::Result,
-    output::Table,
     support::{
         dates::RecordList,
-        files::without_nulls,
         personal_data::PublishPersonalDataArgs,
         voting::{self, ProposeOptions},
     },

@@ -9,7 +9,9 @@ mod statement;
 pub(crate) mod text;
 mod try_out;
 
-use crate::{context::Context, error::Result};
+use toolkit::error::Result;
+
+use crate::context::Context;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

@@ -10,16 +10,17 @@ use std::{
 
 use client::{Action, TokenIssuers};
 use governance::jwt::{is_entra, is_github};
+use operations::{issuer_entry::IssuerEntry, key_set};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{Result, bail},
+    files,
+    output::Table,
+};
 
 use crate::{
     context::Context,
-    error::{Result, bail},
-    output::Table,
-    support::{
-        files, key_set,
-        voting::{self, ProposeOptions},
-    },
+    support::voting::{self, ProposeOptions},
 };
 
 /// Subcommands.
@@ -97,28 +98,6 @@ pub(crate) struct AddArgs {
     proposing: ProposeOptions,
 }
 
-/// What the members agree on about an issuer.
-#[derive(Debug, clap::Args)]
-pub(crate) struct IssuerEntry {
-    /// A file containing the issuer's JSON Web Key Set: {"keys": [...]}
-    #[arg(long, value_name = "FILE", required_unless_present = "auto_refresh")]
-    pub(crate) jwks: Option<PathBuf>,
-    /// Refresh the issuer's keys periodically
-    #[arg(long, requires = "ca_bundle")]
-    pub(crate) auto_refresh: bool,
-    /// The CA bundle used to verify the issuer's TLS certificate
-    #[arg(long, value_name = "NAME")]
-    pub(crate) ca_bundle: Option<String>,
-    /// Accept tokens with this `aud` claim (can be repeated). For a new issuer, pass either this option or
-    /// --any-audience. If you omit both, the command fails in an interactive terminal, and otherwise continues with a
-    /// warning
-    #[arg(long = "audience", value_name = "AUDIENCE")]
-    pub(crate) audiences: Vec<String>,
-    /// Accept tokens for any audience. This allows other services to replay their users' tokens against this service
-    #[arg(long, conflicts_with = "audiences")]
-    pub(crate) any_audience: bool,
-}
-
 pub(crate) async fn run(verb: &JwtIssuerCommand, context: &Context) -> Result {
     match verb {
         JwtIssuerCommand::List => list(context).await,
@@ -189,16 +168,6 @@ fn require_audience_choice(issuer: &str, context: &Context) -> Result {
         "note: no audience was specified for {issuer}. To make the choice explicit, {CHOICE}"
     ));
     Ok(())
-}
-
-impl IssuerEntry {
-    /// Returns an error if the service would be unable to fetch the issuer's keys automatically.
-    pub(crate) fn check(&self, issuer: &str) -> Result {
-        if self.auto_refresh && !issuer.starts_with("https://") {
-            bail!("{issuer:?} must start with https:// for the service to fetch its keys");
-        }
-        Ok(())
-    }
 }
 
 fn arguments(issuer: &str, entry: &IssuerEntry, context: &Context) -> Result<Value> {

@@ -2,11 +2,10 @@
 
 use client::ReleaseDetails;
 use protocol::owner_access::describe_access;
+use toolkit::{error::Result, output::short};
 
 use crate::{
     context::Context,
-    error::Result,
-    output::short,
     support::history::{self, Entry, FollowOptions, RangeArgs},
 };
 

@@ -13,24 +13,24 @@ use ::ledger::{
     chunk::{ChunkName, Selection},
     exposure::{ExposedRecord, private_keys},
     files,
-    show::{Filter, Record, Shown, Write, seqnos as seqnos_of, show_directory},
-    tables,
-    verify::{Options, Progress, Report, ServiceSeen, Voucher, WrongService, verify_and_read_with},
+    show::{Filter, Record, Shown, seqnos as seqnos_of, show_directory},
+    verify::{Options, Progress, Report, ServiceSeen, Voucher, verify_and_read_with},
 };
 use crypto::{Certificate, shell_path};
+use operations::recovery::{
+    ledger_copy::{ExternalPaths, LedgerCopy},
+    service_identity::check_service,
+};
 use regex::Regex;
 use serde_json::{Value, json};
-
-use crate::{
-    context::Context,
+use toolkit::{
     error::{CliError, Result, bail, usage},
+    files::extend,
+    key_files,
     output::{ProgressLine, Table, one_line, pluralise, visible, visible_in_json},
-    support::{
-        files::extend,
-        key_files,
-        ledger_copy::{ExternalPaths, LedgerCopy},
-    },
 };
+
+use crate::context::Context;
 use checkpoint::SignedRoots;
 
 /// Maximum number of unrelated file names to print.
@@ -136,7 +136,7 @@ fn parse_seqno_range(text: &str) -> Result<RangeInclusive<u64>, String> {
 
 pub(crate) fn run(verb: &LedgerCommand, context: &Context) -> Result {
     match verb {
-        LedgerCommand::Backup(args) => crate::async_runtime()?.block_on(backup::run(args, context)),
+        LedgerCommand::Backup(args) => toolkit::runtime::async_runtime()?.block_on(backup::run(args, context)),
         LedgerCommand::Verify(args) => verify(args, context),
         LedgerCommand::Show(args) => show(args, context),
     }
@@ -235,62 +235,6 @@ fn describe_recoveries(report: &Report, earlier: &Certificate, successor: Option
         2 => Some("one recovery".into()),
         more => Some(format!("{} recoveries", more - 1)),
     }
-}
-
-/// Checks that the latest service identity in a verified ledger matches the certificate read from `file`.
-pub(crate) fn check_service(report: &Report, file: &Path, service: &Certificate, directory: &Path) -> Result {
-    report.check_signers()?;
-    report
-        .check_service(service)
-        .map_err(|wrong| wrong_service(&wrong, file, service, directory))
-}
-
-/// Returns the error for a certificate that is not the ledger's current service certificate. Passing the wrong
-/// certificate is reported as an argument error rather than a verdict on the ledger, but a ledger from a different
-/// service is still detected.
-pub(crate) fn wrong_service(wrong: &WrongService, file: &Path, given: &Certificate, directory: &Path) -> CliError {
-    let name = file.display();
-    if matches!(wrong, WrongService::Earlier { .. }) {
-        return CliError::Argument(format!(
-            "{name}: {wrong}. Pass the current certificate's ID with --successor, or run `cgs audit report` to check \
-             that the members voted for each new identity"
-        ));
-    }
-    match owner(directory, given) {
-        Some(owner) => CliError::Argument(format!(
-            "{name} belongs to {owner} in this ledger, not to the service. Pass the service certificate instead"
-        )),
-        None => CliError::OtherService(format!("{name}: {wrong}")),
-    }
-}
-
-/// Searches the ledger for a member, user or node that owns `certificate`, and returns the kind of owner.
-fn owner(directory: &Path, certificate: &Certificate) -> Option<&'static str> {
-    const OWNERS: [(&str, &str); 3] = [
-        (tables::MEMBERS_CERTS, "a member"),
-        (tables::USERS_CERTS, "a user"),
-        (tables::NODES_INFO, "a node"),
-    ];
-    let key = certificate.public_key().map(|key| key.id()).unwrap_or_default();
-    let is_its = |write: &Write| {
-        let value = write.value.as_ref().map(ToString::to_string).unwrap_or_default();
-        Certificate::from_pem(&value).is_ok_and(|found| found == *certificate) || write.key.to_string() == key
-    };
-    let is_wanted = |name: &str| OWNERS.iter().any(|(table, _)| *table == name);
-    let filter = Filter {
-        table: Some(&is_wanted),
-        ..Filter::default()
-    };
-    let mut found = None;
-    let read = show_directory(directory, &filter, |record| {
-        for table in record.tables.iter().filter(|table| table.writes.iter().any(is_its)) {
-            found = OWNERS
-                .iter()
-                .find(|(name, _)| *name == table.name)
-                .map(|(_, owner)| *owner);
-        }
-    });
-    read.ok().and(found)
 }
 
 /// Resolves the ledger directory from a path to a ledger, a backup or a node's directory.

@@ -5,15 +5,11 @@ use std::{str::FromStr, time::SystemTime};
 use client::{LogEntry, LogFilter};
 use serde::Serialize;
 use time::{Date, OffsetDateTime, macros::format_description};
+use toolkit::{error::Result, members::MemberDirectory, time_format::format_minute};
 
 use crate::{
     context::Context,
-    error::Result,
-    support::{
-        history::{Entry, ListPrinter, require_contract},
-        members::MemberDirectory,
-        time_format::format_minute,
-    },
+    support::history::{Entry, ListPrinter, require_contract},
 };
 
 /// Number of entries to show if neither `--since` nor `--count` is given.

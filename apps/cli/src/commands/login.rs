@@ -10,12 +10,13 @@ use client::{
 use crypto::Certificate;
 use serde_json::json;
 use signer::KeyReference;
+use toolkit::{
+    error::{CliError, Result, argument, usage},
+    key_files,
+};
 
 use crate::{
-    commands::profile::note_default_profile_change,
-    context::Context,
-    error::{CliError, Result, argument, usage},
-    support::{expected_programs::ProgramArgs, key_files},
+    commands::profile::note_default_profile_change, context::Context, support::expected_programs::ProgramArgs,
 };
 
 /// Save a service's URL and your identity as a profile

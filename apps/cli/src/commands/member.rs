@@ -20,14 +20,10 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use client::{ClientError, Connection, Invitation};
 use serde_json::json;
+use toolkit::{error::Result, members::MemberDirectory};
 
-use crate::{
-    context::Context,
-    error::Result,
-    support::{self, members::MemberDirectory},
-};
-pub(crate) use add::MemberEntry;
-pub(crate) use keygen::{MemberFiles, check_name, file_name, generate_files};
+use crate::context::Context;
+pub(crate) use keygen::{check_name, generate_files};
 
 /// Subcommands.
 #[derive(Debug, Subcommand)]
@@ -128,7 +124,7 @@ async fn invite(args: &InviteArgs, context: &Context) -> Result {
                 let connection = Connection::new(url, session.connection().service().clone(), None)?;
                 connection.url().clone_into(&mut invitation.url);
             }
-            support::files::write(&args.file, &json!(invitation))?;
+            toolkit::files::write(&args.file, &json!(invitation))?;
             context.show(&invitation, || {
                 format!(
                     "wrote the invitation for {} to {}",

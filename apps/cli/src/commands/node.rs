@@ -1,12 +1,13 @@
 //! `cgs node`: runs a node and administers a service's nodes.
 
 mod admin;
-pub(crate) mod health;
 pub(crate) mod init;
 pub(crate) mod list;
 mod replace;
 
-use crate::{commands::ledger::backup, context::Context, error::Result};
+use toolkit::error::{CliError, Result};
+
+use crate::{commands::ledger::backup, context::Context};
 
 /// Run, configure and manage nodes
 ///
@@ -71,7 +72,14 @@ pub(crate) async fn run_online(args: &NodeArgs, context: &Context) -> Result {
 pub(crate) fn run(args: &NodeArgs, context: &Context) -> Result {
     match &args.verb {
         Some(NodeCommand::Init(args)) => init::run(args, context),
-        Some(NodeCommand::Check(args)) => Ok(cgs_node::check(args, context.output)?),
-        _ => Ok(cgs_node::run(&args.run)?),
+        Some(NodeCommand::Check(args)) => cgs_node::check(args, context.output).map_err(node_error),
+        _ => cgs_node::run(&args.run).map_err(node_error),
+    }
+}
+
+fn node_error(error: cgs_node::CommandError) -> CliError {
+    match error {
+        cgs_node::CommandError::Node(message) => CliError::Node(message),
+        cgs_node::CommandError::Io(source) => CliError::Io(source),
     }
 }

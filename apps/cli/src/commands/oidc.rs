@@ -6,16 +6,18 @@ use std::path::{Path, PathBuf};
 
 use client::{Action, ClientError, Issuer};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, usage},
+    files,
+    new_file::make_directory,
+    output::Table,
+    time_format::format_minute,
+};
 
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result, usage},
-    output::Table,
     support::{
-        files,
-        new_file::make_directory,
         service_key,
-        time_format::format_minute,
         voting::{self, ProposeOptions},
     },
 };

@@ -1,20 +1,20 @@
 //! `cgs option`: options that members enable and disable by vote.
 
 use client::{Action, Status, Switch};
+use operations::consortium::text::CONTRACT_OPTIONS;
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result},
+    output::short,
+};
 
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result},
-    output::short,
     support::{
         gate::AcceptArgs,
         voting::{self, ProposeOptions},
     },
 };
-
-/// Options that apply to a single contract rather than the whole service.
-pub(crate) const CONTRACT_OPTIONS: [&str; 2] = ["logging", "telemetry"];
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

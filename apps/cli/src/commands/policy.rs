@@ -10,7 +10,13 @@ use ::attestation::EvidenceKind;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use client::{Action, Judgement};
+use operations::{policy_input::InitialPolicyArgs, terms::parse};
 use serde_json::{Map, Value, json};
+use toolkit::{
+    error::{CliError, Exit, Result, bail, usage},
+    files,
+    output::Printer,
+};
 use workflows::{
     policy_change::{Operation, PolicyChange},
     policy_lint,
@@ -19,10 +25,8 @@ use workflows::{
 use crate::{
     commands::attestation::{self, SignedSoftware, SupportingFiles, VerifyArgs, policy},
     context::{Context, Session},
-    error::{CliError, Exit, Result, bail, usage},
-    output::Printer,
     support::{
-        files, terms,
+        terms,
         voting::{self, ProposeOptions},
     },
 };
@@ -150,21 +154,6 @@ pub(crate) struct ReplaceArgs {
     from: Option<String>,
     #[command(flatten)]
     proposing: ProposeOptions,
-}
-
-/// The first policy of a contract, which is voted together with it.
-#[derive(Debug, clap::Args)]
-#[group(multiple = false)]
-pub(crate) struct InitialPolicyArgs {
-    /// Also propose the attestation policy in this JSON file, which lists the allowed values for each claim
-    #[arg(long, value_name = "FILE")]
-    policy: Option<PathBuf>,
-    /// Also propose an attestation policy that allows this host data
-    #[arg(long, value_name = "HEX")]
-    host_data: Option<String>,
-    /// Also propose an attestation policy that allows this container policy
-    #[arg(long, value_name = "FILE")]
-    container_policy: Option<PathBuf>,
 }
 
 /// The claims of a policy, with what their evidence needs.
@@ -353,7 +342,7 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
     let change = read_complete_policy(&args.claims, &args.kind, Operation::Replace, context.output)?;
     let is_generated = args.claims.source.file.is_none();
     let mut action = nonce::secure(change, is_generated, &Map::new(), session, context)?.action(&args.contract);
-    let from = args.from.as_deref().map(terms::parse_moment).transpose()?;
+    let from = args.from.as_deref().map(parse::parse_moment).transpose()?;
     let from = from.map(|from| from.to_string());
     session.require_accepted(&args.contract).await?;
     let policy = session.policy_status(&args.contract).await?;
@@ -374,42 +363,6 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
         ));
     }
     voting::propose(session, context, &[action], args.proposing).await
-}
-
-impl InitialPolicyArgs {
-    /// Returns the actions that set the attestation policy, or an empty list if no policy was given.
-    pub(crate) fn actions(&self, contract: &str, session: &Session, context: &Context) -> Result<Vec<Action>> {
-        let secure = |part| nonce::secure(part, self.policy.is_none(), &Map::new(), session, context);
-        let parts = self.parts(context.output)?.into_iter();
-        parts.map(|part| Ok(secure(part)?.action(contract))).collect()
-    }
-
-    /// Returns the attestation policy given in the arguments, as one part per kind of evidence, or an empty list if no
-    /// policy was given. Missing claims are not errors here, because the service may have been using this policy for a
-    /// long time.
-    pub(crate) fn parts(&self, output: Printer) -> Result<Vec<PolicyChange>> {
-        let Self {
-            policy,
-            host_data,
-            container_policy,
-        } = self;
-        if policy.is_none() && host_data.is_none() && container_policy.is_none() {
-            return Ok(Vec::new());
-        }
-        let source = ClaimSource {
-            file: policy.clone(),
-            host_data: host_data.clone(),
-            container_policy: container_policy.clone(),
-            ..ClaimSource::default()
-        };
-        let from = Claims {
-            source,
-            operator: None,
-            beside: SupportingFiles::default(),
-        };
-        let kind = EvidenceKind::of_unnamed().name;
-        read_complete_policy(&from, kind, Operation::Add, output).map(PolicyChange::by_kind)
-    }
 }
 
 /// Reads a complete attestation policy. If only host data was given, fills in the remaining claims.
@@ -440,4 +393,16 @@ fn remarks(policy: &Map<String, Value>) -> Vec<(&'static str, String)> {
         .into_iter()
         .chain(warnings.map(|text| ("warning", text)))
         .collect()
+}
+
+/// Returns the actions that set a new contract's attestation policy, or an empty list if no policy was given.
+pub(crate) fn initial_actions(
+    policy: &InitialPolicyArgs,
+    contract: &str,
+    session: &Session,
+    context: &Context,
+) -> Result<Vec<Action>> {
+    let secure = |part| nonce::secure(part, policy.is_host_data(), &Map::new(), session, context);
+    let parts = policy.parts(context.output)?.into_iter();
+    parts.map(|part| Ok(secure(part)?.action(contract))).collect()
 }

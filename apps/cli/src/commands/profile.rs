@@ -1,13 +1,10 @@
 use clap::Subcommand;
+use process::environment::variable;
 use serde::Serialize;
 use serde_json::json;
+use toolkit::{error::Result, output::Table};
 
-use crate::{
-    context::Context,
-    error::Result,
-    output::Table,
-    support::{environment::variable, known_names::NameCache},
-};
+use crate::{context::Context, support::known_names::NameCache};
 
 /// Subcommands.
 #[derive(Debug, Subcommand)]

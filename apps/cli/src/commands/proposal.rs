@@ -8,16 +8,18 @@ use std::path::PathBuf;
 
 use client::{Action, Ballot, ChangeKind, Proposal, custody::Risk, summarize_actions};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, argument, usage},
+    files,
+    members::MemberDirectory,
+    output::{Table, short},
+};
 
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result, argument, usage},
-    output::{Table, short},
     support::{
         dates::ChangeDates,
-        files,
         gate::AcceptArgs,
-        members::MemberDirectory,
         personal_data,
         review::{self, ReviewArgs},
         voting::{self, ProposalOutcome, ProposeOptions, Reason, warn_of_conflicts},

@@ -10,6 +10,12 @@ use crypto::shell_word;
 use protocol::{jobs::parse_document_id, terms::BudgetUnit};
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
+use toolkit::{
+    error::{CliError, Result, argument, usage},
+    files::without_nulls,
+    members::MemberDirectory,
+    output::{Table, one_line},
+};
 use workflows::{
     answers::{AnalysisText, tables_of_analysis},
     jobs::{Catalogue, is_job, is_run},
@@ -18,9 +24,6 @@ use workflows::{
 use crate::{
     commands::user_document,
     context::{Context, Session},
-    error::{CliError, Result, argument, usage},
-    output::{Table, one_line},
-    support::{files::without_nulls, members::MemberDirectory},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

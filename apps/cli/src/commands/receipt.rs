@@ -8,19 +8,24 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::receipts::{Content, Fact, Proof, Proven, ProvenStatement, VerifyError, fetch};
-use client::{ClientError, ContractState, TxId};
+use client::{
+    ClientError, ContractState, TxId,
+    receipts::{Content, Fact, Proof, Proven, ProvenStatement, VerifyError, fetch},
+};
 use crypto::{Certificate, shell_path};
 use ledger::receipt::ReceiptError;
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result, bail, usage},
+    files, key_files,
+    output::{Table, one_line},
+    time_format,
+};
 use workflows::jobs::statement::{StatementError, VerifiedStatement, is_statement};
 
 use crate::{
     commands::statement,
     context::{Context, Session},
-    error::{CliError, Result, bail, usage},
-    output::{Table, one_line},
-    support::{files, key_files, time_format},
 };
 
 /// Subcommands.

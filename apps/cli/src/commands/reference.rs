@@ -9,12 +9,12 @@ use node::api::{
     routes::{ApiRoute, RouteHandler, RouteMethod, RouteTable, all},
 };
 use serde_json::json;
-
-use crate::{
-    context::Context,
+use toolkit::{
     error::{self, CliError, Result},
-    support::new_file::make_directory,
+    new_file::make_directory,
 };
+
+use crate::context::Context;
 
 /// Template for the limits page. A placeholder such as `{slots: event streams}` specifies a bound (`slots`) and the
 /// limit that it belongs to.

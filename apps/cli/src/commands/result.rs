@@ -9,17 +9,19 @@ use std::collections::BTreeMap;
 
 use client::{ChangeKind, CleanRoomResult, Names, ResultState, ResultStep};
 use protocol::jobs::parse_document_id;
+use toolkit::{
+    error::{CliError, Result, argument, bail},
+    members::MemberDirectory,
+    output::{Table, one_line, short},
+};
 use workflows::jobs::Run;
 
 use crate::{
     commands::{job, question::format_values},
     context::{Context, Session},
-    error::{CliError, Result, argument, bail},
-    output::{Table, one_line, short},
     support::{
         dates::ChangeDates,
         history::{self, Entry, FollowOptions},
-        members::MemberDirectory,
     },
 };
 pub(crate) use content::check_content;
@@ -473,7 +475,7 @@ mod tests {
             };
             let error = explain_hidden_names(refused.into(), "trial", &[result("5d0e1f2a", name)]);
             assert!(error.is_refused_with(code));
-            assert_eq!(error.exit(), crate::error::Exit::Refused);
+            assert_eq!(error.exit(), toolkit::error::Exit::Refused);
             error
                 .to_string()
                 .contains("only by its ID (see `cgs result list trial`)")

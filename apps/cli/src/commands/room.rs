@@ -6,7 +6,9 @@ mod run;
 mod signals;
 mod workload;
 
-use crate::{context::Context, error::Result};
+use toolkit::error::Result;
+
+use crate::context::Context;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

@@ -15,12 +15,16 @@ use client::{ChangeKind, ClientError, SecretOptions};
 use crypto::Zeroizing;
 use protocol::consent::DepositState;
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, bail},
+    files,
+    members::MemberDirectory,
+    output::one_line,
+};
 
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result, bail},
-    output::one_line,
-    support::{dates::ChangeDates, files, gate::AcceptArgs, history::note_missing_contract, members::MemberDirectory},
+    support::{dates::ChangeDates, gate::AcceptArgs, history::note_missing_contract},
 };
 
 /// Length of the shortest commonly used key, in bytes.

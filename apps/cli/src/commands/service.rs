@@ -8,15 +8,18 @@ pub(crate) mod verify;
 
 use client::{Action, Ballot, Body, ClientError, assessment::expiry};
 use crypto::Certificate;
+use operations::proposals;
 use serde_json::{Value, json};
+use toolkit::{
+    error::Result,
+    members::MemberDirectory,
+    output::{Table, date, pluralise, show_file},
+};
 
 use crate::{
     commands::member::activate,
     context::{Context, Session},
-    error::Result,
-    output::{Table, date, pluralise, show_file},
     support::{
-        members::MemberDirectory,
         restart,
         voting::{self, ProposalOutcome, ProposeOptions},
     },
@@ -246,7 +249,7 @@ async fn open(session: &Session, context: &Context) -> Result {
     }
     let action = opening_action(session).await?;
     let is_same = |open: &[Action]| open == std::slice::from_ref(&action);
-    let open = voting::find_open(session, is_same).await?;
+    let open = proposals::find_open(session, is_same).await?;
     let proposal = match open {
         Some(proposal) => proposal,
         None => session.propose(&[action]).await?,

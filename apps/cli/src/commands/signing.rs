@@ -1,11 +1,10 @@
 //! `cgs signing`: manages the key with which the service signs payloads for clean rooms.
 
 use client::Signing;
+use toolkit::{error::Result, output::show_file};
 
 use crate::{
     context::Context,
-    error::Result,
-    output::show_file,
     support::{service_key, voting::ProposeOptions},
 };
 

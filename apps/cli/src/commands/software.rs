@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use ::attestation::{EvidenceKind, did, statement::LedgerKey};
 use client::{Action, SoftwareRelease, SoftwareStatus, Withdrawal};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, argument, bail, usage},
+    files,
+    output::{Table, date, one_line, short},
+};
 
 use crate::{
     commands::statement,
     context::{Context, Session},
-    error::{CliError, Result, argument, bail, usage},
-    output::{Table, date, one_line, short},
-    support::{
-        files,
-        voting::{self, ProposeOptions},
-    },
+    support::voting::{self, ProposeOptions},
 };
 
 /// Subcommands.

@@ -18,17 +18,17 @@ use crypto::{
     random_bytes, sha256_of, shell_path,
 };
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result, argument, bail, usage},
+    files,
+    key_files::{self, write_new},
+    output::{Table, one_line},
+};
 
 use crate::{
     commands::member::check_name,
     context::{Context, Session},
-    error::{CliError, Result, argument, bail, usage},
-    output::{Table, one_line},
-    support::{
-        files,
-        history::{Entry, ListPrinter},
-        key_files::{self, write_new},
-    },
+    support::history::{Entry, ListPrinter},
 };
 
 /// Validity of a publisher's CA certificate in days. The period is long because the publisher's statements identify it
@@ -422,7 +422,7 @@ mod tests {
     use crypto::cose::{sign_governance, sign_ledger_root};
 
     use super::*;
-    use crate::error::Exit;
+    use toolkit::error::Exit;
 
     fn receipt(key: &SigningKey, time: i64) -> Vec<u8> {
         sign_ledger_root(key, &[1; 32], "2.2", time, "ledger.example", "ledger.signature").unwrap()

@@ -2,17 +2,18 @@ use std::time::Duration;
 
 use client::{Inbox, InboxKind, Member, Network, assessment::expiry, resume};
 use crypto::Certificate;
+use operations::nodes::health::ClusterStatus;
 use serde_json::{Value, json};
+use toolkit::{
+    error::Result,
+    members::{MemberDirectory, roles},
+    output::{Table, short},
+};
 
 use crate::{
-    commands::{inbox, node::health::ClusterStatus},
+    commands::inbox,
     context::{Context, Session},
-    error::Result,
-    output::{Table, short},
-    support::{
-        members::{MemberDirectory, roles},
-        restart,
-    },
+    support::restart,
 };
 
 const MAX_ITEMS: usize = 5;

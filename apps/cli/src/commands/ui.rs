@@ -1,7 +1,5 @@
 //! `cgs ui`: opens the web UI in a browser.
 
-mod founding;
-
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
@@ -11,18 +9,15 @@ use std::{
 
 use ::agent::{Agent, AgentError, Settings, login_link};
 use client::{ClientError, Profiles};
+use process::{environment::variable, logging};
 use serde_json::json;
 use tokio::net::TcpListener;
+use toolkit::error::{CliError, Result, usage};
 
 use crate::{
     commands::agent::{agent_directory, agent_error, until_stopped},
     context::Context,
-    error::{CliError, Result, usage},
-    logging,
-    support::environment::variable,
 };
-
-pub(crate) use founding::SubprocessFounder;
 
 /// Start of the port range for the web UI, which spans `PORT_COUNT` ports. Browsers allow every port in this range, and
 /// operating systems use higher ports for outgoing connections.

@@ -6,15 +6,17 @@ use std::path::PathBuf;
 
 use client::{Action, ChangeKind, User};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{Result, bail},
+    files, key_files, members,
+    output::short,
+};
 
 use crate::{
     commands::invitation,
     context::Context,
-    error::{Result, bail},
-    output::short,
     support::{
         dates::RecordList,
-        files, key_files, members,
         voting::{self, ProposeOptions},
     },
 };

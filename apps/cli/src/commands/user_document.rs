@@ -8,6 +8,12 @@ use std::{
 use client::{Approver, ApproverKind, ChangeKind, ClientError, ContractState, UserBallot, UserDocument, UserProposal};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use toolkit::{
+    error::{Result, argument},
+    files::{self, Source},
+    members::MemberDirectory,
+    output::{Table, indent_continuation_lines, short},
+};
 use workflows::{
     CurrentText, DraftDetails, TextKind,
     answers::{tables_of_analysis, warnings_for_approvers},
@@ -16,13 +22,9 @@ use workflows::{
 use crate::{
     commands::job::approval::JobReview,
     context::{Context, Session},
-    error::{Result, argument},
-    output::{Table, indent_continuation_lines, short},
     support::{
         dates::ChangeDates,
         draft::{self, AtVersion, Base, OutputFile, TextTarget},
-        files::{self, Source},
-        members::MemberDirectory,
         review::ReviewArgs,
         voting::YesOrNo,
     },

@@ -5,14 +5,14 @@ use std::{cmp::Reverse, collections::HashMap, io::IsTerminal};
 use client::{Change, ChangeKind, ClientError, Names, TxId};
 use serde::Serialize;
 use serde_json::{Value, json};
-
-use super::time_format::{format_minute, timestamp};
-use crate::{
-    context::{Context, Session},
+use toolkit::{
     error::Result,
+    files::extend,
     output::Table,
-    support::files::extend,
+    time_format::{format_minute, timestamp},
 };
+
+use crate::context::{Context, Session};
 
 /// The most recent change to each record in a list.
 #[derive(Debug, Default)]

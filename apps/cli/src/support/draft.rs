@@ -11,16 +11,18 @@ mod versions;
 use client::{Action, ContractState, MemberDocument, TxId};
 use protocol::terms::key;
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, bail, usage},
+    files::{self, Form, Source},
+    members::MemberDirectory,
+    output::{Table, short},
+};
 use workflows::{CurrentText, DraftDetails, Seal, TextKind, terms::is_sealed};
 
 use crate::{
-    commands::deployment,
     context::{Context, Session},
-    error::{CliError, Result, bail, usage},
-    output::{Table, short},
     support::{
-        files::{self, Form, Source},
-        members::MemberDirectory,
+        deployment_check,
         review::{ReviewArgs, ReviewText},
         terms,
         voting::{self, Choice},
@@ -101,7 +103,7 @@ impl<'a> TextTarget<'a> {
         let base = before.map(|before| before.version.as_str());
         let version = kind.write(session, id, data, &details, base).await?;
         if *kind == TextKind::Contract {
-            deployment::warn_if_undeployable(id, data, context);
+            deployment_check::warn_if_undeployable(id, data, context);
         }
         if *kind == TextKind::UserDocument && data.as_str().is_some_and(|text| text.starts_with("analysis:")) {
             context.note(
@@ -266,7 +268,7 @@ impl<'a> TextTarget<'a> {
         // Check here that a sealed contract can be deployed. Unsealed text is part of the proposal, and is checked
         // along with the proposal's actions.
         if choice.is_yes() && now.seal != Seal::None {
-            deployment::warn_if_undeployable(id, &now.data, context);
+            deployment_check::warn_if_undeployable(id, &now.data, context);
         }
         let proposal = &now.proposal;
         let actions = session.proposal_actions(proposal).await?;

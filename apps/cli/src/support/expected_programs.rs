@@ -8,8 +8,7 @@ use client::{
     protection::{TrustedImage, TrustedPrograms},
 };
 use measurement::machines::{GuestImage, GuestRole};
-
-use crate::{
+use toolkit::{
     error::{CliError, Result, argument},
     output::one_line,
 };

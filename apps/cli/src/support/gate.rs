@@ -2,8 +2,9 @@
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use client::custody::{Acceptance, Concern, Risk, RiskFinding, with_gate};
+use toolkit::{error::Result, output::one_line};
 
-use crate::{context::Context, error::Result, output::one_line};
+use crate::context::Context;
 
 /// The risks that the caller accepts.
 #[derive(Debug, Clone, Default, clap::Args)]

@@ -3,15 +3,14 @@
 use std::io;
 
 use client::{Follow, Pages, Range, Update};
+use process::{logging, signals::stop_requested};
 use serde::{Serialize, de::DeserializeOwned};
-
-use crate::{
-    context::{Context, Session},
+use toolkit::{
     error::{CliError, Result},
-    logging,
     output::{Columns, Printer, visible, visible_in_json},
-    signals::stop_requested,
 };
+
+use crate::context::{Context, Session};
 
 /// Options that select a range of entries.
 #[derive(Debug, Clone, Copy, clap::Args)]

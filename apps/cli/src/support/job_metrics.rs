@@ -6,12 +6,12 @@
 use std::path::Path;
 
 use crypto::Certificate;
-
-use super::files;
-use crate::{
-    context::Context,
+use toolkit::{
     error::{CliError, Result},
+    files,
 };
+
+use crate::context::Context;
 
 /// A scheduled command whose last success Prometheus monitors.
 #[derive(Debug, Clone, Copy)]

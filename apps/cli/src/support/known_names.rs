@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use client::{Member, Names, Profile, Profiles, Proposal, Service, summarize_actions};
 use serde::{Deserialize, Serialize};
-
-use crate::output::short;
+use toolkit::output::short;
 
 const FILE: &str = "names.json";
 

@@ -2,12 +2,12 @@
 
 use client::{Action, ClientError, PersonalValue, PersonalValueState, PrivateActions};
 use serde_json::Value;
-
-use crate::{
-    context::Session,
+use toolkit::{
     error::{CliError, Result},
     output::one_line,
 };
+
+use crate::context::Session;
 
 /// Option of the commands that propose people.
 #[derive(Debug, Clone, Copy, clap::Args)]

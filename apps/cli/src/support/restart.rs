@@ -1,8 +1,7 @@
 //! Formats the status of the members' confirmation of a service restart.
 
 use client::resume::Status;
-
-use crate::support::members::MemberDirectory;
+use toolkit::members::MemberDirectory;
 
 /// Describes which members have yet to confirm a restart and what is blocked until they do. Returns `None` if no
 /// confirmation is pending.
@@ -34,7 +33,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::support::members::tests::people;
+    use crate::testing::people;
 
     #[test]
     fn pending_confirmations_list_member_names() {

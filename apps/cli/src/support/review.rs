@@ -5,11 +5,13 @@
 
 use client::{Action, ClientError};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, usage},
+    output::short,
+};
 
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result, usage},
-    output::short,
     support::terms,
 };
 

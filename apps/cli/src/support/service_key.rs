@@ -3,12 +3,15 @@
 
 use client::Action;
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, bail, usage},
+    files::extend,
+    time_format::format_minute,
+};
 
-use super::time_format::format_minute;
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result, bail, usage},
-    support::{files::extend, voting::ProposeOptions},
+    support::voting::ProposeOptions,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

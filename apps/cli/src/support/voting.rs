@@ -1,25 +1,31 @@
 //! Shared logic for creating proposals and casting ballots.
 
 mod action_summary;
-pub(crate) mod node_changes;
 mod proposing;
 
 use std::collections::BTreeSet;
 
 use client::{Action, Ballot, ClientError, sealed_commitment};
+use operations::nodes::node_changes;
 use serde_json::{Map, Value, json};
+use toolkit::{
+    error::{CliError, Result, bail},
+    members::MemberDirectory,
+    output::{one_line, short},
+};
 
 use crate::{
-    commands::deployment::{self, CheckedDeployment},
     context::{Context, Session},
-    error::{CliError, Result, bail},
-    output::{one_line, short},
-    support::{members::MemberDirectory, personal_data::CheckedPersonalData, service_key, terms},
+    support::{
+        deployment_check::{self, CheckedDeployment},
+        personal_data::CheckedPersonalData,
+        service_key, terms,
+    },
 };
 use action_summary::{proposed_terms, truncate_lines};
 pub(crate) use proposing::{
-    ProposalOutcome, ProposeOptions, decided_removals, failure_reason, find_open, finish, print_findings, propose,
-    propose_action, propose_with_personal_data, submit_planned, warn_of_conflicts,
+    ProposalOutcome, ProposeOptions, decided_removals, finish, print_findings, propose, propose_action,
+    propose_with_personal_data, submit_planned, warn_of_conflicts,
 };
 
 pub(crate) use action_summary::{FormattedTerms, describe_actions, format_all_terms, without_terms};
@@ -109,7 +115,7 @@ pub(crate) async fn cast(
     if !matches!(ballot, Ballot::Reject) {
         personal.require()?;
         print_findings(actions, session, context).await?;
-        let deployments = deployment::check_proposed_deployments(id, actions, session, context).await?;
+        let deployments = deployment_check::check_proposed_deployments(id, actions, session, context).await?;
         deployments
             .iter()
             .filter_map(CheckedDeployment::warning)
@@ -125,7 +131,7 @@ pub(crate) async fn cast(
     if outcome.proposal.state == "Accepted" {
         service_key::generate_accepted_keys(actions, session, context).await;
     }
-    node_changes::wait_if_accepted(&outcome.proposal, actions, session, context).await?;
+    node_changes::wait_if_accepted(&outcome.proposal, actions, session, context.reporter()).await?;
     outcome.check()
 }
 

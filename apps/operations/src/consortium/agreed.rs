@@ -3,6 +3,7 @@
 
 use client::{ContractState, Service};
 use serde_json::json;
+use toolkit::{error::Result, members::MemberDirectory, output::one_line};
 use workflows::{
     Seal,
     consortium::{
@@ -12,18 +13,14 @@ use workflows::{
     policy_change::{Operation, PolicyChange},
 };
 
-use crate::{
-    error::Result,
-    output::one_line,
-    support::{key_set, members::MemberDirectory},
-};
+use crate::key_set;
 
 /// The decisions that belong in `consortium.yaml`.
 #[derive(Debug)]
-pub(super) struct Agreements {
-    pub(super) consortium: Consortium,
+pub struct Agreements {
+    pub consortium: Consortium,
     /// Descriptions of the items that the file cannot hold.
-    pub(super) left_out: Vec<String>,
+    pub left_out: Vec<String>,
 }
 
 impl Agreements {
@@ -31,7 +28,7 @@ impl Agreements {
     ///
     /// A recovery threshold that was never voted on is omitted. It rises automatically as members join, and applying
     /// the file would propose lowering it again.
-    pub(super) fn new(present: &CurrentState, is_threshold_voted: bool) -> Result<Self> {
+    pub fn new(present: &CurrentState, is_threshold_voted: bool) -> Result<Self> {
         let people = MemberDirectory::new(present.members.clone());
         let members = people.iter().map(|member| WantedMember {
             name: people.name(&member.id).to_owned(),
@@ -78,7 +75,7 @@ impl Agreements {
 ///
 /// The file can add two things that do not contradict the service: the current value of a recovery threshold that was
 /// never voted on, and names for members that have none.
-pub(super) async fn drift(wanted: &Consortium, present: &CurrentState, service: &Service) -> Result<Vec<Drift>> {
+pub async fn drift(wanted: &Consortium, present: &CurrentState, service: &Service) -> Result<Vec<Drift>> {
     let has_threshold = wanted.recovery_threshold.is_some() || CurrentState::is_threshold_voted(service).await?;
     let mut agreed = Agreements::new(present, has_threshold)?.consortium;
     for member in &mut agreed.members {

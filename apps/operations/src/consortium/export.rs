@@ -1,88 +1,32 @@
-//! `cgs export`, which generates `consortium.yaml` from a running service.
+//! Generates `consortium.yaml`, and the files that it refers to, from what the members have agreed on.
 
 #[cfg(test)]
 mod tests;
 mod yaml;
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use client::Names;
 use protocol::terms::TermsDocument;
 use serde_json::{Map, Value, json};
-use workflows::consortium::{Consortium, CurrentState, WantedContract, WantedDocument, WantedIssuer};
-
-use super::{
-    agreed::Agreements,
-    text::{self, FORMAT_VERSION, NAME},
-};
-use crate::{
-    commands::member::file_name,
-    context::Context,
+use toolkit::{
     error::{CliError, Result, bail, usage},
-    support::{
-        files::{self, Form},
-        members::MemberDirectory,
-        new_file::make_directory,
-        terms::keys,
-    },
+    files::{self, Form},
+    members::{MemberDirectory, file_name},
+    new_file::make_directory,
 };
+use workflows::consortium::{Consortium, WantedContract, WantedDocument, WantedIssuer};
+
+use super::text::{self, FORMAT_VERSION, NAME};
+use crate::terms::args::keys;
 
 const HEAD: &str = "# What the members have agreed on. `cgs plan .` compares this text with the service.\n";
 /// Maximum size of JSON that is pretty-printed, in bytes. Larger pretty-printed output could not be read back.
 const MAX_PRETTY_BYTES: usize = 1 << 20;
 
-/// Export the consortium's agreements to consortium.yaml
-///
-/// Writes DIR/consortium.yaml and the files it references, so that you can keep them in version
-/// control. The export includes members, token issuers, accepted documents, and accepted contracts
-/// with their terms, policies, scheduled policy replacements and options. Drafts, sealed contracts,
-/// users and private keys are not exported. Use `cgs plan` to compare the files with the service.
-///
-///   cgs export agreements
-///   cgs export agreements --replace          # update the files after a vote
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct ExportArgs {
-    /// Output directory, which is created if it does not exist
-    #[arg(value_name = "DIR")]
-    folder: PathBuf,
-    /// Overwrite existing files that have different content
-    #[arg(long)]
-    replace: bool,
-}
-
-pub(crate) async fn run(args: &ExportArgs, context: &Context) -> Result {
-    context
-        .online(async |session| {
-            let present = CurrentState::read(None, session).await?;
-            let agreed = Agreements::new(&present, CurrentState::is_threshold_voted(session).await?)?;
-            let export = Export::new(&agreed.consortium)?;
-            let written = export.write(&args.folder, args.replace)?;
-            if !agreed.left_out.is_empty() {
-                let left_out = agreed.left_out.join(", ");
-                context.note(format!("not exported: {left_out}"));
-            }
-            let file = args.folder.join(NAME);
-            let value = json!({ "file": file, "written": written, "leftOut": agreed.left_out });
-            context.show(&value, || {
-                let file = file.display();
-                match written.len() {
-                    0 => format!("{file} is already up to date"),
-                    1 => format!("exported the consortium to {file}"),
-                    count => format!("exported the consortium to {file} ({count} files written)"),
-                }
-            })
-        })
-        .await
-}
-
 /// An export in progress: `consortium.yaml` and the files that it refers to.
 #[derive(Debug, Default)]
-struct Export {
+pub struct Export {
     /// The name and contents of each file, with `consortium.yaml` last.
     files: Vec<(String, String)>,
     /// File names already in use, in lower case because some file systems are case-insensitive.
@@ -91,7 +35,7 @@ struct Export {
 
 impl Export {
     /// Converts a consortium to files that parse back to the same values.
-    fn new(agreed: &Consortium) -> Result<Self> {
+    pub fn new(agreed: &Consortium) -> Result<Self> {
         let mut export = Self {
             taken: BTreeSet::from([NAME.to_owned()]),
             ..Self::default()
@@ -223,7 +167,7 @@ impl Export {
 
     /// Writes the missing files, and overwrites files that differ only if `replace` is set. Returns the names of the
     /// files written.
-    fn write(&self, folder: &Path, replace: bool) -> Result<Vec<&str>> {
+    pub fn write(&self, folder: &Path, replace: bool) -> Result<Vec<&str>> {
         let mut different = Vec::new();
         let mut existing = Vec::new();
         for (name, content) in &self.files {

@@ -12,6 +12,13 @@ use client::Member;
 use crypto::{ExposedKey, is_sha256};
 use deployment::yaml;
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, argument, usage},
+    files::{self, Source},
+    key_files,
+    members::MemberDirectory,
+    output::{Printer, one_line, short},
+};
 use workflows::{
     consortium::{Consortium, ScheduledPolicy, WantedContract, WantedDocument, WantedIssuer, WantedMember},
     policy_change::PolicyChange,
@@ -19,23 +26,20 @@ use workflows::{
 };
 
 use crate::{
-    commands::{jwt_issuer::IssuerEntry, member::MemberEntry, option, policy::InitialPolicyArgs},
-    context::Context,
-    error::{CliError, Result, argument, usage},
-    output::{Printer, one_line, short},
-    support::{
-        files::{self, Source},
-        key_files, key_set,
-        members::MemberDirectory,
-        terms::{TermsArgs, parse_moment},
-    },
+    issuer_entry::IssuerEntry,
+    key_set,
+    member_entry::MemberEntry,
+    policy_input::InitialPolicyArgs,
+    terms::{args::TermsArgs, parse::parse_moment},
 };
 use entry::{EntryContext, members, unknown};
 use folder::Folder;
 
-pub(crate) const NAME: &str = "consortium.yaml";
+pub const NAME: &str = "consortium.yaml";
 /// Version of the file format, as given by the top-level `cgs` key.
-pub(crate) const FORMAT_VERSION: &str = "1";
+pub const FORMAT_VERSION: &str = "1";
+/// Options that apply to a single contract rather than the whole service.
+pub const CONTRACT_OPTIONS: [&str; 2] = ["logging", "telemetry"];
 /// Prefix of the member IDs that later CCF versions assign, which are `did:key` identifiers.
 const DID_PREFIX: &str = "did:key:z";
 const KEYS: [&str; 6] = ["cgs", "members", "jwt-issuers", "contracts", "documents", "service"];
@@ -74,7 +78,7 @@ struct ContractEntry {
     #[arg(long, value_name = "DATE", requires = "next_policy")]
     next_policy_from: Option<String>,
     /// Options to enable
-    #[arg(long = "option", value_name = "OPTION", value_parser = option::CONTRACT_OPTIONS)]
+    #[arg(long = "option", value_name = "OPTION", value_parser = CONTRACT_OPTIONS)]
     options: Vec<String>,
 }
 
@@ -98,12 +102,7 @@ struct ServiceEntry {
 
 /// Reads `DIR/consortium.yaml`, resolving member names against `people`, the service's members. The result depends only
 /// on the files and those members, so everyone who reads the same file gets the same result.
-pub(crate) fn read(dir: &Path, people: &MemberDirectory, context: &Context) -> Result<Consortium> {
-    read_in(dir, people, context.output)
-}
-
-/// Like [`read`], for callers without a profile.
-pub(super) fn read_in(dir: &Path, people: &MemberDirectory, output: Printer) -> Result<Consortium> {
+pub fn read(dir: &Path, people: &MemberDirectory, output: Printer) -> Result<Consortium> {
     let path = dir.join(NAME);
     let text = files::text(&path)?;
     let within = |why: CliError| argument!("{}: {why}", path.display());
@@ -228,7 +227,7 @@ fn find_email_address(document: &Value) -> Option<&str> {
 
 /// Returns the members under the names that `consortium.yaml` gives them. Reviewers rely on these names because they
 /// cannot compare IDs, so it is an error to use a name that the service assigns to a different member.
-pub(super) fn with_names(people: &MemberDirectory, wanted: &[WantedMember]) -> Result<MemberDirectory> {
+pub fn with_names(people: &MemberDirectory, wanted: &[WantedMember]) -> Result<MemberDirectory> {
     for (at, member) in wanted.iter().enumerate() {
         if let Some(other) = wanted.iter().take(at).find(|other| other.id == member.id) {
             return Err(argument!(
@@ -335,7 +334,7 @@ fn read_next_policy(file: &Path, from: &str) -> Result<ScheduledPolicy> {
 }
 
 /// Parses the terms of an entry that refers to no files.
-pub(super) fn read_terms(entry: &Value, people: &MemberDirectory) -> Result<Option<Value>> {
+pub fn read_terms(entry: &Value, people: &MemberDirectory) -> Result<Option<Value>> {
     let around = EntryContext { folder: None, people };
     around.read::<TermsArgs>(entry)?.terms(people, None)
 }
@@ -364,7 +363,8 @@ mod tests {
     };
 
     use super::*;
-    use crate::{output::Format, support::members::tests::people};
+    use crate::testing::people;
+    use toolkit::output::Format;
 
     const ADA: &str = "aaaa1111";
 
@@ -389,7 +389,7 @@ mod tests {
         }
         let text = text.replace("HELIO", &certificate.member_id());
         fs::write(folder.path().join(NAME), text).unwrap();
-        let read = read_in(folder.path(), &people(), Printer::new(Format::Table));
+        let read = super::read(folder.path(), &people(), Printer::new(Format::Table));
         read.map_err(|why| why.to_string())
     }
 
@@ -459,7 +459,7 @@ service: {recovery-threshold: 2}
     #[test]
     fn example_consortium_is_valid() {
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/consortium");
-        let read = read_in(&example, &MemberDirectory::new(Vec::new()), Printer::new(Format::Table)).unwrap();
+        let read = super::read(&example, &MemberDirectory::new(Vec::new()), Printer::new(Format::Table)).unwrap();
         let [contract] = read.contracts.as_slice() else {
             panic!("{read:#?}")
         };

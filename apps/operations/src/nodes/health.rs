@@ -5,36 +5,27 @@ mod outage;
 use std::{collections::BTreeSet, fmt, time::Duration};
 
 use client::{Acknowledgement, Consensus, NodeRecord, NodeRole, Service};
-
-use crate::{
+use toolkit::{
     error::Result,
     output::{one_line, short},
 };
-use outage::Outage;
+
+use super::lookup::addresses;
+use outage::{Outage, SILENCE_THRESHOLD_MS};
 
 /// Number of missing log entries at which a node is reported as lagging.
 const LAG_THRESHOLD: u64 = 100;
 
-/// Milliseconds without a response after which a node is reported as unresponsive.
-pub(super) const SILENCE_THRESHOLD_MS: u64 = 2000;
-
-pub(crate) fn addresses(node: &NodeRecord) -> Vec<&str> {
-    let interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
-    interfaces
-        .filter_map(|(_, interface)| interface.get("publishedAddress")?.as_str())
-        .collect()
-}
-
 /// A service's nodes, together with their consensus state and any outage.
-pub(crate) struct ClusterStatus {
-    pub(super) nodes: Vec<NodeRecord>,
-    pub(super) consensus: Consensus,
+pub struct ClusterStatus {
+    pub nodes: Vec<NodeRecord>,
+    pub consensus: Consensus,
     outage: Option<Outage>,
 }
 
 impl ClusterStatus {
     /// Fetches the cluster's status. Waits up to `limit` for a primary, since an election may be in progress.
-    pub(crate) async fn read(service: &Service, limit: Duration) -> Result<Self> {
+    pub async fn read(service: &Service, limit: Duration) -> Result<Self> {
         let consensus = service.consensus_within(limit).await?;
         // List the nodes after looking for the primary, so that the primary serves the request if one was found. Other
         // nodes may be lagging, or unaware that they have been removed.
@@ -49,13 +40,13 @@ impl ClusterStatus {
 
     /// Returns the nodes that respond to this client during an outage, or `None` if a primary has reported on their
     /// health.
-    pub(super) fn responding_nodes(&self) -> Option<&BTreeSet<String>> {
+    pub fn responding_nodes(&self) -> Option<&BTreeSet<String>> {
         let outage = self.outage.as_ref().filter(|_| !self.consensus.is_from_primary())?;
         Some(&outage.answering)
     }
 
     /// Returns a node's role. While there is no primary, the previous primary is reported as a backup.
-    pub(super) fn role(&self, id: &str) -> Option<NodeRole> {
+    pub fn role(&self, id: &str) -> Option<NodeRole> {
         match self.consensus.role(id) {
             Some(NodeRole::Primary) if self.responding_nodes().is_some() => Some(NodeRole::Backup),
             role => role,
@@ -63,7 +54,7 @@ impl ClusterStatus {
     }
 
     /// Describes a node's replication health or, if there is no primary, whether the node responds.
-    pub(super) fn health(&self, id: &str) -> NodeHealth {
+    pub fn health(&self, id: &str) -> NodeHealth {
         match self.responding_nodes().filter(|_| self.role(id).is_some()) {
             None => health(id, &self.consensus),
             Some(answering) if answering.contains(id) => NodeHealth::Responding,
@@ -73,7 +64,7 @@ impl ClusterStatus {
 
     /// Summarises how many nodes the service has and how many are not responding. Returns `None` for a single
     /// responsive node.
-    pub(crate) fn summary(&self) -> Option<String> {
+    pub fn summary(&self) -> Option<String> {
         match (self.members().count(), self.unresponsive().count()) {
             (0 | 1, 0) => None,
             (all, 0) if self.consensus.is_from_primary() => Some(format!("{all}, all responding")),
@@ -84,7 +75,7 @@ impl ClusterStatus {
     }
 
     /// Returns the IDs of the nodes that replicate the ledger.
-    pub(crate) fn members(&self) -> impl Iterator<Item = &str> {
+    pub fn members(&self) -> impl Iterator<Item = &str> {
         self.nodes
             .iter()
             .map(|node| node.id.as_str())
@@ -92,7 +83,7 @@ impl ClusterStatus {
     }
 
     /// Returns the IDs of the nodes that are known not to be responding.
-    pub(crate) fn unresponsive(&self) -> impl Iterator<Item = &str> {
+    pub fn unresponsive(&self) -> impl Iterator<Item = &str> {
         self.members().filter(|id| match self.responding_nodes() {
             Some(answering) => !answering.contains(*id),
             None => self.is_unresponsive(id),
@@ -100,7 +91,7 @@ impl ClusterStatus {
     }
 
     /// Describes the outage if there is one, or else each node that is not responding or cannot reach the primary.
-    pub(crate) fn faults(&self) -> Vec<String> {
+    pub fn faults(&self) -> Vec<String> {
         match &self.outage {
             Some(outage) => vec![outage.text(&self.nodes, &self.consensus)],
             None => self.nodes.iter().filter_map(|node| self.fault(node)).collect(),
@@ -123,7 +114,7 @@ impl ClusterStatus {
     }
 
     /// Returns the reasons why trusted nodes are not yet voters, excluding nodes already reported as unresponsive.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = &str> {
+    pub fn waiting(&self) -> impl Iterator<Item = &str> {
         let is_silent = |why: &str| {
             self.nodes
                 .iter()
@@ -175,10 +166,10 @@ impl ClusterStatus {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NodeHealth {
-    /// The node is the primary, or a responsive backup that lacks fewer than [`LAG_THRESHOLD`] entries.
+pub enum NodeHealth {
+    /// The node is the primary, or a responsive backup that lacks fewer than `LAG_THRESHOLD` entries.
     UpToDate,
-    /// The node responds, but lacks at least [`LAG_THRESHOLD`] entries.
+    /// The node responds, but lacks at least `LAG_THRESHOLD` entries.
     Behind { entries: u64 },
     /// The node responds, but the primary does not know its lag yet.
     ReceivingLedger,
@@ -213,7 +204,7 @@ impl fmt::Display for NodeHealth {
 }
 
 /// Describes a node's replication health, as reported by the primary.
-pub(crate) fn health(id: &str, group: &Consensus) -> NodeHealth {
+pub fn health(id: &str, group: &Consensus) -> NodeHealth {
     match group.acks.get(id) {
         None if group.primary_id.as_deref() != Some(id) => NodeHealth::Unknown,
         None if group.has_quorum == Some(false) => NodeHealth::NoQuorum,

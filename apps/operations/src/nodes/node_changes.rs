@@ -7,13 +7,13 @@ use std::{fmt, mem::discriminant, time::Duration};
 
 use client::{Action, ClientError, Consensus, NodeRole, Proposal, Service};
 use tokio::time::{Instant, sleep, timeout_at};
-
-use crate::{
-    commands::node::health::{NodeHealth, health},
-    context::Context,
+use toolkit::{
     error::{CliError, Exit, Result},
     output::{one_line, short},
+    reporter::Reporter,
 };
+
+use super::health::{NodeHealth, health};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -25,7 +25,7 @@ const TOTAL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// A change to the cluster's membership, with the ID of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NodeChange<'a> {
+pub enum NodeChange<'a> {
     Join(&'a str),
     Leave(&'a str),
 }
@@ -50,15 +50,15 @@ enum PendingStep {
 }
 
 /// If `proposal` has been accepted, waits until the cluster has carried out the changes to its nodes in `actions`.
-pub(crate) async fn wait_if_accepted(
+pub async fn wait_if_accepted(
     proposal: &Proposal,
     actions: &[Action],
     service: &Service,
-    context: &Context,
+    reporter: &Reporter,
 ) -> Result {
     if proposal.state == "Accepted" {
         for change in changes(actions) {
-            change.wait(service, context).await?;
+            change.wait(service, reporter).await?;
         }
     }
     Ok(())
@@ -88,7 +88,7 @@ impl<'a> NodeChange<'a> {
     ///
     /// # Errors
     /// Fails with [`Exit::NotYet`] if the change stalls or takes too long.
-    pub(crate) async fn wait(self, service: &Service, context: &Context) -> Result {
+    pub async fn wait(self, service: &Service, reporter: &Reporter) -> Result {
         let begin = Instant::now();
         let mut deadline = begin + STALL_TIMEOUT;
         let mut last = None;
@@ -97,7 +97,7 @@ impl<'a> NodeChange<'a> {
             let step = match timeout_at(deadline, self.pending_step(service, &mut reasons)).await {
                 Ok(Ok(Some(step))) => step,
                 Ok(Ok(None)) => {
-                    context.note(self.completed());
+                    reporter.note(self.completed());
                     return Ok(());
                 }
                 Ok(Err(ClientError::Unreachable { .. } | ClientError::Refused { status: 503, .. })) => {
@@ -107,7 +107,7 @@ impl<'a> NodeChange<'a> {
                 Err(_) => break,
             };
             if last.is_none_or(|last| discriminant(&last) != discriminant(&step)) {
-                context.note(format!("node {}: waiting for {step} …", short(self.node())));
+                reporter.note(format!("node {}: waiting for {step} …", short(self.node())));
             }
             if step.is_progress_from(last) {
                 deadline = (Instant::now() + STALL_TIMEOUT).min(begin + TOTAL_TIMEOUT);
@@ -117,7 +117,7 @@ impl<'a> NodeChange<'a> {
         }
         let text = self.incomplete(last.unwrap_or(PendingStep::Primary), &reasons, begin.elapsed());
         Err(CliError::Done {
-            text: context.complete(&text),
+            text: reporter.complete(&text),
             exit: Exit::NotYet,
         })
     }

@@ -7,93 +7,63 @@ use std::{
 
 use attestation::{Trail, snp::Report};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::{API_VERSION, Action, Ballot, ClientError, Connection, NODES_INTERVAL, NodeRecord, Proposal, Service};
+use client::{
+    API_VERSION, Action, Ballot, ClientError, Connection, Identity, NODES_INTERVAL, NodeRecord, Proposal, Service,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
-
-use super::{
-    admin::{self, LIST_COMMAND},
-    health::addresses,
-};
-use crate::{
-    commands::service::set::ValidityArgs,
-    context::{Context, Session},
+use toolkit::{
     error::{CliError, Result, bail, usage},
     output::short,
-    support::voting::{self, ProposalOutcome, node_changes::NodeChange},
 };
+
+use super::{
+    lookup::{self, LIST_COMMAND, addresses},
+    node_changes::NodeChange,
+    validity::ValidityArgs,
+};
+use crate::{ActiveProfile, proposals};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long to tolerate an unavailable service, for example while the primary changes.
 const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Replace a node without interrupting the service
-///
-/// Start the new node on any machine, with the cgs version you want and its own join configuration.
-/// This command proposes trusting the new node, waits for it to replicate the ledger, proposes removing
-/// the old node, and then deletes the old node's record. The old node hands over its role and stops
-/// automatically.
-///
-/// The command shows each step and any votes that are still needed. If you interrupt it with Ctrl-C,
-/// run it again to continue. Do the same if it exits with code 6, which means that a node made no
-/// progress for 30 seconds.
-///
-/// On SEV-SNP, the members must approve a new launch measurement before the new node can join. Use
-/// --measurement to propose it. If no trusted node still uses the old node's measurement or host data,
-/// the final step removes those values from the join policy.
-///
-///   cgs node replace 9b1c04                         # use the pending node, or wait for one
-///   cgs node replace 9b1c04 --with 77aa01
-///   cgs node replace 9b1c04 --measurement 5e1f...   # upgrade a node on SEV-SNP
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(super) struct NodeReplaceArgs {
-    /// The old node's ID, ID prefix or address
-    id: String,
-    /// The new node's ID, ID prefix or address [default: the pending node, or the next node to join]
-    #[arg(long, value_name = "ID")]
-    with: Option<String>,
-    /// First propose allowing this launch measurement for the new node's software
-    #[arg(long, value_name = "HEX", value_parser = parse_measurement)]
-    measurement: Option<String>,
+/// The nodes and software that a replacement concerns. Nodes are given by ID, ID prefix or address.
+#[derive(Debug, Clone, Copy)]
+pub struct ReplacementRequest<'a> {
+    pub old: &'a str,
+    /// The new node, or `None` for the pending node or the next node to join.
+    pub new: Option<&'a str>,
+    /// A launch measurement to add to the join policy first, as lowercase hex.
+    pub measurement: Option<&'a str>,
 }
 
-pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
-    let (old, new) = context
-        .online(async |session| Replacement { session, context }.add(args).await)
-        .await?;
-    // Open a new connection before removing the old node. The profile now includes the new node's address, which is
-    // needed if the old node was the only one.
-    context
-        .online(async |session| Replacement { session, context }.remove(&old, new.as_deref()).await)
-        .await
+/// The two steps of a replacement: [`Self::add`] and then [`Self::remove`]. Each step can be repeated after an
+/// interruption. Use a new connection for the second step, so that it knows the new node's address.
+pub struct Replacement<'a, D> {
+    service: &'a Service,
+    profile: ActiveProfile<'a>,
+    describe: D,
 }
 
-/// Parses a 48-byte SEV-SNP launch measurement from hex.
-fn parse_measurement(text: &str) -> Result<String, String> {
-    let is_valid = text.len() == 96 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
-    if is_valid {
-        Ok(text.to_ascii_lowercase())
-    } else {
-        Err("a launch measurement must be 96 hex digits".into())
+impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
+    /// `describe` words the state of a proposal for the note that follows the caller's vote.
+    pub fn new(service: &'a Service, profile: ActiveProfile<'a>, describe: D) -> Self {
+        Self {
+            service,
+            profile,
+            describe,
+        }
     }
-}
 
-struct Replacement<'a> {
-    session: &'a Session,
-    context: &'a Context,
-}
-
-impl Replacement<'_> {
     /// Adds the new node, and returns the old node's record and the new node's ID. The ID is `None` if a previous run
     /// already retired the old node and `--with` was not given.
-    async fn add(&self, args: &NodeReplaceArgs) -> Result<(NodeRecord, Option<String>)> {
-        let before = self.service().nodes().await?;
-        let old = admin::find_leaving(&before, &args.id, self.context.follow_up())?;
-        let new = args
-            .with
-            .as_deref()
+    pub async fn add(&self, request: ReplacementRequest<'_>) -> Result<(NodeRecord, Option<String>)> {
+        let before = self.service.nodes().await?;
+        let old = lookup::find_leaving(&before, request.old, self.profile.reporter.follow_up())?;
+        let new = request
+            .new
             .map(|who| self.find_replacement(&before, &old.id, who))
             .transpose()?;
         if new.as_ref() == Some(&old.id) {
@@ -102,7 +72,7 @@ impl Replacement<'_> {
         if old.status == "Retired" {
             return Ok((old.clone(), new));
         }
-        if let Some(measurement) = &args.measurement {
+        if let Some(measurement) = request.measurement {
             self.require_accepted(Action::new(
                 "add_snp_measurement",
                 json!({ "measurement": measurement }),
@@ -114,28 +84,28 @@ impl Replacement<'_> {
             None => self.wait_for_new_node(&before).await?,
         };
         self.trust(&new).await?;
-        NodeChange::Join(&new).wait(self.service(), self.context).await?;
+        NodeChange::Join(&new).wait(self.service, self.profile.reporter).await?;
         Ok((old.clone(), Some(new)))
     }
 
     /// Finds the new node specified by `--with`, which may have the same address as the old node.
     fn find_replacement(&self, nodes: &[NodeRecord], old: &str, who: &str) -> Result<String> {
         let others: Vec<NodeRecord> = nodes.iter().filter(|node| node.id != old).cloned().collect();
-        let follow_up = self.context.follow_up();
-        let found = admin::find(&others, who, follow_up).or_else(|why| match why {
+        let follow_up = self.profile.reporter.follow_up();
+        let found = lookup::find(&others, who, follow_up).or_else(|why| match why {
             CliError::Ambiguous(_) => Err(why),
-            _ => admin::find(nodes, who, follow_up),
+            _ => lookup::find(nodes, who, follow_up),
         });
         found.map(str::to_owned)
     }
 
     /// Removes the old node, then deletes its record once it has left the cluster.
-    async fn remove(&self, old: &NodeRecord, new: Option<&str>) -> Result {
+    pub async fn remove(&self, old: &NodeRecord) -> Result {
         if old.status != "Retired" {
-            let mut remaining = self.service().nodes().await?;
+            let mut remaining = self.service.nodes().await?;
             remaining.retain(|node| node.status == "Trusted" && node.id != old.id);
             self.check_attestation(&remaining).await.inspect_err(|_| {
-                self.context.note(format!(
+                self.profile.reporter.note(format!(
                     "node {} was not removed, because your profile accepts none of the other nodes. Log in with both \
                      the old and the new image, measurement or host data, and then run this command again",
                     short(&old.id)
@@ -145,32 +115,25 @@ impl Replacement<'_> {
             self.require_accepted(Action::new("remove_node", json!({ "node_id": old.id })))
                 .await?;
         }
-        NodeChange::Leave(&old.id).wait(self.service(), self.context).await?;
+        NodeChange::Leave(&old.id)
+            .wait(self.service, self.profile.reporter)
+            .await?;
         self.update_profile_url(old)?;
         // Update the join policy before deleting the old node's record. The record holds the evidence that identifies
         // the node's software, which is needed if this step must be retried.
         self.remove_software_from_join_policy(old).await?;
-        match self.service().remove_node_record(&old.id).await {
+        match self.service.remove_node_record(&old.id).await {
             // Ignore a 404, which means that another member has already deleted the node's record.
             Err(ClientError::Refused { status: 404, .. }) => {}
             done => done?,
         }
-        let value = json!({ "replaced": old.id, "by": new });
-        self.context.show(&value, || {
-            let new = new.map_or("another node".into(), |new| format!("node {}", short(new)));
-            format!(
-                "{new} has replaced {}, which stops automatically if it is still running. Once it has stopped, you \
-                 can delete its directories. If you started the new node in the same directories, delete only \
-                 the ones ending in .earlier",
-                short(&old.id)
-            )
-        })
+        Ok(())
     }
 
     /// Fails if the profile refuses the evidence of all `remaining` nodes, because the removal would then leave the
     /// member without a node to talk to. A node that is merely unreachable from this machine does not count as refused.
     async fn check_attestation(&self, remaining: &[NodeRecord]) -> Result {
-        let connection = self.service().connection();
+        let connection = self.service.connection();
         let Some(policy) = connection.required() else {
             return Ok(());
         };
@@ -192,7 +155,8 @@ impl Replacement<'_> {
     /// If the new node will be the only node, waits until running clients have had time to discover its address.
     async fn wait_for_client_discovery(&self, remaining: &[NodeRecord]) {
         if remaining.len() <= 1 {
-            self.context
+            self.profile
+                .reporter
                 .note("waiting for clients to discover the new node's address …");
             tokio::time::sleep(NODES_INTERVAL + POLL_INTERVAL).await;
         }
@@ -200,27 +164,24 @@ impl Replacement<'_> {
 
     /// Proposes removing the old node's software from the join policy, if no trusted node still runs it.
     async fn remove_software_from_join_policy(&self, old: &NodeRecord) -> Result {
-        let actions = SnpJoinPolicy::fetch(self.service())
+        let actions = SnpJoinPolicy::fetch(self.service)
             .await?
-            .removal_actions(old, &self.service().nodes().await?);
+            .removal_actions(old, &self.service.nodes().await?);
         if actions.is_empty() {
             return Ok(());
         }
-        self.context
+        self.profile
+            .reporter
             .note("no trusted node runs the old node's software any more, so it will be removed from the join policy");
         let closed = self.decide(&actions).await?;
         if closed.state != "Accepted" {
-            self.context.note(format!(
+            self.profile.reporter.note(format!(
                 "{} is {}, so nodes can still join with the old software",
                 names(&actions),
                 closed.state
             ));
         }
         Ok(())
-    }
-
-    fn service(&self) -> &Service {
-        &self.session.service
     }
 
     /// Returns the ID of the only pending node, or waits for a new node to appear.
@@ -234,7 +195,7 @@ impl Replacement<'_> {
             (None, _) => {}
         }
         self.poll_until(&waiting_message(before), async || {
-            let nodes = self.service().nodes().await?;
+            let nodes = self.service.nodes().await?;
             let is_new = |node: &NodeRecord| before.iter().all(|known| known.id != node.id);
             Ok(nodes.into_iter().find(is_new).map(|node| node.id))
         })
@@ -242,7 +203,7 @@ impl Replacement<'_> {
     }
 
     async fn trust(&self, new: &str) -> Result {
-        let nodes = self.service().nodes().await?;
+        let nodes = self.service.nodes().await?;
         match nodes
             .iter()
             .find(|node| node.id == new)
@@ -263,7 +224,10 @@ impl Replacement<'_> {
         match closed.state.as_str() {
             "Accepted" => Ok(()),
             state => {
-                let show = self.context.command(&format!("proposal show {}", short(&closed.id)));
+                let show = self
+                    .profile
+                    .reporter
+                    .command(&format!("proposal show {}", short(&closed.id)));
                 Err(usage!(
                     "{} is {state}, so the node was not replaced. For details, run: {show}",
                     action.name
@@ -277,24 +241,23 @@ impl Replacement<'_> {
     async fn decide(&self, actions: &[Action]) -> Result<Proposal> {
         let made = match self.find_open_proposal(actions).await? {
             Some(proposal) => proposal,
-            None => self.service().propose(actions).await?,
+            None => self.service.propose(actions).await?,
         };
-        let me = self.session.me().unwrap_or_default();
-        let votes = made.is_open() && self.service().ballot(&made.id, me).await?.is_none();
+        let me = self.service.connection().identity().map_or("", Identity::id);
+        let votes = made.is_open() && self.service.ballot(&made.id, me).await?.is_none();
         let voted = if votes {
-            self.service().vote(&made.id, &Ballot::Accept).await?
+            self.service.vote(&made.id, &Ballot::Accept).await?
         } else {
             made
         };
-        let outcome = ProposalOutcome::fetch(self.session, voted).await?;
-        self.context
-            .note(format!("{}: {}", names(actions), outcome.text(self.context)));
-        let id = outcome.proposal.id.clone();
-        if !outcome.proposal.is_open() {
-            return Ok(outcome.proposal);
+        let outcome = (self.describe)(voted.clone()).await?;
+        self.profile.reporter.note(format!("{}: {outcome}", names(actions)));
+        let id = voted.id.clone();
+        if !voted.is_open() {
+            return Ok(voted);
         }
         self.poll_until("waiting for votes", async || {
-            let proposal = self.service().proposal(&id).await?;
+            let proposal = self.service.proposal(&id).await?;
             Ok((!proposal.is_open()).then_some(proposal))
         })
         .await
@@ -311,7 +274,7 @@ impl Replacement<'_> {
             )
         };
         let is_same = |open: &[Action]| open.iter().map(subject).eq(actions.iter().map(subject));
-        voting::find_open(self.service(), is_same).await
+        proposals::find_open(self.service, is_same).await
     }
 
     /// Polls `look` until it returns a value, printing `what` once if it has to wait. Tolerates a brief period without
@@ -328,7 +291,7 @@ impl Replacement<'_> {
                 Err(why) => return Err(why),
             }
             if !std::mem::replace(&mut is_announced, true) {
-                self.context.note(format!("{what} …"));
+                self.profile.reporter.note(format!("{what} …"));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -336,17 +299,18 @@ impl Replacement<'_> {
 
     /// Points the profile at a remaining node if its URL refers to the removed node.
     fn update_profile_url(&self, removed: &NodeRecord) -> Result {
-        let profiles = self.context.profiles()?;
-        let url = profiles.load(&self.session.profile)?.url;
-        let current = self.service().connection().url();
+        let profiles = self.profile.profiles;
+        let url = profiles.load(&self.profile.name)?.url;
+        let current = self.service.connection().url();
         let is_of = |url: &str| {
             addresses(removed)
                 .iter()
                 .any(|address| url.ends_with(&format!("//{address}")))
         };
         if is_of(&url) && !is_of(current) {
-            profiles.set_address(&self.session.profile, current)?;
-            self.context
+            profiles.set_address(&self.profile.name, current)?;
+            self.profile
+                .reporter
                 .note(format!("updated this profile's address to {current}"));
         }
         Ok(())
@@ -456,17 +420,9 @@ impl SnpJoinPolicy {
 mod tests {
     use super::*;
 
-    #[test]
-    fn launch_measurement_must_be_48_bytes() {
-        assert_eq!(parse_measurement(&"aB".repeat(48)), Ok("ab".repeat(48)));
-        for bad in ["", "ab", &"xy".repeat(48), &"ab".repeat(49)] {
-            assert!(parse_measurement(bad).is_err(), "{bad}");
-        }
-    }
-
     /// Returns a node whose evidence is a genuine report with the measurement and host data overwritten.
     fn node(id: &str, measurement: u8, host_data: u8) -> NodeRecord {
-        let mut report = include_bytes!("../../../../../tests/data/attestation/genoa/report.bin").to_vec();
+        let mut report = include_bytes!("../../../../tests/data/attestation/genoa/report.bin").to_vec();
         report[0x90..0xC0].fill(measurement);
         report[0xC0..0xE0].fill(host_data);
         let quote = json!({ "format": "AMD_SEV_SNP_v1", "quote": STANDARD.encode(report) });

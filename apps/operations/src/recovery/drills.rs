@@ -1,34 +1,40 @@
 //! Tracks which recovery share holders have completed a recovery drill.
 
 use client::recovery::REHEARSAL_DAYS;
-use governance::{members::RecoveryRole, recovery::enough_rehearsed_since};
+use governance::{
+    members::{self, RecoveryRole, Status},
+    recovery::{self, enough_rehearsed_since},
+};
+use kv::Tx;
 use serde_json::{Value, json};
-
-use crate::output::{date, one_line};
+use toolkit::{
+    error::{Result, usage},
+    output::{date, one_line, short},
+};
 
 const SECONDS_PER_DAY: i64 = 86_400;
 
-pub(crate) struct ShareHolder {
-    pub(crate) name: String,
+pub struct ShareHolder {
+    pub name: String,
     /// Whether this member's share alone is enough to recover the service.
-    pub(crate) is_owner: bool,
+    pub is_owner: bool,
     /// Time of the member's last recovery drill with its current key, in Unix seconds.
-    pub(crate) rehearsed: Option<i64>,
+    pub rehearsed: Option<i64>,
 }
 
-pub(crate) struct RecoveryDrills {
+pub struct RecoveryDrills {
     needed: u64,
     holders: Vec<ShareHolder>,
 }
 
 impl RecoveryDrills {
     /// `needed` is the recovery threshold: the number of shares required to recover the service.
-    pub(crate) fn new(needed: u64, holders: Vec<ShareHolder>) -> Self {
+    pub fn new(needed: u64, holders: Vec<ShareHolder>) -> Self {
         Self { needed, holders }
     }
 
     /// Returns whether the members with a recent recovery drill hold enough shares to recover the service.
-    pub(crate) fn are_enough(&self, now: i64) -> bool {
+    pub fn are_enough(&self, now: i64) -> bool {
         let drill = |holder: &ShareHolder| match holder.is_owner {
             true => Some((RecoveryRole::Owner, holder.rehearsed?)),
             false => Some((RecoveryRole::Participant, holder.rehearsed?)),
@@ -40,7 +46,7 @@ impl RecoveryDrills {
 
     /// Lists the share holders with the dates of their last recovery drills, for example
     /// `ada on 2027-03-12; none yet for cedar`.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let dated = self
             .holders
             .iter()
@@ -58,10 +64,29 @@ impl RecoveryDrills {
         }
     }
 
-    pub(crate) fn value(&self) -> Value {
+    pub fn value(&self) -> Value {
         let holder = |share_holder: &ShareHolder| json!({ "name": share_holder.name, "isOwner": share_holder.is_owner, "rehearsedAt": share_holder.rehearsed });
         self.holders.iter().map(holder).collect()
     }
+}
+
+/// Reads the recovery share holders and the dates of their last recovery drills from the ledger state.
+pub fn read_recovery_drills(tx: &mut Tx, needed: u64) -> Result<RecoveryDrills> {
+    let damaged = |why: governance::GovernanceError| usage!("invalid ledger: {why}");
+    let mut holders = Vec::new();
+    for (id, info) in members::all(tx).map_err(damaged)? {
+        let role = members::recovery_role(tx, &id, &info);
+        if info.status != Status::Active || role == RecoveryRole::NonParticipant {
+            continue;
+        }
+        let last = recovery::valid_rehearsal(tx, &id).map_err(damaged)?;
+        holders.push(ShareHolder {
+            name: info.name().map_or_else(|| short(&id).to_owned(), str::to_owned),
+            is_owner: role == RecoveryRole::Owner,
+            rehearsed: last.map(|rehearsal| rehearsal.at),
+        });
+    }
+    Ok(RecoveryDrills::new(needed, holders))
 }
 
 #[cfg(test)]

@@ -14,11 +14,11 @@ const NAMES_SETTING: &str = "/node_certificate/subject_alt_names";
 
 /// The subject alternative names of a service's trusted nodes, such as `dNSName:cgs.example`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::commands::service) struct HostNames(BTreeSet<String>);
+pub(crate) struct HostNames(BTreeSet<String>);
 
 impl HostNames {
     /// Reads the names from the node certificates in the ledger. Nodes that have been removed do not count.
-    pub(in crate::commands::service) fn from_state(state: &State) -> Self {
+    pub(crate) fn from_state(state: &State) -> Self {
         let mut tx = Tx::new(state.clone());
         let mut names = BTreeSet::new();
         for (id, pem) in tx.entries(tables::NODES_ENDORSED_CERTIFICATES) {
@@ -32,7 +32,7 @@ impl HostNames {
     }
 
     /// Returns the DNS names without their prefix. `localhost` is omitted, because only local clients use it.
-    pub(in crate::commands::service) fn dns_names(&self) -> Vec<&str> {
+    pub(crate) fn dns_names(&self) -> Vec<&str> {
         let names = self.0.iter().filter_map(|name| name.strip_prefix("dNSName:"));
         names.filter(|name| *name != "localhost").collect()
     }
@@ -83,7 +83,7 @@ mod tests {
     use kv::{TxId, WriteSet};
 
     use super::*;
-    use crate::commands::node::init;
+    use crate::nodes::node_config;
 
     fn ledger_names() -> HostNames {
         let key = SigningKey::generate(Curve::P256).unwrap();
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn new_configuration_keeps_the_names_of_trusted_nodes() {
         let names = ledger_names();
-        let mut configuration = init::configuration("192.0.2.9:8080");
+        let mut configuration = node_config::configuration("192.0.2.9:8080");
         names.add_to(&mut configuration);
         assert_eq!(
             configured_names(&configuration).collect::<Vec<_>>(),
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn existing_configuration_without_a_dns_name_gets_a_warning() {
         let names = ledger_names();
-        let warning = names.warning(&init::configuration("192.0.2.9:8080"), "192.0.2.9:8080");
+        let warning = names.warning(&node_config::configuration("192.0.2.9:8080"), "192.0.2.9:8080");
         assert!(warning.unwrap().contains(r#"lacks "dNSName:cgs.example", which"#));
         assert_eq!(names.warning(&json!({}), "CGS.example:443"), None);
         assert!(names.warning(&json!({}), "192.0.2.9:443").is_some());

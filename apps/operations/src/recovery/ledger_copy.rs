@@ -4,18 +4,14 @@ use std::path::{Path, PathBuf};
 
 use ledger::files;
 use node::config::Config;
-
-use crate::{
-    error::{Result, bail, usage},
-    support,
-};
+use toolkit::error::{Result, bail, usage};
 
 /// Name of the configuration file in a node's directory.
-pub(crate) const CONFIG_FILE: &str = "node.json";
+pub const CONFIG_FILE: &str = "node.json";
 
 /// What to do if a node's configuration refers to a directory that the node's own directory does not contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ExternalPaths {
+pub enum ExternalPaths {
     /// Do not read it. In a copy of a node's directory, such a path leads to the original, so a check of those files
     /// would say nothing about the copy.
     Exclude,
@@ -24,19 +20,19 @@ pub(crate) enum ExternalPaths {
 }
 
 /// The locations of a ledger and the files that belong to it.
-pub(crate) struct LedgerCopy {
-    pub(crate) ledger: PathBuf,
+pub struct LedgerCopy {
+    pub ledger: PathBuf,
     /// The snapshot directory, which need not exist.
-    pub(crate) snapshots: PathBuf,
+    pub snapshots: PathBuf,
     /// For a node's directory, the node's configuration with the paths at which its files were found.
-    pub(crate) node: Option<Config>,
+    pub node: Option<Config>,
     /// Notes about configured paths that lead out of the node's directory.
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
 }
 
 impl LedgerCopy {
     /// Locates the files in `directory`. The ledger directory may turn out to be missing or empty.
-    pub(crate) fn locate(directory: &Path, external: ExternalPaths) -> Result<Self> {
+    pub fn locate(directory: &Path, external: ExternalPaths) -> Result<Self> {
         if let Some((_, config)) = read_node_config(directory)? {
             return Self::in_node_directory(directory, config, external);
         }
@@ -104,12 +100,12 @@ impl LedgerCopy {
 }
 
 /// Reads the node configuration in `directory`, both as JSON and parsed. Returns `None` if there is none.
-pub(crate) fn read_node_config(directory: &Path) -> Result<Option<(serde_json::Value, Config)>> {
+pub fn read_node_config(directory: &Path) -> Result<Option<(serde_json::Value, Config)>> {
     let file = directory.join(CONFIG_FILE);
     if !file.exists() {
         return Ok(None);
     }
-    let text = support::files::json(&file)?;
+    let text = toolkit::files::json(&file)?;
     let config = Config::parse(&text.to_string()).map_err(|why| usage!("{}: {why}", file.display()))?;
     Ok(Some((text, config)))
 }

@@ -10,14 +10,14 @@ use ledger::{signature::NodeSignature, tables};
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use crate::{commands::service::recover::remains::RecoverableState, support::renewed_keys};
+use super::{remains::RecoverableState, renewed_keys};
 
 /// Time allowed for each step of the comparison. A node may itself wait up to four seconds for a primary.
 const STEP_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How a ledger copy relates to the running service. `last` is the last transaction that a node has committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Comparison {
+pub enum Comparison {
     /// The service's ledger begins with the copy, and has `missing` more transactions.
     Contained {
         last: TxId,
@@ -32,21 +32,21 @@ pub(super) enum Comparison {
 
 /// A transaction that the service has and the copy lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct MissingTransaction {
-    pub(super) id: TxId,
+pub struct MissingTransaction {
+    pub id: TxId,
     /// Time of the signature that covers the transaction, in Unix seconds.
-    pub(super) signed_at: Option<i64>,
+    pub signed_at: Option<i64>,
 }
 
 impl Comparison {
-    pub(super) fn service_has(self) -> Option<TxId> {
+    pub fn service_has(self) -> Option<TxId> {
         match self {
             Self::Contained { last, .. } | Self::Diverged { last } => Some(last),
             Self::Unknown { last } => last,
         }
     }
 
-    pub(super) fn first_missing(self) -> Option<MissingTransaction> {
+    pub fn first_missing(self) -> Option<MissingTransaction> {
         match self {
             Self::Contained { first_missing, .. } => first_missing,
             Self::Diverged { .. } | Self::Unknown { .. } => None,
@@ -56,7 +56,7 @@ impl Comparison {
 
 /// Compares the copy with the most up-to-date node, and returns the members that have renewed their keys since the copy
 /// was taken, if that is known. Asks `profile_url` as well as the copy's nodes, which may all have been replaced.
-pub(super) async fn compare(copy: &RecoverableState, profile_url: Option<String>) -> (Comparison, Option<Vec<String>>) {
+pub async fn compare(copy: &RecoverableState, profile_url: Option<String>) -> (Comparison, Option<Vec<String>>) {
     let addresses = node::published_addresses(&copy.state);
     let listed = addresses.iter().map(|address| format!("https://{address}"));
     let urls: BTreeSet<String> = listed.chain(profile_url).collect();

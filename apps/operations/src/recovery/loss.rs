@@ -2,22 +2,23 @@
 
 use std::time::Duration;
 
-use super::live_service::Comparison;
-use crate::{commands::service::recover::remains::is_past, output::pluralise};
+use toolkit::output::pluralise;
+
+use super::{live_service::Comparison, remains::is_past};
 
 /// The data that would be lost by recovering from the ledger copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct DataLoss {
+pub struct DataLoss {
     /// Number of lost transactions, or `None` if it is unknown.
-    pub(super) transactions: Option<u64>,
+    pub transactions: Option<u64>,
     /// Maximum age of a lost transaction in seconds, or `None` if it is unknown. It is 0 if nothing would be lost.
-    pub(super) seconds: Option<u64>,
+    pub seconds: Option<u64>,
 }
 
 impl DataLoss {
     /// `complete_at` is the last time at which the copy had every committed transaction, and `signed_at` is the time of
     /// its last signature. All times are in Unix seconds.
-    pub(super) fn estimate(comparison: Comparison, complete_at: Option<i64>, signed_at: Option<i64>, now: i64) -> Self {
+    pub fn estimate(comparison: Comparison, complete_at: Option<i64>, signed_at: Option<i64>, now: i64) -> Self {
         let usable = |time: Option<i64>| time.filter(|time| is_past(*time, now));
         let first_missing = comparison.first_missing().and_then(|first| first.signed_at);
         // The last signature is only a fallback, because a quiet service signs nothing for days without losing data.
@@ -33,7 +34,7 @@ impl DataLoss {
     }
 
     /// Returns the fault to report unless the loss is known to be at most `most`.
-    pub(super) fn excess(&self, most: Duration) -> Option<&'static str> {
+    pub fn excess(&self, most: Duration) -> Option<&'static str> {
         match self.seconds.map(Duration::from_secs) {
             Some(lost) if lost <= most => None,
             Some(_) => Some("the data loss would exceed --max-loss. Run `cgs ledger backup` more often"),
@@ -44,7 +45,7 @@ impl DataLoss {
         }
     }
 
-    pub(super) fn text(&self, comparison: Comparison) -> String {
+    pub fn text(&self, comparison: Comparison) -> String {
         let age = self
             .seconds
             .map(|seconds| format!(" from the last {}", format_duration(seconds)));

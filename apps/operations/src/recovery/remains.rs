@@ -15,45 +15,40 @@ use governance::members::{self, RecoveryRole, Status};
 use kv::{State, Tx, UNIT_KEY};
 use node::{NodeError, RecoveryDryRun, RecoveryFiles, ReplicationError};
 use serde_json::{Value, json};
-
-use super::host_names::HostNames;
-use crate::{
-    commands::ledger,
+use toolkit::{
     error::{CliError, Result, usage},
     output::{ProgressLine, Table, date, one_line, pluralise, short},
 };
+
+use super::{host_names::HostNames, service_identity};
 
 /// Seconds by which a recorded time may be ahead of this machine's clock and still be used.
 const MAX_CLOCK_SKEW: i64 = 5;
 
 /// A service's state as of the last signed transaction in its ledger.
-pub(in crate::commands::service) struct RecoverableState {
-    pub(in crate::commands::service) service: Certificate,
+pub struct RecoverableState {
+    pub service: Certificate,
     /// The last signed transaction.
-    pub(in crate::commands::service) last: TxId,
+    pub last: TxId,
     report: Report,
     /// The Merkle root of all transactions up to and including `last`.
-    pub(super) root: Digest,
+    pub root: Digest,
     /// Time of the last signature in Unix seconds, according to the node's clock. `None` if it is in the future.
-    pub(in crate::commands::service) signed_at: Option<i64>,
+    pub signed_at: Option<i64>,
     is_signed_in_future: bool,
     /// The reason why a node would refuse to recover the service, although its ledger is valid.
-    pub(in crate::commands::service) refusal: Option<String>,
+    pub refusal: Option<String>,
     /// The public tables after the last signed transaction.
-    pub(in crate::commands::service) state: State,
+    pub state: State,
     /// The name and recovery role of each active member.
     members: Vec<(String, RecoveryRole)>,
-    pub(in crate::commands::service) threshold: u64,
+    pub threshold: u64,
 }
 
 impl RecoverableState {
     /// Verifies a ledger and the snapshots in `snapshots`, and then runs a recovering node's startup on `files` without
     /// changing them. `expected` is the expected service certificate and the file that it came from.
-    pub(super) fn read(
-        files: RecoveryFiles<'_>,
-        snapshots: &Path,
-        expected: Option<(&Path, &Certificate)>,
-    ) -> Result<Self> {
+    pub fn read(files: RecoveryFiles<'_>, snapshots: &Path, expected: Option<(&Path, &Certificate)>) -> Result<Self> {
         let directory = files.ledger;
         let options = Options {
             incomplete_tail: true,
@@ -74,7 +69,7 @@ impl RecoverableState {
         line.end();
         let report = report.map_err(verification_error)?;
         if let Some((file, service)) = expected {
-            ledger::check_service(&report, file, service, directory)?;
+            service_identity::check_service(&report, file, service, directory)?;
         }
         let RecoveryDryRun { state, root, refusal } = node::dry_run_recovery(files).map_err(startup_error)?;
         let last = state.tx_id();
@@ -116,11 +111,11 @@ impl RecoverableState {
             .collect()
     }
 
-    pub(super) fn last(&self) -> String {
+    pub fn last(&self) -> String {
         self.last.to_string()
     }
 
-    pub(in crate::commands::service) fn value(&self) -> Value {
+    pub fn value(&self) -> Value {
         json!({
             "service": self.service.id(),
             "lastTransactionId": self.last(),
@@ -141,7 +136,7 @@ impl RecoverableState {
     }
 
     /// Adds rows that summarise the recoverable state to `table`.
-    pub(in crate::commands::service) fn describe(&self, table: &mut Table) {
+    pub fn describe(&self, table: &mut Table) {
         let names = |names: Vec<&str>| one_line(&names.join(", ")).into_owned();
         let status = self.report.services.last().map_or("", |seen| &seen.status);
         table.pair("service", format!("{}, {}", self.service.id(), status));
@@ -192,7 +187,7 @@ fn time_of_day(time: i64) -> String {
 
 /// Returns whether `time` has passed, allowing for a small difference between clocks. A time in the future comes from a
 /// wrong clock, and says nothing about when something happened.
-pub(in crate::commands::service) fn is_past(time: i64, now: i64) -> bool {
+pub fn is_past(time: i64, now: i64) -> bool {
     time <= now.saturating_add(MAX_CLOCK_SKEW)
 }
 

@@ -7,12 +7,13 @@ use client::{EarlierKey, Service, SignedWitnesses, Witness};
 use crypto::{Certificate, shell_path};
 use kv::State;
 use ledger::tables;
+use toolkit::output::one_line;
 
-use crate::{context::Context, output::one_line};
+use crate::ActiveProfile;
 
 /// Returns the names of the members whose certificate in the running service differs from the certificate in `backup`.
 /// Returns `None` if the service does not list its members.
-pub(crate) async fn renewed_since(backup: &State, service: &Service) -> Option<Vec<String>> {
+pub async fn renewed_since(backup: &State, service: &Service) -> Option<Vec<String>> {
     let is_renewed = |member: &&Witness| {
         let stored = backup.get(tables::MEMBERS_CERTS, member.id.as_bytes());
         stored.is_some_and(|stored| {
@@ -26,7 +27,7 @@ pub(crate) async fn renewed_since(backup: &State, service: &Service) -> Option<V
 }
 
 /// Returns a recovery drill's warning about the members from [`renewed_since`], or `None` if there are none.
-pub(crate) fn drill_warning(names: &[String]) -> Option<String> {
+pub fn drill_warning(names: &[String]) -> Option<String> {
     (!names.is_empty()).then(|| {
         format!(
             "warning: {} renewed a certificate or keys after this backup was taken. A service that is recovered from \
@@ -39,7 +40,7 @@ pub(crate) fn drill_warning(names: &[String]) -> Option<String> {
 
 /// Explains how to take part in a recovery if the recovered service has a previous certificate of the caller. Returns
 /// `None` otherwise, or if the service does not list its members.
-pub(crate) async fn explain_to_member(service: &Service, context: &Context) -> Option<String> {
+pub async fn explain_to_member(service: &Service, caller: &ActiveProfile<'_>) -> Option<String> {
     let identity = service.connection().identity().ok()?;
     let members = active_members(service).await?;
     let me = members.iter().find(|member| member.id == identity.id())?;
@@ -47,8 +48,8 @@ pub(crate) async fn explain_to_member(service: &Service, context: &Context) -> O
     if &recovered == identity.certificate() {
         return None;
     }
-    let profile = context.profile().ok()?;
-    let earlier: Option<Vec<EarlierKey>> = context.profiles().ok()?.recall(&profile, EarlierKey::FILE).ok()?;
+    let profile = &caller.name;
+    let earlier: Option<Vec<EarlierKey>> = caller.profiles.recall(profile, EarlierKey::FILE).ok()?;
     let read = |file: &Path| Certificate::from_pem(&fs::read_to_string(file).ok()?).ok();
     let mut earlier = earlier.into_iter().flatten();
     let (certificate, key) = match earlier.find(|key| read(&key.certificate_file).as_ref() == Some(&recovered)) {
@@ -60,7 +61,7 @@ pub(crate) async fn explain_to_member(service: &Service, context: &Context) -> O
         None => return None,
     };
     let url = service.connection().url();
-    Some(context.complete(&format!(
+    Some(caller.reporter.complete(&format!(
         "the service was recovered from a backup taken before you renewed your certificate, so it accepts only your \
          previous certificate and keys. Use a newer backup if there is one. Otherwise, get the recovered node's \
          service_cert.pem from its operator over a trusted channel, and take part with the previous keys:\n  \

@@ -8,59 +8,58 @@ use client::{
 };
 use crypto::Certificate;
 use serde_json::{Value, json};
-
-use crate::{
-    context::{Context, rollback_notice},
+use toolkit::{
     error::{CliError, Exit, Result, usage},
+    members::MemberDirectory,
     output::{one_line, pluralise},
-    support::{members::MemberDirectory, renewed_keys, voting},
 };
+
+use super::{renewed_keys, rollback_notice};
+use crate::{ActiveProfile, proposals};
 
 const OPEN_ACTION: &str = "transition_service_to_open";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to tolerate an unreachable service while following a recovery.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) struct Recovery<'a> {
-    pub(crate) recovering: Recovering,
-    context: &'a Context,
+pub struct Recovery<'a> {
+    pub recovering: Recovering,
+    profile: ActiveProfile<'a>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct RecoveryState {
+pub struct RecoveryState {
     /// `Recovering`, `WaitingForRecoveryShares` or `Open`.
-    pub(crate) status: String,
+    pub status: String,
     /// The last recovered transaction, or `None` if the service has never been recovered.
-    pub(crate) last: Option<String>,
+    pub last: Option<String>,
     /// The service certificates from before and after the recovery, as PEM.
     identities: Option<(String, String)>,
     /// The proposal to open the service.
-    pub(crate) proposal: Option<Proposal>,
+    pub proposal: Option<Proposal>,
     /// Names of the members that have yet to vote on the proposal.
-    pub(crate) votes: Vec<String>,
+    pub votes: Vec<String>,
     /// The number of votes that the proposal still needs.
     missing_votes: usize,
     /// Whether the proposal awaits the caller's vote.
     awaits_me: bool,
     /// Progress of recovery share submission, while the service is waiting for shares.
-    pub(crate) shares: Option<Shares>,
+    pub shares: Option<Shares>,
     /// Names of the members that can submit a recovery share.
-    pub(crate) holders: Vec<String>,
+    pub holders: Vec<String>,
     private: Option<Progress>,
     url: String,
 }
 
 impl<'a> Recovery<'a> {
     /// Connects to the profile's service, at `url` if one is given.
-    pub(crate) async fn connect(context: &'a Context, url: Option<&str>) -> Result<Self> {
-        let name = context.profile()?;
-        let profiles = context.profiles()?;
+    pub async fn connect(profile: ActiveProfile<'a>, url: Option<&str>) -> Result<Self> {
         let recovering = match url {
-            Some(url) => Recovering::connect_at(profiles, &name, url).await?,
-            None => Recovering::connect(profiles, &name).await?,
+            Some(url) => Recovering::connect_at(profile.profiles, &profile.name, url).await?,
+            None => Recovering::connect(profile.profiles, &profile.name).await?,
         };
-        if let Some(text) = renewed_keys::explain_to_member(recovering.service(), context).await {
-            if context.pin() == PinPolicy::Forget {
+        if let Some(text) = renewed_keys::explain_to_member(recovering.service(), &profile).await {
+            if profile.pin == PinPolicy::Forget {
                 // The service would refuse every signed request, so stop before the profile records a rollback.
                 return Err(CliError::Done {
                     text,
@@ -68,36 +67,37 @@ impl<'a> Recovery<'a> {
                 });
             }
             // Continue, so that the check of the pinned receipt reports the missing transactions.
-            context.note(format!("warning: {text}"));
+            profile.reporter.note(format!("warning: {text}"));
         }
-        Ok(Self { recovering, context })
+        Ok(Self { recovering, profile })
     }
 
     fn service(&self) -> &Service {
         self.recovering.service()
     }
 
-    pub(crate) fn me(&self) -> Result<&str> {
+    pub fn me(&self) -> Result<&str> {
         Ok(self.service().connection().identity()?.id())
     }
 
     /// Returns a member's display name, escaped to a single line.
-    pub(crate) async fn name_of(&self, member: &str) -> Result<String> {
+    pub async fn name_of(&self, member: &str) -> Result<String> {
         let people = MemberDirectory::new(self.service().members().await?);
         Ok(one_line(people.name(member)).into_owned())
     }
 
     /// Checks that the recovered ledger contains the profile's pinned transaction, and returns that transaction's ID.
-    pub(crate) async fn check_pin(&self) -> Result<Option<TxId>> {
-        if self.context.pin() == PinPolicy::Forget {
-            self.context
+    pub async fn check_pin(&self) -> Result<Option<TxId>> {
+        if self.profile.pin == PinPolicy::Forget {
+            self.profile
+                .reporter
                 .note("warning: skipped the check for missing transactions (--accept-rollback)");
-            rollback_notice::print_report(self.recovering.accept_rollback().await?, self.context);
+            rollback_notice::print_report(self.recovering.accept_rollback().await?, &self.profile);
             return Ok(None);
         }
         let pin = self.recovering.check_pin().await.inspect_err(|why| {
             if matches!(why, ClientError::Forked { .. }) {
-                self.context.note(
+                self.profile.reporter.note(
                     "the service was recovered from an incomplete ledger, so nothing was sent to it. Ask the other \
                      members whether they have a newer backup",
                 );
@@ -114,15 +114,15 @@ impl<'a> Recovery<'a> {
 
     /// If the caller passed `--accept-rollback`, switches the profile to the recovered service, so that later commands
     /// do not report the lost transactions again.
-    pub(crate) async fn accept_loss(&self, state: &RecoveryState) -> Result {
-        if self.context.pin() != PinPolicy::Forget {
+    pub async fn accept_loss(&self, state: &RecoveryState) -> Result {
+        if self.profile.pin != PinPolicy::Forget {
             return Ok(());
         }
         if state.is_open() {
             // The recovered service is already open, so the members' signatures prove its new identity and the profile
             // can switch to it now.
-            let service = Service::open(self.context.profiles()?, &self.context.profile()?, PinPolicy::Forget).await?;
-            rollback_notice::print_report(service.report_rollback().await?, self.context);
+            let service = Service::open(self.profile.profiles, &self.profile.name, PinPolicy::Forget).await?;
+            rollback_notice::print_report(service.report_rollback().await?, &self.profile);
             service.keep_pin().await?;
         } else {
             self.recovering.forget_pin()?;
@@ -130,7 +130,7 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    pub(crate) async fn state(&self) -> Result<RecoveryState> {
+    pub async fn state(&self) -> Result<RecoveryState> {
         let service = self.service();
         let status = service.network().await?.service_status;
         let recoveries = self.recovering.recoveries().await?;
@@ -182,12 +182,12 @@ impl<'a> Recovery<'a> {
     /// Finds the pending proposal to open the recovered service.
     async fn find_opening_proposal(&self, state: &RecoveryState) -> Result<Option<Proposal>> {
         let is_opening = |open: &[Action]| matches!(open, [only] if state.is_opened_by(only));
-        voting::find_open(self.service(), is_opening).await
+        proposals::find_open(self.service(), is_opening).await
     }
 
     /// Votes to open the recovered service, creating the proposal if it does not exist. Errors are ignored if other
     /// members decide the proposal concurrently.
-    pub(crate) async fn vote_to_open(&self, state: &RecoveryState) -> Result {
+    pub async fn vote_to_open(&self, state: &RecoveryState) -> Result {
         let outcome = self.try_vote_to_open(state).await;
         if outcome.is_err() && self.service().network().await?.service_status != "Recovering" {
             return Ok(());
@@ -211,14 +211,17 @@ impl<'a> Recovery<'a> {
             false => proposal,
         };
         match voted.failure {
-            Some(why) => Err(usage!("the service cannot be opened: {}", voting::failure_reason(&why))),
+            Some(why) => Err(usage!(
+                "the service cannot be opened: {}",
+                proposals::failure_reason(&why)
+            )),
             None => Ok(()),
         }
     }
 
     /// Withdraws the caller's redundant proposals to open the service after another proposal was accepted. Members that
     /// start the recovery at the same time each create their own proposal.
-    pub(crate) async fn withdraw_surplus(&self, state: &RecoveryState) -> Result {
+    pub async fn withdraw_surplus(&self, state: &RecoveryState) -> Result {
         let service = self.service();
         let me = self.me()?;
         let is_mine = |proposal: &Proposal| proposal.is_open() && proposal.proposer_id == me;
@@ -232,8 +235,26 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// Polls the recovery, printing each change of state, until `is_done` returns true.
-    pub(crate) async fn follow(&self, is_done: impl Fn(&RecoveryState) -> bool) -> Result<RecoveryState> {
+    /// Checks the recovered ledger against the profile, and votes to open the service unless that vote is over. If
+    /// `waits` is set, then waits until the service is open. Returns the latest state.
+    pub async fn reopen(&self, waits: bool) -> Result<RecoveryState> {
+        let mut state = self.state().await?;
+        if !state.is_open() {
+            self.check_pin().await?;
+            if state.status == "Recovering" {
+                self.vote_to_open(&state).await?;
+                state = self.state().await?;
+            }
+        }
+        self.accept_loss(&state).await?;
+        if !state.is_open() && waits {
+            state = self.follow(RecoveryState::is_open).await?;
+        }
+        Ok(state)
+    }
+
+    /// Polls the recovery, reporting each change of state, until `is_done` returns true.
+    pub async fn follow(&self, is_done: impl Fn(&RecoveryState) -> bool) -> Result<RecoveryState> {
         let mut shown = String::new();
         let mut seen = Instant::now();
         loop {
@@ -244,9 +265,9 @@ impl<'a> Recovery<'a> {
                 Ok(state) if state.awaits_me => self.vote_to_open(&state).await?,
                 Ok(state) => {
                     seen = Instant::now();
-                    let text = state.text(self.context);
+                    let text = state.text(&self.profile);
                     if text != shown {
-                        self.context.note(&text);
+                        self.profile.reporter.note(&text);
                         shown = text;
                     }
                 }
@@ -259,18 +280,18 @@ impl<'a> Recovery<'a> {
 }
 
 impl RecoveryState {
-    pub(crate) fn is_open(&self) -> bool {
+    pub fn is_open(&self) -> bool {
         self.status == "Open"
     }
 
     /// Whether enough shares have been submitted for the service to complete the recovery automatically.
-    pub(crate) fn has_enough_shares(&self) -> bool {
+    pub fn has_enough_shares(&self) -> bool {
         // The status is read first, so the recovery can have finished by the time that its progress is read.
         self.private.is_some() || (self.status == "WaitingForRecoveryShares" && self.shares.is_none())
     }
 
     /// Whether the members have voted to open the service and it is accepting recovery shares.
-    pub(crate) fn takes_shares(&self) -> bool {
+    pub fn takes_shares(&self) -> bool {
         self.shares.is_some() && self.private.is_none()
     }
 
@@ -297,12 +318,12 @@ impl RecoveryState {
     }
 
     /// Describes the recovery's progress and the next step for the members that still need to act.
-    pub(crate) fn text(&self, context: &Context) -> String {
+    pub fn text(&self, profile: &ActiveProfile<'_>) -> String {
         let names = |names: &[String]| one_line(&names.join(", ")).into_owned();
         let recover = format!("member recover --url {}", self.url);
         let mut typed = format!("they should run: cgs {recover}");
-        if context.pin() == PinPolicy::Forget {
-            let own = context.command(&format!("{recover} --accept-rollback"));
+        if profile.pin == PinPolicy::Forget {
+            let own = profile.reporter.command(&format!("{recover} --accept-rollback"));
             typed += &format!("\nif that includes you, pass the flag again: {own}");
         }
         match (self.status.as_str(), &self.shares, self.private) {
@@ -334,14 +355,14 @@ impl RecoveryState {
             ("Recovering", None, None) => {
                 format!(
                     "no one has proposed opening the service yet\nnext: {}",
-                    context.command("service recover")
+                    profile.reporter.command("service recover")
                 )
             }
             (other, ..) => format!("the service is {}", one_line(other)),
         }
     }
 
-    pub(crate) fn value(&self) -> Value {
+    pub fn value(&self) -> Value {
         json!({
             "status": self.status,
             "lastTransactionId": self.last,

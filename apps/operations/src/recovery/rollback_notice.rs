@@ -2,31 +2,29 @@
 
 use client::{PinPolicy, recovery::RollbackReport};
 
-use super::Context;
+use crate::ActiveProfile;
 
 /// File in the profile that stores the permissions that `cgs member review` last showed.
-pub(crate) const REVIEWED_FILE: &str = "reviewed.json";
+pub const REVIEWED_FILE: &str = "reviewed.json";
 
 const DATA_WITHHELD_NOTICE: &str = "you have accepted a rollback, so none of your data will be released until you confirm your \
                     consents. Once the service is open, run `cgs member review`";
 
 /// Reports whether the service is withholding the member's data after a rollback.
-pub(crate) fn print_report(report: RollbackReport, context: &Context) {
+pub fn print_report(report: RollbackReport, profile: &ActiveProfile<'_>) {
     match report {
         RollbackReport::Held => {
             // Discard the permissions that `cgs member review` saved for a previous rollback. A failure can be ignored,
             // because `cgs member confirm` is still limited to the permissions in that file.
-            if let (Ok(profiles), Ok(name)) = (context.profiles(), context.profile()) {
-                let _ = profiles.forget(&name, REVIEWED_FILE);
-            }
-            context.remark(DATA_WITHHELD_NOTICE);
+            let _ = profile.profiles.forget(&profile.name, REVIEWED_FILE);
+            profile.reporter.remark(DATA_WITHHELD_NOTICE);
         }
-        RollbackReport::Unsupported => context.remark(
+        RollbackReport::Unsupported => profile.reporter.remark(
             "warning: the node runs an older cgs version that cannot withhold your data. If you withdrew consent in \
              a lost transaction, that consent will be back in force as soon as the service resumes key releases. \
              Check each contract with `cgs consent show CONTRACT`",
         ),
-        RollbackReport::NotHeld if context.pin() == PinPolicy::Forget => context.remark(
+        RollbackReport::NotHeld if profile.pin == PinPolicy::Forget => profile.reporter.remark(
             "warning: the service is not waiting for your confirmation. If you withdrew consent in a lost \
              transaction, that consent is back in force. Check your consents with `cgs member review`",
         ),

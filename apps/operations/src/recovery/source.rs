@@ -9,30 +9,30 @@ use client::backup::{RecordedEnd, ledger_in};
 use crypto::Certificate;
 use ledger::files;
 use node::RecoveryFiles;
-
-use super::remains::RecoverableState;
-use crate::{
-    context::Context,
+use toolkit::{
     error::{CliError, Result, bail},
-    support::{
-        ledger_copy::{ExternalPaths, LedgerCopy},
-        new_file::make_directory,
-    },
+    new_file::make_directory,
+    reporter::Reporter,
+};
+
+use super::{
+    ledger_copy::{ExternalPaths, LedgerCopy},
+    remains::RecoverableState,
 };
 
 /// The files that a node on the `virtual` platform needs to unseal its keys.
 const SEALED_KEY_FILES: [&str; 2] = ["identity.sealed", "sealing.key"];
 
 /// The directories of the node that will perform the recovery.
-pub(in crate::commands::service) struct NodeDirectories {
-    pub(super) ledger: PathBuf,
-    pub(super) snapshots: PathBuf,
-    pub(super) read_only_snapshots: Option<PathBuf>,
-    pub(super) state: PathBuf,
+pub struct NodeDirectories {
+    pub ledger: PathBuf,
+    pub snapshots: PathBuf,
+    pub read_only_snapshots: Option<PathBuf>,
+    pub state: PathBuf,
 }
 
 impl NodeDirectories {
-    pub(super) fn files(&self) -> RecoveryFiles<'_> {
+    pub fn files(&self) -> RecoveryFiles<'_> {
         RecoveryFiles {
             ledger: &self.ledger,
             snapshots: &self.snapshots,
@@ -43,7 +43,7 @@ impl NodeDirectories {
 }
 
 /// The files from which a recovery node gets its ledger.
-pub(in crate::commands::service) struct LedgerSource {
+pub struct LedgerSource {
     ledger: PathBuf,
     /// The directory next to the ledger that may contain snapshots.
     snapshots: PathBuf,
@@ -58,7 +58,7 @@ pub(in crate::commands::service) struct LedgerSource {
 
 impl LedgerSource {
     /// Locates the ledger files in a ledger copy, a backup or a stopped node's directory. Changes nothing.
-    pub(in crate::commands::service) fn open(from: &Path, external: ExternalPaths, context: &Context) -> Result<Self> {
+    pub fn open(from: &Path, external: ExternalPaths, reporter: &Reporter) -> Result<Self> {
         let LedgerCopy {
             ledger,
             snapshots,
@@ -66,13 +66,16 @@ impl LedgerSource {
             notes,
         } = LedgerCopy::locate(from, external)?;
         for note in notes {
-            context.note(format!("note: {note}"));
+            reporter.note(format!("note: {note}"));
         }
-        let lock = node.as_ref().map(|node| lock_stopped_node(node, context)).transpose()?;
+        let lock = node
+            .as_ref()
+            .map(|node| lock_stopped_node(node, reporter))
+            .transpose()?;
         let state = node.map(|node| node.state_directory);
         Ok(Self {
             // Read the manifest before the ledger, because a concurrent backup extends the ledger first.
-            backup: read_manifest(&ledger, context)?,
+            backup: read_manifest(&ledger, reporter)?,
             ledger,
             snapshots,
             state: state.filter(|state| state.join("log").exists()),
@@ -82,7 +85,7 @@ impl LedgerSource {
 
     /// Verifies the copy, and reads it as the node in `target` would after [`Self::copy_to`]. Without a target, the
     /// node is a new one. `expected` is the expected service certificate and the file that it came from.
-    pub(in crate::commands::service) fn check(
+    pub fn check(
         &self,
         target: Option<&NodeDirectories>,
         expected: Option<(&Path, &Certificate)>,
@@ -118,7 +121,7 @@ impl LedgerSource {
     }
 
     /// Returns what the backup's manifest records about the end of the ledger, if it describes this ledger.
-    pub(in crate::commands::service) fn recorded_end(&self, remains: &RecoverableState) -> Option<&RecordedEnd> {
+    pub fn recorded_end(&self, remains: &RecoverableState) -> Option<&RecordedEnd> {
         let (_, recorded) = self.backup.as_ref()?;
         // If the ledger is longer, nothing shows that the manifest describes this ledger.
         (recorded.last == remains.last).then_some(recorded)
@@ -136,7 +139,7 @@ impl LedgerSource {
 
     /// Copies the files to a node's directories, and removes them again on failure. Otherwise, rerunning the command
     /// would mistake a partial copy for a complete one.
-    pub(super) fn copy_to(&self, node: &NodeDirectories) -> Result {
+    pub fn copy_to(&self, node: &NodeDirectories) -> Result {
         let mut made = Vec::new();
         let copied = self.copy_parts(node, &mut made);
         if copied.is_err() {
@@ -168,7 +171,7 @@ impl LedgerSource {
 }
 
 /// Takes a stopped node's lock, if its lock file can be opened. Fails if the node is running.
-fn lock_stopped_node(node: &node::config::Config, context: &Context) -> Result<Option<fs::File>> {
+fn lock_stopped_node(node: &node::config::Config, reporter: &Reporter) -> Result<Option<fs::File>> {
     let state = &node.state_directory;
     let lock = fs::OpenOptions::new().write(true).open(state.join("lock")).ok();
     if lock
@@ -178,13 +181,13 @@ fn lock_stopped_node(node: &node::config::Config, context: &Context) -> Result<O
         bail!("{} is in use. Stop that node first", state.display());
     }
     if SEALED_KEY_FILES.iter().all(|file| state.join(file).exists()) && !node::returns_to_others(node) {
-        context.note(format!(
+        reporter.note(format!(
             "note: {} still contains the service keys. If that node can start, no recovery or vote is needed",
             state.display()
         ));
     }
     if node::lacks_sealing_device(state) {
-        context.note(format!(
+        reporter.note(format!(
             "{}. On this machine, a recovered node would run without a TEE, unless it uses an attestation agent. To \
              prevent that, set attestation.require_tee in its configuration",
             missing_device_warning(state)
@@ -194,7 +197,7 @@ fn lock_stopped_node(node: &node::config::Config, context: &Context) -> Result<O
 }
 
 /// Returns the warning for a state directory whose keys may be intact, and only lack the device that unseals them.
-pub(super) fn missing_device_warning(state: &Path) -> String {
+pub fn missing_device_warning(state: &Path) -> String {
     format!(
         "warning: the keys in {} are sealed by an SEV-SNP processor, but /dev/sev-guest does not exist here. If this \
          is the node's own machine, no recovery is needed: run `modprobe sev-guest` and start the node",
@@ -203,7 +206,7 @@ pub(super) fn missing_device_warning(state: &Path) -> String {
 }
 
 /// Reads the manifest of the backup that `ledger` belongs to, if it belongs to one.
-fn read_manifest(ledger: &Path, context: &Context) -> Result<Option<(PathBuf, RecordedEnd)>> {
+fn read_manifest(ledger: &Path, reporter: &Reporter) -> Result<Option<(PathBuf, RecordedEnd)>> {
     // Resolve `.` and similar paths, so that the manifest is found however the user refers to the ledger.
     let ledger = match ledger.file_name() {
         Some(_) => ledger.to_owned(),
@@ -214,7 +217,7 @@ fn read_manifest(ledger: &Path, context: &Context) -> Result<Option<(PathBuf, Re
     };
     let recorded = RecordedEnd::read(backup)?;
     if recorded.is_none() && ledger_in(backup) == ledger {
-        context.note(
+        reporter.note(
             "warning: the backup's manifest.json is missing or unreadable, so damage to the end of the ledger may go \
              unnoticed",
         );

@@ -1,23 +1,26 @@
+//! The options that set a contract's terms, which are also the keys of a contract in `consortium.yaml`.
+
 use std::path::PathBuf;
 
-use client::Names;
+use client::{Identity, Names, Service};
 use protocol::{
     Principal, PrincipalKind, ResultTerms,
     terms::{Terms, member_list_pointers},
 };
 use serde_json::{Value, json};
+use toolkit::{
+    error::{Result, argument},
+    files,
+    members::MemberDirectory,
+};
 use workflows::terms::{budget_option, limit_option};
 
-use crate::{
-    context::Session,
-    error::{Result, argument},
-    support::{files, members::MemberDirectory, terms},
-};
+use super::parse;
 
 /// Terms of a draft.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Terms (enforced by the service)")]
-pub(crate) struct TermsArgs {
+pub struct TermsArgs {
     /// Make this member a party; can be repeated. Only the parties vote on the contract and on anything associated with
     /// it
     #[arg(long = "party", value_name = "MEMBER")]
@@ -92,7 +95,7 @@ impl ResultArgs {
 
 /// An end, limits and budgets, which parties can extend.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ExpiryAndLimitArgs {
+pub struct ExpiryAndLimitArgs {
     /// Expiry date, such as 2027-06-30. Key releases stop at 00:00 UTC on that date
     #[arg(long, value_name = "DATE")]
     until: Option<String>,
@@ -108,17 +111,17 @@ pub(crate) struct ExpiryAndLimitArgs {
 impl ExpiryAndLimitArgs {
     /// Adds the expiry date, limits and budgets to `terms`. Secrets without an explicit owner belong to the member
     /// `me`.
-    pub(crate) fn add_to(&self, terms: &mut Terms, people: &MemberDirectory, me: Option<&str>) -> Result {
-        terms.valid_until = self.until.as_deref().map(terms::parse_moment).transpose()?;
-        let limits = self.limits.iter().map(|limit| terms::parse_limit(limit, me, people));
+    pub fn add_to(&self, terms: &mut Terms, people: &MemberDirectory, me: Option<&str>) -> Result {
+        terms.valid_until = self.until.as_deref().map(parse::parse_moment).transpose()?;
+        let limits = self.limits.iter().map(|limit| parse::parse_limit(limit, me, people));
         terms.limits = limits.collect::<Result<_, _>>()?;
-        let budgets = self.budgets.iter().map(|budget| terms::parse_budget(budget, people));
+        let budgets = self.budgets.iter().map(|budget| parse::parse_budget(budget, people));
         terms.budgets = budgets.collect::<Result<_, _>>()?;
         Ok(())
     }
 
-    pub(crate) fn check_not_expired(&self) -> Result {
-        self.until.as_deref().map_or(Ok(()), terms::check_expiry)
+    pub fn check_not_expired(&self) -> Result {
+        self.until.as_deref().map_or(Ok(()), parse::check_expiry)
     }
 
     /// Returns an error for a periodic limit without an expiry date, which the service would reject.
@@ -127,7 +130,7 @@ impl ExpiryAndLimitArgs {
             return Ok(());
         }
         for limit in &self.limits {
-            if terms::parse_limit(limit, me, people)?.requires_expiry() {
+            if parse::parse_limit(limit, me, people)?.requires_expiry() {
                 return Err(argument!(
                     "the limit {limit:?} renews periodically, so the contract needs an expiry date. Add --until DATE"
                 ));
@@ -138,12 +141,12 @@ impl ExpiryAndLimitArgs {
 
     /// If the expiry is a date without a time, returns a note that the contract expires at the start of that day. Many
     /// users expect that day to be included.
-    pub(crate) fn remark(&self) -> Option<String> {
+    pub fn remark(&self) -> Option<String> {
         let until = self
             .until
             .as_deref()
             .filter(|until| until.len() == "2027-06-30".len())?;
-        let last = terms::day_before(until)?;
+        let last = parse::day_before(until)?;
         Some(format!(
             "note: the contract expires at 00:00 UTC on {until}, so its last day is {last}"
         ))
@@ -155,20 +158,21 @@ impl ExpiryAndLimitArgs {
 }
 
 impl TermsArgs {
-    pub(crate) fn remark(&self) -> Option<String> {
+    pub fn remark(&self) -> Option<String> {
         self.ends.remark()
     }
 
     /// Builds the terms from the options, or returns `None` if none were given. Fails if the expiry date is in the
     /// past.
-    pub(crate) async fn read(&self, session: &Session) -> Result<Option<Value>> {
+    pub async fn read(&self, service: &Service) -> Result<Option<Value>> {
         if self.is_empty() {
             return Ok(None);
         }
         self.ends.check_not_expired()?;
-        let people = MemberDirectory::new(session.members().await?);
-        self.ends.check_windows(&people, session.me())?;
-        self.terms(&people, session.me())
+        let people = MemberDirectory::new(service.members().await?);
+        let me = service.connection().identity().ok().map(Identity::id);
+        self.ends.check_windows(&people, me)?;
+        self.terms(&people, me)
     }
 
     fn is_empty(&self) -> bool {
@@ -177,7 +181,7 @@ impl TermsArgs {
 
     /// Like [`Self::read`], but resolves names against `people` and allows any expiry date. Secrets without an explicit
     /// owner belong to the member `me`.
-    pub(crate) fn terms(&self, people: &MemberDirectory, me: Option<&str>) -> Result<Option<Value>> {
+    pub fn terms(&self, people: &MemberDirectory, me: Option<&str>) -> Result<Option<Value>> {
         if self.is_empty() {
             return Ok(None);
         }
@@ -222,7 +226,7 @@ fn with_ids(mut terms: Value, people: &MemberDirectory) -> Result<Value> {
 }
 
 /// Converts terms to YAML keys, whose values use the same syntax as the options of `contract create`.
-pub(crate) fn keys(terms: &Terms, names: &Names) -> Value {
+pub fn keys(terms: &Terms, names: &Names) -> Value {
     let Terms {
         parties,
         // Omit `sealed`, because `consortium.yaml` cannot contain a sealed contract.
@@ -274,7 +278,7 @@ pub(crate) fn keys(terms: &Terms, names: &Names) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::support::members::tests::people;
+    use crate::testing::people;
 
     #[test]
     fn member_names_in_terms_file_resolve_to_ids() {

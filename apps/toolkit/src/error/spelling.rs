@@ -20,7 +20,7 @@ fn closest<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&
 }
 
 /// Returns a "Did you mean …?" suffix for an error message, or an empty string if no name is similar.
-pub(crate) fn did_you_mean<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> String {
+pub fn did_you_mean<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> String {
     closest(word, names)
         .map(|name| format!(". Did you mean {}?", one_line(name)))
         .unwrap_or_default()

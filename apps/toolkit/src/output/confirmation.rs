@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _, Write as _};
 
 /// Asks a question whose default answer is no. Returns `None` if there is no terminal to ask on.
-pub(crate) fn ask(question: &str) -> io::Result<Option<bool>> {
+pub fn ask(question: &str) -> io::Result<Option<bool>> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(None);
     }

@@ -5,10 +5,10 @@ use std::{
     path::Path,
 };
 
-use super::total_chunk_bytes;
+use ::ledger::{chunk::ChunkName, files};
 
 /// A progress line on the terminal, shown while reading or downloading a ledger.
-pub(crate) struct ProgressLine {
+pub struct ProgressLine {
     /// Total number of bytes to process, or `None` if standard error is not a terminal.
     total: Option<u64>,
     percent: Option<u64>,
@@ -17,12 +17,12 @@ pub(crate) struct ProgressLine {
 }
 
 impl ProgressLine {
-    pub(crate) fn for_directory(directory: &Path) -> Self {
+    pub fn for_directory(directory: &Path) -> Self {
         Self::with_total(|| total_chunk_bytes(directory))
     }
 
     /// Creates a progress line for a download of `total` bytes.
-    pub(crate) fn for_bytes(total: u64) -> Self {
+    pub fn for_bytes(total: u64) -> Self {
         Self::with_total(|| total)
     }
 
@@ -39,7 +39,7 @@ impl ProgressLine {
 
     /// Redraws the line if the percentage has changed. `done` is the number of bytes processed, and `text` is shown
     /// next to the percentage.
-    pub(crate) fn show(&mut self, done: u64, text: impl std::fmt::Display) {
+    pub fn show(&mut self, done: u64, text: impl std::fmt::Display) {
         let Some(total) = self.total else { return };
         let percent = percent(done, total);
         if self.percent.replace(percent) != Some(percent) {
@@ -52,7 +52,7 @@ impl ProgressLine {
         }
     }
 
-    pub(crate) fn end(self) {
+    pub fn end(self) {
         if self.percent.is_some() {
             let _ = write!(stderr(), "\r{}\r", fit_to_width("", self.width));
         }
@@ -67,6 +67,17 @@ fn fit_to_width(text: &str, width: usize) -> String {
 /// Returns the percentage completed. It may stop at 99, because the position tables in ledger chunks are not read.
 fn percent(done: u64, total: u64) -> u64 {
     (done.saturating_mul(100) / total.max(1)).min(100)
+}
+
+/// Returns the total size of the ledger chunks in bytes. Unreadable files are skipped here and reported by the
+/// verifier.
+fn total_chunk_bytes(directory: &Path) -> u64 {
+    let names = files::names(directory).unwrap_or_default();
+    let chunks = names.iter().filter(|name| name.parse::<ChunkName>().is_ok());
+    chunks
+        .filter_map(|name| std::fs::metadata(directory.join(name)).ok())
+        .map(|file| file.len())
+        .sum()
 }
 
 #[cfg(test)]

@@ -8,14 +8,14 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 /// A text table whose columns are as wide as their widest cell. Only cells in the last column can span several lines.
 /// On a terminal, lines are truncated to its width.
 #[derive(Debug)]
-pub(crate) struct Table {
+pub struct Table {
     rows: Vec<Vec<String>>,
     /// Maximum line width, or `None` for no limit.
     pub(super) width: Option<usize>,
 }
 
 impl Table {
-    pub(crate) fn new<const N: usize>(head: [&str; N]) -> Self {
+    pub fn new<const N: usize>(head: [&str; N]) -> Self {
         Self {
             rows: vec![head.into_iter().map(str::to_owned).collect()],
             width: terminal_width(),
@@ -24,14 +24,14 @@ impl Table {
 
     /// Creates a table whose columns are known only at run time. Add rows with [`Self::cells`]. Its lines are never
     /// truncated, because any of the columns can matter.
-    pub(crate) fn with_head(head: Vec<String>) -> Self {
+    pub fn with_head(head: Vec<String>) -> Self {
         let mut table = Self::pairs();
         table.cells(head);
         table
     }
 
     /// Renders `rows` as a table, or returns the message `none` if there are no rows.
-    pub(crate) fn list<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>, none: &str) -> String {
+    pub fn list<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>, none: &str) -> String {
         let mut table = Self::new(head);
         rows.for_each(|row| table.row(row));
         if table.rows.len() > 1 {
@@ -42,29 +42,29 @@ impl Table {
     }
 
     /// Creates a table of names and values, without a header.
-    pub(crate) fn pairs() -> Self {
+    pub fn pairs() -> Self {
         Self {
             rows: Vec::new(),
             width: None,
         }
     }
 
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
+    pub fn row<const N: usize>(&mut self, cells: [String; N]) {
         self.push(cells.into());
     }
 
     /// Adds a `name: value` row.
-    pub(crate) fn pair(&mut self, name: &str, value: impl fmt::Display) {
+    pub fn pair(&mut self, name: &str, value: impl fmt::Display) {
         self.push(vec![format!("{name}:"), value.to_string()]);
     }
 
     /// Appends another table's rows, so that the columns of both tables are aligned.
-    pub(crate) fn append(&mut self, other: &Self) {
+    pub fn append(&mut self, other: &Self) {
         self.rows.extend_from_slice(&other.rows);
     }
 
     /// Adds a row whose length is known only at run time.
-    pub(crate) fn cells(&mut self, cells: Vec<String>) {
+    pub fn cells(&mut self, cells: Vec<String>) {
         self.push(cells);
     }
 
@@ -116,11 +116,11 @@ fn pad(cell: &str, width: usize) -> String {
 
 /// Column widths for a table that is printed row by row. Each column is as wide as its widest cell so far.
 #[derive(Debug, Default)]
-pub(crate) struct Columns(Vec<usize>);
+pub struct Columns(Vec<usize>);
 
 impl Columns {
     /// Widens the columns to fit a row that will be printed later.
-    pub(crate) fn fit<const N: usize>(&mut self, cells: &[String; N]) {
+    pub fn fit<const N: usize>(&mut self, cells: &[String; N]) {
         self.0.resize(N, 0);
         for (cell, width) in cells.iter().zip(&mut self.0) {
             *width = visible(&one_line(cell)).width().max(*width);
@@ -128,7 +128,7 @@ impl Columns {
     }
 
     /// Formats a row as one line.
-    pub(crate) fn line<const N: usize>(&mut self, cells: [String; N]) -> String {
+    pub fn line<const N: usize>(&mut self, cells: [String; N]) -> String {
         self.fit(&cells);
         let cells = cells
             .iter()
@@ -143,7 +143,7 @@ impl Columns {
 }
 
 /// Truncates a line to `width` terminal columns, ending it with an ellipsis.
-pub(crate) fn cut(line: &str, width: usize) -> Cow<'_, str> {
+pub fn cut(line: &str, width: usize) -> Cow<'_, str> {
     if line.width() <= width {
         return line.into();
     }

@@ -11,18 +11,16 @@ use std::{
     time::Duration,
 };
 
+use process::environment::variable;
 use tokio::sync::mpsc;
 
 use crate::{
-    context::Context,
     error::{CliError, Result, bail, usage},
-    support::{
-        environment::variable,
-        new_file::{InterruptibleWork, directory, make_directory},
-    },
+    new_file::{InterruptibleWork, directory, make_directory},
+    reporter::Reporter,
 };
 
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum amount of pip's output, taken from the end, that is included in an error, in bytes.
 const MAX_ERROR_OUTPUT_BYTES: usize = 2000;
 /// The highest minor version of Python 3 that is looked for by name if `python3` is too old.
@@ -31,21 +29,21 @@ const LOG: &str = "install.log";
 
 /// The third-party libraries that a workload needs.
 #[derive(Debug)]
-pub(crate) struct Libraries {
+pub struct Libraries {
     /// Hash-pinned pip requirements.
-    pub(crate) requirements: &'static str,
+    pub requirements: &'static str,
     /// Libraries that an existing `python3` must have at exactly the pinned versions.
-    pub(crate) names: &'static [&'static str],
+    pub names: &'static [&'static str],
     /// The lowest supported minor version of Python 3.
-    pub(crate) oldest_python: u8,
-    pub(crate) download_mb: u32,
+    pub oldest_python: u8,
+    pub download_mb: u32,
     /// Whether libraries that were installed with `pip install --user` can be used.
-    pub(crate) allows_user_site: bool,
+    pub allows_user_site: bool,
 }
 
 impl Libraries {
     /// Returns the pinned version of each library in [`Self::names`].
-    pub(crate) fn pinned_versions(&self) -> Vec<&'static str> {
+    pub fn pinned_versions(&self) -> Vec<&'static str> {
         let version = |library: &&str| {
             self.pins()
                 .find(|(name, _)| name == library)
@@ -55,19 +53,19 @@ impl Libraries {
     }
 
     /// Returns a Python that has the libraries, trying `python3` on the `PATH` and then the virtual environment.
-    pub(crate) fn find_python(&self) -> Result<Option<PathBuf>> {
+    pub fn find_python(&self) -> Result<Option<PathBuf>> {
         let own = self.environment_folder()?.join("bin/python3");
         let candidates = [PathBuf::from("python3"), own];
         Ok(candidates.into_iter().find(|python| self.are_installed_for(python)))
     }
 
     /// Returns whether `python` exists and is recent enough.
-    pub(crate) fn support(&self, python: &Path) -> bool {
+    pub fn support(&self, python: &Path) -> bool {
         self.ask_versions(python, &[]).is_some()
     }
 
     /// Creates the virtual environment, and returns the path of its interpreter.
-    pub(super) async fn install(&'static self, context: &Context) -> Result<PathBuf> {
+    pub(super) async fn install(&'static self, reporter: &Reporter) -> Result<PathBuf> {
         let base = self.base_python()?;
         let folder = self.environment_folder()?;
         make_directory(directory(&folder))?;
@@ -75,7 +73,7 @@ impl Libraries {
             // The existing environment is unusable, because its Python was replaced or removed.
             fs::remove_dir_all(&folder).map_err(CliError::file(&folder))?;
         }
-        context.note(format!(
+        reporter.note(format!(
             "installing the Python packages {} in {} (a one-time download of about {} MB)",
             self.names.join(", "),
             folder.display(),
@@ -88,7 +86,7 @@ impl Libraries {
         });
         let reporting = async {
             while let Some(step) = steps.recv().await {
-                context.note(step);
+                reporter.note(step);
             }
             std::future::pending().await
         };
@@ -105,7 +103,7 @@ impl Libraries {
                 folder.display()
             );
         }
-        context.note("installed");
+        reporter.note("installed");
         Ok(python)
     }
 
@@ -212,7 +210,7 @@ impl Libraries {
 }
 
 /// Returns a folder for files that this program can regenerate. The folder name includes a digest of `content`.
-pub(crate) fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
+pub fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
     let own = variable("XDG_DATA_HOME").map(PathBuf::from);
     let base = own.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/share")));
     let base = base.ok_or_else(|| CliError::usage("cannot locate the data directory. Set XDG_DATA_HOME or HOME"))?;
@@ -246,7 +244,7 @@ fn run(mut command: Command, folder: &Path, advice: &str, mut poll: impl FnMut()
     bail!("{program} failed ({status}): {advice}\n{said}")
 }
 
-pub(crate) struct KillOnDrop(pub(crate) Child);
+pub struct KillOnDrop(pub Child);
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {

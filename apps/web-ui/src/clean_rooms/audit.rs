@@ -240,7 +240,7 @@ pub(super) async fn download(
 
 async fn generate_report(
     audits: &AuditSlot,
-    auditor: Arc<dyn Auditor>,
+    auditor: Arc<Auditor>,
     session: &Session,
     contract: &str,
 ) -> Result<FinishedAudit, String> {

@@ -1,4 +1,4 @@
-//! Test-runs analyses on synthetic rows and computes their margins of error, for the web UI.
+//! Test-runs analyses on synthetic rows and computes their margins of error.
 
 use std::{
     io::{Read, Write as _},
@@ -10,10 +10,12 @@ use std::{
 };
 
 use serde_json::Value;
-use web_ui::{AnalysisDryRun, AnalysisDryRunError};
+use toolkit::{
+    python::{KillOnDrop, POLL_INTERVAL, PythonWorkload},
+    query_engine::QUERY_ENGINE,
+};
 
-use super::QUERY_ENGINE;
-use crate::support::python::{KillOnDrop, POLL_INTERVAL, PythonWorkload};
+use super::AnalysisDryRunError;
 
 /// Timeout for a test run, which processes only a few synthetic rows.
 const TEST_RUN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,27 +27,34 @@ const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 /// Maximum length of an engine error message that is shown, in characters.
 const MAX_ERROR_CHARS: usize = 500;
 
+/// Runs analyses on synthetic rows that are generated from the table descriptions alone, so that parties can see a
+/// sample answer before they agree.
+///
 /// Runs `python3 -m answers try` and `python3 -m answers accuracy`. The web UI limits how many run at the same time.
 #[derive(Debug, Default)]
-pub(crate) struct AnalysisTestRunner {
+pub struct AnalysisDryRun {
     for_trials: Mutex<Option<PythonWorkload>>,
     /// The query engine used for computing margins of error. It is cached apart from the engine for test runs, because
     /// it needs no third-party Python libraries.
     for_accuracy: Mutex<Option<PythonWorkload>>,
 }
 
-impl AnalysisTestRunner {
+impl AnalysisDryRun {
     /// Creates a runner that uses an already installed engine.
-    pub(crate) fn from_engine(answers: PythonWorkload) -> Self {
+    pub fn from_engine(answers: PythonWorkload) -> Self {
         Self {
             for_trials: Mutex::new(Some(answers.clone())),
             for_accuracy: Mutex::new(Some(answers)),
         }
     }
-}
 
-impl AnalysisDryRun for AnalysisTestRunner {
-    fn answer(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
+    /// Test-runs an analysis, blocking until it finishes. `request` has the fields `tables` (descriptions keyed by
+    /// name), `analysis` and `parameters`. The response is an answer in the clean room's format, or
+    /// `{"refused": {"line", "text", "wayOut"}}`.
+    ///
+    /// # Errors
+    /// Fails if the program produces no response.
+    pub(crate) fn answer(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
         run(
             &cached_or_find(&self.for_trials, find_installed)?,
             "try",
@@ -54,7 +63,15 @@ impl AnalysisDryRun for AnalysisTestRunner {
         )
     }
 
-    fn accuracy(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
+    /// Returns the margins of error that every answer to an analysis will have, as the clean room computes them. This
+    /// call blocks. `request` is the same as for [`Self::answer`].
+    ///
+    /// The response contains `peopleWithin`, `sumWithin`, `sumBounds` and `smallestShown`, each of which is null if it
+    /// depends on the parameter values. It contains `refused` instead if the clean room would refuse all values.
+    ///
+    /// # Errors
+    /// Fails if the program produces no response.
+    pub(crate) fn accuracy(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
         run(
             &cached_or_find(&self.for_accuracy, with_any_python)?,
             "accuracy",

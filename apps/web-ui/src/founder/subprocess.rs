@@ -13,12 +13,9 @@ use std::{
 use ::agent::MemberKey;
 use crypto::Certificate;
 use serde_json::Value;
-use web_ui::{FoundedService, Founder};
+use toolkit::child_process::{NODE_ARGS, Process, this_program};
 
-use crate::{
-    commands::node::init,
-    support::local_service::{NODE_ARGS, Process, this_program},
-};
+use super::FoundedService;
 
 /// Maximum time to wait for the new node to respond.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,10 +29,15 @@ const MAX_SAME_NAME: usize = 100;
 
 /// Creates services on behalf of the web UI by running `cgs` subprocesses.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SubprocessFounder;
+pub struct Founder;
 
-impl Founder for SubprocessFounder {
-    fn found(&self, key: &MemberKey, address: &str) -> Result<FoundedService, String> {
+impl Founder {
+    /// Starts a service on this machine with the key's owner as its first member, and blocks until the service
+    /// responds. `address` is the `HOST:PORT` at which other members can reach this machine.
+    ///
+    /// # Errors
+    /// Returns a user-facing message with the reason.
+    pub(crate) fn found(&self, key: &MemberKey, address: &str) -> Result<FoundedService, String> {
         let address = address.trim();
         let listen = listen_address(address)
             .ok_or("Enter the address as HOST:PORT, for example 10.0.0.5:8080 or [2001:db8::5]:8080.")?;
@@ -75,7 +77,7 @@ impl Founder for SubprocessFounder {
 /// local, and otherwise all interfaces. Returns `None` unless `address` is `HOST:PORT`, with any IPv6 address in
 /// brackets.
 fn listen_address(address: &str) -> Option<SocketAddr> {
-    let address = init::parse_address(address).ok()?;
+    let address = toolkit::address::parse_address(address).ok()?;
     let (host, port) = address.rsplit_once(':')?;
     let port = port.parse().ok().filter(|port| *port > 0)?;
     let ip: IpAddr = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
@@ -221,7 +223,7 @@ mod tests {
 
     #[test]
     fn node_with_host_name_is_reachable_over_ipv4_and_ipv6() {
-        let port = crate::support::local_service::free_port().unwrap();
+        let port = toolkit::address::free_port().unwrap();
         let listen = listen_address(&format!("cgs.ada.example:{port}")).unwrap();
         let _listener = TcpListener::bind(listen).unwrap();
         for own in [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()] {

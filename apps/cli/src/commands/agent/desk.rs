@@ -6,18 +6,18 @@ use std::{
 };
 
 use ::agent::{Agent, AgentError, Settings, busy_profile};
+use process::{logging, signals::serve_until_stopped};
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result},
+    files,
+    new_file::refuse_existing,
+};
 use web_desk::{Config, Desk, DeskError, EXAMPLE, verify_audit_log};
 use web_ui::FormPermission;
 
 use super::{agent_directory, agent_error};
-use crate::{
-    context::Context,
-    error::{CliError, Result},
-    logging,
-    signals::serve_until_stopped,
-    support::{files, new_file::refuse_existing},
-};
+use crate::context::Context;
 
 /// Create a team portal configuration for `cgs agent serve --config`
 ///
@@ -160,9 +160,9 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
         why => agent_error(why),
     })?;
     let tools = web_ui::Tools {
-        auditor: Some(Arc::new(crate::commands::audit::web::WebUiAuditor)),
+        auditor: Some(Arc::new(web_ui::Auditor::new(cgs_node::script_hosts()))),
         founder: None,
-        trial: Some(Arc::new(crate::support::query_engine::AnalysisTestRunner::default())),
+        trial: Some(Arc::new(web_ui::AnalysisDryRun::default())),
         simulation: None,
     };
     let address = config.public_url.clone();

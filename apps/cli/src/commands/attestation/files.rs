@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use ::attestation::{EvidenceKind, ParsedEvidence, Rejection, policy::delegated, tdx::Collateral};
 use evidence::{IntelService, extended_report};
 use serde_json::{Map, Value};
-
-use crate::{
+use toolkit::{
     error::{Result, bail, usage},
-    support::files,
+    files,
 };
 
 /// Files beside evidence that comes alone.
@@ -92,7 +91,7 @@ fn load_collateral(source: &Path, evidence: &[u8]) -> Result<Vec<u8>> {
     let quote = quote.ok_or_else(|| usage!("{url} provides collateral only for Intel TDX quotes"))?;
     let fetch = || -> Result<Collateral, String> {
         let service = IntelService::at(url).map_err(|why| why.to_string())?;
-        let runtime = crate::async_runtime().map_err(|why| why.to_string())?;
+        let runtime = toolkit::runtime::async_runtime().map_err(|why| why.to_string())?;
         runtime
             .block_on(service.collateral(&quote))
             .map_err(|why| why.to_string())

@@ -8,9 +8,9 @@ use ::attestation::{
     snp,
 };
 use serde_json::Value;
+use toolkit::output::{Table, indent_continuation_lines, short};
 
 use super::verdict::{Outcome, Verdict, reason};
-use crate::output::{Table, indent_continuation_lines, short};
 
 const PASSED: &str = "✓";
 

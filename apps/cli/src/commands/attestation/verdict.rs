@@ -8,9 +8,9 @@ use ::attestation::{
     statement::{self, Ledgers},
 };
 use serde_json::{Value, json};
+use toolkit::{error::Exit, files::extend};
 
 use super::files::EvidenceParseResult;
-use crate::{error::Exit, support::files::extend};
 
 /// The document format check, which runs before all other checks.
 const FORMAT_CHECK: Check = Check::DocumentFormat;

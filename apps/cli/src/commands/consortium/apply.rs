@@ -3,6 +3,10 @@
 use client::{Action, Ballot, ContractState, Proposal};
 use process::signals::stop_requested;
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Exit, Result},
+    output::{indent_continuation_lines, one_line, short},
+};
 use workflows::{
     DraftDetails, TextKind,
     consortium::{EntryKind, EquivalentProposals, PlannedEntry, Step},
@@ -12,8 +16,6 @@ use super::plan::{ConsortiumPlan, TextArgs};
 use crate::{
     commands::policy::nonce,
     context::{Context, Session},
-    error::{CliError, Exit, Result},
-    output::{indent_continuation_lines, one_line, short},
     support::{
         draft::TextTarget,
         gate::AcceptArgs,

@@ -3,7 +3,15 @@
 use std::path::PathBuf;
 
 use client::{Action, Deciders};
+use operations::consortium::{agreed, text};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Exit, Result, argument, did_you_mean},
+    files,
+    members::MemberDirectory,
+    output::{date, indent_continuation_lines, one_line, short, visible},
+    time_format::format_minute,
+};
 use workflows::{
     Phrase,
     consortium::{
@@ -12,12 +20,9 @@ use workflows::{
     },
 };
 
-use super::{agreed, text};
 use crate::{
     context::{Context, Session},
-    error::{CliError, Exit, Result, argument, did_you_mean},
-    output::{date, indent_continuation_lines, one_line, short, visible},
-    support::{files, members::MemberDirectory, time_format::format_minute, voting::format_all_terms},
+    support::voting::format_all_terms,
 };
 
 /// Maximum size of a plan formatted as a comment, in bytes. GitHub allows 65,536 characters.
@@ -112,7 +117,7 @@ struct EntryDetails {
 impl ConsortiumPlan {
     pub(super) async fn read(args: &TextArgs, session: &Session, context: &Context) -> Result<Self> {
         let members = MemberDirectory::new(session.members().await?);
-        let wanted = text::read(&args.dir, &members, context)?;
+        let wanted = text::read(&args.dir, &members, context.output)?;
         let people = text::with_names(&members, &wanted.members)?;
         let (plan, present) = Plan::read(&wanted, &args.again, session).await?;
         for name in &args.again {

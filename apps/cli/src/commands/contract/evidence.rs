@@ -3,13 +3,13 @@
 use std::{fs, path::Path};
 
 use serde_json::json;
-
-use crate::{
-    context::{Context, Session},
+use toolkit::{
     error::{CliError, Result},
+    files,
     output::pluralise,
-    support::files,
 };
+
+use crate::context::{Context, Session};
 
 pub(super) async fn save(id: &str, directory: &Path, session: &Session, context: &Context) -> Result {
     let digests = session.evidence_digests(id).await?;

@@ -1,19 +1,22 @@
 use client::{ChangeKind, Charge, ClientError, Contract, ContractState, DraftId, TermsStatus};
 use serde_json::{Value, json};
+use toolkit::{
+    error::Result,
+    files::{self, Source},
+    members::MemberDirectory,
+    output::{Table, short},
+};
 use workflows::{CurrentText, Seal, TextKind};
 
 use super::{DiffArgs, write};
 use crate::{
-    commands::{deployment, job},
+    commands::job,
     context::{Context, Session},
-    error::Result,
-    output::{Table, short},
     support::{
         dates::ChangeDates,
+        deployment_check,
         draft::{self, OutputFile, TextTarget},
-        files::{self, Source},
         history::{self, Entry},
-        members::MemberDirectory,
         terms,
     },
 };
@@ -115,7 +118,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
         )
     })?;
     if !is_accepted {
-        deployment::warn_if_undeployable(id, &now.data, context);
+        deployment_check::warn_if_undeployable(id, &now.data, context);
     } else if let Some(warning) = workflows::policy_lint::describe_trusted_hosts(&session.policy(id).await?.claims) {
         context.note(format!("warning: {warning}"));
     }

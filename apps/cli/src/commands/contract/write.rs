@@ -3,8 +3,14 @@
 use std::path::Path;
 
 use client::{Action, Member, SealedText};
+use operations::terms::args::TermsArgs;
 use protocol::terms::{Terms, key};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{Result, argument, bail, usage},
+    files,
+    members::MemberDirectory,
+};
 use workflows::{
     DraftDetails, TextKind,
     terms::extension::{ContractExtension, LargerBudget, NewPartyId},
@@ -12,10 +18,9 @@ use workflows::{
 
 use super::{ExtendArgs, ProposeArgs};
 use crate::{
-    commands::deployment,
+    commands::policy::initial_actions,
     context::{Context, Session},
-    error::{Result, argument, bail, usage},
-    support::{draft::TextTarget, files, members::MemberDirectory, terms::TermsArgs, voting},
+    support::{deployment_check, draft::TextTarget, voting},
 };
 
 /// Returns draft details with the terms given on the command line.
@@ -35,9 +40,9 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
     // Check here that a sealed contract can be deployed. Unsealed text is part of the proposal, and is checked along
     // with the proposal's actions.
     if contract.seal != workflows::Seal::None {
-        deployment::warn_if_undeployable(id, &contract.data, context);
+        deployment_check::warn_if_undeployable(id, &contract.data, context);
     }
-    let policy = args.policy.actions(id, session, context)?;
+    let policy = initial_actions(&args.policy, id, session, context)?;
     if !policy.is_empty() && contract.terms.is_none() {
         bail!(
             "{id} has no terms, so it must be accepted before its attestation policy can be proposed. Once it is \

@@ -3,13 +3,13 @@
 use client::{ClientError, UserDocument};
 use serde_json::json;
 use text_diff::one_line;
+use toolkit::{
+    error::{Result, usage},
+    members::MemberDirectory,
+};
 use workflows::tables::{CarryOver, PublishedTable, accepted_documents, read_terms};
 
-use crate::{
-    context::{Context, Session},
-    error::{Result, usage},
-    support::members::MemberDirectory,
-};
+use crate::context::{Context, Session};
 
 /// Arguments of `cgs table list`.
 #[derive(Debug, clap::Args)]

@@ -7,11 +7,10 @@ use std::{
 };
 
 use crypto::{Zeroizing, age::AgeError};
-
-use crate::{
+use toolkit::{
     error::{CliError, Result},
+    new_file::InterruptibleWork,
     output::ProgressLine,
-    support::new_file::InterruptibleWork,
 };
 
 const CHUNK_BYTES: usize = 256 << 10;

@@ -11,19 +11,16 @@ use crypto::{
     Zeroizing,
     age::{Decryptor, Identity},
 };
+use operations::local_api;
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result, argument},
+    members::MemberDirectory,
+    new_file::{InterruptibleWork, directory, is_in_memory, refuse_existing},
+};
 
 use super::{IoLocation, KeyOption, Progress, folder};
-use crate::{
-    commands::result::ask_sidecar,
-    context::Context,
-    error::{CliError, Result, argument},
-    support::{
-        local_api,
-        members::MemberDirectory,
-        new_file::{InterruptibleWork, directory, is_in_memory, refuse_existing},
-    },
-};
+use crate::{commands::result::ask_sidecar, context::Context};
 
 /// Number of leading decrypted bytes needed to distinguish a folder archive from a file.
 const SNIFF_BYTES: u64 = 1024;

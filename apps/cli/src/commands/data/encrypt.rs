@@ -15,6 +15,11 @@ use crypto::{
 };
 use serde_json::json;
 use tabular::{ConversionSummary, PUBLICATION_NOTICE, Table};
+use toolkit::{
+    error::{Result, argument, bail, usage},
+    files,
+    new_file::{InterruptibleWork, directory, refuse_existing},
+};
 
 use super::{
     IoLocation, KeyOption, Progress,
@@ -24,14 +29,7 @@ use super::{
     signed_table, store,
     table::{self, Conversion},
 };
-use crate::{
-    context::Context,
-    error::{Result, argument, bail, usage},
-    support::{
-        files,
-        new_file::{InterruptibleWork, directory, refuse_existing},
-    },
-};
+use crate::context::Context;
 
 /// Arguments of `cgs data encrypt`.
 #[derive(Debug, clap::Args)]

@@ -15,12 +15,12 @@ use std::{
 
 use rustix::fs::{Access, access};
 use tar::{Archive, EntryType, Header};
+use toolkit::{
+    error::{CliError, Result, usage},
+    new_file::InterruptibleWork,
+};
 
 use super::{IoLocation, Progress};
-use crate::{
-    error::{CliError, Result, usage},
-    support::new_file::InterruptibleWork,
-};
 
 const BLOCK: usize = 512;
 /// PAX record before the first entry, which distinguishes a packed folder from a tar file that was encrypted as an

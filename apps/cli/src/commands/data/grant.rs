@@ -11,6 +11,11 @@ use crypto::{
 use owner_services::Grant;
 use serde_json::{Value, json};
 use tabular::Table;
+use toolkit::{
+    error::{CliError, Result, usage},
+    files,
+    new_file::InterruptibleWork,
+};
 
 use super::{
     IoLocation, KeyOption,
@@ -22,8 +27,7 @@ use super::{
 use crate::{
     commands::secret,
     context::{Context, Session},
-    error::{CliError, Result, usage},
-    support::{files, gate::AcceptArgs, new_file::InterruptibleWork},
+    support::gate::AcceptArgs,
 };
 
 /// Arguments of `cgs data grant`.

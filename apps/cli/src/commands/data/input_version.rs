@@ -8,9 +8,9 @@ use crypto::{
     dataset::{DataLabel, DataVersion, GrantedFiles, InputVersion, format_of},
 };
 use owner_services::Grant;
+use toolkit::{error::Result, new_file::InterruptibleWork};
 
 use super::{InterruptibleReader, IoLocation};
-use crate::{error::Result, support::new_file::InterruptibleWork};
 
 /// An encrypted file whose header has been decrypted. The file stays open, so that its label and its version belong
 /// together even if the path is replaced.

@@ -1,13 +1,13 @@
 //! Compares a table's join key with the key that the contract's first table declares.
 
 use tabular::{ContractKey, Table};
-use workflows::tables::contract_key;
-
-use crate::{
-    context::{Context, Session},
+use toolkit::{
     error::{Result, bail},
     output::confirmation,
 };
+use workflows::tables::contract_key;
+
+use crate::context::{Context, Session};
 
 /// Returns the key of the contract's first table, or `None` if the contract has no table yet.
 pub(super) async fn declared(contract: &str, context: &Context) -> Result<Option<ContractKey>> {

@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 
 use owner_services::{Endpoint, EntraApplication, Kek, OwnerError, ReleasableKey, TransitKey};
 use protocol::owner_access::OwnerIdentity;
-
-use crate::{
+use toolkit::{
     error::{CliError, Result, argument},
-    support::files,
+    files,
 };
 
 /// Maximum size of a CA file. A grant contains a copy for each server, and must fit into one secret.

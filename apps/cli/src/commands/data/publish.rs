@@ -6,6 +6,11 @@ use client::ClientError;
 use crypto::shell_path;
 use serde_json::json;
 use tabular::{PUBLICATION_NOTICE, Table};
+use toolkit::{
+    error::{Result, usage},
+    files,
+    members::MemberDirectory,
+};
 use workflows::tables::{NewTable, Progress, PublishedTable, inherited_table, replaced_contracts};
 
 use super::{
@@ -14,8 +19,7 @@ use super::{
 };
 use crate::{
     context::{Context, Session},
-    error::{Result, usage},
-    support::{files, gate::AcceptArgs, members::MemberDirectory},
+    support::gate::AcceptArgs,
 };
 
 /// Arguments of `cgs table publish`.

@@ -19,11 +19,11 @@ use crypto::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
-
-use crate::{
+use toolkit::{
     error::{CliError, Result},
-    support::new_file,
+    new_file,
 };
+
 use inputs::RecordedInput;
 
 /// Maximum number of file names in a record. Beyond this, the least recently encrypted name is dropped.

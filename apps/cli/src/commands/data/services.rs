@@ -15,6 +15,7 @@ use crypto::{
 use owner_services::{Grant, Kek, KeyService, Network};
 use protocol::{owner_access::OwnGrant, terms::Terms};
 use serde_json::{Map, Value};
+use toolkit::error::{CliError, Result, argument, usage};
 use workflows::{
     TextKind,
     owner_store::{OwnerTokenError, require_owner_tokens},
@@ -27,7 +28,6 @@ use super::{
 use crate::{
     commands::secret,
     context::{Context, Session},
-    error::{CliError, Result, argument, usage},
 };
 use previous::{Custody, Location, PreviousGrant, oldest_version};
 use stored_file::LocationOptions;

@@ -11,6 +11,7 @@ mod vault;
 use owner_services::{Kek, Store};
 use protocol::owner_access::OwnerIdentity;
 use serde_json::{Map, json};
+use toolkit::error::{Result, argument, usage};
 use workflows::owner_store::{OwnerTokenError, ProfileStore, owner_tokens};
 
 use super::{
@@ -19,7 +20,6 @@ use super::{
 };
 use crate::{
     context::{Context, Session},
-    error::{Result, argument, usage},
     support::gate::AcceptArgs,
 };
 use keys::{KeyOptions, Verifiers};

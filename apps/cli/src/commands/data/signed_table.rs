@@ -1,9 +1,10 @@
 //! Identifies table descriptions, and looks up the signed description of a data set.
 
 use tabular::Table;
+use toolkit::error::Result;
 use workflows::tables::PublishedTable;
 
-use crate::{context::Session, error::Result};
+use crate::context::Session;
 
 /// Returns a table's data name without the owner prefix.
 pub(super) fn data_name(table: &Table) -> &str {

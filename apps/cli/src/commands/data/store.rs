@@ -9,14 +9,14 @@ use crypto::shell_path;
 use owner_services::{Store, StoreOptions};
 use process::signals::stop_requested;
 use serde_json::{Value, json};
-use workflows::owner_store::ProfileStore;
-
-use super::{kek_options::read_ca, setup::minio_role};
-use crate::{
-    context::Context,
+use toolkit::{
     error::{CliError, Result, argument, usage},
     output::ProgressLine,
 };
+use workflows::owner_store::ProfileStore;
+
+use super::{kek_options::read_ca, setup::minio_role};
+use crate::context::Context;
 
 /// Arguments of `cgs data store`.
 #[derive(Debug, clap::Args)]

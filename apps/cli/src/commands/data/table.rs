@@ -13,14 +13,15 @@ use tabular::{
     ContractKey, ConversionSummary, FileError, Guess, KeyHints, PUBLICATION_NOTICE, Source, Table, TableWarning,
     convert, convert_leaving_out, guess_with_hints,
 };
+use toolkit::{
+    error::{CliError, Result, usage},
+    files,
+    new_file::InterruptibleWork,
+};
 use workflows::tables::DEFAULT_BUDGET;
 
 use super::{IoLocation, Progress, join_key};
-use crate::{
-    context::Context,
-    error::{CliError, Result, usage},
-    support::{files, new_file::InterruptibleWork},
-};
+use crate::context::Context;
 
 /// Maximum number of candidates for the person column to list in an error.
 const MAX_CANDIDATES: usize = 10;

@@ -11,7 +11,15 @@ use crypto::{
     streaming_aead::{self, Plaintext},
 };
 use hyper::Method;
+use operations::{
+    local_api::SidecarResponse,
+    local_service::{Sidecar, SidecarSetup, write},
+};
 use serde_json::{Value, json};
+use toolkit::{
+    address::free_port,
+    error::{CliError, Result},
+};
 
 use super::{
     Timeline,
@@ -22,14 +30,7 @@ use super::{
     state::Scenario,
     training::{self, ModelMetrics},
 };
-use crate::{
-    commands::receipt,
-    error::{CliError, Result},
-    support::{
-        local_api::SidecarResponse,
-        local_service::{Sidecar, SidecarSetup, free_port, write},
-    },
-};
+use crate::commands::receipt;
 
 /// The ID token's audience, which is a fictitious cloud provider.
 const AUDIENCE: &str = "api%3A%2F%2Fcloud.example";

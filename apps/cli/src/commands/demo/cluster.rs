@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use client::{Action, ClientError, NodeRole};
-
-use super::state::Scenario;
-use crate::{
-    commands::{node::health::addresses, service::set::ValidityArgs},
+use operations::nodes::{lookup::addresses, validity::ValidityArgs};
+use toolkit::{
     error::{CliError, Result},
     output::short,
 };
+
+use super::state::Scenario;
 
 /// Number of nodes to start in addition to the first.
 const EXTRA_NODES: usize = 2;

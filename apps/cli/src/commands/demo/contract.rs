@@ -7,21 +7,19 @@ use deployment::{
     GenerateInput, INFRASTRUCTURE_VERSION, Level,
     standalone::{self, Images},
 };
+use operations::local_service::{self, ISSUER};
 use protocol::{
     Principal, ResultTerms,
     terms::{Moment, Terms},
 };
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result},
+    files::extend,
+    output::short,
+};
 
 use super::{environment::expect, state::Scenario};
-use crate::{
-    error::{CliError, Result},
-    output::short,
-    support::{
-        files::extend,
-        local_service::{self, ISSUER},
-    },
-};
 
 pub(super) const CONTRACT: &str = "sepsis-early-warning";
 

@@ -4,11 +4,8 @@ use std::path::{Path, PathBuf};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{AesKey, Zeroizing, random_bytes};
-
-use crate::{
-    error::{CliError, Result},
-    support::local_service::write,
-};
+use operations::local_service::write;
+use toolkit::error::{CliError, Result};
 
 #[derive(Debug)]
 pub(super) struct DataSet {

@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use client::Profiles;
+use operations::{
+    local_service::{Founder, LocalNode, WorkingDirectory},
+    nodes::node_config::make_strict,
+};
+use toolkit::{
+    error::{CliError, Result},
+    new_file::make_directory,
+};
 
 use super::machine::{self, Machine};
-use crate::{
-    commands::node::init::make_strict,
-    error::{CliError, Result},
-    support::{
-        local_service::{Founder, LocalNode, WorkingDirectory},
-        new_file::make_directory,
-    },
-};
 
 #[derive(Debug)]
 pub(super) struct Environment {

@@ -12,13 +12,16 @@ use attestation::{
 use clap::Parser;
 use client::now;
 use crypto::{Certificate, RsaKey, sha256};
+use operations::local_service;
 use serde_json::{Value, json};
+use toolkit::{
+    child_process,
+    error::{CliError, Result},
+};
 
 use crate::{
-    args::{Cli, Command},
-    context::Context,
-    error::{CliError, Result},
-    support::local_service,
+    commands::node,
+    context::{Context, Global},
 };
 
 /// Kinds of machines.
@@ -102,7 +105,7 @@ impl Machine {
     /// Returns the arguments of `cgs` that run a node.
     pub(super) fn node_arguments(&self) -> Vec<&str> {
         if self.roots.is_empty() {
-            return local_service::NODE_ARGS.to_vec();
+            return child_process::NODE_ARGS.to_vec();
         }
         let mut arguments = vec!["demo", "--node", "node.json"];
         arguments.extend(self.roots.iter().flat_map(|root| ["--accept-root", root.as_str()]));
@@ -126,19 +129,25 @@ fn policy(attestation: &Value) -> Result<Value> {
     Ok(json!({ "policyType": kind.name, "claims": kind.admitting(&proven.claims) }))
 }
 
+/// The arguments of `cgs node`, without the other commands.
+#[derive(Debug, Parser)]
+struct NodeCommandLine {
+    #[command(flatten)]
+    global: Global,
+    #[command(flatten)]
+    node: node::NodeArgs,
+}
+
 /// Runs a node that trusts the demo's simulated machines. The node starts its own async runtime, so it needs a separate
 /// thread.
 pub(super) fn run_node(file: &str, args: &NodeArgs) -> Result {
     args.accept_root.iter().for_each(|root| simulated::accept_root(root));
-    let mut line = vec!["cgs", "node", "--config", file];
+    let mut line = vec!["cgs", "--config", file];
     if args.stop_with_parent {
         line.push("--stop-with-parent");
     }
-    let cli = Cli::try_parse_from(line).map_err(|why| CliError::usage(why.to_string()))?;
-    let node = std::thread::spawn(move || match cli.command {
-        Command::Node(args) => crate::commands::node::run(&args, &Context::new(cli.global, Vec::new)),
-        _ => Ok(()),
-    });
+    let cli = NodeCommandLine::try_parse_from(line).map_err(|why| CliError::usage(why.to_string()))?;
+    let node = std::thread::spawn(move || node::run(&cli.node, &Context::new(cli.global, Vec::new)));
     node.join().map_err(|_| CliError::Demo("the node panicked".into()))?
 }
 

@@ -6,8 +6,9 @@ use std::{
 };
 
 use serde_json::json;
+use toolkit::{error::Result, output::Printer};
 
-use crate::{context::Context, error::Result, output::Printer};
+use crate::context::Context;
 
 /// Pause after each line when printing to a terminal.
 const PAUSE: Duration = Duration::from_millis(90);

@@ -3,14 +3,12 @@
 use std::{ops::Deref, path::Path};
 
 use client::{Action, PinPolicy, Profiles, Service};
+use operations::local_service::{self, MemberFiles};
 use serde_json::json;
+use toolkit::error::{CliError, Result};
 
 use super::Timeline;
-use crate::{
-    commands::member::{MemberFiles, generate_files},
-    error::{CliError, Result},
-    support::local_service,
-};
+use crate::commands::member::generate_files;
 
 const CERTIFICATE_VALIDITY_DAYS: u32 = 30;
 

@@ -8,8 +8,13 @@ use client::{
     custody::{Acknowledge, Risk},
     protection::TrustedPrograms,
 };
+use operations::local_service::{Founder, MemberFiles, run_cgs, vote_for, wait_until_open};
 use protocol::terms::key;
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result},
+    output::short,
+};
 
 use super::{
     Timeline,
@@ -20,16 +25,7 @@ use super::{
     parties::{ADA, BIRCH, HELIO, Organisation, Party},
     state::Scenario,
 };
-use crate::{
-    commands::{
-        member::{MemberFiles, spare},
-        receipt,
-        service::verify,
-    },
-    error::{CliError, Result},
-    output::short,
-    support::local_service::{Founder, run_cgs, vote_for, wait_until_open},
-};
+use crate::commands::{member::spare, receipt, service::verify};
 
 /// Runs every step of the demo. If the service is to keep running, also leaves proposals for the other parties to vote
 /// on. With several nodes, one node is killed along the way.

@@ -4,7 +4,7 @@
 
 use std::fmt::Write as _;
 
-use crate::error::{CliError, Result};
+use toolkit::error::{CliError, Result};
 
 /// Mean and standard deviation of heart rate, respiration and temperature.
 const FEATURE_STATISTICS: [(f64, f64); 3] = [(85.0, 20.0), (18.0, 5.0), (37.2, 0.9)];

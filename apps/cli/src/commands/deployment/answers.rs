@@ -7,12 +7,12 @@ use deployment::{
     GenerateInput, GeneratedDeployment, Release,
     answers::{self, ReleaseImages},
 };
-
-use crate::{
-    context::Context,
+use toolkit::{
     error::{Result, usage},
-    support::files,
+    files,
 };
+
+use crate::context::Context;
 
 /// Options for the clean room that answers questions.
 #[derive(Debug, clap::Args)]

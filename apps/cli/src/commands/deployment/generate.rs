@@ -3,16 +3,16 @@ use std::path::{Path, PathBuf};
 use client::{Action, ContractState};
 use deployment::{CheckInput, GenerateInput, GeneratedDeployment, Level, Release, Service, generate};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{Result, argument, usage},
+    files,
+};
 
 use super::{answers::AnswersDeploymentArgs, release_files::AzureReleaseArgs, standalone_images::OwnImages};
 use crate::{
     commands::policy,
     context::{Context, Session},
-    error::{Result, argument, usage},
-    support::{
-        files,
-        voting::{self, ProposeOptions},
-    },
+    support::voting::{self, ProposeOptions},
 };
 
 /// Generate a contract's deployment for Azure Container Instances

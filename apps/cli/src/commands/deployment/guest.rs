@@ -6,14 +6,14 @@ use client::Action;
 use crypto::{shell_path, shell_word};
 use measurement::machines::{GuestImage, GuestRole, PortForward, QemuLaunch};
 use serde_json::{Map, Value, json};
+use toolkit::{
+    error::{CliError, Result, argument},
+    files, key_files,
+};
 use workflows::policy_change::PolicyChange;
 
 use super::strict::StrictArgs;
-use crate::{
-    context::Context,
-    error::{CliError, Result, argument},
-    support::{files, key_files},
-};
+use crate::context::Context;
 
 const QEMU: &str = "qemu-system-x86_64";
 

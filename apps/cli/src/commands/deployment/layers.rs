@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use measurement::images::Image;
 use serde_json::json;
-
-use crate::{
-    context::Context,
+use toolkit::{
     error::{Result, usage},
     output::{Table, one_line},
 };
+
+use crate::context::Context;
 
 /// Compute the layer hashes of a container image
 ///

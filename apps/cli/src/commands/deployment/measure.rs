@@ -8,13 +8,13 @@ use std::{
 use attestation::uvm::{AZURE_FEED, AZURE_ISSUER};
 use measurement::machines::{Guest, Hypervisor, Platform, Pod, PodSpec};
 use serde_json::{Map, Value, json};
-
-use crate::{
-    context::Context,
+use toolkit::{
     error::{CliError, Result, argument, usage},
+    files,
     output::one_line,
-    support::files,
 };
+
+use crate::context::Context;
 
 /// Kernel parameter that configures which REST APIs the agent in a Kata guest serves.
 const REST_API_PARAMETER: &str = "agent.guest_components_rest_api";

@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 
 use deployment::node::{NodeDeployment, NodeImage};
 use serde_json::json;
+use toolkit::{
+    error::{Result, usage},
+    files,
+    output::{Table, one_line},
+};
 
 use super::strict::StrictArgs;
-use crate::{
-    context::Context,
-    error::{Result, usage},
-    output::{Table, one_line},
-    support::files,
-};
+use crate::context::Context;
 
 /// Compute the host data of nodes in Azure confidential containers, and generate their templates
 ///

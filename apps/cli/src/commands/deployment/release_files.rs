@@ -7,8 +7,7 @@ use std::{
 };
 
 use deployment::{Artifact, Files, Release, ReleaseError};
-
-use crate::error::{CliError, Result, argument, bail, usage};
+use toolkit::error::{CliError, Result, argument, bail, usage};
 
 /// Maximum size of a file to read. Larger files in an OCI image layout are image layers.
 const MAX_FILE_BYTES: u64 = 1 << 20;

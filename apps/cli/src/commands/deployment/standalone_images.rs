@@ -11,8 +11,7 @@ use deployment::{
 };
 use measurement::images::Image;
 use serde_json::Value;
-
-use crate::error::{CliError, Result, bail, usage};
+use toolkit::error::{CliError, Result, bail, usage};
 
 const MAX_FILES: usize = 1000;
 

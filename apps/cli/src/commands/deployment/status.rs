@@ -3,13 +3,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::Release;
 use deployment::Level;
 use serde_json::{Map, Value, json};
-
-use super::CheckedDeployment;
-use crate::{
-    context::{Context, Session},
+use toolkit::{
     error::Result,
     output::{Table, one_line, short},
-    support::history::RangeArgs,
+};
+
+use crate::{
+    context::{Context, Session},
+    support::{deployment_check::CheckedDeployment, history::RangeArgs},
 };
 
 /// Maximum number of clean rooms to list. The clean rooms with the most recent key releases are shown.

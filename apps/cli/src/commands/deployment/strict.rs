@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
+use operations::nodes::node_config::make_strict;
 use serde_json::Value;
-
-use crate::{
-    commands::node::init::{TRANSFERABLE_KEY_WARNING, make_strict},
-    context::Context,
+use toolkit::{
     error::{Result, argument},
-    support::files,
+    files,
 };
+
+use crate::{commands::node::init::TRANSFERABLE_KEY_WARNING, context::Context};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct StrictArgs {

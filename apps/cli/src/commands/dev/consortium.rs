@@ -4,17 +4,17 @@ use client::{
     Action, Profiles, Service,
     custody::{Acceptance, Risk},
 };
+use operations::{
+    local_service::{self, ISSUER},
+    terms::parse,
+};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, usage},
+    members::MemberDirectory,
+};
 
 use super::{jobs, room};
-use crate::{
-    error::{CliError, Result, usage},
-    support::{
-        local_service::{self, ISSUER},
-        members::MemberDirectory,
-        terms,
-    },
-};
 
 /// A contract that all parties accept at startup.
 pub(super) struct DevContract<'a> {
@@ -120,7 +120,7 @@ impl DevConsortium {
     /// Returns a contract's text and terms. Results go to all parties.
     fn draft(&self, contract: &DevContract<'_>, people: &MemberDirectory) -> Result<(Value, Value)> {
         let budgets = contract.budgets.iter();
-        let budgets = budgets.map(|budget| terms::parse_budget(budget, people).map(|budget| budget.to_json()));
+        let budgets = budgets.map(|budget| parse::parse_budget(budget, people).map(|budget| budget.to_json()));
         let budgets = budgets.collect::<Result<Vec<_>, _>>()?;
         let ids: Vec<&str> = self.parties.iter().map(|party| party.id.as_str()).collect();
         let recipients: Vec<Value> = ids.iter().map(|id| json!({ "id": id, "idType": "member" })).collect();

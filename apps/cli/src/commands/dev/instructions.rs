@@ -6,15 +6,13 @@ use std::{
 };
 
 use crypto::shell_path;
+use operations::local_api;
 use serde_json::{Value, json};
+use toolkit::{error::Result, files};
 use web_ui::SampleAnalysis;
 
 use super::{jobs, options::OwnedArgument, sample};
-use crate::{
-    context::Context,
-    error::Result,
-    support::{files, local_api},
-};
+use crate::context::Context;
 
 pub(super) const WARNING: &str =
     "For testing only: the attestation evidence is simulated, and anyone on this machine can read the data.";

@@ -3,8 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, fmt, path::PathBuf, str::FromStr};
 
 use crypto::Zeroizing;
-
-use crate::error::{Result, argument, bail};
+use toolkit::error::{Result, argument, bail};
 
 const MAX_NAME_LEN: usize = 64;
 

@@ -2,15 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
+use operations::local_service::log_tail;
 use serde_json::{Value, json};
-
-use crate::{
+use toolkit::{
+    child_process::Process,
     error::{CliError, Result},
-    support::{
-        local_service::{Process, log_tail},
-        new_file::make_directory,
-        python::PythonWorkload,
-    },
+    new_file::make_directory,
+    python::PythonWorkload,
 };
 
 /// Default parties, added if fewer than two are specified, so that one party can ask about another party's rows.

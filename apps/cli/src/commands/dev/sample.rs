@@ -9,10 +9,10 @@ use crypto::age::{Encryptor, Identity};
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use tabular::Table;
+use toolkit::error::{CliError, Result};
 use web_ui::SampleAnalysis;
 use workflows::tables::{NewTable, write_and_propose};
 
-use crate::error::{CliError, Result};
 use tables::{Owner, SampleTable};
 
 pub(super) const CONTRACT: &str = "sample";

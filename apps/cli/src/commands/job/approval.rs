@@ -5,14 +5,18 @@
 
 use client::{UserBallot, UserDocument};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, bail},
+    files,
+    members::MemberDirectory,
+    output::{confirmation, one_line, visible},
+};
 use workflows::jobs::{ApprovalFacts, Baseline, Catalogue, JobVersion, VersionState, changed_facts, visible_script};
 
 use super::{options::JobName, text};
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result, bail},
-    output::{confirmation, one_line, visible},
-    support::{files, members::MemberDirectory, review::ReviewArgs},
+    support::review::ReviewArgs,
 };
 
 /// Approve or reject a job that reads your data

@@ -2,6 +2,11 @@
 
 use crypto::shell_word;
 use serde_json::{Value, json};
+use toolkit::{
+    error::Result,
+    members::MemberDirectory,
+    output::{Table, one_line},
+};
 use workflows::{
     jobs::{Catalogue, JobVersion, Run, VersionState},
     tables::{PublishedTable, read_terms},
@@ -11,9 +16,6 @@ use super::text;
 use crate::{
     commands::question::format_values,
     context::{Context, Session},
-    error::Result,
-    output::{Table, one_line},
-    support::members::MemberDirectory,
 };
 
 pub(super) async fn run(contract: &str, context: &Context) -> Result {

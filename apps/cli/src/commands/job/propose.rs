@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result},
+    files,
+    members::MemberDirectory,
+};
 use workflows::jobs::{ApprovalFacts, InputName, JobOptions, NewJob, Parameter, Script, StoreChoice, parse_parameters};
 
 use super::{approval, options::LimitArgs, text};
-use crate::{
-    context::Context,
-    error::{CliError, Result},
-    support::{files, members::MemberDirectory},
-};
+use crate::context::Context;
 
 /// Propose a Python or SQL script to the owners of its inputs
 ///

@@ -3,15 +3,15 @@
 use std::time::{Duration, Instant};
 
 use crypto::shell_word;
+use toolkit::{
+    error::{CliError, Exit, Result, usage},
+    members::MemberDirectory,
+    output::{one_line, visible},
+};
 use workflows::jobs::{Catalogue, Run, RunStage, VersionState, split_assignment};
 
 use super::{options::JobName, text};
-use crate::{
-    context::{Context, Session},
-    error::{CliError, Exit, Result, usage},
-    output::{one_line, visible},
-    support::members::MemberDirectory,
-};
+use crate::context::{Context, Session};
 
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -6,16 +6,21 @@ use crypto::shell_path;
 use ledger::receipt::ReceiptError;
 use protocol::jobs::OutputStore;
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result, argument, usage},
+    files,
+};
 use workflows::jobs::{
     output::OutputError,
     statement::{self, DISCLOSURE, ExportedStatement, StatementError},
 };
 
 use crate::{
-    commands::{receipt::job_statement::describe, result::run_output::download_archive},
+    commands::{
+        receipt::job_statement::describe,
+        result::run_output::{download_archive, output_error},
+    },
     context::{Context, Session},
-    error::{CliError, Result, argument, usage},
-    support::files,
 };
 
 /// Export a statement that anyone can verify: this code, on these versions of the data, gave this file
@@ -67,23 +72,25 @@ pub(super) async fn run(args: &StatementArgs, context: &Context) -> Result {
 async fn export(args: &StatementArgs, session: &Session, context: &Context) -> Result<ExportedStatement> {
     let open = |path: &PathBuf| File::open(path).map_err(CliError::file(path));
     let mut archive = args.archive.as_ref().map(open).transpose()?;
-    let answer = statement::open_approved_run(session, &args.contract, &args.run).await?;
+    let answer = statement::open_approved_run(session, &args.contract, &args.run)
+        .await
+        .map_err(statement_error)?;
     if let (None, Some(stored), OutputStore::Owner { location, .. }) =
         (&archive, answer.stored_archive(), &answer.job.store)
     {
         archive = Some(download_archive(stored, location, session, context).await?);
     }
-    Ok(statement::export_answer(session, &args.contract, answer, &args.output_name, archive).await?)
+    statement::export_answer(session, &args.contract, answer, &args.output_name, archive)
+        .await
+        .map_err(statement_error)
 }
 
-impl From<StatementError> for CliError {
-    fn from(error: StatementError) -> Self {
-        match error {
-            StatementError::Client(source) => source.into(),
-            StatementError::Output(why @ OutputError::ArchiveNeeded(_)) => argument!("{why}. Pass it with --archive"),
-            StatementError::Output(source) => source.into(),
-            StatementError::NotApproved(_) | StatementError::NoSuchFile { .. } => usage!("{error}"),
-            other => Self::Statement(ReceiptError::Content(other.to_string())),
-        }
+fn statement_error(error: StatementError) -> CliError {
+    match error {
+        StatementError::Client(source) => source.into(),
+        StatementError::Output(why @ OutputError::ArchiveNeeded(_)) => argument!("{why}. Pass it with --archive"),
+        StatementError::Output(source) => output_error(source),
+        StatementError::NotApproved(_) | StatementError::NoSuchFile { .. } => usage!("{error}"),
+        other => CliError::Statement(ReceiptError::Content(other.to_string())),
     }
 }

@@ -5,13 +5,13 @@
 
 use client::ResultState;
 use crypto::shell_word;
+use toolkit::{
+    members::MemberDirectory,
+    output::{Table, one_line},
+};
 use workflows::jobs::{ApprovalFacts, Fact, JobVersion, Run, VersionState, list_members, visible_script};
 
-use crate::{
-    context::Context,
-    output::{Table, one_line},
-    support::members::MemberDirectory,
-};
+use crate::context::Context;
 
 /// Returns a version's name in a sentence, such as `version 2 of the job train`.
 pub(crate) fn label(version: &JobVersion) -> String {

@@ -7,16 +7,17 @@ use std::{
     process::Stdio,
 };
 
+use process::signals::stop_requested;
 use serde_json::{Map, Value, json};
+use toolkit::{
+    error::{CliError, Result, argument, bail},
+    job_runner::JOB_RUNNER,
+    program::Program,
+};
 use workflows::jobs::{InputName, Script, format_of, guess_value, identifiers, parse_parameters, split_assignment};
 
 use super::options::LimitArgs;
-use crate::{
-    context::Context,
-    error::{CliError, Result, argument, bail},
-    signals::stop_requested,
-    support::{job_runner::JOB_RUNNER, program::Program},
-};
+use crate::context::Context;
 
 /// Run a script on sample files on this machine
 ///
@@ -59,7 +60,9 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     let directory = tempfile::Builder::new().prefix("cgs-job-").tempdir()?;
     let copy = directory.path().join(args.script.file_name().unwrap_or_default());
     fs::write(&copy, &script.text).map_err(CliError::file(&copy))?;
-    let runner = JOB_RUNNER.install(&directory.path().join("python"), context).await?;
+    let runner = JOB_RUNNER
+        .install(&directory.path().join("python"), context.reporter())
+        .await?;
     let mut command = runner.command();
     command.arg("try").arg(&copy).args(options).stdin(Stdio::null());
     command.args(context.output.is_json().then_some("--json"));

@@ -3,13 +3,12 @@ use std::path::{Path, PathBuf};
 use client::backup::{Backup, Damage, Update};
 use crypto::{shell_path, shell_word};
 use serde_json::json;
-
-use crate::{
-    context::Context,
+use toolkit::{
     error::{CliError, Exit, Result},
     output::ProgressLine,
-    support::job_metrics::MonitoredJob,
 };
+
+use crate::{context::Context, support::job_metrics::MonitoredJob};
 
 const MAX_LISTED_FILES: usize = 5;
 

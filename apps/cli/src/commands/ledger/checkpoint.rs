@@ -10,9 +10,9 @@ use ledger::{
     verify::{EntrySeen, Options, Report, verify_and_read},
 };
 use serde_json::Value;
+use toolkit::error::{CliError, Result, usage};
 
 use super::resolve_ledger_directory;
-use crate::error::{CliError, Result, usage};
 
 /// The hex-encoded Merkle roots that are signed in a ledger.
 #[derive(Default)]

@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 use client::custody::{Acknowledge, Acknowledged, RecoveryKey};
 use serde_json::json;
 use signer::KeyReference;
+use toolkit::{
+    error::{CliError, Result},
+    files::extend,
+    key_files::has_passphrase,
+};
 
 use super::{rollback, spare};
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result},
-    support::{
-        files::extend,
-        gate::{self, AcceptArgs},
-        key_files::has_passphrase,
-    },
+    support::gate::{self, AcceptArgs},
 };
 
 const KEEP_DATA_KEYS_NOTE: &str = "note: keep your own copy of every data key. The service never returns a key, and \

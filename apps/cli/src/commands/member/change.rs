@@ -4,17 +4,18 @@ use std::path::{Path, PathBuf};
 
 use client::{Action, Member, REMOVAL_DAYS};
 use serde_json::{Value, json};
+use toolkit::{
+    error::{Result, usage},
+    files, key_files,
+    members::{self, MemberDirectory},
+};
 use workflows::Departure;
 
 use super::shares;
 use crate::{
     context::{Context, Session},
-    error::{Result, usage},
     support::{
-        files,
         gate::AcceptArgs,
-        key_files,
-        members::{self, MemberDirectory},
         voting::{self, ProposeOptions},
     },
 };

@@ -2,12 +2,12 @@
 
 use client::{ClientError, resume::Checked};
 use serde_json::json;
+use toolkit::{error::Result, members::MemberDirectory};
 
 use super::rollback;
 use crate::{
     context::{Context, Session},
-    error::Result,
-    support::{members::MemberDirectory, restart},
+    support::restart,
 };
 
 /// Confirm that a restarted service still has every transaction that you have seen

@@ -3,10 +3,9 @@
 use std::path::PathBuf;
 
 use crypto::{Zeroizing, wrap};
-
-use crate::{
+use toolkit::{
     error::Result,
-    support::key_files::{write_new, write_private},
+    key_files::{write_new, write_private},
 };
 
 /// A member's key files, which share a name prefix: `NAME_cert.pem` and `NAME_privk.pem`, plus `NAME_enc_privk.pem` and

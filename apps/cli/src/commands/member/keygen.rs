@@ -7,18 +7,17 @@ use crypto::{
     issue::{Validity, self_signed},
     shell_path, shell_word,
 };
+use operations::local_service::MemberFiles;
 use serde_json::json;
+use toolkit::{
+    error::{Result, bail, usage},
+    key_files::{self, PlacedKey, has_passphrase},
+    new_file::make_directory,
+    output::Table,
+};
 
 use super::files::MemberKeyFiles;
-use crate::{
-    context::Context,
-    error::{Result, bail, usage},
-    output::Table,
-    support::{
-        key_files::{self, PlacedKey, has_passphrase},
-        new_file::make_directory,
-    },
-};
+use crate::context::Context;
 
 /// Generate a member's signing key and certificate
 ///
@@ -70,15 +69,6 @@ pub(crate) struct MemberKeygenArgs {
     /// The certificate's validity period in days
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
-}
-
-/// A member's ID and the paths of its generated files.
-#[derive(Debug, Clone)]
-pub(crate) struct MemberFiles {
-    pub(crate) id: String,
-    pub(crate) certificate: PathBuf,
-    pub(crate) key: PathBuf,
-    pub(crate) encryption_certificate: Option<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -294,16 +284,6 @@ pub(crate) fn check_name(name: &str) -> Result {
         bail!("{name:?} is not a valid file name. Use at most 64 characters from A-Z a-z 0-9 . _ -");
     }
     Ok(())
-}
-
-/// Converts a member's name to a file name that [`check_name`] accepts.
-pub(crate) fn file_name(name: &str) -> String {
-    let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    let plain: String = name.chars().map(|c| if allowed(c) { c } else { '-' }).collect();
-    match plain.trim_matches(['.', '-']) {
-        "" => "member".into(),
-        plain => plain.chars().take(64).collect(),
-    }
 }
 
 #[cfg(test)]

@@ -2,18 +2,15 @@ use std::collections::BTreeMap;
 
 use client::{ChangeKind, Member, MemberKeys, Removal};
 use serde_json::{Value, json};
-
-use crate::{
-    context::Context,
+use toolkit::{
     error::{Result, bail},
+    files::extend,
+    members::{MemberDirectory, name_in_column, roles},
     output::{Table, date, pluralise, short},
-    support::{
-        dates::ChangeDates,
-        files::extend,
-        members::{MemberDirectory, name_in_column, roles},
-        time_format::format_minute,
-    },
+    time_format::format_minute,
 };
+
+use crate::{context::Context, support::dates::ChangeDates};
 
 /// Show a member
 ///

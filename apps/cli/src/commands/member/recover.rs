@@ -2,17 +2,18 @@ use std::path::{Path, PathBuf};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{ClientError, PinPolicy, Service, TxId};
+use operations::recovery::{
+    reopening::{Recovery, RecoveryState},
+    rollback_notice,
+};
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Exit, Result, usage},
+    files::extend,
+};
 
 use super::{rollback, share_key::ShareKey};
-use crate::{
-    context::{Context, rollback_notice},
-    error::{CliError, Exit, Result, usage},
-    support::{
-        files::extend,
-        recovery::{Recovery, RecoveryState},
-    },
-};
+use crate::context::Context;
 
 /// Vote to open a recovered service and submit your recovery share
 ///
@@ -52,7 +53,7 @@ pub(crate) struct MemberRecoverArgs {
 }
 
 pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
-    let recovery = Recovery::connect(context, args.url.as_deref()).await?;
+    let recovery = Recovery::connect(context.active_profile()?, args.url.as_deref()).await?;
     let mut state = recovery.state().await?;
     if state.is_open() {
         recovery.accept_loss(&state).await?;
@@ -101,7 +102,7 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
 /// a rollback, its pinned receipt has already been discarded.
 async fn confirm(context: &Context) -> Result {
     let service = Service::open(context.profiles()?, &context.profile()?, PinPolicy::Enforce).await?;
-    rollback_notice::print_report(service.report_rollback().await?, context);
+    rollback_notice::print_report(service.report_rollback().await?, &context.active_profile()?);
     if service.confirm_recovery().await? {
         context.note("you have acknowledged the recovered service, so your data can be released again");
     } else if context.pin() == PinPolicy::Enforce {
@@ -157,12 +158,13 @@ fn show(state: &RecoveryState, pin: Option<TxId>, is_given: bool, context: &Cont
     let mut value = state.value();
     let pinned = pin.map(|pin| pin.to_string());
     extend(&mut value, "", json!({ "pinned": pinned, "shareIsGiven": is_given }));
+    let progress = state.text(&context.active_profile()?);
     context.show(&value, || {
         let given = if is_given {
             "submitted your recovery share\n"
         } else {
             ""
         };
-        format!("{given}{}", state.text(context))
+        format!("{given}{progress}")
     })
 }

@@ -2,17 +2,15 @@ use std::path::PathBuf;
 
 use client::Service;
 use ledger::shares::Share;
+use operations::recovery::drills::{RecoveryDrills, ShareHolder};
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result, usage},
+    members::MemberDirectory,
+};
 
 use super::share_key::ShareKey;
-use crate::{
-    context::Context,
-    error::{CliError, Result, usage},
-    support::{
-        members::MemberDirectory,
-        recovery_drills::{RecoveryDrills, ShareHolder},
-    },
-};
+use crate::context::Context;
 
 /// Run a recovery drill to prove that you can decrypt your recovery share
 ///

@@ -7,21 +7,19 @@ use crypto::{
 };
 use serde_json::json;
 use signer::KeyReference;
+use toolkit::{
+    error::{CliError, Result, bail, usage},
+    key_files::{self, PlacedKey, has_passphrase, login_command, without_number},
+    members::file_name,
+    new_file::make_directory,
+    output::{Table, date},
+};
 
 use super::{
     files::MemberKeyFiles,
-    keygen::file_name,
     spare::{find_change, find_owner, read_spare},
 };
-use crate::{
-    context::{Context, Session},
-    error::{CliError, Result, bail, usage},
-    output::{Table, date},
-    support::{
-        key_files::{self, PlacedKey, has_passphrase, login_command, without_number},
-        new_file::make_directory,
-    },
-};
+use crate::context::{Context, Session};
 
 /// Suffixes of a member's file names, as `cgs member keygen` writes them.
 const FILE_SUFFIXES: [&str; 4] = ["cert", "privk", "enc_privk", "enc_pubk"];

@@ -7,13 +7,14 @@ use client::{
     recovery::{Permission, PermissionKind},
 };
 use crypto::shell_word;
+use operations::recovery::rollback_notice::REVIEWED_FILE;
 use serde_json::json;
-
-use crate::{
-    context::{Context, Session, rollback_notice::REVIEWED_FILE},
+use toolkit::{
     error::{CliError, Result},
     output::one_line,
 };
+
+use crate::context::{Context, Session};
 
 /// List your consents and stored secrets for review after a rollback
 ///

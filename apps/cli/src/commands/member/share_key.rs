@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use client::ClientError;
 use crypto::Zeroizing;
 use signer::KeyReference;
-
-use crate::{
-    context::Context,
+use toolkit::{
     error::{Result, usage},
-    support::key_files,
+    key_files,
 };
+
+use crate::context::Context;
 
 pub(super) struct ShareKey {
     file: PathBuf,

@@ -2,8 +2,9 @@
 
 use client::{Action, Member, REMOVAL_DAYS};
 use serde_json::Value;
+use toolkit::{error::Result, members::MemberDirectory, output::one_line};
 
-use crate::{context::Session, error::Result, output::one_line, support::members::MemberDirectory};
+use crate::context::Session;
 
 /// Describes the recovery share that each member added by `actions` receives, one per line.
 pub(crate) fn describe_new_members(actions: &[Action]) -> Vec<String> {

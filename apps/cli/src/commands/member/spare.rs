@@ -4,18 +4,16 @@ use client::{ClientError, MemberKeys, Service, SpareKey};
 use crypto::{Curve, SigningKey, shell_path};
 use serde_json::json;
 use signer::KeyReference;
-
-use super::keygen::file_name;
-use crate::{
-    context::{Context, Session},
+use toolkit::{
     error::{CliError, Result, bail},
+    key_files::{self, PlacedKey},
+    members::file_name,
+    new_file::make_directory,
     output::Table,
-    support::{
-        key_files::{self, PlacedKey},
-        new_file::make_directory,
-        time_format::format_minute,
-    },
+    time_format::format_minute,
 };
+
+use crate::context::{Context, Session};
 
 /// Create a spare key that can replace your signing key if it is lost or stolen
 ///

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use client::{NodeRecord, NodeRole};
+use operations::nodes::{health::ClusterStatus, lookup::addresses};
 use serde_json::{Value, json};
-
-use super::health::{ClusterStatus, addresses};
-use crate::{
-    context::Context,
+use toolkit::{
     error::Result,
+    files::extend,
     output::{Table, one_line, short},
-    support::files::extend,
 };
+
+use crate::context::Context;
 
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -2,12 +2,10 @@
 
 use client::Action;
 use serde_json::{Map, Value};
+use toolkit::error::Result;
 use workflows::policy_change::PolicyChange;
 
-use crate::{
-    context::{Context, Session},
-    error::Result,
-};
+use crate::context::{Context, Session};
 
 /// Returns the change to propose. `present` is the policy that it changes, and `is_generated` says whether cgs chose the
 /// claims. The claims in a file are never altered.

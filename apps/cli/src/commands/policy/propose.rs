@@ -5,21 +5,19 @@ use std::path::Path;
 use ::attestation::{Rejection, Trail, TrustedOperator, Verifier};
 use client::Action;
 use crypto::PublicKey;
+use operations::policy_input::{container_policy_host_data, parse_host_data, read_claims_file};
 use serde_json::{Map, Value};
-use workflows::{
-    policy_change::{Operation, PolicyChange},
-    policy_lint::{
-        self,
-        container_policy::{self, ContainerPolicy},
-    },
+use toolkit::{
+    error::{Result, argument, bail, usage},
+    files,
 };
+use workflows::policy_change::{Operation, PolicyChange};
 
 use super::{Claims, ProposeArgs, nonce};
 use crate::{
     commands::attestation::{self, SupportingFiles},
     context::{Context, Session},
-    error::{Result, argument, bail, usage},
-    support::{files, voting},
+    support::voting,
 };
 
 pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
@@ -146,33 +144,6 @@ fn read_operator(file: &Path, name: &str) -> Result<TrustedOperator> {
     Ok(TrustedOperator::new(&key, name.trim()))
 }
 
-/// Computes the host data for a container policy file, with a note on how the file was interpreted.
-fn container_policy_host_data(file: &Path) -> Result<(String, Option<String>)> {
-    let failed = |why: String| usage!("{}: {why}", file.display());
-    let ContainerPolicy {
-        host_data,
-        form,
-        is_open,
-        of_file,
-        ..
-    } = ContainerPolicy::find(&files::bytes(file)?).map_err(failed)?;
-    let warning = if is_open {
-        "\nwarning: this container policy allows every container, so any program can run"
-    } else {
-        ""
-    };
-    let other = of_file.map(|digest| {
-        format!(
-            "\nnote: if the machine is given the file itself in base64, its host data will be different. In that \
-             case, use --host-data {digest}"
-        )
-    });
-    let other = other.unwrap_or_default();
-    let file = file.display();
-    let note = format!("host data: {host_data}, the SHA-256 hash of the policy in {file} ({form}){other}{warning}");
-    Ok((host_data, Some(note)))
-}
-
 /// Verifies an evidence file and returns the claims that identify its software.
 fn claims_from_evidence(file: &Path, beside: &SupportingFiles, operation: Operation) -> Result<ProposedClaims> {
     let shown = file.display();
@@ -201,32 +172,6 @@ fn claims_from_evidence(file: &Path, beside: &SupportingFiles, operation: Operat
     })
 }
 
-/// Converts a SHA-256 digest to the lowercase hex form that host data has in evidence.
-fn parse_host_data(text: &str) -> Result<String> {
-    if let Some(digest) = policy_lint::digest(text).filter(|digest| digest.len() == 32) {
-        return Ok(hex::encode(digest));
-    }
-    let hint = match container_policy::decode_base64_policy(text) {
-        Some(_) => ". This looks like a container policy; save it to a file and use --container-policy FILE",
-        None => "",
-    };
-    let shown: String = text.chars().take(80).collect();
-    Err(argument!(
-        "invalid host data {shown:?}: expected 64 hexadecimal digits{hint}"
-    ))
-}
-
-/// Reads a claims file. See [`PolicyChange::read`] for the format.
-fn read_claims_file(file: &Path, kind: &str, operation: Operation) -> Result<PolicyChange> {
-    let failed = |why: String| usage!("{} {why}", file.display());
-    let change = PolicyChange::read(files::object(file)?, kind).map_err(failed)?;
-    if operation != Operation::Remove && change.operation == Operation::Remove {
-        let why = "removes claims. Pass --remove, or delete the \"type\" field from the file";
-        return Err(failed(why.into()));
-    }
-    Ok(PolicyChange { operation, ..change })
-}
-
 #[cfg(test)]
 mod tests {
     use ::attestation::{Document, policy::Policy};
@@ -239,7 +184,7 @@ mod tests {
 
     use super::*;
     use crate::commands::policy::ClaimSource;
-    use crate::error::CliError;
+    use toolkit::error::CliError;
 
     #[test]
     fn unendorsed_guest_is_admitted_by_measurement() {
@@ -256,15 +201,6 @@ mod tests {
             .claims;
         assert!(claims[LAUNCH_MEASUREMENT].is_array());
         assert_eq!(container_policy_warning(&claims), None);
-    }
-
-    #[test]
-    fn removal_file_requires_remove_flag() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), r#"{"type": "remove", "claims": {"pcr4": ["x"]}}"#).unwrap();
-        let read = |operation: Operation| read_claims_file(file.path(), "snp-cvm", operation);
-        assert!(read(Operation::Add).unwrap_err().to_string().contains("--remove"));
-        assert_eq!(read(Operation::Remove).unwrap().operation, Operation::Remove);
     }
 
     #[test]

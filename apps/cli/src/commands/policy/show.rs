@@ -7,13 +7,16 @@ use attestation::{
 use client::{Delegate, NextPolicy, Policy};
 use serde_json::{Map, Value, json};
 use text_diff::one_line;
+use toolkit::{
+    error::Result,
+    files::extend,
+    output::{Table, short},
+};
 
 use super::{remark_claims, remarks};
 use crate::{
     context::{Context, Session},
-    error::Result,
-    output::{Table, short},
-    support::{files::extend, history::note_missing_contract, terms},
+    support::{history::note_missing_contract, terms},
 };
 
 pub(super) async fn run(contract: &str, session: &Session, context: &Context) -> Result {

@@ -1,13 +1,10 @@
 //! Ballot scripts, which are test-run locally before they are signed because a vote cannot be changed.
 
+use cgs_node::script_hosts;
 use client::Action;
 use sandbox::{Budget, Call, Context, Engine as _, Pool, RuntimeLimits, ScriptError, Tables};
 use serde_json::json;
-
-use crate::{
-    error::{Result, usage},
-    script_hosts,
-};
+use toolkit::error::{Result, usage};
 
 /// Returns an error if a ballot script throws an exception for this proposal. The service would store such a ballot but
 /// not count it.

@@ -3,28 +3,29 @@
 use std::collections::BTreeSet;
 
 use client::{Action, Ballot, ClientError, Effect, LogEntry, Proposal, Write};
+use operations::proposals::{self, failure_reason};
 use serde::Serialize;
 use serde_json::{Value, json};
+use toolkit::{
+    error::Result,
+    members::MemberDirectory,
+    output::{Table, indent_continuation_lines, one_line, short},
+    time_format::format_minute,
+};
 use workflows::{
     RecordDescriber,
     check::{ProposalFinding, check_actions},
 };
 
 use crate::{
-    commands::{
-        deployment::{self, CheckedDeployment},
-        member::{change, shares},
-    },
+    commands::member::{change, shares},
     context::{Context, Session},
-    error::Result,
-    output::{Table, indent_continuation_lines, one_line, short},
     support::{
+        deployment_check::{self, CheckedDeployment},
         gate,
-        members::MemberDirectory,
         personal_data::CheckedPersonalData,
         review::ReviewText,
-        time_format::format_minute,
-        voting::{self, FormattedTerms, failure_reason},
+        voting::{self, FormattedTerms},
     },
 };
 
@@ -136,7 +137,8 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
             Err(refused @ ClientError::Refused { .. }) => shown.effect_unknown = Some(refused.to_string()),
             Err(other) => return Err(other.into()),
         }
-        shown.judged = deployment::check_proposed_deployments(&proposal.id, &shown.actions, session, context).await?;
+        shown.judged =
+            deployment_check::check_proposed_deployments(&proposal.id, &shown.actions, session, context).await?;
         shown.deployments = shown.judged.iter().map(CheckedDeployment::value).collect();
         shown.leaving = change::consequences(&shown.actions, &people, session).await?;
         shown
@@ -262,7 +264,7 @@ impl ShownProposal<'_> {
         };
         head.pair("state", format!("{}{decided}", self.proposal.state));
         if let Some(failure) = &self.proposal.failure {
-            head.pair("failure", voting::failure_reason(failure));
+            head.pair("failure", proposals::failure_reason(failure));
         }
         let has_say = |vote: &&ShownVote| vote.vote.is_some() || self.deciders.contains(&vote.member_id);
         for one in self.votes.iter().filter(has_say) {
@@ -389,7 +391,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::support::members::tests::people;
+    use crate::testing::people;
 
     fn effect(value: Value) -> Effect {
         let mut whole = json!({"proposalId": "p", "wouldBe": "Accepted", "waitingFor": []});

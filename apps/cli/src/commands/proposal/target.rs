@@ -1,13 +1,13 @@
 //! Selects the proposal that a command operates on, so that users rarely need to copy an ID.
 
 use client::{Action, InboxKind, LogFilter, Proposal, summarize_actions};
-
-use crate::{
-    context::{Context, Session},
+use toolkit::{
     error::{CliError, Result, bail, did_you_mean},
+    members::MemberDirectory,
     output::{one_line, short},
-    support::members::MemberDirectory,
 };
+
+use crate::context::{Context, Session};
 
 /// Length of the abbreviated IDs that cgs prints. At this length, an attacker cannot choose a name or create a proposal
 /// that matches a given ID.
@@ -242,7 +242,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::support::members::tests::people;
+    use crate::testing::people;
 
     #[test]
     fn suggested_command_includes_proposal_id() {

@@ -6,14 +6,16 @@ use std::path::Path;
 use client::{CleanRoomResult, Question};
 use crypto::streaming_aead;
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, usage},
+    new_file::write_new,
+    output::{Table, indent_continuation_lines, one_line},
+};
 use workflows::answers::{Answer, Cell, Column, PROBABLY_TOO_HIGH, Report, TOO_FEW, TOO_UNCERTAIN};
 
 use crate::{
     commands::result::check_content,
     context::{Context, Session},
-    error::{CliError, Result, usage},
-    output::{Table, indent_continuation_lines, one_line},
-    support::new_file::write_new,
 };
 
 pub(crate) async fn show(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {

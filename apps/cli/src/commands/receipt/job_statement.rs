@@ -7,14 +7,14 @@ use std::{
 
 use crypto::Certificate;
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result},
+    files,
+    output::Table,
+};
 use workflows::jobs::{Script, statement::VerifiedStatement};
 
-use crate::{
-    context::Context,
-    error::{CliError, Result},
-    output::Table,
-    support::files,
-};
+use crate::context::Context;
 
 /// The local files to compare with a statement.
 #[derive(Debug, clap::Args)]

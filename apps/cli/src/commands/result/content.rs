@@ -2,8 +2,7 @@
 
 use client::ResultDescription;
 use crypto::streaming_aead::Plaintext;
-
-use crate::error::{CliError, Result};
+use toolkit::error::{CliError, Result};
 
 /// Rejects content whose digest or size differs from what the clean room announced.
 pub(crate) fn check_content(id: &str, description: &ResultDescription, read: &Plaintext) -> Result {

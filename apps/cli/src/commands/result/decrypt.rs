@@ -9,14 +9,16 @@ use std::{
 use client::{CleanRoomResult, ResultState};
 use crypto::streaming_aead;
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Result, argument, usage},
+    new_file::{refuse_existing, write_new},
+};
 use workflows::jobs::Run;
 
 use super::{content::check_content, find, run_output::OutputRequest};
 use crate::{
     commands::question::answer,
     context::{Context, Session},
-    error::{CliError, Result, argument, usage},
-    support::new_file::{refuse_existing, write_new},
 };
 
 /// Arguments of `cgs result open` and `cgs result review`.

@@ -10,6 +10,12 @@ use client::CleanRoomResult;
 use crypto::{shell_word, streaming_aead::encrypted_length};
 use protocol::jobs::OutputStore;
 use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, argument},
+    files,
+    new_file::{InterruptibleWork, refuse_existing},
+    output::{Table, one_line, pluralise},
+};
 use workflows::{
     jobs::{
         Run,
@@ -22,12 +28,6 @@ use workflows::{
 use crate::{
     commands::{job::text::quoted, question::format_values},
     context::{Context, Session},
-    error::{CliError, Result, argument},
-    output::{Table, one_line, pluralise},
-    support::{
-        files,
-        new_file::{InterruptibleWork, refuse_existing},
-    },
 };
 
 /// Maximum size of the preview of an output file that was also unpacked.
@@ -49,15 +49,19 @@ impl OutputRequest<'_> {
     pub(super) async fn open(&self, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
         self.to.map_or(Ok(()), refuse_existing)?;
         let contract = &self.run.contract;
-        let answer = RunAnswer::fetch(session, contract, result).await?;
+        let answer = RunAnswer::fetch(session, contract, result)
+            .await
+            .map_err(output_error)?;
         let encrypted = self.encrypted_archive(&answer, session, context).await?;
         let to = self.to.map(Path::to_owned);
         let (answer, output) = InterruptibleWork::run(move |work| {
             let mut encrypted = encrypted;
             let encrypted = encrypted.as_mut().map(|file| file as &mut dyn Read);
             let output = match &to {
-                Some(to) => work.make_folder(to, |directory| Ok(answer.unpack(encrypted, directory)?))?,
-                None => answer.read(encrypted)?,
+                Some(to) => work.make_folder(to, |directory| {
+                    answer.unpack(encrypted, directory).map_err(output_error)
+                })?,
+                None => answer.read(encrypted).map_err(output_error)?,
             };
             Ok((answer, output))
         })
@@ -200,14 +204,12 @@ pub(crate) async fn download_archive(
     Ok(file)
 }
 
-impl From<OutputError> for CliError {
-    fn from(error: OutputError) -> Self {
-        match error {
-            OutputError::Service(source) => Self::Client(source),
-            OutputError::Io(source) => Self::Io(source),
-            OutputError::Mismatch(_) => Self::NotAsExpected(format!("{error}. Nothing was written")),
-            OutputError::ArchiveNeeded(_) => Self::Argument(error.to_string()),
-        }
+pub(crate) fn output_error(error: OutputError) -> CliError {
+    match error {
+        OutputError::Service(source) => CliError::Client(source),
+        OutputError::Io(source) => CliError::Io(source),
+        OutputError::Mismatch(_) => CliError::NotAsExpected(format!("{error}. Nothing was written")),
+        OutputError::ArchiveNeeded(_) => CliError::Argument(error.to_string()),
     }
 }
 

@@ -13,16 +13,14 @@ use crypto::{
     streaming_aead::{self, Plaintext},
 };
 use hyper::Method;
+use operations::local_api::{self, SidecarResponse};
 use serde_json::{Value, json};
-
-use crate::{
-    context::Context,
+use toolkit::{
     error::{CliError, Result, argument, usage},
-    support::{
-        local_api::{self, SidecarResponse},
-        new_file::{ReservedFile, refuse_existing},
-    },
+    new_file::{ReservedFile, refuse_existing},
 };
+
+use crate::context::Context;
 
 /// Arguments of `cgs result submit`.
 #[derive(Debug, clap::Args)]

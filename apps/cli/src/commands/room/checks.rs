@@ -6,13 +6,15 @@ use ::attestation::{Claims, EvidenceKind};
 use client::{ClientError, Judgement, Reason, RefusalCause, Switch};
 use futures_util::{StreamExt as _, stream};
 use sidecar::{CleanRoom, DataPlace, SidecarError};
+use toolkit::{
+    error::{CliError, Result, argument, did_you_mean},
+    members::MemberDirectory,
+    output::{indent_continuation_lines, one_line, visible},
+};
 
 use crate::{
     commands::attestation,
     context::{Context, Session},
-    error::{CliError, Result, argument, did_you_mean},
-    output::{indent_continuation_lines, one_line, visible},
-    support::members::MemberDirectory,
 };
 
 /// Maximum number of data sets that are opened at the same time, so that one slow service does not delay the others.

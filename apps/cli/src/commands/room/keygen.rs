@@ -4,12 +4,9 @@ use std::path::PathBuf;
 
 use crypto::{Curve, SigningKey};
 use serde_json::json;
+use toolkit::{error::Result, key_files, new_file::refuse_existing};
 
-use crate::{
-    context::Context,
-    error::Result,
-    support::{key_files, new_file::refuse_existing},
-};
+use crate::context::Context;
 
 /// Create an operator's key pair, to run clean rooms on a machine without a TEE
 ///

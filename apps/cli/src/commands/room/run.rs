@@ -11,20 +11,20 @@ use std::{
 
 use cgs_sidecar::{EvidenceArgs, LocalApi, LocalApiArgs};
 use client::{Profiles, pin::Pin};
-use process::logging::{self, LogFormat};
+use process::{
+    environment::unless_empty,
+    logging::{self, LogFormat},
+};
 use sidecar::{CleanRoom, Link, Trust};
 use tokio::sync::oneshot;
+use toolkit::error::{CliError, Exit, Result};
 
 use super::{
     checks::Checks,
     signals::Signals,
     workload::{Workload, WorkloadArgs},
 };
-use crate::{
-    context::{Context, Session},
-    error::{CliError, Exit, Result},
-    support::environment::unless_empty,
-};
+use crate::context::{Context, Session};
 
 /// Interval at which the pinned receipt is saved while the workload runs, in case this process is killed.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);

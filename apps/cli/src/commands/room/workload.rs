@@ -14,19 +14,17 @@ use std::{
 use cli_support::files::is_in_memory;
 use crypto::shell_path;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use toolkit::{
+    error::{CliError, Result, usage},
+    job_runner,
+    new_file::make_directory,
+    program::{self, Program},
+    python::{PythonWorkload, data_folder},
+    query_engine::QUERY_ENGINE,
+};
 
 use super::signals::Signals;
-use crate::{
-    context::Context,
-    error::{CliError, Result, usage},
-    support::{
-        job_runner,
-        new_file::make_directory,
-        program::{self, Program},
-        python::{PythonWorkload, data_folder},
-        query_engine::QUERY_ENGINE,
-    },
-};
+use crate::context::Context;
 
 /// Time allowed for the workload to exit after a signal, which is also the default in Kubernetes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -238,8 +236,12 @@ impl WorkloadKind {
         let output_dir = args.output_dir.as_deref().map(path::absolute).transpose()?;
         output_dir.as_deref().map(make_directory).transpose()?;
         let workload = match args.jobs {
-            true => job_runner::install(&directory.join("jobs-runner"), context).await?,
-            false => package.install(&directory.join("answers-engine"), context).await?,
+            true => job_runner::install(&directory.join("jobs-runner"), context.reporter()).await?,
+            false => {
+                package
+                    .install(&directory.join("answers-engine"), context.reporter())
+                    .await?
+            }
         };
         Ok(Self::BuiltIn {
             workload,

@@ -4,10 +4,10 @@ use client::{Action, Body};
 use protocol::stale_keys::POD_AUTHORITY_BUNDLE;
 use serde::Deserialize;
 use serde_json::json;
+use toolkit::error::Result;
 
 use crate::{
     context::{Context, Session},
-    error::Result,
     support::voting::{self, ProposeOptions},
 };
 

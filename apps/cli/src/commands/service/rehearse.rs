@@ -1,38 +1,31 @@
 //! `cgs service rehearse`: a recovery drill that reads a copy of the ledger as a recovery would, without changing
 //! anything.
 
-mod live_service;
-mod loss;
-
 use std::{
     path::PathBuf,
     time::{Duration, Instant},
 };
 
 use crypto::{Certificate, shell_path};
-use governance::{
-    members::{self, RecoveryRole, Status},
-    recovery,
-};
 use kv::Tx;
-use serde_json::{Value, json};
-
-use super::recover::{remains::RecoverableState, source::LedgerSource};
-use crate::{
-    context::Context,
-    error::{CliError, Exit, Result, usage},
-    output::{Table, short},
-    support::{
-        files::extend,
-        job_metrics::MonitoredJob,
-        key_files,
-        ledger_copy::ExternalPaths,
-        recovery_drills::{RecoveryDrills, ShareHolder},
-        renewed_keys,
-    },
+use operations::recovery::{
+    drills::{RecoveryDrills, read_recovery_drills},
+    ledger_copy::ExternalPaths,
+    live_service::{self, Comparison},
+    loss::DataLoss,
+    remains::RecoverableState,
+    renewed_keys,
+    source::LedgerSource,
 };
-use live_service::Comparison;
-use loss::DataLoss;
+use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Exit, Result},
+    files::extend,
+    key_files,
+    output::{Table, short},
+};
+
+use crate::{context::Context, support::job_metrics::MonitoredJob};
 
 /// Run a recovery drill to check that the service can be recovered from a backup
 ///
@@ -145,25 +138,6 @@ fn parse_duration(text: &str) -> Result<Duration, String> {
     number.checked_mul(seconds).map(Duration::from_secs).ok_or_else(wrong)
 }
 
-/// Reads the recovery share holders and the dates of their last recovery drills from the ledger state.
-fn read_recovery_drills(tx: &mut Tx, needed: u64) -> Result<RecoveryDrills> {
-    let damaged = |why: governance::GovernanceError| usage!("invalid ledger: {why}");
-    let mut holders = Vec::new();
-    for (id, info) in members::all(tx).map_err(damaged)? {
-        let role = members::recovery_role(tx, &id, &info);
-        if info.status != Status::Active || role == RecoveryRole::NonParticipant {
-            continue;
-        }
-        let last = recovery::valid_rehearsal(tx, &id).map_err(damaged)?;
-        holders.push(ShareHolder {
-            name: info.name().map_or_else(|| short(&id).to_owned(), str::to_owned),
-            is_owner: role == RecoveryRole::Owner,
-            rehearsed: last.map(|rehearsal| rehearsal.at),
-        });
-    }
-    Ok(RecoveryDrills::new(needed, holders))
-}
-
 /// Returns the selected profile's URL if the profile trusts the copy's service, and warns if it trusts another service.
 /// A drill also works without a profile.
 fn profile_url(service: &Certificate, context: &Context) -> Option<String> {
@@ -204,7 +178,7 @@ impl DrillReport {
             .map(key_files::read_service_certificate)
             .transpose()?;
         let expected = args.service_cert.as_deref().zip(expected.as_ref());
-        let source = LedgerSource::open(&args.copy, ExternalPaths::Exclude, context)?;
+        let source = LedgerSource::open(&args.copy, ExternalPaths::Exclude, context.reporter())?;
         let begin = Instant::now();
         let remains = source.check(None, expected)?;
         let duration = begin.elapsed();

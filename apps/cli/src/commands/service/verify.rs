@@ -10,15 +10,17 @@ use client::{
     protection::{Protection, ServiceProtection},
 };
 use serde_json::json;
+use toolkit::{
+    error::{CliError, Exit, Result},
+    members::name_in_column,
+    output::{Table, pluralise, short},
+};
 
 use crate::{
     context::{Context, Session},
-    error::{CliError, Exit, Result},
-    output::{Table, pluralise, short},
     support::{
         expected_programs::{ExpectedPrograms, ProgramArgs},
         gate::risk_parser,
-        members::name_in_column,
     },
 };
 

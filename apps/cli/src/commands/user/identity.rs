@@ -5,13 +5,15 @@
 use client::{Action, ChangeKind, UserIdentity};
 use governance::jwt::{is_github, repository_without_ids};
 use serde_json::json;
+use toolkit::{
+    error::{Result, bail, usage},
+    files::without_nulls,
+};
 
 use crate::{
     context::{Context, Session},
-    error::{Result, bail, usage},
     support::{
         dates::RecordList,
-        files::without_nulls,
         personal_data::PublishPersonalDataArgs,
         voting::{self, ProposeOptions},
     },

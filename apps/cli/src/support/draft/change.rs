@@ -4,14 +4,16 @@ use client::ContractState;
 use crypto::{shell_path, shell_word};
 use serde_json::{Value, json};
 use text_diff::{MergeOutcome, merge};
+use toolkit::{
+    error::{CliError, Result},
+    files::Source,
+    members::MemberDirectory,
+    output::short,
+};
 use workflows::CurrentText;
 
 use super::{Base, TextTarget, WrittenDraft, versions};
-use crate::{
-    error::{CliError, Result},
-    output::short,
-    support::{files::Source, members::MemberDirectory, terms},
-};
+use crate::support::terms;
 
 /// Writes the draft and prints its version. Nothing is written while a proposal is open, because changing the draft
 /// would not change the proposed text. A concurrent proposal is reported as a conflict.

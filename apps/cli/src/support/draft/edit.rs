@@ -2,18 +2,18 @@
 
 use client::ContractState;
 use crypto::shell_path;
+use process::signals::stop_requested;
 use serde_json::{Value, json};
 use text_diff::{MergeOutcome, has_markers, merge};
+use toolkit::{
+    error::{CliError, Result, bail},
+    files::{self, Form},
+};
 use workflows::{CurrentText, Seal};
 
 use super::{
     TextTarget, WrittenDraft,
     editor::{EditedFile, confirm_edit_again},
-};
-use crate::{
-    error::{CliError, Result, bail},
-    signals::stop_requested,
-    support::files::{self, Form},
 };
 
 /// Maximum number of concurrent changes to merge before the caller must start over.

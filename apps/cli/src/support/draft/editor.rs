@@ -11,11 +11,10 @@ use std::{
 use rustix::fs::{Access, access};
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
-
-use crate::{
+use toolkit::{
     error::{CliError, Result, usage},
+    files,
     output::visible,
-    support::files,
 };
 
 /// Memory-backed directories, in order of preference.

@@ -8,13 +8,14 @@ use std::{
 
 use client::ClientError;
 use serde_json::Value;
+use toolkit::{
+    error::{CliError, Exit, Result, bail},
+    files,
+    new_file::write_new,
+};
 use workflows::CurrentText;
 
 use super::{TextTarget, fetch_version, none_if_not_found};
-use crate::{
-    error::{CliError, Exit, Result, bail},
-    support::{files, new_file::write_new},
-};
 
 /// Paths that refer to a stream, even if the shell has redirected the stream to a regular file.
 const STREAMS: [&str; 3] = ["/dev/stdout", "/dev/stderr", "/dev/fd"];

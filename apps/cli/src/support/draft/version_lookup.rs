@@ -1,11 +1,9 @@
 //! Fetches an earlier version of a draft.
 
 use client::{DraftId, EarlierDraft, TxId, sealed_commitment};
+use toolkit::error::{Result, argument, bail};
 
-use crate::{
-    context::Session,
-    error::{Result, argument, bail},
-};
+use crate::context::Session;
 
 /// Fetches a previous version of a draft. A sealed text is available only if it is still the latest sealed text.
 pub(crate) async fn fetch_version(draft: DraftId<'_>, version: &str, session: &Session) -> Result<EarlierDraft> {

@@ -3,19 +3,19 @@
 use client::{ApproverKind, Author, ChangeKind, ClientError, ContractState, DraftVersion, EarlierDraft};
 use serde::Serialize;
 use serde_json::Value;
+use toolkit::{
+    error::{CliError, Result},
+    files::{self, Form},
+    members::MemberDirectory,
+    output::{Table, short},
+    time_format::{format_minute, timestamp},
+};
 use workflows::{CurrentText, TextKind, terms::is_sealed};
 
 use super::{OutputFile, TextTarget, version_lookup::fetch_version};
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result},
-    output::{Table, short},
-    support::{
-        files::{self, Form},
-        members::MemberDirectory,
-        review,
-        time_format::{format_minute, timestamp},
-    },
+    support::review,
 };
 
 #[derive(Serialize)]

@@ -3,13 +3,17 @@
 use client::Action;
 use protocol::terms::Terms;
 use serde_json::Value;
+use toolkit::{
+    error::Result,
+    files,
+    members::MemberDirectory,
+    output::{Table, one_line},
+};
 use workflows::Phrase;
 
 use crate::{
     context::Session,
-    error::Result,
-    output::{Table, one_line},
-    support::{files, members::MemberDirectory, review::ReviewText, terms},
+    support::{review::ReviewText, terms},
 };
 
 /// Maximum number of lines of a proposal's actions to show before a vote.
@@ -146,7 +150,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::support::files;
+    use toolkit::files;
 
     #[test]
     fn new_constitution_is_shown_as_diff() {
@@ -186,7 +190,7 @@ mod tests {
     fn terms_are_formatted_and_other_fields_kept() {
         let contract = json!({"id": "c", "state": "Draft", "data": 1, "new": 2, "terms": {"parties": ["aaaa1111"], "replaces": "b"}});
         let action = Action::new("set_contract", json!({"contractId": "c", "contract": contract}));
-        let words = format_terms(&action, &[], &crate::support::members::tests::people()).unwrap();
+        let words = format_terms(&action, &[], &crate::testing::people()).unwrap();
         assert!(
             words
                 .text
@@ -202,7 +206,7 @@ mod tests {
             "set_contract",
             json!({"contractId": "c", "contract": {"id": "c", "data": 1}}),
         );
-        assert!(format_terms(&plain, &[], &crate::support::members::tests::people()).is_none());
+        assert!(format_terms(&plain, &[], &crate::testing::people()).is_none());
         assert_eq!(without_terms(&plain), plain);
     }
 

@@ -1,13 +1,16 @@
-use client::{Action, Ballot, PrivateActions, Proposal, Service};
+use client::{Action, Ballot, PrivateActions, Proposal};
+use operations::{nodes::node_changes, proposals::failure_reason};
 use serde_json::{Map, Value, json};
+use toolkit::{
+    error::{CliError, Exit, Result},
+    members::MemberDirectory,
+    output::{one_line, short},
+};
 use workflows::check::check_actions;
 
-use super::node_changes;
 use crate::{
     context::{Context, Session},
-    error::{CliError, Exit, Result},
-    output::{one_line, short},
-    support::{members::MemberDirectory, personal_data::PublishPersonalDataArgs, review::ReviewText},
+    support::{personal_data::PublishPersonalDataArgs, review::ReviewText},
 };
 
 /// A proposal's state after a request, and the members that have yet to vote.
@@ -117,7 +120,7 @@ pub(crate) async fn finish(
     let recorded = ReviewText::for_proposal(&made.id, &json!(signed)).record_made(session, context);
     let outcome = proposing.vote_if_asked(session, made, signed).await?;
     outcome.print(context)?;
-    node_changes::wait_if_accepted(&outcome.proposal, signed, session, context).await?;
+    node_changes::wait_if_accepted(&outcome.proposal, signed, session, context.reporter()).await?;
     recorded.map_err(|why| not_recorded_error(&why))
 }
 
@@ -312,25 +315,6 @@ impl ProposalOutcome {
         }
         text
     }
-}
-
-/// Returns the reason why a proposal or ballot failed, without the script's stack trace. `--output json` includes the
-/// trace.
-pub(crate) fn failure_reason(failure: &Value) -> String {
-    failure
-        .get("reason")
-        .and_then(Value::as_str)
-        .map_or_else(|| failure.to_string(), client::plain_reason)
-}
-
-/// Returns the first open proposal whose actions satisfy `is_wanted`.
-pub(crate) async fn find_open(service: &Service, is_wanted: impl Fn(&[Action]) -> bool) -> Result<Option<Proposal>> {
-    for proposal in service.open_proposals().await? {
-        if is_wanted(&service.proposal_actions(&proposal.id).await?) {
-            return Ok(Some(proposal));
-        }
-    }
-    Ok(None)
 }
 
 // Conflicts between open proposals that set the same value. If both are accepted, the later proposal overwrites the

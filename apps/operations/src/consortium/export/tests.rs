@@ -1,10 +1,11 @@
 //! Tests that an exported `consortium.yaml` can be read back unchanged.
 
 use client::Member;
-use workflows::consortium::{CurrentContract, Plan, drift};
+use toolkit::output::{Format, Printer};
+use workflows::consortium::{CurrentContract, CurrentState, Plan, drift};
 
 use super::*;
-use crate::output::{Format, Printer};
+use crate::consortium::agreed::Agreements;
 
 const NAMES: [&str; 5] = ["ada", "Ada and Sons", "no", "Öko: \"Bank\"", "no"];
 
@@ -45,7 +46,7 @@ fn present() -> CurrentState {
             "nothing": { "autoRefresh": false },
         },
         "keys": { "1": [{ "issuer": "keys", "publicKey": key }] },
-        "caCertBundles": { "roots": include_str!("../../../../../../crates/crypto/src/certificate/server-and-authority.pem") },
+        "caCertBundles": { "roots": include_str!("../../../../../crates/crypto/src/certificate/server-and-authority.pem") },
     }));
     present.audiences.insert("keys".into(), vec!["api://cgs".into()]);
     let terms = json!({
@@ -110,7 +111,7 @@ fn exported_file_plans_no_changes() {
     }
 
     let people = MemberDirectory::new(present.members.clone());
-    let read = || text::read_in(folder.path(), &people, Printer::new(Format::Table)).unwrap();
+    let read = || text::read(folder.path(), &people, Printer::new(Format::Table)).unwrap();
     let plan = Plan::new(&read(), &[], &present);
     assert!(!plan.differs(), "{text}\n{plan:#?}");
     assert_eq!(drift(&agreed.consortium, &read()), [], "{text}");

@@ -8,12 +8,13 @@ use clap::{
     error::{ContextKind, ContextValue, ErrorKind},
 };
 use serde_json::Value;
+use toolkit::{
+    error::{CliError, Result, argument, did_you_mean},
+    files::kind_of,
+    members::MemberDirectory,
+};
 
 use super::folder::Folder;
-use crate::{
-    error::{CliError, Result, argument, did_you_mean},
-    support::{files::kind_of, members::MemberDirectory},
-};
 
 /// Value names that mark an option as taking a file or a member.
 const FILE: &str = "FILE";

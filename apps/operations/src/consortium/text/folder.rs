@@ -8,10 +8,9 @@ use std::{
 };
 
 use crypto::ExposedKey;
-
-use crate::{
+use toolkit::{
     error::{CliError, Result, usage},
-    support::files,
+    files,
 };
 
 /// Maximum total size of all referenced files, in bytes.

@@ -7,12 +7,15 @@ use std::{
 
 use client::{Connection, Consensus, NodeRecord, NodeRole, Service};
 use tokio::{task::JoinSet, time::timeout};
+use toolkit::{error::Result, output::short};
 
-use super::{SILENCE_THRESHOLD_MS, addresses};
-use crate::{error::Result, output::short};
+use crate::nodes::lookup::addresses;
 
 /// Maximum time to wait for a node's response.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Milliseconds without a response after which a node is reported as unresponsive.
+pub(super) const SILENCE_THRESHOLD_MS: u64 = 2000;
 
 /// The state of a cluster that cannot commit transactions.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -9,12 +9,12 @@ use crypto::dataset::GrantedFiles;
 use owner_services::{KeyService, StoredFile};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use toolkit::error::{Result, usage};
 
 use super::GrantedData;
 use crate::{
     commands::data::record::{fingerprints, grant_id},
     context::Context,
-    error::{Result, usage},
 };
 
 const PROFILE_FILE: &str = "grants.json";

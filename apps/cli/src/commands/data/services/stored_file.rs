@@ -11,6 +11,7 @@ use crypto::{
     dataset::{DataLabel, GrantedFiles},
 };
 use owner_services::{Endpoint, OUTPUT_FOLDER, Store, StoredFile};
+use toolkit::error::{CliError, Result, argument, usage};
 use workflows::owner_store::ProfileStore;
 
 use super::{
@@ -23,7 +24,6 @@ use crate::{
         record::file_time,
     },
     context::Context,
-    error::{CliError, Result, argument, usage},
 };
 
 /// Number of bytes to read from an object. They cover the largest age header and the first chunk.

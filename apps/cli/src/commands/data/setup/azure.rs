@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use owner_services::{BlobStore, Endpoint, EntraApplication, OUTPUT_FOLDER, ReleasableKey};
 use protocol::owner_access::AZURE_AUDIENCE;
 use serde_json::{Value, json};
+use toolkit::error::{Result, usage};
 
 use super::{
     AcceptedTokens,
     script::{Section, words},
 };
-use crate::error::{Result, usage};
 
 /// The resource type of blobs, which is the prefix of their actions and attributes.
 const BLOBS: &str = "Microsoft.Storage/storageAccounts/blobServices/containers/blobs";

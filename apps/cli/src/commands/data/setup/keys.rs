@@ -7,11 +7,11 @@
 use std::path::PathBuf;
 
 use client::TokenKeys;
+use toolkit::error::{Result, usage};
 
 use crate::{
     commands::oidc::write_site,
     context::{Context, Session},
-    error::{Result, usage},
 };
 
 #[derive(Debug, clap::Args)]

@@ -8,8 +8,7 @@ use attestation::{
 };
 use protocol::owner_access::claim;
 use serde_json::{Map, Value};
-
-use crate::error::{Result, usage};
+use toolkit::error::{Result, usage};
 
 /// Maximum number of register combinations that are derived from a policy.
 const MAX_MEASUREMENTS: usize = 64;

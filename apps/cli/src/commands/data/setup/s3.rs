@@ -3,12 +3,12 @@
 use owner_services::{OUTPUT_FOLDER, S3Store};
 use protocol::owner_access::AWS_AUDIENCE;
 use serde_json::{Map, Value, json};
+use toolkit::error::{Result, usage};
 
 use super::{
     AcceptedTokens,
     script::{Section, with_input, words},
 };
-use crate::error::{Result, usage};
 
 const POLICY_VERSION: &str = "2012-10-17";
 

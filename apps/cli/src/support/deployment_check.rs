@@ -1,0 +1,137 @@
+//! Checks the deployment that a contract or proposal describes, and formats the findings.
+
+use client::{Action, ClientError};
+use deployment::{DeploymentFinding, Level, Plan};
+use serde_json::{Value, json};
+use toolkit::{
+    error::Result,
+    output::{indent_continuation_lines, short},
+};
+
+use crate::context::{Context, Session};
+
+const MAX_LISTED_PROPOSALS: usize = 5;
+
+pub(crate) struct CheckedDeployment {
+    pub(crate) plan: Plan,
+    pub(crate) findings: Vec<DeploymentFinding>,
+}
+
+impl CheckedDeployment {
+    pub(crate) fn new(plan: Plan, release: Option<&deployment::Release>) -> Self {
+        let findings = plan.check(release);
+        Self { plan, findings }
+    }
+
+    /// Adds findings, keeping the list sorted with the most severe first.
+    pub(crate) fn add(&mut self, findings: Vec<DeploymentFinding>) {
+        self.findings.extend(findings);
+        self.findings.sort_by_key(|finding| finding.level);
+    }
+
+    pub(crate) fn has(&self, level: Level) -> bool {
+        self.findings.iter().any(|finding| finding.level == level)
+    }
+
+    pub(crate) fn value(&self) -> Value {
+        let finding = |finding: &DeploymentFinding| json!({ "level": finding.level.name(), "place": finding.place, "text": finding.text });
+        let findings: Vec<Value> = self.findings.iter().map(finding).collect();
+        json!({ "contractId": self.plan.contract, "proposalIds": self.plan.proposals, "findings": findings })
+    }
+
+    /// Formats all findings, one per line, with the most severe first.
+    pub(crate) fn text(&self) -> String {
+        self.missing_template()
+            .unwrap_or_else(|| self.format_findings(|_| true))
+    }
+
+    /// Returns a note if the only finding is that the contract has no template.
+    fn missing_template(&self) -> Option<String> {
+        let template = &self.plan.template;
+        let is_missing = template.is_null() || template.as_object().is_some_and(serde_json::Map::is_empty);
+        (is_missing && self.findings.len() == 1).then(|| {
+            format!(
+                "note: {} has no deployment template, so cgs cannot check which workload will run\n",
+                self.plan.contract
+            )
+        })
+    }
+
+    /// Formats the findings that cast doubt on the deployment, followed by a count of the other findings. Returns
+    /// `None` if there is nothing to warn about.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let is_doubt = |level: Level| level <= Level::Unknown;
+        let others = self.findings.iter().filter(|finding| !is_doubt(finding.level)).count();
+        let has_doubt = self.findings.iter().any(|finding| is_doubt(finding.level));
+        let others = match others {
+            0 => String::new(),
+            1 => "(1 other finding)\n".to_owned(),
+            _ => format!("({others} other findings)\n"),
+        };
+        self.missing_template()
+            .or_else(|| has_doubt.then(|| self.format_findings(is_doubt) + &others))
+    }
+
+    pub(crate) fn format_findings(&self, is_shown: impl Fn(Level) -> bool) -> String {
+        let mut text = self.heading();
+        let mut last = None;
+        for finding in self.findings.iter().filter(|finding| is_shown(finding.level)) {
+            if last.replace(finding.level) != Some(finding.level) {
+                text += &format!("{}:\n", finding.level.name());
+            }
+            text += &format!(
+                "  - {}\n",
+                indent_continuation_lines(&format!("{}: {}", finding.place, finding.text), 4)
+            );
+        }
+        text
+    }
+
+    fn heading(&self) -> String {
+        let contract = &self.plan.contract;
+        match self.plan.proposals.as_slice() {
+            [] => format!("Deployment of {contract}, as accepted\n"),
+            [one] => format!("Deployment of {contract}, if proposal {} is accepted\n", short(one)),
+            several => {
+                let more = several.len().saturating_sub(MAX_LISTED_PROPOSALS);
+                let ids = several.iter().take(MAX_LISTED_PROPOSALS).map(|id| short(id).to_owned());
+                let ids: Vec<String> = ids.chain((more > 0).then(|| format!("{more} more"))).collect();
+                format!(
+                    "Deployment of {contract}, if proposals {} are accepted\n",
+                    ids.join(" and ")
+                )
+            }
+        }
+    }
+}
+
+/// Warns if a contract describes a clean room that cannot be deployed, because the contract's text cannot change once
+/// it is accepted.
+pub(crate) fn warn_if_undeployable(id: &str, data: &Value, context: &Context) {
+    if let Some(finding) = workflows::check::check_deployable(id, data) {
+        context.note(finding);
+    }
+}
+
+/// Checks the deployments that an open proposal would create. Returns an empty list if the proposal does not affect a
+/// deployment.
+///
+/// The findings are advisory and never block a vote, so a refusal from the service only prints a note.
+pub(crate) async fn check_proposed_deployments(
+    id: &str,
+    actions: &[Action],
+    session: &Session,
+    context: &Context,
+) -> Result<Vec<CheckedDeployment>> {
+    match deployment::plans_for_proposal(session, id, actions).await {
+        Ok(plans) => Ok(plans
+            .into_iter()
+            .map(|plan| CheckedDeployment::new(plan, None))
+            .collect()),
+        Err(refused @ ClientError::Refused { .. }) => {
+            context.note(format!("note: the deployment could not be checked: {refused}"));
+            Ok(Vec::new())
+        }
+        Err(other) => Err(other.into()),
+    }
+}

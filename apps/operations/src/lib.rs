@@ -1,0 +1,27 @@
+//! Operations on a service that take several steps or read local files. Front ends supply the arguments, receive notes
+//! through a [`toolkit::reporter::Reporter`] and display the results.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`recovery`] | Disaster recovery and recovery drills |
+//! | [`nodes`] | Cluster health, node configuration and node replacement |
+//! | [`consortium`] | Parses and exports `consortium.yaml` |
+//! | [`member_entry`], [`issuer_entry`], [`key_set`], [`terms`], [`policy_input`] | Inputs shared by commands and that file |
+//! | [`local_service`], [`local_api`] | A service and a clean room on this machine |
+
+mod active_profile;
+pub mod consortium;
+pub mod issuer_entry;
+pub mod key_set;
+pub mod local_api;
+pub mod local_service;
+pub mod member_entry;
+pub mod nodes;
+pub mod policy_input;
+pub mod proposals;
+pub mod recovery;
+pub mod terms;
+#[cfg(test)]
+mod testing;
+
+pub use active_profile::ActiveProfile;

@@ -1,0 +1,8 @@
+//! A service's nodes: their health, their configuration, and changes to the cluster's membership.
+
+pub mod health;
+pub mod lookup;
+pub mod node_changes;
+pub mod node_config;
+pub mod replace;
+pub mod validity;

@@ -1,0 +1,4 @@
+//! Reads contract terms from options and from `consortium.yaml`.
+
+pub mod args;
+pub mod parse;

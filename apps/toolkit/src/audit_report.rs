@@ -1,0 +1,43 @@
+//! Prepares a ledger audit and renders its report, for the command line and the web UI.
+
+use std::time::Duration;
+
+use ::audit::{Report, TimeZone};
+use sandbox::Pool;
+
+use crate::{
+    error::{CliError, Result},
+    output::{visible, visible_in_json},
+};
+pub use sandbox::PoolOptions;
+
+/// Starts a pool of script processes, one per CPU.
+pub fn script_pool(options: PoolOptions) -> Result<Pool, String> {
+    let size = std::thread::available_parallelism().map_or(options.size, usize::from);
+    // Give the scripts a generous timeout. An audit is not latency-sensitive, and a decision that cannot be replayed
+    // spoils the report.
+    let patience = Duration::from_secs(60);
+    Pool::new(PoolOptions {
+        size,
+        patience,
+        ..options
+    })
+    .map_err(|why| why.to_string())
+}
+
+/// Renders a report as JSON that is safe to print on a terminal.
+pub fn json(report: &Report) -> Result<String> {
+    Ok(visible_in_json(&serde_json::to_string_pretty(report).map_err(std::io::Error::from)?).into_owned())
+}
+
+/// Renders a report as an HTML page, with times in `zone`.
+pub fn html(report: &Report, zone: &TimeZone) -> Result<String> {
+    let now = format!("{} UTC", crate::output::format_now());
+    let made = format!(
+        "generated {} by cgs {}",
+        zone.shown(&now).unwrap_or(now),
+        env!("CARGO_PKG_VERSION")
+    );
+    let page = ::audit::page(report, &made, zone).map_err(|why| CliError::Audit(why.to_string()))?;
+    Ok(visible(&page).into_owned())
+}

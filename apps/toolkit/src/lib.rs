@@ -1,0 +1,30 @@
+//! Building blocks that the command line, the web UI and the `operations` crate share. This crate does not link the
+//! node.
+//!
+//! | Modules | Purpose |
+//! |---|---|
+//! | [`error`] | The errors that users see, with their exit codes |
+//! | [`reporter`], [`suggested_commands`] | Notes from a running operation, and the commands that they suggest |
+//! | [`output`], [`time_format`], [`members`] | Tables, progress lines, times and member names |
+//! | [`files`], [`new_file`], [`key_files`] | Input and output files |
+//! | [`child_process`], [`program`], [`address`], [`runtime`] | Local processes and their addresses |
+//! | [`python`], [`query_engine`], [`job_runner`] | The Python workloads that the executable embeds |
+//! | [`audit_report`] | The script processes and reports of a ledger audit |
+
+pub mod address;
+pub mod audit_report;
+pub mod child_process;
+pub mod error;
+pub mod files;
+pub mod job_runner;
+pub mod key_files;
+pub mod members;
+pub mod new_file;
+pub mod output;
+pub mod program;
+pub mod python;
+pub mod query_engine;
+pub mod reporter;
+pub mod runtime;
+pub mod suggested_commands;
+pub mod time_format;
