@@ -1,6 +1,7 @@
 //! `cgs agent`, which holds a member's or user's key and serves the cgs-client REST API to their programs.
 
 mod desk;
+mod setup;
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -8,9 +9,8 @@ use std::{
     time::Duration,
 };
 
-use ::agent::{Agent, AgentError, DockerAddress, DockerApi, Reminders, Settings};
+use ::agent::{Agent, DockerAddress, DockerApi, Reminders, Settings};
 use clap::Subcommand;
-use client::Profiles;
 use process::{logging, signals::serve_until_stopped};
 use tokio::net::TcpListener;
 use toolkit::{
@@ -20,11 +20,7 @@ use toolkit::{
 use web_ui::AnalysisDryRun;
 
 use crate::context::Context;
-
-/// Directory, inside the profile store, of an agent that has no profile. It is not a valid profile name.
-const STANDALONE_AGENT_DIR: &str = ".agent";
-/// Subdirectory of a profile that holds the state of that profile's agent.
-const PROFILE_AGENT_DIR: &str = "agent";
+pub(crate) use setup::{agent_directory, agent_error};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AgentCommand {
@@ -224,24 +220,8 @@ impl AgentArgs {
     }
 }
 
-/// Returns the agent directory for a profile, or for the agent without a profile.
-pub(crate) fn agent_directory(profiles: &Profiles, profile: Option<&str>) -> PathBuf {
-    match profile {
-        Some(name) => profiles.directory().join(name).join(PROFILE_AGENT_DIR),
-        None => profiles.directory().join(STANDALONE_AGENT_DIR),
-    }
-}
-
 fn non_empty(text: Option<&String>) -> Option<&String> {
     text.filter(|text| !text.is_empty())
-}
-
-pub(crate) fn agent_error(why: AgentError) -> CliError {
-    match why {
-        AgentError::Client(why) => why.into(),
-        why @ AgentError::InUse { .. } => CliError::Usage(format!("{why} with --directory")),
-        why => CliError::Usage(why.to_string()),
-    }
 }
 
 /// Parses a socket address, treating `localhost` as 127.0.0.1.

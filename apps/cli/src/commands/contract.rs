@@ -7,10 +7,7 @@ mod write;
 use std::path::PathBuf;
 
 use client::ContractState;
-use operations::{
-    policy_input::InitialPolicyArgs,
-    terms::args::{ExpiryAndLimitArgs, TermsArgs},
-};
+use operations::terms::args::TermsArgs;
 use toolkit::{error::Result, files::Source};
 use workflows::TextKind;
 
@@ -20,9 +17,11 @@ use crate::{
         draft::{AtVersion, Base, OutputFile, TextTarget},
         gate::AcceptArgs,
         review::ReviewArgs,
-        voting::{Choice, ProposeOptions},
+        voting::Choice,
     },
 };
+use read::DiffArgs;
+use write::{ExtendArgs, ProposeArgs};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -153,33 +152,6 @@ pub(crate) enum ContractCommand {
     Diff(DiffArgs),
 }
 
-/// Compare two versions of a contract, or compare a version with a file
-///
-/// Both --from and --to default to the current version.
-///
-///   cgs contract diff trial --file trial.json
-///   cgs contract diff trial --from 2.31 --to 2.35
-///   cgs contract diff trial --from 2.31
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-#[command(group(clap::ArgGroup::new("compared").args(["file", "from", "to"]).required(true).multiple(true)))]
-pub(crate) struct DiffArgs {
-    /// Contract ID
-    id: String,
-    /// JSON or YAML (.yaml, .yml) file to compare with; use `-` to read from standard input
-    #[arg(long, short, value_name = "FILE")]
-    file: Option<PathBuf>,
-    /// Read the file as plain text
-    #[arg(long, requires = "file")]
-    text: bool,
-    /// Version to compare from
-    #[arg(long, value_name = "VERSION")]
-    from: Option<String>,
-    /// Version to compare to
-    #[arg(long, value_name = "VERSION", conflicts_with = "file")]
-    to: Option<String>,
-}
-
 /// States of a contract.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub(crate) enum ListedState {
@@ -250,58 +222,6 @@ pub(crate) struct UpdateArgs {
     terms: TermsArgs,
     #[command(flatten)]
     risks: AcceptArgs,
-}
-
-/// Propose extending an accepted contract
-///
-/// You can postpone the expiry date, raise key release limits, increase budgets, transfer a party's
-/// role to another member, or add a first reviewer. All parties must agree. Any other change requires
-/// a new contract; see `cgs contract create --replaces`.
-///
-/// A party that renews its certificate remains a party. Use --new-id to transfer a party's role to a
-/// different member, who must also agree. That member then votes, reviews and receives results in the
-/// party's place.
-///
-///   cgs contract extend trial --until 2027-12-31 --vote
-///   cgs contract extend trial --limit "secret data-key: 40"
-///   cgs contract extend trial --budget "privacy of vitals-2025: 12"
-///   cgs contract extend trial --new-id ada=ada-2027
-///   cgs contract extend trial --first-reviewer ada
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct ExtendArgs {
-    /// Contract ID
-    id: String,
-    #[command(flatten)]
-    ends: ExpiryAndLimitArgs,
-    /// Transfer a party's role to another member; can be repeated
-    #[arg(long = "new-id", value_name = "PARTY=MEMBER")]
-    parties: Vec<String>,
-    /// Allow this member, who is both a reviewer and a recipient, to see results before the other reviewers approve
-    /// them; can be repeated
-    #[arg(long = "first-reviewer", value_name = "MEMBER")]
-    first: Vec<String>,
-    #[command(flatten)]
-    proposing: ProposeOptions,
-}
-
-/// Propose the current draft for a vote
-///
-/// If the contract has terms, you can include its attestation policy in the same proposal.
-///
-///   cgs contract propose trial --version 2.35 --vote
-///   cgs contract propose trial-2 --container-policy template.json --vote
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct ProposeArgs {
-    /// Contract ID
-    id: String,
-    #[command(flatten)]
-    at: AtVersion,
-    #[command(flatten)]
-    policy: InitialPolicyArgs,
-    #[command(flatten)]
-    proposing: ProposeOptions,
 }
 
 /// Vote on a proposed contract

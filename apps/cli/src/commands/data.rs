@@ -11,6 +11,7 @@ mod grant;
 mod input_version;
 mod join_key;
 mod kek_options;
+mod key_option;
 mod publish;
 mod record;
 mod services;
@@ -19,33 +20,19 @@ mod signed_table;
 mod store;
 mod table;
 
-use std::{
-    fmt,
-    io::{self, Read, Write},
-    os::unix::fs::PermissionsExt as _,
-    path::PathBuf,
-};
+use std::{io::Write, path::PathBuf};
 
-use crypto::{
-    Zeroizing,
-    age::{Identity, read_key_file},
-    shell_path,
-};
+use crypto::{age::Identity, shell_path};
 use serde_json::json;
 use toolkit::{
-    error::{CliError, Result, argument, usage},
-    files,
-    new_file::{InterruptibleWork, refuse_existing, write_new},
+    error::{CliError, Result},
+    new_file::{refuse_existing, write_new},
 };
 
 use crate::context::Context;
 use copy::{IoLocation, Progress};
 pub(crate) use input_version::grant_of_file;
-
-const DEFAULT_KEY_FILE: &str = "data.key";
-
-/// Magic bytes at the start of an age-encrypted file.
-const AGE_START: &[u8; 19] = b"age-encryption.org/";
+use key_option::DEFAULT_KEY_FILE;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -272,65 +259,6 @@ pub(crate) struct KeygenArgs {
     file: PathBuf,
 }
 
-/// The option for a key file.
-#[derive(Debug, clap::Args)]
-struct KeyOption {
-    /// Key file created by `cgs data keygen` or `age-keygen`
-    #[arg(long, value_name = "FILE", default_value = DEFAULT_KEY_FILE)]
-    key: PathBuf,
-}
-
-impl KeyOption {
-    fn read(&self, context: &Context) -> Result<Vec<Identity>> {
-        self.read_with_text(context).map(|(keys, _)| keys)
-    }
-
-    /// Reads the key file, and returns its keys and its raw contents.
-    fn read_with_text(&self, context: &Context) -> Result<(Vec<Identity>, Zeroizing<String>)> {
-        let file = self.key.display();
-        let text = files::text(&self.key).map(Zeroizing::new).map_err(|why| {
-            if self.key.exists() {
-                let is_readable = self.key.is_file() && std::fs::File::open(&self.key).is_ok();
-                return if is_readable {
-                    self.not_a_key("it is binary or too large")
-                } else {
-                    why
-                };
-            }
-            let word = shell_path(&self.key);
-            usage!(
-                "the key file {file} does not exist. Specify your key with --key, or generate one: cgs data keygen \
-                 {word}"
-            )
-        })?;
-        let keys = read_key_file(&text).map_err(|why| self.not_a_key(why))?;
-        let mode = self.key.metadata().map_or(0, |found| found.permissions().mode());
-        if mode & 0o077 != 0 && self.key.is_file() {
-            context.note(format!(
-                "warning: {file} is readable by other users on this machine. To fix this, run: chmod 600 {}",
-                shell_path(&self.key)
-            ));
-        }
-        Ok((keys, text))
-    }
-
-    /// Explains why the file is not a key file. The usual mistake is to pass the encrypted data instead.
-    fn not_a_key(&self, why: impl fmt::Display) -> CliError {
-        let file = self.key.display();
-        let mut start = [0; AGE_START.len()];
-        // Reopen the key file only if it is a regular file, because opening a pipe a second time would block.
-        let is_encrypted = self.key.is_file()
-            && std::fs::File::open(&self.key)
-                .and_then(|mut file| file.read_exact(&mut start))
-                .is_ok()
-            && start == *AGE_START;
-        if is_encrypted {
-            return argument!("--key: expected an age key file, but {file} is an encrypted file");
-        }
-        argument!("--key: expected an age key file, but could not read a key from {file}: {why}")
-    }
-}
-
 fn generate(args: &KeygenArgs, context: &Context) -> Result {
     let file = &args.file;
     refuse_existing(file)?;
@@ -348,25 +276,4 @@ fn generate(args: &KeygenArgs, context: &Context) -> Result {
             shell_path(file)
         )
     })
-}
-
-/// A file reader that fails once the command is interrupted by a signal.
-struct InterruptibleReader<'a> {
-    file: std::fs::File,
-    work: &'a InterruptibleWork,
-}
-
-impl<'a> InterruptibleReader<'a> {
-    fn new(file: std::fs::File, work: &'a InterruptibleWork) -> Self {
-        Self { file, work }
-    }
-}
-
-impl Read for InterruptibleReader<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.work
-            .check()
-            .map_err(|_| io::Error::other("the command was interrupted"))?;
-        self.file.read(buffer)
-    }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 mod checkpoint;
+mod directory;
 
 use std::{
     ops::RangeInclusive,
@@ -16,15 +17,12 @@ use ::ledger::{
     show::{Filter, Record, Shown, seqnos as seqnos_of, show_directory},
     verify::{Options, Progress, Report, ServiceSeen, Voucher, verify_and_read_with},
 };
-use crypto::{Certificate, shell_path};
-use operations::recovery::{
-    ledger_copy::{ExternalPaths, LedgerCopy},
-    service_identity::check_service,
-};
+use crypto::Certificate;
+use operations::recovery::service_identity::check_service;
 use regex::Regex;
 use serde_json::{Value, json};
 use toolkit::{
-    error::{CliError, Result, bail, usage},
+    error::{CliError, Result, usage},
     files::extend,
     key_files,
     output::{ProgressLine, Table, one_line, pluralise, visible, visible_in_json},
@@ -32,6 +30,8 @@ use toolkit::{
 
 use crate::context::Context;
 use checkpoint::SignedRoots;
+use directory::resolve_directories;
+pub(crate) use directory::resolve_ledger_directory;
 
 /// Maximum number of unrelated file names to print.
 const MAX_LISTED_FILES: usize = 10;
@@ -235,30 +235,6 @@ fn describe_recoveries(report: &Report, earlier: &Certificate, successor: Option
         2 => Some("one recovery".into()),
         more => Some(format!("{} recoveries", more - 1)),
     }
-}
-
-/// Resolves the ledger directory from a path to a ledger, a backup or a node's directory.
-pub(crate) fn resolve_ledger_directory(given: &Path) -> Result<PathBuf> {
-    resolve_directories(given).map(|(ledger, _)| ledger)
-}
-
-/// Resolves the ledger directory, and the snapshot directory if `given` contains one. Rejects files, because receipts
-/// and statements are verified by a different command.
-fn resolve_directories(given: &Path) -> Result<(PathBuf, Option<PathBuf>)> {
-    if given.is_file() {
-        let file = given.display();
-        bail!(
-            "expected a ledger directory, but {file} is a file. To verify a receipt or statement, run `cgs receipt \
-             verify {}`",
-            shell_path(given)
-        );
-    }
-    if files::check_ledger(given).is_ok() {
-        return Ok((given.to_owned(), None));
-    }
-    let LedgerCopy { ledger, snapshots, .. } = LedgerCopy::locate(given, ExternalPaths::Exclude)?;
-    let snapshots = (ledger != given && snapshots.is_dir()).then_some(snapshots);
-    Ok((ledger, snapshots))
 }
 
 /// Prints a note about files in a ledger directory that were ignored because they are not part of the ledger.

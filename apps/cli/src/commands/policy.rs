@@ -1,5 +1,6 @@
 //! `cgs policy`: attestation policies for clean rooms.
 
+mod claim_args;
 pub(crate) mod nonce;
 mod propose;
 mod show;
@@ -8,7 +9,6 @@ use std::path::PathBuf;
 
 use ::attestation::EvidenceKind;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use clap::builder::{PossibleValue, PossibleValuesParser};
 use client::{Action, Judgement};
 use operations::{policy_input::InitialPolicyArgs, terms::parse};
 use serde_json::{Map, Value, json};
@@ -17,10 +17,7 @@ use toolkit::{
     files,
     output::Printer,
 };
-use workflows::{
-    policy_change::{Operation, PolicyChange},
-    policy_lint,
-};
+use workflows::policy_change::{Operation, PolicyChange};
 
 use crate::{
     commands::attestation::{self, SignedSoftware, SupportingFiles, VerifyArgs, policy},
@@ -30,8 +27,9 @@ use crate::{
         voting::{self, ProposeOptions},
     },
 };
-use propose::ProposedClaims;
+use claim_args::{Claims, evidence_kind_parser};
 pub(crate) use propose::admit;
+use propose::{ProposeArgs, ProposedClaims};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -61,67 +59,6 @@ pub(crate) enum PolicyCommand {
     },
     Explain(ExplainArgs),
     Test(TestArgs),
-}
-
-/// Propose changes to a contract's attestation policy
-///
-/// An attestation policy is a JSON object that lists the allowed values for each claim. Evidence must
-/// match every claim. Proposed values are added to the existing values, or removed if you pass
-/// --remove.
-///
-/// A policy usually specifies the container group's host data, which is the SHA-256 hash of its
-/// container policy (CCE policy). However, a machine's owner can run any software with any host data.
-/// For this reason, --host-data and --container-policy also require that Microsoft has endorsed the
-/// utility VM and that debugging is disabled. Because a policy without host data would allow any
-/// container, removing a host data value with --remove also adds the placeholder value `none`, which
-/// matches no machine.
-///
-/// --container-policy accepts the policy text, the base64 output of `az confcom`, or a complete
-/// template that contains a ccePolicy. The command warns about values that can never match, such as a
-/// digest in the wrong encoding or an empty list.
-///
-/// --evidence takes evidence from a clean room that you have reviewed, on any supported platform. The
-/// command verifies the evidence, then proposes allowing the attested software and GPUs. Evidence only
-/// needs to match the policy for its own platform, so a contract's clean rooms can run on several
-/// platforms.
-///
-/// --statement allows software signed by a publisher, so that you do not need to vote on every patch.
-/// The policy then allows the version that the statement identifies. It also allows later versions in
-/// the same product line, provided that they are registered in the same transparency ledger. Members
-/// must trust that ledger with `cgs software trust`. Any party can withdraw a version.
-///
-/// --trusted-host admits a machine without a TEE, whose operator all parties trust. No hardware protects
-/// the data there: the operator can run any program and read whatever the clean room receives. A trusted
-/// host receives only the data and secrets that their owners store with --allow-trusted-host. The
-/// operator creates its key pair with `cgs room keygen`.
-///
-/// With a strict profile, a new policy from --evidence requires fresh evidence, except for containers on
-/// Azure, whose sidecar usually cannot supply it. Other policies that do not require it get a warning.
-///
-///   cgs policy propose trial \
-///       --host-data 2c7b0a1d3f5e4c6b8a9d0e1f2a3b4c5d6e7f8091a2b3c4d5e6f708192a3b4c5d
-///   cgs policy propose trial --container-policy template.json --vote
-///   cgs policy propose trial --file policy.json --kind snp-cvm
-///   cgs policy propose trial --evidence attestation.json
-///   cgs policy propose trial --evidence quote.dat --collateral collateral.json
-///   cgs policy propose trial --statement room.cose
-///   cgs policy propose trial --trusted-host operator.key.pub --operator "Elm University"
-///   cgs policy propose trial --file old.json --remove
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct ProposeArgs {
-    /// ID of an accepted contract
-    contract: String,
-    #[command(flatten)]
-    claims: Claims,
-    /// Propose removing these values instead of adding them
-    #[arg(long)]
-    remove: bool,
-    /// Type of evidence that the claims in --file apply to
-    #[arg(long, value_parser = evidence_kind_parser(), default_value = EvidenceKind::of_unnamed().name, requires = "file")]
-    kind: String,
-    #[command(flatten)]
-    proposing: ProposeOptions,
 }
 
 /// Propose replacing a contract's attestation policy
@@ -154,48 +91,6 @@ pub(crate) struct ReplaceArgs {
     from: Option<String>,
     #[command(flatten)]
     proposing: ProposeOptions,
-}
-
-/// The claims of a policy, with what their evidence needs.
-#[derive(Debug, clap::Args)]
-struct Claims {
-    #[command(flatten)]
-    source: ClaimSource,
-    /// Name of the trusted host's operator, which appears in votes, tokens, results and audits
-    #[arg(long, value_name = "NAME")]
-    operator: Option<String>,
-    #[command(flatten)]
-    beside: SupportingFiles,
-}
-
-/// Sources of claims.
-#[derive(Debug, Default, clap::Args)]
-#[group(required = true, multiple = false)]
-struct ClaimSource {
-    /// JSON file that lists the allowed values for each claim; use `-` to read from standard input
-    #[arg(long, short, value_name = "FILE")]
-    file: Option<PathBuf>,
-    /// Host data, as 64 hexadecimal digits
-    #[arg(long, value_name = "HEX")]
-    host_data: Option<String>,
-    /// Compute the host data from this container policy, given as text, as base64 or inside a template
-    #[arg(long, value_name = "FILE")]
-    container_policy: Option<PathBuf>,
-    /// Evidence from a clean room that you have reviewed, in any format that `cgs attestation verify` accepts
-    #[arg(long, value_name = "FILE")]
-    evidence: Option<PathBuf>,
-    /// Publisher's signed statement for the software, including a ledger receipt
-    #[arg(long, value_name = "FILE")]
-    statement: Option<PathBuf>,
-    /// Public key of the operator of a machine without a TEE, from `cgs room keygen`. No hardware protects the data
-    #[arg(long, value_name = "FILE", requires = "operator")]
-    trusted_host: Option<PathBuf>,
-}
-
-/// Returns an argument parser for the kinds of evidence that attestation policies can admit.
-fn evidence_kind_parser() -> PossibleValuesParser {
-    let kinds = EvidenceKind::of_policies().map(|kind| PossibleValue::new(kind.name).help(kind.summary));
-    PossibleValuesParser::new(kinds)
 }
 
 /// Explain, claim by claim, whether evidence meets a contract's attestation policies
@@ -376,23 +271,6 @@ fn read_complete_policy(from: &Claims, kind: &str, operation: Operation, output:
     } else {
         wanted.change
     })
-}
-
-/// Prints a note about whom an attestation policy trusts, and warnings about any mistakes in it.
-fn remark_claims(policy: &Map<String, Value>, context: &Context) {
-    for (level, text) in remarks(policy) {
-        context.note(format!("{level}: {text}"));
-    }
-}
-
-/// Returns the notes and warnings about an attestation policy, each with its level.
-fn remarks(policy: &Map<String, Value>) -> Vec<(&'static str, String)> {
-    let trust = policy_lint::describe_trusted_parties(policy).map(|text| ("note", text));
-    let warnings = policy_lint::check_policy(policy).into_iter();
-    trust
-        .into_iter()
-        .chain(warnings.map(|text| ("warning", text)))
-        .collect()
 }
 
 /// Returns the actions that set a new contract's attestation policy, or an empty list if no policy was given.

@@ -2,6 +2,7 @@
 //! which a clean room answers.
 
 pub(crate) mod answer;
+mod arguments;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -25,6 +26,8 @@ use crate::{
     commands::user_document,
     context::{Context, Session},
 };
+use arguments::format_question;
+pub(crate) use arguments::format_values;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of characters of the analysis name to use as a question ID's prefix.
@@ -126,21 +129,6 @@ fn format_state(question: &Question) -> String {
         Some(code) => format!("{:?}: {code}", question.state),
         None => format!("{:?}", question.state),
     }
-}
-
-/// Formats a question's analysis and parameter values as `cgs ask` arguments.
-pub(crate) fn format_question(question: &Question) -> String {
-    let text = format!("{} {}", one_line(&question.analysis), format_values(question));
-    text.trim_end().to_owned()
-}
-
-/// Formats a question's parameter values as `NAME=VALUE` arguments.
-pub(crate) fn format_values(question: &Question) -> String {
-    let values = question.parameters.iter().map(|(name, value)| match value {
-        Value::String(text) => shell_word(&format!("{name}={text}")),
-        other => format!("{name}={other}"),
-    });
-    one_line(&values.collect::<Vec<_>>().join(" ")).into_owned()
 }
 
 /// Returns an analysis's title for appending to its ID, or an empty string if it has none.

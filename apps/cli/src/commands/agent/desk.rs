@@ -16,7 +16,7 @@ use toolkit::{
 use web_desk::{Config, Desk, DeskError, EXAMPLE, verify_audit_log};
 use web_ui::FormPermission;
 
-use super::{agent_directory, agent_error};
+use super::setup::{agent_directory, agent_error};
 use crate::context::Context;
 
 /// Create a team portal configuration for `cgs agent serve --config`

@@ -1,3 +1,5 @@
+use std::path::PathBuf;
+
 use client::{ChangeKind, Charge, ClientError, Contract, ContractState, DraftId, TermsStatus};
 use serde_json::{Value, json};
 use toolkit::{
@@ -8,7 +10,7 @@ use toolkit::{
 };
 use workflows::{CurrentText, Seal, TextKind};
 
-use super::{DiffArgs, write};
+use super::write;
 use crate::{
     commands::job,
     context::{Context, Session},
@@ -221,6 +223,33 @@ fn next(now: &CurrentText, context: &Context) -> String {
             )
         }
     }
+}
+
+/// Compare two versions of a contract, or compare a version with a file
+///
+/// Both --from and --to default to the current version.
+///
+///   cgs contract diff trial --file trial.json
+///   cgs contract diff trial --from 2.31 --to 2.35
+///   cgs contract diff trial --from 2.31
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+#[command(group(clap::ArgGroup::new("compared").args(["file", "from", "to"]).required(true).multiple(true)))]
+pub(crate) struct DiffArgs {
+    /// Contract ID
+    id: String,
+    /// JSON or YAML (.yaml, .yml) file to compare with; use `-` to read from standard input
+    #[arg(long, short, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Read the file as plain text
+    #[arg(long, requires = "file")]
+    text: bool,
+    /// Version to compare from
+    #[arg(long, value_name = "VERSION")]
+    from: Option<String>,
+    /// Version to compare to
+    #[arg(long, value_name = "VERSION", conflicts_with = "file")]
+    to: Option<String>,
 }
 
 pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) -> Result {

@@ -3,7 +3,10 @@
 use std::path::Path;
 
 use client::{Action, Member, SealedText};
-use operations::terms::args::TermsArgs;
+use operations::{
+    policy_input::InitialPolicyArgs,
+    terms::args::{ExpiryAndLimitArgs, TermsArgs},
+};
 use protocol::terms::{Terms, key};
 use serde_json::{Value, json};
 use toolkit::{
@@ -16,11 +19,14 @@ use workflows::{
     terms::extension::{ContractExtension, LargerBudget, NewPartyId},
 };
 
-use super::{ExtendArgs, ProposeArgs};
 use crate::{
     commands::policy::initial_actions,
     context::{Context, Session},
-    support::{deployment_check, draft::TextTarget, voting},
+    support::{
+        deployment_check,
+        draft::{AtVersion, TextTarget},
+        voting::{self, ProposeOptions},
+    },
 };
 
 /// Returns draft details with the terms given on the command line.
@@ -31,6 +37,25 @@ pub(super) async fn details(args: &TermsArgs, session: &Session, context: &Conte
         terms,
         ..DraftDetails::default()
     })
+}
+
+/// Propose the current draft for a vote
+///
+/// If the contract has terms, you can include its attestation policy in the same proposal.
+///
+///   cgs contract propose trial --version 2.35 --vote
+///   cgs contract propose trial-2 --container-policy template.json --vote
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ProposeArgs {
+    /// Contract ID
+    id: String,
+    #[command(flatten)]
+    at: AtVersion,
+    #[command(flatten)]
+    policy: InitialPolicyArgs,
+    #[command(flatten)]
+    proposing: ProposeOptions,
 }
 
 pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
@@ -51,6 +76,39 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
     }
     let actions: Vec<Action> = contract.action().into_iter().chain(policy).collect();
     voting::propose(session, context, &actions, args.proposing).await
+}
+
+/// Propose extending an accepted contract
+///
+/// You can postpone the expiry date, raise key release limits, increase budgets, transfer a party's
+/// role to another member, or add a first reviewer. All parties must agree. Any other change requires
+/// a new contract; see `cgs contract create --replaces`.
+///
+/// A party that renews its certificate remains a party. Use --new-id to transfer a party's role to a
+/// different member, who must also agree. That member then votes, reviews and receives results in the
+/// party's place.
+///
+///   cgs contract extend trial --until 2027-12-31 --vote
+///   cgs contract extend trial --limit "secret data-key: 40"
+///   cgs contract extend trial --budget "privacy of vitals-2025: 12"
+///   cgs contract extend trial --new-id ada=ada-2027
+///   cgs contract extend trial --first-reviewer ada
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ExtendArgs {
+    /// Contract ID
+    id: String,
+    #[command(flatten)]
+    ends: ExpiryAndLimitArgs,
+    /// Transfer a party's role to another member; can be repeated
+    #[arg(long = "new-id", value_name = "PARTY=MEMBER")]
+    parties: Vec<String>,
+    /// Allow this member, who is both a reviewer and a recipient, to see results before the other reviewers approve
+    /// them; can be repeated
+    #[arg(long = "first-reviewer", value_name = "MEMBER")]
+    first: Vec<String>,
+    #[command(flatten)]
+    proposing: ProposeOptions,
 }
 
 pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Context) -> Result {

@@ -19,7 +19,7 @@ use toolkit::{
     new_file::{InterruptibleWork, directory, is_in_memory, refuse_existing},
 };
 
-use super::{IoLocation, KeyOption, Progress, folder};
+use super::{IoLocation, Progress, folder, key_option::KeyOption};
 use crate::{commands::result::ask_sidecar, context::Context};
 
 /// Number of leading decrypted bytes needed to distinguish a folder archive from a file.

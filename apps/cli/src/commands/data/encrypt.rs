@@ -22,9 +22,10 @@ use toolkit::{
 };
 
 use super::{
-    IoLocation, KeyOption, Progress,
+    IoLocation, Progress,
     folder::{self, Folder},
     input_version::LabelledFile,
+    key_option::KeyOption,
     record::{KeyRecord, file_time},
     signed_table, store,
     table::{self, Conversion},

@@ -18,8 +18,9 @@ use toolkit::{
 };
 
 use super::{
-    IoLocation, KeyOption,
+    IoLocation,
     input_version::LabelledFile,
+    key_option::KeyOption,
     record::{DefaultFile, KeyRecord, file_time},
     services::{ChosenServices, GrantedData, ServiceOptions},
     signed_table,

@@ -1,6 +1,11 @@
 //! Computes the version by which jobs identify an encrypted file.
 
-use std::{fs::File, io::Seek as _, path::Path, sync::Arc};
+use std::{
+    fs::File,
+    io::{self, Read, Seek as _},
+    path::Path,
+    sync::Arc,
+};
 
 use crypto::{
     Zeroizing,
@@ -10,7 +15,7 @@ use crypto::{
 use owner_services::Grant;
 use toolkit::{error::Result, new_file::InterruptibleWork};
 
-use super::{InterruptibleReader, IoLocation};
+use super::copy::IoLocation;
 
 /// An encrypted file whose header has been decrypted. The file stays open, so that its label and its version belong
 /// together even if the path is replaced.
@@ -70,4 +75,25 @@ pub(crate) fn grant_of_file(key: &Identity, path: &Path) -> Result<Zeroizing<Str
     let text = key.to_key_file()?;
     let with_input = input.and_then(|input| Grant::with_input(&text, &GrantedFiles::Any, &input));
     Ok(with_input.unwrap_or(text))
+}
+
+/// A file reader that fails once the command is interrupted by a signal.
+struct InterruptibleReader<'a> {
+    file: std::fs::File,
+    work: &'a InterruptibleWork,
+}
+
+impl<'a> InterruptibleReader<'a> {
+    fn new(file: std::fs::File, work: &'a InterruptibleWork) -> Self {
+        Self { file, work }
+    }
+}
+
+impl Read for InterruptibleReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.work
+            .check()
+            .map_err(|_| io::Error::other("the command was interrupted"))?;
+        self.file.read(buffer)
+    }
 }

@@ -14,8 +14,8 @@ use toolkit::{
 use workflows::tables::{NewTable, Progress, PublishedTable, inherited_table, replaced_contracts};
 
 use super::{
-    KeyOption, grant::GrantArgs, join_key, record::file_time, services::ServiceOptions, signed_table::data_name,
-    table::read,
+    grant::GrantArgs, join_key, key_option::KeyOption, record::file_time, services::ServiceOptions,
+    signed_table::data_name, table::read,
 };
 use crate::{
     context::{Context, Session},

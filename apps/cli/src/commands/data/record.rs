@@ -5,6 +5,7 @@
 //! file, and a grant for other data is not restricted to a version.
 
 mod inputs;
+mod recorded_input;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +25,7 @@ use toolkit::{
     new_file,
 };
 
-use inputs::RecordedInput;
+use recorded_input::RecordedInput;
 
 /// Maximum number of file names in a record. Beyond this, the least recently encrypted name is dropped.
 const MAX_NAMES: usize = 10_000;

@@ -3,15 +3,12 @@
 //! Whatever the owner does not specify is taken from the previous grant, so that granting a new version of the data
 //! never changes whom the owner trusts.
 
+mod granted_data;
 mod previous;
 mod stored_file;
 
 use client::{ChangeKind, ClientError};
-use crypto::{
-    Zeroizing,
-    age::Identity,
-    dataset::{GrantedFiles, InputVersion, TableGrant},
-};
+use crypto::dataset::GrantedFiles;
 use owner_services::{Grant, Kek, KeyService, Network};
 use protocol::{owner_access::OwnGrant, terms::Terms};
 use serde_json::{Map, Value};
@@ -29,6 +26,7 @@ use crate::{
     commands::secret,
     context::{Context, Session},
 };
+pub(super) use granted_data::GrantedData;
 use previous::{Custody, Location, PreviousGrant, oldest_version};
 use stored_file::LocationOptions;
 
@@ -60,28 +58,6 @@ impl ServiceOptions {
             .rsplit('/')
             .next()?
             .strip_suffix(".age")
-    }
-}
-
-/// The data that is being granted.
-pub(super) struct GrantedData<'a> {
-    pub(super) contract: &'a str,
-    pub(super) name: &'a str,
-    pub(super) key_path: &'a std::path::Path,
-    pub(super) key_file: &'a Zeroizing<String>,
-    pub(super) keys: &'a [Identity],
-    pub(super) files: &'a GrantedFiles,
-    /// The exact file that jobs read, if it is known.
-    pub(super) input: Option<&'a InputVersion>,
-    /// The encrypted file that the owner selected with `--only` or `--since`.
-    pub(super) selected_file: Option<&'a std::path::Path>,
-    pub(super) record: &'a KeyRecord,
-    pub(super) is_replacing: bool,
-}
-
-impl GrantedData<'_> {
-    fn lacks_file(&self) -> bool {
-        matches!(self.files, GrantedFiles::Table(table) if table.since == TableGrant::NO_FILE)
     }
 }
 

@@ -1,6 +1,7 @@
 //! `cgs data setup`, which prints what an owner must configure so that a contract's clean rooms can sign in to its key
 //! service and storage.
 
+mod accepted_tokens;
 mod azure;
 mod keys;
 mod pins;
@@ -9,21 +10,18 @@ mod script;
 mod vault;
 
 use owner_services::{Kek, Store};
-use protocol::owner_access::OwnerIdentity;
 use serde_json::{Map, json};
-use toolkit::error::{Result, argument, usage};
+use toolkit::error::{Result, argument};
 use workflows::owner_store::{OwnerTokenError, ProfileStore, owner_tokens};
 
-use super::{
-    kek_options::{KekOptions, name_for},
-    services::token_error,
-};
+use super::{kek_options::KekOptions, services::token_error};
 use crate::{
     context::{Context, Session},
     support::gate::AcceptArgs,
 };
+use accepted_tokens::AcceptedTokens;
 use keys::{KeyOptions, Verifiers};
-use pins::{PinOptions, Pins};
+use pins::PinOptions;
 pub(super) use s3::minio_role;
 use script::Section;
 
@@ -52,17 +50,6 @@ pub(crate) struct SetupArgs {
     accept: AcceptArgs,
     #[command(flatten)]
     kek: KekOptions,
-}
-
-/// The tokens that the owner's services must accept.
-struct AcceptedTokens {
-    issuer: String,
-    /// The subject of attested clean rooms, followed by that of trusted hosts if they are allowed.
-    subjects: Vec<String>,
-    allows_trusted_host: bool,
-    pins: Pins,
-    /// A name for the roles and policies that belong to this owner and contract.
-    name: String,
 }
 
 pub(super) async fn run(args: &SetupArgs, session: &Session, context: &Context) -> Result {
@@ -152,36 +139,4 @@ pub(super) async fn run(args: &SetupArgs, session: &Session, context: &Context) 
         ("script".to_owned(), json!(script)),
     ]);
     context.show(&value, || script.clone())
-}
-
-impl AcceptedTokens {
-    fn new(issuer: &str, identity: &OwnerIdentity, pins: Pins, allows_trusted_host: bool) -> Result<Self> {
-        let mut subjects = vec![identity.subject.clone()];
-        subjects.extend(allows_trusted_host.then(|| identity.trusted_host_subject.clone()));
-        // Other members choose these values. Shell quoting alone is not enough, because IAM expands `${…}` in a policy
-        // and MinIO looks for `name=` inside the value of a setting.
-        let is_plain = |text: &str| {
-            text.chars()
-                .all(|c| c.is_ascii_alphanumeric() || "-._~/:%[]".contains(c))
-        };
-        if !issuer.starts_with("https://") || issuer.ends_with('/') || !is_plain(issuer) {
-            return Err(usage!(
-                "the issuer URL {issuer:?} cannot be used safely in a configuration. Propose an HTTPS URL without \
-                 special characters or a final slash: cgs oidc issuer set URL --vote"
-            ));
-        }
-        if let Some(subject) = subjects.iter().find(|subject| !is_plain(subject)) {
-            return Err(usage!(
-                "the service reported the subject {subject:?}, which cgs never issues. Check the service with `cgs \
-                 service verify`"
-            ));
-        }
-        Ok(Self {
-            issuer: issuer.to_owned(),
-            subjects,
-            allows_trusted_host,
-            pins,
-            name: name_for(&identity.subject),
-        })
-    }
 }

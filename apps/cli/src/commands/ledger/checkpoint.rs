@@ -12,7 +12,7 @@ use ledger::{
 use serde_json::Value;
 use toolkit::error::{CliError, Result, usage};
 
-use super::resolve_ledger_directory;
+use super::directory::resolve_ledger_directory;
 
 /// The hex-encoded Merkle roots that are signed in a ledger.
 #[derive(Default)]

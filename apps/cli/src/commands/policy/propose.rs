@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ::attestation::{Rejection, Trail, TrustedOperator, Verifier};
+use ::attestation::{EvidenceKind, Rejection, Trail, TrustedOperator, Verifier};
 use client::Action;
 use crypto::PublicKey;
 use operations::policy_input::{container_policy_host_data, parse_host_data, read_claims_file};
@@ -13,12 +13,76 @@ use toolkit::{
 };
 use workflows::policy_change::{Operation, PolicyChange};
 
-use super::{Claims, ProposeArgs, nonce};
+use super::{
+    claim_args::{Claims, evidence_kind_parser},
+    nonce,
+};
 use crate::{
     commands::attestation::{self, SupportingFiles},
     context::{Context, Session},
-    support::voting,
+    support::voting::{self, ProposeOptions},
 };
+
+/// Propose changes to a contract's attestation policy
+///
+/// An attestation policy is a JSON object that lists the allowed values for each claim. Evidence must
+/// match every claim. Proposed values are added to the existing values, or removed if you pass
+/// --remove.
+///
+/// A policy usually specifies the container group's host data, which is the SHA-256 hash of its
+/// container policy (CCE policy). However, a machine's owner can run any software with any host data.
+/// For this reason, --host-data and --container-policy also require that Microsoft has endorsed the
+/// utility VM and that debugging is disabled. Because a policy without host data would allow any
+/// container, removing a host data value with --remove also adds the placeholder value `none`, which
+/// matches no machine.
+///
+/// --container-policy accepts the policy text, the base64 output of `az confcom`, or a complete
+/// template that contains a ccePolicy. The command warns about values that can never match, such as a
+/// digest in the wrong encoding or an empty list.
+///
+/// --evidence takes evidence from a clean room that you have reviewed, on any supported platform. The
+/// command verifies the evidence, then proposes allowing the attested software and GPUs. Evidence only
+/// needs to match the policy for its own platform, so a contract's clean rooms can run on several
+/// platforms.
+///
+/// --statement allows software signed by a publisher, so that you do not need to vote on every patch.
+/// The policy then allows the version that the statement identifies. It also allows later versions in
+/// the same product line, provided that they are registered in the same transparency ledger. Members
+/// must trust that ledger with `cgs software trust`. Any party can withdraw a version.
+///
+/// --trusted-host admits a machine without a TEE, whose operator all parties trust. No hardware protects
+/// the data there: the operator can run any program and read whatever the clean room receives. A trusted
+/// host receives only the data and secrets that their owners store with --allow-trusted-host. The
+/// operator creates its key pair with `cgs room keygen`.
+///
+/// With a strict profile, a new policy from --evidence requires fresh evidence, except for containers on
+/// Azure, whose sidecar usually cannot supply it. Other policies that do not require it get a warning.
+///
+///   cgs policy propose trial \
+///       --host-data 2c7b0a1d3f5e4c6b8a9d0e1f2a3b4c5d6e7f8091a2b3c4d5e6f708192a3b4c5d
+///   cgs policy propose trial --container-policy template.json --vote
+///   cgs policy propose trial --file policy.json --kind snp-cvm
+///   cgs policy propose trial --evidence attestation.json
+///   cgs policy propose trial --evidence quote.dat --collateral collateral.json
+///   cgs policy propose trial --statement room.cose
+///   cgs policy propose trial --trusted-host operator.key.pub --operator "Elm University"
+///   cgs policy propose trial --file old.json --remove
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ProposeArgs {
+    /// ID of an accepted contract
+    contract: String,
+    #[command(flatten)]
+    claims: Claims,
+    /// Propose removing these values instead of adding them
+    #[arg(long)]
+    remove: bool,
+    /// Type of evidence that the claims in --file apply to
+    #[arg(long, value_parser = evidence_kind_parser(), default_value = EvidenceKind::of_unnamed().name, requires = "file")]
+    kind: String,
+    #[command(flatten)]
+    proposing: ProposeOptions,
+}
 
 pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
     let operation = if args.remove { Operation::Remove } else { Operation::Add };
@@ -183,7 +247,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::commands::policy::ClaimSource;
+    use crate::commands::policy::claim_args::ClaimSource;
     use toolkit::error::CliError;
 
     #[test]

@@ -12,8 +12,8 @@ use toolkit::{
     files::extend,
     output::{Table, short},
 };
+use workflows::policy_lint;
 
-use super::{remark_claims, remarks};
 use crate::{
     context::{Context, Session},
     support::{history::note_missing_contract, terms},
@@ -136,6 +136,23 @@ fn table(claims: &Map<String, Value>) -> String {
         table.pair(name, values.join(" or "));
     }
     table.to_string()
+}
+
+/// Prints a note about whom an attestation policy trusts, and warnings about any mistakes in it.
+fn remark_claims(policy: &Map<String, Value>, context: &Context) {
+    for (level, text) in remarks(policy) {
+        context.note(format!("{level}: {text}"));
+    }
+}
+
+/// Returns the notes and warnings about an attestation policy, each with its level.
+fn remarks(policy: &Map<String, Value>) -> Vec<(&'static str, String)> {
+    let trust = policy_lint::describe_trusted_parties(policy).map(|text| ("note", text));
+    let warnings = policy_lint::check_policy(policy).into_iter();
+    trust
+        .into_iter()
+        .chain(warnings.map(|text| ("warning", text)))
+        .collect()
 }
 
 #[cfg(test)]

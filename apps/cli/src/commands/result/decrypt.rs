@@ -15,7 +15,7 @@ use toolkit::{
 };
 use workflows::jobs::Run;
 
-use super::{content::check_content, find, run_output::OutputRequest};
+use super::{content::check_content, lookup::find, run_output::OutputRequest};
 use crate::{
     commands::question::answer,
     context::{Context, Session},

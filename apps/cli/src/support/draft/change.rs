@@ -17,7 +17,7 @@ use crate::support::terms;
 
 /// Writes the draft and prints its version. Nothing is written while a proposal is open, because changing the draft
 /// would not change the proposed text. A concurrent proposal is reported as a conflict.
-pub(super) async fn write(target: &TextTarget<'_>, source: &Source, base: Option<&Base>) -> Result {
+async fn write(target: &TextTarget<'_>, source: &Source, base: Option<&Base>) -> Result {
     let data = &source.read()?;
     let change = DraftChange {
         target,
@@ -160,6 +160,11 @@ impl DraftChange<'_> {
 }
 
 impl TextTarget<'_> {
+    /// Creates the draft or, if `base` is given, replaces that version.
+    pub(crate) async fn write(&self, source: &Source, base: Option<&Base>) -> Result {
+        write(self, source, base).await
+    }
+
     /// Returns an error explaining that editing the draft does not change the proposed text, and listing the steps to
     /// propose the change. `again` is the command that writes the draft, if it has not been written yet.
     pub(super) async fn open_proposal_error(

@@ -1,8 +1,10 @@
 //! Lists and shows previous versions of drafts.
 
-use client::{ApproverKind, Author, ChangeKind, ClientError, ContractState, DraftVersion, EarlierDraft};
+use client::{
+    ApproverKind, Author, ChangeKind, ClientError, ContractState, DraftVersion, EarlierDraft, MemberDocument,
+};
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result},
     files::{self, Form},
@@ -12,7 +14,7 @@ use toolkit::{
 };
 use workflows::{CurrentText, TextKind, terms::is_sealed};
 
-use super::{OutputFile, TextTarget, version_lookup::fetch_version};
+use super::{OutputFile, TextTarget, describe, none_if_not_found, text, version_lookup::fetch_version};
 use crate::{
     context::{Context, Session},
     support::review,
@@ -44,6 +46,50 @@ impl VersionRow {
 }
 
 impl TextTarget<'_> {
+    /// Shows a document's current version or a previous `version`. For the current version, `end` adds further output.
+    ///
+    /// For an accepted user document, `end` also receives the IDs of the members that signed their approvals.
+    pub(crate) async fn show_document(
+        &self,
+        version: Option<&str>,
+        output: &OutputFile,
+        end: impl Fn(&CurrentText, &MemberDirectory, &[String], &mut Table) -> String,
+    ) -> Result {
+        let Self { session, context, .. } = self;
+        let found = self.fetch_current().await;
+        if let Some(version) = version.filter(|version| found.as_ref().map_or(true, |now| now.version != *version)) {
+            let now = none_if_not_found(found)?;
+            let draft = now.as_ref().map_or(self.kind.draft(None, self.id), CurrentText::draft);
+            let earlier = fetch_version(draft, version, session).await?;
+            return show(self.kind, &earlier, output, session, context).await;
+        }
+        let now = found?;
+        self.save(output, &now.data, false).await?;
+        let mut value = match &now.user_document {
+            Some(document) => json!(document),
+            // Round-trip through `MemberDocument` to drop fields added by newer service versions.
+            None => json!(serde_json::from_value::<MemberDocument>(now.whole.clone()).ok()),
+        };
+        let mut signers = Vec::new();
+        if let Some(accepted) = now
+            .user_document
+            .as_ref()
+            .filter(|document| document.final_votes.is_some())
+        {
+            signers = session.user_proposal_signers(&accepted.proposal_id).await?;
+            files::extend(&mut value, "", json!({ "signedBy": signers }));
+        }
+        // Continue without member names on failure, because users who authenticate with a token may not be allowed to
+        // list the members.
+        let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+        context.show(&value, || {
+            let mut table = describe(&now, &people);
+            let end = end(&now, &people, &signers, &mut table);
+            format!("{table}\n{}{end}", files::display_or_location(output.path(), &now.data))
+        })?;
+        text(&now).record_version(&now.version, session, context)
+    }
+
     /// Prints the versions of the contract or document, newest first.
     pub(crate) async fn list_versions(&self) -> Result {
         let Self {

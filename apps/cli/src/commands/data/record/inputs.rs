@@ -6,33 +6,11 @@ use crypto::{
     age::Identity,
     dataset::{DataLabel, GrantedFiles, InputVersion},
 };
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use super::{KeyRecord, fingerprints, grant_id};
+use super::{KeyRecord, fingerprints, grant_id, recorded_input::RecordedInput};
 
 /// Maximum number of versions that are kept besides the granted versions. Each takes up to 11 KiB.
 const MAX_UNGRANTED: usize = 256;
-
-/// The version of the file that has a given label.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct RecordedInput {
-    name: String,
-    number: u64,
-    /// The fingerprints of the keys in the key file, which can be replaced while its record stays.
-    keys: BTreeSet<String>,
-    version: Value,
-}
-
-impl RecordedInput {
-    fn root(&self) -> Option<&str> {
-        self.version.get("root")?.as_str()
-    }
-
-    fn parse(&self) -> Option<InputVersion> {
-        InputVersion::from_json(&self.version, &GrantedFiles::Any)
-    }
-}
 
 impl KeyRecord {
     /// Records the version of the file that has `label`.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use toolkit::error::{Result, usage};
 
-use super::GrantedData;
+use super::granted_data::GrantedData;
 use crate::{
     commands::data::record::{fingerprints, grant_id},
     context::Context,

@@ -15,7 +15,7 @@ use toolkit::error::{CliError, Result, argument, usage};
 use workflows::owner_store::ProfileStore;
 
 use super::{
-    GrantedData,
+    granted_data::GrantedData,
     previous::{Location, PreviousGrant},
 };
 use crate::{

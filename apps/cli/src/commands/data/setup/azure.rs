@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use toolkit::error::{Result, usage};
 
 use super::{
-    AcceptedTokens,
+    accepted_tokens::AcceptedTokens,
     script::{Section, words},
 };
 

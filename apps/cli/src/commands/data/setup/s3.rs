@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use toolkit::error::{Result, usage};
 
 use super::{
-    AcceptedTokens,
+    accepted_tokens::AcceptedTokens,
     script::{Section, with_input, words},
 };
 

@@ -6,7 +6,7 @@ use protocol::owner_access::TOKEN_SECONDS;
 use serde_json::{Map, Value, json};
 
 use super::{
-    AcceptedTokens,
+    accepted_tokens::AcceptedTokens,
     script::{Section, with_input, words},
 };
 

@@ -1,0 +1,21 @@
+//! Formats questions as the arguments of `cgs ask`.
+
+use client::Question;
+use crypto::shell_word;
+use serde_json::Value;
+use toolkit::output::one_line;
+
+/// Formats a question's analysis and parameter values as `cgs ask` arguments.
+pub(super) fn format_question(question: &Question) -> String {
+    let text = format!("{} {}", one_line(&question.analysis), format_values(question));
+    text.trim_end().to_owned()
+}
+
+/// Formats a question's parameter values as `NAME=VALUE` arguments.
+pub(crate) fn format_values(question: &Question) -> String {
+    let values = question.parameters.iter().map(|(name, value)| match value {
+        Value::String(text) => shell_word(&format!("{name}={text}")),
+        other => format!("{name}={other}"),
+    });
+    one_line(&values.collect::<Vec<_>>().join(" ")).into_owned()
+}

@@ -1,0 +1,127 @@
+//! Finds a result by its ID, ID prefix or file name.
+
+use client::{CleanRoomResult, Names, ResultState};
+use toolkit::error::{CliError, Result, argument};
+use workflows::jobs::Run;
+
+use crate::context::Session;
+
+/// Minimum length of a result ID prefix, in characters.
+const MIN_PREFIX_CHARS: usize = 4;
+
+/// Fetches the result that `named` identifies by ID, ID prefix or file name.
+pub(super) async fn find(contract: &str, named: &str, session: &Session) -> Result<CleanRoomResult> {
+    // An exact ID takes precedence and needs no list. Any failure is reported by the second request below.
+    if let Ok(found) = session.result(contract, named).await {
+        return Ok(found);
+    }
+    let results = session.results(contract).await?;
+    // If no result matches, use the argument as the ID, so that the service reports it as unknown.
+    let id = resolve_result_id(contract, named, &results)?.unwrap_or(named);
+    let error = match session.result(contract, id).await {
+        Ok(found) => return Ok(found),
+        Err(error) => CliError::from(error),
+    };
+    if error.is_refused_with("ResultNotFound")
+        && let Ok(Some(run)) = Run::read(session, contract, id).await
+    {
+        return Err(CliError::Named {
+            text: format!("the run {id} has no output. {}", run.describe(&Names::default())),
+            source: Box::new(error),
+        });
+    }
+    Err(explain_hidden_names(error, contract, &results))
+}
+
+/// Adds a hint to a "not found" error if the caller cannot see the file names of pending results.
+fn explain_hidden_names(error: CliError, contract: &str, results: &[CleanRoomResult]) -> CliError {
+    let is_hidden = |result: &CleanRoomResult| result.state == ResultState::Pending && result.name.is_none();
+    if !error.is_refused_with("ResultNotFound") || !results.iter().any(is_hidden) {
+        return error;
+    }
+    CliError::Named {
+        text: format!(
+            "{}. A result that is awaiting approval can be found only by its ID (see `cgs result list {contract}`)",
+            error.to_string().trim_end_matches('.')
+        ),
+        source: Box::new(error),
+    }
+}
+
+/// Resolves an ID, ID prefix or file name to a result ID. Clean rooms choose the file names, so an exact ID match
+/// always takes precedence over a name.
+fn resolve_result_id<'a>(contract: &str, named: &str, results: &'a [CleanRoomResult]) -> Result<Option<&'a str>> {
+    if let Some(exact) = results.iter().find(|result| result.id == named) {
+        return Ok(Some(&exact.id));
+    }
+    let is_prefix = |id: &str| named.len() >= MIN_PREFIX_CHARS && id.starts_with(named);
+    let mut meant = results
+        .iter()
+        .filter(|result| is_prefix(&result.id) || result.name.as_deref() == Some(named));
+    match (meant.next(), meant.next()) {
+        (Some(only), None) => Ok(Some(&only.id)),
+        (None, _) => Ok(None),
+        (Some(_), Some(_)) => Err(argument!(
+            "more than one result matches {named:?}. Use an ID from `cgs result list {contract}`"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn result(id: &str, name: Option<&str>) -> CleanRoomResult {
+        let record =
+            json!({ "id": id, "state": "Pending", "commitment": "", "needs": 1, "approvals": [], "name": name });
+        serde_json::from_value(record).unwrap()
+    }
+
+    #[test]
+    fn unknown_result_error_mentions_ids_only_if_names_are_hidden() {
+        let explained = |code: &str, name| {
+            let refused = client::ClientError::Refused {
+                status: 404,
+                code: code.into(),
+                message: "Not found.".into(),
+            };
+            let error = explain_hidden_names(refused.into(), "trial", &[result("5d0e1f2a", name)]);
+            assert!(error.is_refused_with(code));
+            assert_eq!(error.exit(), toolkit::error::Exit::Refused);
+            error
+                .to_string()
+                .contains("only by its ID (see `cgs result list trial`)")
+        };
+        assert!(explained("ResultNotFound", None));
+        assert!(!explained("ResultNotFound", Some("log.txt")));
+        assert!(!explained("ContractNotFound", None));
+    }
+
+    #[test]
+    fn results_are_found_by_id_prefix_and_unique_name() {
+        let results = [
+            result("5d0e1f2a", Some("adapter.bin")),
+            result("5d0e9999", Some("log.txt")),
+            result("77771111", Some("log.txt")),
+            result("88882222", Some("5d0e1f2a")),
+            result("99993333", None),
+        ];
+        let find = |named: &str| resolve_result_id("trial", named, &results);
+        for (named, id) in [
+            ("adapter.bin", Some("5d0e1f2a")),
+            ("5d0e1f2a", Some("5d0e1f2a")),
+            ("5d0e9", Some("5d0e9999")),
+            ("9999", Some("99993333")),
+            ("999", None),
+            ("other", None),
+        ] {
+            assert_eq!(find(named).unwrap(), id, "{named}");
+        }
+        for ambiguous in ["log.txt", "5d0e"] {
+            let error = find(ambiguous).unwrap_err().to_string();
+            assert!(error.contains("cgs result list trial"), "{error}");
+        }
+    }
+}
