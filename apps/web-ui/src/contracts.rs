@@ -23,13 +23,13 @@ use workflows::TextKind;
 use crate::{
     FormPermission,
     context::{MAX_CONCURRENT_FETCHES, PageContext},
-    drafts::TextPages as _,
     error_page::Result,
     page::{PageLayout, Section, page},
     proposals::member_names,
     routes::Routes,
     search::{Search, SearchResults},
     text::{first_names, list, segment},
+    text_pages::TextPages as _,
 };
 use annexes::AnnexCache;
 use contents::ContractTextCache;

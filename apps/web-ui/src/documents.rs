@@ -16,7 +16,7 @@ use crate::{
     context::PageContext,
     contracts::signatures,
     document_view::{ClauseAnnotations, DocumentView},
-    drafts::{self, DraftChanges, TextPage as _, TextPages as _, UnsuccessfulProposal},
+    drafts::{self, DraftChanges, UnsuccessfulProposal},
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen},
     jobs,
@@ -27,6 +27,7 @@ use crate::{
     search::{Search, SearchResults},
     signatures::Signature,
     text::{first_names, short},
+    text_pages::{TextPage as _, TextPages as _},
     user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
 

@@ -8,6 +8,7 @@ mod edit;
 mod effect;
 mod fields;
 mod files;
+mod form_page;
 mod lines;
 mod marked;
 mod merge;
@@ -22,10 +23,7 @@ use std::collections::HashMap;
 
 use agent::Failure;
 use askama::Template;
-use axum::{
-    extract::{Path, Query},
-    response::Response,
-};
+use axum::extract::{Path, Query};
 use client::{ClientError, ContractState, EarlierDraft, LogEntry, Service};
 use http::StatusCode;
 use protocol::terms::key;
@@ -37,11 +35,11 @@ use crate::{
     context::PageContext,
     error_page::{Refusal, Result},
     form::{Form, MultipartForm, seen},
-    page::{page_with, redirect_to},
+    page::redirect_to,
     proposals::deciders,
     rich_text::RichText,
     routes::Routes,
-    text::segment,
+    text_pages::{TextPage as _, TextPages as _},
     user::{FormAction, FormSection},
 };
 pub(crate) use comments::is_comment;
@@ -142,40 +140,6 @@ fn routes_for_kind(kind: TextKind) -> Routes {
         )
 }
 
-/// Page URLs for a kind of text (contract, member document or user document).
-pub(crate) trait TextPages {
-    /// Returns the path prefix for this kind, such as `/ui/contracts`.
-    fn collection(self) -> &'static str;
-
-    /// Returns the page URL for the contract or document `id`.
-    fn address(self, id: &str) -> String;
-}
-
-impl TextPages for TextKind {
-    fn collection(self) -> &'static str {
-        match self {
-            Self::Contract => "/ui/contracts",
-            Self::Document => "/ui/documents",
-            Self::UserDocument => "/ui/user-documents",
-        }
-    }
-
-    fn address(self, id: &str) -> String {
-        format!("{}/{}", self.collection(), segment(id))
-    }
-}
-
-/// Provides the page URL of a contract or document.
-pub(crate) trait TextPage {
-    fn address(&self) -> String;
-}
-
-impl TextPage for CurrentText {
-    fn address(&self) -> String {
-        self.kind.address(&self.id)
-    }
-}
-
 /// Returns the id of a contract or document, followed by its title if it has one.
 pub(crate) fn headline(text: &CurrentText) -> RichText {
     let id = RichText::from_name(&text.id);
@@ -186,16 +150,6 @@ pub(crate) fn headline(text: &CurrentText) -> RichText {
         }
         None => id,
     }
-}
-
-/// Renders a form page, with status 422 if there is a validation problem.
-fn form_page(template: &impl Template, problem: Option<&str>) -> Response {
-    let status = if problem.is_some() {
-        StatusCode::UNPROCESSABLE_ENTITY
-    } else {
-        StatusCode::OK
-    };
-    page_with(status, template)
 }
 
 /// The actions offered for a draft: edit, propose and remove.

@@ -24,6 +24,7 @@ mod clean_rooms;
 mod colleagues;
 mod context;
 mod contracts;
+mod delegations;
 mod document_view;
 mod documents;
 mod drafts;
@@ -61,6 +62,7 @@ mod state;
 mod tables;
 mod terms;
 mod text;
+mod text_pages;
 mod user;
 
 use std::sync::Arc;

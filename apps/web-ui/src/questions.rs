@@ -35,13 +35,13 @@ use workflows::jobs::is_run;
 use crate::{
     FormPermission,
     context::{ContractContext, MAX_CONCURRENT_FETCHES, PageContext, PartContext},
-    drafts::TextPages as _,
     error_page::Result,
     jobs::summary::VersionRow,
     page::{PageLayout, Section, page, render},
     polling::{self, PollQuery},
     routes::Routes,
     text::{parse, segment},
+    text_pages::TextPages as _,
 };
 pub(crate) use analysis_view::{AnalysisSections, document, size_problem};
 pub(crate) use answer::csv;

@@ -2,6 +2,7 @@
 //! strict. The rules are those of the client's deposit gate.
 
 mod notice;
+mod urls;
 mod vote;
 
 use askama::Template;
@@ -20,10 +21,10 @@ use crate::{
     form::{EmptyForm, Form, check_seen, seen},
     page::{PageLayout, Section, redirect_to},
     routes::Routes,
-    text::segment,
     user::{ApprovalPage, FormAction, approval_page},
 };
 pub(crate) use notice::{deposit_notice, record_shown};
+pub(crate) use urls::risks_url;
 pub(crate) use vote::VoteRisks;
 
 const STRICT_URL: &str = "/ui/risks/strict";
@@ -48,14 +49,6 @@ pub(crate) fn routes() -> Routes {
             async |visit, Path(id): Path<String>, form| accept(visit, Some(&id), form).await,
         )
         .form(STRICT_URL, FormPermission::Confirmations, make_strict)
-}
-
-/// Returns the URL of the page with the risks of a contract's deposits, or of all deposits.
-pub(crate) fn risks_url(contract: Option<&str>) -> String {
-    match contract {
-        Some(contract) => format!("/ui/contracts/{}/risks", segment(contract)),
-        None => "/ui/risks".to_owned(),
-    }
 }
 
 /// Returns a short name for the kind of a finding.

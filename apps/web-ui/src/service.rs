@@ -37,8 +37,6 @@ use rules::Rules;
 use settings::Settings;
 use verifiers::VerifierCache;
 
-pub(crate) use settings::{DELEGATIONS, Delegation};
-
 const CONFIRMATION_URL: &str = "/ui/service/confirmation";
 
 pub(crate) fn routes() -> Routes {

@@ -40,12 +40,12 @@ use tokio::sync::mpsc;
 use crate::{
     FormPermission,
     context::PageContext,
-    drafts::TextPages as _,
     error_page::{Refusal, Result},
     page::{PageLayout, Section, download},
     questions::catalog::{self, DescribedTable},
     routes::Routes,
     text::{attachment, segment},
+    text_pages::TextPages as _,
     user::{ApprovalPage, FormAction, approval_page},
 };
 use delivery::{Delivery, Destination, FileStatus};

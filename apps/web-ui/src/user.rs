@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(test)]
 pub(crate) use approval_view::tests::request_view;
-pub(crate) use approval_view::{ApprovalPage, FormSection, approval_page, headline_end, headline_start, is_approval};
+pub(crate) use approval_view::{ApprovalPage, FormSection, approval_page, headline_end, headline_start};
 pub use approval_view::{ApprovalView, FormAction, SigningIntent};
 pub use pending_approval::{ApprovalStage, PendingApproval};
 pub(crate) use pending_approval::{approvals_at_stage, approvals_needing_attention, is_awaiting_approval};
@@ -81,6 +81,11 @@ pub struct PortalUser {
 /// Returns the portal user for whom the current page is being rendered, or `None` in a single-user web UI.
 pub(crate) fn current_user() -> Option<Arc<PortalUser>> {
     CURRENT_USER.try_with(Arc::clone).ok()
+}
+
+/// Returns whether the current page is rendered for a second approver.
+pub(crate) fn is_approval() -> bool {
+    current_user().is_some_and(|person| person.is_approval)
 }
 
 /// Tells a team portal's audit log what the current request signs. The portal cannot read the fields of a form that

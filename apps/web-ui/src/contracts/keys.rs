@@ -13,13 +13,13 @@ use workflows::TextKind;
 
 use crate::{
     context::PageContext,
-    drafts::TextPages as _,
     error_page::{Result, stop_if_blocked, user_message},
     form::MultipartForm,
     host_permission::{self, HostPermission},
     own_grant::own_grant,
     page::{PageLayout, Section, page_with, redirect_to},
     text::segment,
+    text_pages::TextPages as _,
 };
 
 /// The key upload form, shown again with a validation error.

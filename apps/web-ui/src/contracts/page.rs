@@ -29,7 +29,7 @@ use crate::{
     clean_rooms::{self, CleanRoomSections},
     context::PageContext,
     document_view::DocumentView,
-    drafts::{self, Discussions, DraftChanges, TextPage as _, TextPages as _, UnsuccessfulProposal},
+    drafts::{self, Discussions, DraftChanges, UnsuccessfulProposal},
     error_page::Result,
     findings,
     host_permission::HostPermission,
@@ -42,6 +42,7 @@ use crate::{
     state::Site,
     tables, terms,
     text::{list, name},
+    text_pages::{TextPage as _, TextPages as _},
     user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
 

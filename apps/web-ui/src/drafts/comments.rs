@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use workflows::{CurrentText, Seal, TextKind};
 
-use super::TextPages as _;
 use crate::{
     authors::TransactionAuthors,
     context::{MAX_CONCURRENT_FETCHES, PageContext},
@@ -22,6 +21,7 @@ use crate::{
     page::redirect_to,
     read_marks::shown,
     text::list,
+    text_pages::TextPages as _,
 };
 
 /// Prefix of comment IDs. It is followed by hex digits derived from the contract's name.

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use workflows::{CurrentText, Seal, TextKind};
 
-use super::{TextPage as _, removed};
+use super::removed;
 use crate::{
     authors::TransactionAuthors,
     context::PageContext,
@@ -14,6 +14,7 @@ use crate::{
     error_page::{Refusal, Result},
     page::{PageLayout, Section, page},
     text::plain,
+    text_pages::TextPage as _,
 };
 
 /// Maximum number of versions listed. The most recent are shown.

@@ -9,10 +9,7 @@ use serde_json::Value;
 use text_diff::{Conflict, Decision, combine};
 use workflows::{Seal, TextKind};
 
-use super::{
-    TextPages as _,
-    merge::{EditConflict, EditedText, TextChange, merge, merge_base, parse},
-};
+use super::merge::{EditConflict, EditedText, TextChange, merge, merge_base, parse};
 use crate::{
     authors::TransactionAuthors,
     context::PageContext,
@@ -20,6 +17,7 @@ use crate::{
     error_page::{Refusal, Result},
     page::{PageLayout, Section, page_with},
     text::MAX_LISTED_NAMES,
+    text_pages::TextPages as _,
 };
 
 #[derive(Template)]

@@ -8,15 +8,13 @@ use client::ContractState;
 use serde_json::Value;
 use workflows::{CurrentText, Seal};
 
-use super::{
-    TextPage as _,
-    comments::{CommentView, MAX_SHOWN, list_comments, read},
-};
+use super::comments::{CommentView, MAX_SHOWN, list_comments, read};
 use crate::{
     FormPermission,
     context::PageContext,
     document_view::{ClauseAnnotations, clause_id},
     error_page::Result,
+    text_pages::TextPage as _,
     user,
 };
 

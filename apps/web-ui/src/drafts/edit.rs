@@ -8,9 +8,8 @@ use serde::Deserialize;
 use workflows::{CurrentText, Seal, TextKind};
 
 use super::{
-    TextPage as _, TextPages as _,
     conflict::{self, MergeOutcome},
-    form_page,
+    form_page::form_page,
     merge::{EditedText, SaveOutcome, TextChange, locked_reason, parse, save_draft},
     removed,
 };
@@ -21,6 +20,7 @@ use crate::{
     page::{PageLayout, Section, redirect_to},
     proposals::change,
     text::segment,
+    text_pages::{TextPage as _, TextPages as _},
 };
 
 #[derive(Template)]

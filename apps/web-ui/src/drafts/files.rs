@@ -10,7 +10,7 @@ use serde_json::Value;
 use workflows::{CurrentText, Seal, TextKind};
 
 use super::{
-    TextPages as _, edit,
+    edit,
     effect::UploadPreview,
     fields::TermFields,
     lines,
@@ -22,6 +22,7 @@ use crate::{
     error_page::{Refusal, Result},
     form::MultipartForm,
     page,
+    text_pages::TextPages as _,
 };
 
 pub(super) const MAX_FILE_BYTES: usize = 16 << 20;

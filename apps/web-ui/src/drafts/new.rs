@@ -8,10 +8,9 @@ use serde_json::Value;
 use workflows::{DraftDetails, TextKind, terms::is_sealed, title};
 
 use super::{
-    TextPages as _,
     effect::UploadPreview,
     fields::TermFields,
-    form_page,
+    form_page::form_page,
     merge::parse,
     naming::{is_valid_name, next_name, suggest_name},
     readers::{self, Disclosure, DisclosureRequest, NewReaders, has_sealed_text},
@@ -22,6 +21,7 @@ use crate::{
     context::PageContext,
     error_page::Result,
     page::{PageLayout, Section, redirect_to},
+    text_pages::TextPages as _,
 };
 
 #[derive(Debug, Clone, Default, Deserialize)]

@@ -7,11 +7,11 @@ use protocol::terms::key;
 use serde_json::Value;
 use workflows::{TextKind, terms::is_sealed};
 
-use super::TextPages as _;
 use crate::{
     context::PageContext,
     page::{PageLayout, Section, page},
     text::first_names,
+    text_pages::TextPages as _,
 };
 
 /// Whether a request may widen the readership of sealed text.

@@ -9,9 +9,8 @@ use serde_json::{Map, Value};
 use workflows::{CurrentText, TextKind};
 
 use super::{
-    TextPages as _,
     fields::TermFields,
-    form_page,
+    form_page::form_page,
     merge::locked_reason,
     readers::{self, Disclosure, DisclosureRequest, NewReaders},
     removed,
@@ -21,6 +20,7 @@ use crate::{
     error_page::{Refusal, Result},
     page::{PageLayout, Section, redirect_to},
     proposals::change,
+    text_pages::TextPages as _,
 };
 
 #[derive(Template)]

@@ -16,13 +16,14 @@ use super::{
 };
 use crate::{
     context::{PageContext, PartContext},
-    drafts::{self, TextPage as _},
+    drafts,
     error_page::{Refusal, Result},
     form::seen,
     page::{PageLayout, Section, render},
     polling::{self, PollQuery},
     rich_text::RichText,
     signatures::{self, Signature},
+    text_pages::TextPage as _,
     user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
 

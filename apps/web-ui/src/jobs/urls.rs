@@ -5,7 +5,7 @@ use workflows::{
     jobs::{JobVersion, Run},
 };
 
-use crate::{drafts::TextPages as _, text::segment};
+use crate::{text::segment, text_pages::TextPages as _};
 
 pub(crate) fn contract(contract: &str) -> String {
     TextKind::Contract.address(contract)

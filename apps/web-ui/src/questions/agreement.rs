@@ -8,10 +8,10 @@ use workflows::TextKind;
 use super::ask_url;
 use crate::{
     context::PartContext,
-    drafts::TextPages as _,
     error_page::Result,
     polling::{self, PollQuery},
     text::first_names,
+    text_pages::TextPages as _,
 };
 
 #[derive(Template)]

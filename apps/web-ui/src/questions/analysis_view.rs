@@ -21,13 +21,13 @@ use super::{
 };
 use crate::{
     context::PageContext,
-    drafts::TextPages as _,
     error_page::{Refusal, Result},
     form::Form,
     page::{PageLayout, Section, page, render},
     rich_text::RichText,
     terms,
     text::first_names,
+    text_pages::TextPages as _,
 };
 
 /// An analysis and its implications, as shown to its author and its approvers.

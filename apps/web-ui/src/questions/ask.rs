@@ -24,7 +24,6 @@ use super::{
 };
 use crate::{
     context::PageContext,
-    drafts::TextPages as _,
     error_page::Result,
     form::{Form, PARAMETER_PREFIX, check_seen, seen},
     page::{PageLayout, Section, page, page_with, redirect_to},
@@ -33,6 +32,7 @@ use crate::{
     state::Site,
     terms,
     text::{escape, first_names, list, name},
+    text_pages::TextPages as _,
     user::{ApprovalPage, FormAction, approval_page},
 };
 

@@ -21,9 +21,9 @@ use super::{
 };
 use crate::{
     context::PageContext,
-    drafts::TextPages as _,
     error_page::{Refusal, Result},
     page::{PageLayout, Section, page, render},
+    text_pages::TextPages as _,
 };
 
 #[derive(Template)]

@@ -18,7 +18,6 @@ use super::{
 };
 use crate::{
     context::{ContractContext, PageContext, PartContext},
-    drafts::TextPages as _,
     error_page::{Refusal, Result},
     jobs::runs,
     page::{PageLayout, Section, page, redirect_to},
@@ -26,6 +25,7 @@ use crate::{
     rich_text::RichText,
     terms,
     text::{list, name, parse, segment},
+    text_pages::TextPages as _,
 };
 
 /// Seconds within which a running clean room normally picks up a question.

@@ -16,11 +16,12 @@ use super::{
 };
 use crate::{
     context::PageContext,
-    drafts::{TextPages as _, free_name},
+    drafts::free_name,
     error_page::{Refusal, Result},
     form::Form,
     page::{redirect_to, render},
     text::first_names,
+    text_pages::TextPages as _,
 };
 
 /// The form that gives a new analysis its title and submits it.

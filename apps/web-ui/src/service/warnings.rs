@@ -9,10 +9,10 @@ use crypto::Certificate;
 use text_diff::sentence;
 
 use super::{
-    Delegation, Settings,
+    Settings,
     machines::{Issuers, Machine, MachineState},
 };
-use crate::context::PageContext;
+use crate::{context::PageContext, delegations::Delegation};
 
 /// Warnings that need a member's attention, most urgent first. Each warning explains the consequence of ignoring it,
 /// and links to the page or section where it can be fixed.

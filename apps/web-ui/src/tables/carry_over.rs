@@ -9,11 +9,11 @@ use workflows::{TextKind, tables::CarryOver};
 use super::delivery::Delivery;
 use crate::{
     context::PageContext,
-    drafts::TextPages as _,
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen, value_of},
     page::{redirect_to, render},
     questions::catalog,
+    text_pages::TextPages as _,
     user::{FormAction, FormSection},
 };
 

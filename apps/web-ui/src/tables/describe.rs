@@ -28,7 +28,6 @@ use super::{
 };
 use crate::{
     context::PageContext,
-    drafts::TextPages as _,
     error_page::{Refusal, Result, stop_if_blocked, user_message as words_of},
     form::{Form, seen, value_of},
     host_permission::{self, HostPermission},
@@ -37,6 +36,7 @@ use crate::{
     rich_text::RichText,
     state::Site,
     text::{count, escape, list, name},
+    text_pages::TextPages as _,
     user::{ApprovalPage, FormAction, approval_page},
 };
 

@@ -8,10 +8,10 @@ use workflows::{TextKind, owner_store::ProfileStore};
 
 use crate::{
     context::PageContext,
-    drafts::TextPages as _,
     error_page::{Refusal, Result},
     form::Form,
     page::redirect_to,
+    text_pages::TextPages as _,
 };
 
 #[derive(Debug, Deserialize)]

@@ -14,10 +14,10 @@ use super::{
 };
 use crate::{
     context::PageContext,
-    drafts::TextPages as _,
     error_page::Result,
     page::{PageLayout, Section, render},
     questions::catalog,
+    text_pages::TextPages as _,
     user::{FormAction, FormSection},
 };
 

@@ -13,7 +13,7 @@ use http::StatusCode;
 use percent_encoding::percent_decode_str;
 use text_diff::visible;
 
-use super::current_user;
+use super::is_approval;
 use crate::{
     page::{page_with, render, render_failure},
     text::escape,
@@ -176,11 +176,6 @@ pub(crate) fn approval_page(status: StatusCode, page: &impl ApprovalPage) -> Res
         }
         Err(err) => render_failure(&err),
     }
-}
-
-/// Returns whether the current page is rendered for a second approver.
-pub(crate) fn is_approval() -> bool {
-    current_user().is_some_and(|person| person.is_approval)
 }
 
 /// Returns the start tag of a page's headline. In approval mode, the page is embedded below another headline.

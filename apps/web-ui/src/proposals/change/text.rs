@@ -9,7 +9,6 @@ use workflows::TextKind;
 use super::{ChangeSection, key};
 use crate::{
     document_view::{self, TimeLimit},
-    drafts::TextPages as _,
     error_page::Result,
     proposals::{change, details::ProposalDetails},
     read_marks::{
@@ -19,6 +18,7 @@ use crate::{
     service::rules::Difference,
     state::Site,
     text::{escape, list, segment},
+    text_pages::TextPages as _,
 };
 
 /// Maximum size of the unchanged clauses shown. For longer text, they are available on the contract's or document's own

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{ProposeError, fields::ProposalFields};
-use crate::{context::PageContext, service::DELEGATIONS};
+use crate::{context::PageContext, delegations::DELEGATIONS};
 
 /// Returns the actions for the proposal form or link `what`, or `None` if this module does not handle it.
 pub(super) async fn actions(

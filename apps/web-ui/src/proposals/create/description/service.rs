@@ -6,7 +6,7 @@ use protocol::JsonFields as _;
 use serde_json::Value;
 
 use super::{CurrentRecords, ProposalDescription, SignedValue, string_argument};
-use crate::{assessment, service::DELEGATIONS};
+use crate::{assessment, delegations::DELEGATIONS};
 
 impl ProposalDescription {
     /// For an action about the service, adds the details that depend on its arguments or on the current state. Returns
