@@ -161,9 +161,8 @@ struct KeyStatement {
 }
 
 impl KeyStatement {
-    fn to_json(&self) -> Vec<u8> {
-        // Serialising strings cannot fail.
-        serde_json::to_vec(self).unwrap_or_default()
+    fn to_json(&self) -> serde_json::Result<Vec<u8>> {
+        serde_json::to_vec(self)
     }
 }
 
@@ -286,7 +285,8 @@ impl AuditLog {
             desk_key: public,
             previous: end.previous.clone(),
         };
-        let signed = agent.sign_statement(STATEMENT_MESSAGE_TYPE, &statement.to_json()).await;
+        let payload = statement.to_json().map_err(|why| failed(&why))?;
+        let signed = agent.sign_statement(STATEMENT_MESSAGE_TYPE, &payload).await;
         let signed = signed.map_err(|why| failed(&why.message()))?;
         let mut first = AuditEntry::for_new_key(statement, leading_certificate(&member.public), &signed);
         if let Some(earlier) = end.member.as_ref().filter(|earlier| **earlier != member.id) {

@@ -16,7 +16,8 @@ fn open(path: &Path) -> AuditLog {
         desk_key: key.public().to_pem(),
         previous: end.previous.clone(),
     };
-    let signed = sign_governance(&member, "ada", STATEMENT_MESSAGE_TYPE, 1, None, &statement.to_json()).unwrap();
+    let payload = statement.to_json().unwrap();
+    let signed = sign_governance(&member, "ada", STATEMENT_MESSAGE_TYPE, 1, None, &payload).unwrap();
     let first = AuditEntry::for_new_key(statement, certificate.to_pem(), &signed);
     let record = AuditLog(Arc::new(AuditLogInner {
         path: path.to_path_buf(),
