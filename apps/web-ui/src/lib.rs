@@ -63,6 +63,7 @@ mod tables;
 mod terms;
 mod text;
 mod text_pages;
+mod tools;
 mod user;
 
 use std::sync::Arc;
@@ -80,6 +81,7 @@ pub use crate::questions::prefilled_question_url;
 pub use crate::saved_input::{is_long_text, long_texts, long_texts_of, text_fields};
 pub use crate::simulation::{SampleAnalysis, SimulatedParty, Simulation};
 pub use crate::text::{Html, csv_field, exact, moment};
+pub use crate::tools::Tools;
 pub use crate::user::{
     ApprovalStage, ApprovalView, FormAction, FormPermission, FormRegistry, PendingApproval, PortalUser, SigningIntent,
 };
@@ -95,19 +97,6 @@ use crate::{
 /// Fails if the system's random number generator is unavailable.
 pub fn pages(agent: Agent) -> client::Result<Router> {
     pages_with(agent, Tools::default())
-}
-
-/// Optional tools that the web UI runs for the user. If a tool is absent, its page or section is omitted.
-#[derive(Debug, Clone, Default)]
-pub struct Tools {
-    /// Produces ledger audit reports.
-    pub auditor: Option<Arc<Auditor>>,
-    /// Starts a new service for its founding member.
-    pub founder: Option<Arc<Founder>>,
-    /// Runs analyses on synthetic data.
-    pub trial: Option<Arc<AnalysisDryRun>>,
-    /// The local simulation that the web UI is part of.
-    pub simulation: Option<Arc<Simulation>>,
 }
 
 /// Returns the web UI's router with the given tools.
