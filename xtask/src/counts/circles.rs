@@ -1,8 +1,11 @@
 //! Finds dependency cycles between the files of a crate. In a cycle, a file uses a name from another file that depends
 //! on it in turn, directly or indirectly. Such files cannot be read, tested or moved one at a time.
 //!
-//! A module is made up of its children, so it can declare, use and re-export them without forming a cycle. A
-//! re-exported name is attributed to the file that defines it. Tests are ignored. Method calls are not followed,
+//! A module is made up of its descendants, so it can use them, and they can use it. A cycle is therefore accepted if it
+//! passes through a module that contains all its other files. Every other cycle ties sibling modules together, and is
+//! reported even if some of its steps lead from a parent to a child.
+//!
+//! A re-exported name is attributed to the file that defines it. Tests are ignored. Method calls are not followed,
 //! because the source text alone does not reveal the receiver's type.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +14,9 @@ const MAX_REEXPORTS: usize = 8;
 
 /// A module's path from the crate root. The root module has an empty path.
 type Module = Vec<String>;
+
+/// The modules whose names each module uses.
+type Dependencies<'a> = BTreeMap<&'a Module, BTreeSet<Module>>;
 
 /// The names that a source file defines, imports and refers to.
 #[derive(Default)]
@@ -38,27 +44,47 @@ pub(crate) fn find(files: &BTreeMap<String, String>) -> Vec<Vec<String>> {
         .iter()
         .map(|(file, text)| (module_of(file), NamedFile::read(text)))
         .collect();
-    let used: BTreeMap<&Module, BTreeSet<Module>> = modules
+    let used: Dependencies<'_> = modules
         .iter()
         .map(|(module, file)| (module, uses(&modules, module, file)))
         .collect();
-    let reached: BTreeMap<&Module, BTreeSet<&Module>> =
-        used.keys().map(|module| (*module, reachable(&used, module))).collect();
+    let parents: BTreeSet<&[String]> = modules
+        .keys()
+        .flat_map(|module| (0..module.len()).filter_map(|depth| module.get(..depth)))
+        .collect();
+    let file_names = |circle: BTreeSet<&Module>| {
+        let files = circle.into_iter().filter_map(|module| names.get(module));
+        let mut files: Vec<String> = files.map(|file| (*file).clone()).collect();
+        files.sort();
+        files
+    };
+    parents
+        .into_iter()
+        .flat_map(|parent| cycles_between_children(&used, parent))
+        .map(file_names)
+        .collect()
+}
+
+/// Returns the cycles among the descendants of `parent` that involve the subtrees of at least two of its children.
+fn cycles_between_children<'a>(used: &'a Dependencies<'_>, parent: &[String]) -> BTreeSet<BTreeSet<&'a Module>> {
+    let descendants = used.keys().copied().filter(|module| is_below(module, parent));
+    let reached: BTreeMap<&Module, BTreeSet<&Module>> = descendants
+        .map(|module| (module, reachable(used, module, parent)))
+        .collect();
     let mut circles = BTreeSet::new();
     for (module, others) in &reached {
-        let circle: BTreeSet<&String> = others
-            .iter()
-            .filter(|other| reached.get(*other).is_some_and(|back| back.contains(module)))
-            .filter_map(|other| names.get(*other).copied())
-            .collect();
-        if circle.len() > 1 {
+        let leads_back = |other: &&Module| reached.get(*other).is_some_and(|back| back.contains(module));
+        let circle: BTreeSet<&Module> = others.iter().copied().filter(leads_back).collect();
+        let child = module.get(parent.len());
+        if circle.iter().any(|other| other.get(parent.len()) != child) {
             circles.insert(circle);
         }
     }
     circles
-        .into_iter()
-        .map(|circle| circle.into_iter().cloned().collect())
-        .collect()
+}
+
+fn is_below(module: &[String], parent: &[String]) -> bool {
+    module.len() > parent.len() && module.starts_with(parent)
 }
 
 /// Returns the module that a file defines. Both `a/b.rs` and `a/b/mod.rs` define `a::b`.
@@ -72,19 +98,19 @@ fn module_of(file: &str) -> Module {
     module
 }
 
-/// Returns the modules that `from` depends on, directly or transitively.
-fn reachable<'a>(used: &'a BTreeMap<&Module, BTreeSet<Module>>, from: &Module) -> BTreeSet<&'a Module> {
+/// Returns the modules that `from` depends on, directly or transitively, without leaving the descendants of `parent`.
+fn reachable<'a>(used: &'a Dependencies<'_>, from: &Module, parent: &[String]) -> BTreeSet<&'a Module> {
     let mut found = BTreeSet::new();
     let mut open: Vec<&Module> = used.get(from).into_iter().flatten().collect();
     while let Some(next) = open.pop() {
-        if found.insert(next) {
+        if is_below(next, parent) && found.insert(next) {
             open.extend(used.get(next).into_iter().flatten());
         }
     }
     found
 }
 
-/// Returns the modules whose names a file uses, excluding the file's own module and its descendants.
+/// Returns the modules whose names a file uses, excluding the file's own module.
 fn uses(modules: &BTreeMap<Module, NamedFile>, module: &Module, file: &NamedFile) -> BTreeSet<Module> {
     let imported = file
         .imports
@@ -95,7 +121,7 @@ fn uses(modules: &BTreeMap<Module, NamedFile>, module: &Module, file: &NamedFile
         .chain(&file.paths)
         .filter_map(|path| defining_module(modules, module, path, MAX_REEXPORTS))
         .collect();
-    used.retain(|other| !other.starts_with(module));
+    used.remove(module);
     used
 }
 
@@ -386,6 +412,23 @@ mod tests {
             circles(&[again, child, root, user]),
             [["p.rs", "p/child.rs", "user.rs"]]
         );
+    }
+
+    #[test]
+    fn cycle_through_parent_to_child_step_is_detected() {
+        let parent = ("p.rs", "mod child; pub struct P; fn f() { child::run() }");
+        let child = ("p/child.rs", "pub fn run() { crate::q::run() }");
+        let sibling = ("q.rs", "pub fn run() -> crate::p::P { crate::p::P }");
+        assert_eq!(circles(&[parent, child, sibling]), [["p.rs", "p/child.rs", "q.rs"]]);
+    }
+
+    #[test]
+    fn common_parent_neither_forms_nor_hides_cycle_between_children() {
+        let parent = ("p.rs", "mod a; mod b; pub struct P(a::A, b::B);");
+        let a = ("p/a.rs", "pub struct A(super::P, super::b::B);");
+        assert!(circles(&[parent, a, ("p/b.rs", "pub struct B(super::P);")]).is_empty());
+        let b = ("p/b.rs", "pub struct B(super::P, super::a::A);");
+        assert_eq!(circles(&[parent, a, b]), [["p/a.rs", "p/b.rs"]]);
     }
 
     #[test]
