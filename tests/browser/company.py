@@ -14,6 +14,7 @@ from playwright.sync_api import Browser, Page
 
 from harness import Consortium, running, wait_for
 from ports import free_port
+from watchdog import watched
 
 PROVIDER = "CGS_OIDC_PROVIDER"
 """Names the folder with the package oidc-provider; `cargo xtask test` sets it."""
@@ -89,11 +90,11 @@ def company(consortium: Consortium, profile: str) -> Iterator[Company]:
         )
     try:
         wait_for(f"{company.provider}/.well-known/openid-configuration", process, log)
-        log = directory / "desk.log"
+        desk_log = directory / "desk.log"
         words: list[str | Path] = ["--profile-dir", consortium.profiles, "agent", "serve"]
         words += ["--config", directory / "desk.json"]
-        with running(log, *words) as serving:
-            wait_for(f"{company.desk}/ready", serving, log)
+        with watched(process, log), running(desk_log, *words) as serving:
+            wait_for(f"{company.desk}/ready", serving, desk_log)
             yield company
     finally:
         process.kill()

@@ -1,13 +1,36 @@
-"""The browser that all tests of a run share."""
+"""The browser that all tests of a run share, and the time limit of each test."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 
 import pytest
 from playwright.sync_api import Browser
 
 from harness import WITHOUT_GRAPHICS, chromium
+from watchdog import supervised
+
+# Applies separately to a test's setup, body and teardown, because the first test of a file also sets up for the others.
+LIMIT_SECONDS = 300.0
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_setup() -> Generator[None, None, None]:
+    with supervised(LIMIT_SECONDS):
+        return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None, None, None]:
+    with supervised(LIMIT_SECONDS):
+        return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown() -> Generator[None, None, None]:
+    # The remaining servers must be stopped even if one has exited.
+    with supervised(LIMIT_SECONDS, needs_servers=False):
+        return (yield)
 
 
 @pytest.fixture(scope="session")

@@ -21,6 +21,7 @@ from typing import Any
 from playwright.sync_api import Browser, sync_playwright
 
 from ports import free_port
+from watchdog import watched
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 START_LIMIT = 20.0
@@ -69,14 +70,15 @@ def cgs(*words: str | Path, profiles: Path | None = None, profile: str | None = 
 
 @contextmanager
 def running(log: Path, *words: str | Path, directory: Path | None = None) -> Iterator[subprocess.Popen[bytes]]:
-    """Runs a command in the background until the end of the block."""
+    """Runs a command in the background until the end of the block. The test fails if the command exits earlier."""
     with log.open("ab") as output:
         process = subprocess.Popen(
             [binary(), *words], cwd=directory, stdin=subprocess.DEVNULL, stdout=output, stderr=output
         )
     RUNNING.add(process.pid)
     try:
-        yield process
+        with watched(process, log):
+            yield process
     finally:
         RUNNING.discard(process.pid)
         process.terminate()
