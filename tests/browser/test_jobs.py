@@ -17,6 +17,7 @@ from harness import cgs, running, scratch, target
 from looks import faults
 from ports import free_port
 
+BWRAP = Path(os.environ.get("CGS_BWRAP") or "/usr/bin/bwrap")
 START_SECONDS = 180.0
 RUN_SECONDS = 60.0
 MARKUP = "<img class=planted src=x>"
@@ -48,7 +49,7 @@ def trial(browser: Browser, monkeypatch: pytest.MonkeyPatch) -> Iterator[Trial]:
     (directory / "patients.csv").write_text("id,age\n1,30\n2,65\n3,80\n")
     (directory / "claims.csv").write_text("id,cost\n2,100\n")
     # The environment of the packages has the job libraries.
-    monkeypatch.setenv("PATH", f"{target() / 'packages/venv/bin'}:{os.environ['PATH']}")
+    monkeypatch.setenv("PATH", f"{target() / 'packages/venv/bin'}:{os.environ['PATH']}:{BWRAP.parent}")
     data = ["--data", "ada/patients=patients.csv", "--data", "birch/claims=claims.csv"]
 
     def arrive(link: str, width: int, scripts: bool) -> Page:

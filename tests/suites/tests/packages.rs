@@ -12,11 +12,18 @@ fn test(script: &str) -> Result<()> {
         .env("CGS_BIN", cgs_binary())
         // Do not load other packages' pytest plugins, which would only slow the run down.
         .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
-    print!(
-        "{}",
-        run(command.arg(repository().join("tests/packages").join(script)))?.expect_success(script)?
-    );
-    Ok(())
+    command.arg(repository().join("tests/packages").join(script));
+    match run(&mut command).and_then(|output| output.expect_success(script)) {
+        Ok(output) => {
+            print!("{output}");
+            Ok(())
+        }
+        Err(err) => {
+            // The test harness would print a returned error as one line, with its line breaks escaped.
+            println!("{err}");
+            Err(format!("{script} failed").into())
+        }
+    }
 }
 
 /// Runs the commands in `docs/workloads/write.md` with the example that the guide shows.
@@ -101,21 +108,21 @@ fn query_engine_passes_its_tests_and_tutorial() -> Result<()> {
 
 /// Uses `cgs job` and `cgs result` with `cgs dev --jobs`.
 #[test]
-#[ignore = "needs bubblewrap, user namespaces"]
+#[ignore = "needs bubblewrap, a working job sandbox"]
 fn jobs_release_only_approved_and_reviewed_output() -> Result<()> {
     test("test_jobs.py")
 }
 
 /// Proposes, approves, runs and reviews jobs from the Python package.
 #[test]
-#[ignore = "needs bubblewrap, user namespaces"]
+#[ignore = "needs bubblewrap, a working job sandbox"]
 fn members_use_jobs_from_python() -> Result<()> {
     test("test_member_jobs.py")
 }
 
 /// Runs the job runner's own tests, the commands in `docs/tutorials/first-job.md`, and `examples/jobs`.
 #[test]
-#[ignore = "needs bubblewrap, user namespaces"]
+#[ignore = "needs bubblewrap, a working job sandbox"]
 fn job_runner_passes_its_tests_tutorial_and_examples() -> Result<()> {
     test("test_job_examples.py")
 }
