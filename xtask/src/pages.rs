@@ -67,6 +67,7 @@ const REFERENCES: [Reference; 3] = [
             "apps/agent/src/server.rs",
             "apps/agent/src/workspace.rs",
             "crates/handler/src/",
+            "crates/protocol/src/codes.rs",
             "service/application/src/",
             "service/governance/src/",
             "service/node/src/api/dispatcher",

@@ -1,5 +1,6 @@
 //! The prerequisites that a test can declare with `#[ignore = "needs A, B"]`, and how each one is detected.
 
+mod job_sandbox;
 mod samples;
 
 use std::collections::BTreeMap;
@@ -30,7 +31,11 @@ struct HostFeature {
     is_present: fn() -> bool,
 }
 
-const HOST_FEATURES: [HostFeature; 7] = [
+const HOST_FEATURES: [HostFeature; 8] = [
+    HostFeature {
+        name: "a working job sandbox",
+        is_present: job_sandbox::is_usable,
+    },
     HostFeature {
         name: "user namespaces",
         is_present: can_create_namespaces,

@@ -10,7 +10,7 @@ use crate::{Result, cpu_time, places::low_disk_space_warning};
 const SLOW_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// If this variable is set, as it is in `.ci/run`, a tool that cannot be installed is a failure.
-const REQUIRE_TOOLS: &str = "CGS_REQUIRE_TOOLS";
+pub(crate) const REQUIRE_TOOLS: &str = "CGS_REQUIRE_TOOLS";
 
 /// The results of the steps that have run so far.
 #[derive(Default)]
