@@ -10,6 +10,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{
     API_VERSION, Action, Ballot, ClientError, Connection, Identity, NODES_INTERVAL, NodeRecord, Proposal, Service,
 };
+use protocol::nodes::NodeStatus;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use toolkit::{
@@ -103,7 +104,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
     pub async fn remove(&self, old: &NodeRecord) -> Result {
         if old.status != "Retired" {
             let mut remaining = self.service.nodes().await?;
-            remaining.retain(|node| node.status == "Trusted" && node.id != old.id);
+            remaining.retain(|node| node.status == NodeStatus::Trusted.name() && node.id != old.id);
             self.check_attestation(&remaining).await.inspect_err(|_| {
                 self.profile.reporter.note(format!(
                     "node {} was not removed, because your profile accepts none of the other nodes. Log in with both \
@@ -207,10 +208,10 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         match nodes
             .iter()
             .find(|node| node.id == new)
-            .map(|node| node.status.as_str())
+            .and_then(|node| NodeStatus::from_name(&node.status))
         {
-            Some("Trusted") => Ok(()),
-            Some("Pending") => {
+            Some(NodeStatus::Trusted) => Ok(()),
+            Some(NodeStatus::Pending) => {
                 self.require_accepted(ValidityArgs::default().trust_node_action(new)?)
                     .await
             }
@@ -320,7 +321,12 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
 /// Describes the wait for a new node. If the service has several trusted nodes, the new node may be one of them.
 fn waiting_message(nodes: &[NodeRecord]) -> String {
     let start = "waiting for the new node. Start it now, with command.type set to Join in its configuration";
-    if nodes.iter().filter(|node| node.status == "Trusted").count() > 1 {
+    if nodes
+        .iter()
+        .filter(|node| node.status == NodeStatus::Trusted.name())
+        .count()
+        > 1
+    {
         format!("{start}. If the new node is already trusted, press Ctrl-C and select it with --with")
     } else {
         start.to_owned()
@@ -388,7 +394,7 @@ impl SnpJoinPolicy {
     fn removal_actions(&self, old: &NodeRecord, nodes: &[NodeRecord]) -> Vec<Action> {
         let others = nodes
             .iter()
-            .filter(|node| node.id != old.id && node.status == "Trusted")
+            .filter(|node| node.id != old.id && node.status == NodeStatus::Trusted.name())
             .map(NodeSoftware::from_node);
         // Remove nothing from the join policy if any node's software is unknown, because a remaining node may run the
         // same software as the old node.

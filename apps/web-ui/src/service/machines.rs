@@ -8,7 +8,7 @@ use client::{
     protection::{NodeProtection, Protection, TrustedPrograms},
 };
 use crypto::Certificate;
-use protocol::JsonFields as _;
+use protocol::{JsonFields as _, nodes::NodeStatus};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -134,9 +134,9 @@ impl Machine {
             .and_then(|pem| Certificate::from_pem(pem).ok());
         Self {
             name: address.unwrap_or_else(|| crate::text::short(&node.id)).to_owned(),
-            state: match node.status.as_str() {
-                "Pending" => MachineState::Pending,
-                "Trusted" => MachineState::Trusted,
+            state: match NodeStatus::from_name(&node.status) {
+                Some(NodeStatus::Pending) => MachineState::Pending,
+                Some(NodeStatus::Trusted) => MachineState::Trusted,
                 _ => MachineState::Retired,
             },
             is_here: false,

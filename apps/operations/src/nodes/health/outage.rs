@@ -6,6 +6,7 @@ use std::{
 };
 
 use client::{Connection, Consensus, NodeRecord, NodeRole, Service};
+use protocol::nodes::NodeStatus;
 use tokio::{task::JoinSet, time::timeout};
 use toolkit::{error::Result, output::short};
 
@@ -184,7 +185,7 @@ async fn probe_nodes(service: &Service, nodes: &[NodeRecord], group: &Consensus)
     let mut asked = JoinSet::new();
     for node in nodes
         .iter()
-        .filter(|node| node.status == "Trusted" || group.role(&node.id).is_some())
+        .filter(|node| node.status == NodeStatus::Trusted.name() || group.role(&node.id).is_some())
     {
         let addresses = addresses(node);
         let Some((first, others)) = addresses.split_first() else {

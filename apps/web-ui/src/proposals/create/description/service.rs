@@ -2,7 +2,7 @@
 
 use crypto::certificates_from_pem;
 use jiff::{civil::DateTime, tz::TimeZone};
-use protocol::JsonFields as _;
+use protocol::{JsonFields as _, nodes::NodeStatus};
 use serde_json::Value;
 
 use super::{CurrentRecords, ProposalDescription, SignedValue, string_argument};
@@ -22,7 +22,13 @@ impl ProposalDescription {
             "transition_node_to_trusted" => self.describe_node(string_argument(arguments, "node_id"), records),
             "remove_node" => {
                 self.describe_node(string_argument(arguments, "node_id"), records);
-                if records.nodes.iter().filter(|node| node.status == "Trusted").count() < 2 {
+                if records
+                    .nodes
+                    .iter()
+                    .filter(|node| node.status == NodeStatus::Trusted.name())
+                    .count()
+                    < 2
+                {
                     self.warn("This is the only node. The service cannot run without it.");
                 }
             }
