@@ -196,7 +196,13 @@ fn unknown_word<'a>(line: &'a str, commands: &Commands<'_>) -> Option<&'a str> {
 /// `env = "CGS_PROFILE"`.
 fn check_variables(files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let page = files.get(SETTINGS_PAGE).map_or("", String::as_str);
-    let commands = ["apps/cli/src/", "crates/cgs-sidecar/src/", "service/cgs-node/src/"];
+    let commands = [
+        "apps/cli/src/",
+        "apps/operations/src/",
+        "apps/toolkit/src/",
+        "crates/cgs-sidecar/src/",
+        "service/cgs-node/src/",
+    ];
     let sources = files
         .iter()
         .filter(|(name, _)| commands.iter().any(|directory| name.starts_with(directory)));

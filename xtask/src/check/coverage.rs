@@ -18,10 +18,12 @@ const COMMANDS: &[&str] = &[
 ];
 
 /// The end-to-end tests that cover a directory, as prefixes of their names.
-const END_TO_END: [(&str, &[&str]); 15] = [
+const END_TO_END: [(&str, &[&str]); 17] = [
     ("apps/agent/", &["agent::"]),
     ("apps/audit/", &["audit::"]),
     ("apps/cli/", COMMANDS),
+    ("apps/operations/", COMMANDS),
+    ("apps/toolkit/", COMMANDS),
     ("apps/web-desk/", &["desk::"]),
     ("apps/web-ui/", &["command_line::ui::"]),
     ("apps/workflows/", COMMANDS),

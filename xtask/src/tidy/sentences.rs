@@ -53,17 +53,17 @@ const ALLOWED: [(&str, &str, &str); 23] = [
         "the operating system's text, in errors of any crate",
     ),
     (
-        "apps/cli/src/commands/node/health.rs",
+        "apps/operations/src/nodes/health.rs",
         "why",
         "the response of a node identifies the awaited node only in a sentence",
     ),
     (
-        "apps/cli/src/support/terms.rs",
+        "apps/operations/src/terms/parse.rs",
         "only approved analyses",
         "words that people type for a budget",
     ),
     (
-        "apps/cli/src/support/terms.rs",
+        "apps/operations/src/terms/parse.rs",
         "warning at ",
         "words that people type for a budget",
     ),
