@@ -105,7 +105,7 @@ opaque!(Encryptor<W>);
 /// A reader that decrypts an age file.
 ///
 /// All returned data is authenticated, but the file is only known to be complete once a read returns 0 bytes. After an
-/// error, discard everything read so far.
+/// error, discard everything read so far. Every later read fails too.
 pub struct Decryptor<R> {
     input: BufReader<R>,
     chunks: ChunkCipher,
@@ -122,6 +122,8 @@ pub struct Decryptor<R> {
     /// Plaintext offset of the current chunk.
     before: u64,
     is_last: bool,
+    /// Whether a chunk could not be read or authenticated, so that `buffer` does not hold plaintext.
+    has_failed: bool,
 }
 
 impl<R: Read> Decryptor<R> {
@@ -150,6 +152,7 @@ impl<R: Read> Decryptor<R> {
             passed: 0,
             before: 0,
             is_last: false,
+            has_failed: false,
         };
         this.decrypt_next_chunk()?;
         Ok(this)
@@ -263,6 +266,7 @@ impl Parts {
             passed: 0,
             before,
             is_last: false,
+            has_failed: false,
         };
         content.decrypt_next_chunk()?;
         content.passed = usize::try_from(offset - before).unwrap_or(usize::MAX);
@@ -281,8 +285,11 @@ fn content_length(start: u64, file: u64) -> Option<u64> {
 
 impl<R: Read> Read for Decryptor<R> {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        if self.has_failed {
+            return Err(AgeError::Damaged(self.before).into());
+        }
         if self.passed == self.buffer.len() && !self.is_last {
-            self.decrypt_next_chunk()?;
+            self.decrypt_next_chunk().inspect_err(|_| self.has_failed = true)?;
         }
         let mut rest = self.buffer.get(self.passed..).unwrap_or_default();
         let read = rest.read(to)?;
@@ -316,5 +323,24 @@ impl ChunkCipher {
         nonce.iter_mut().skip(3).zip(parts).for_each(|(to, from)| *to = from);
         self.next = self.next.checked_add(1).ok_or(CryptoError::Encryption)?;
         Ok(Nonce::assume_unique_for_key(nonce))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_keep_failing_after_damaged_chunk() {
+        let keys = [Identity::generate().unwrap()];
+        let mut encryptor = Encryptor::new(&[keys[0].recipient()], Vec::new()).unwrap();
+        encryptor.write_all(&vec![1; CHUNK_LEN + 100]).unwrap();
+        let file = encryptor.finish().unwrap();
+        for missing in [1, 100 + TAG_LEN - 1] {
+            let mut decryptor = Decryptor::new(&keys, &file[..file.len() - missing]).unwrap();
+            decryptor.read_to_end(&mut Vec::new()).unwrap_err();
+            let again = decryptor.read(&mut [0; 200]).unwrap_err();
+            assert_eq!(again.kind(), io::ErrorKind::InvalidData);
+        }
     }
 }
