@@ -23,6 +23,10 @@ const MAX_BYTES: usize = 64 * 1024;
 /// Maximum number of XML element and text nodes. Real manifests have 200.
 const MAX_NODES: u32 = 1024;
 
+/// Maximum number of namespace declarations. Canonicalising an element takes time quadratic in their number, and comes
+/// before the signature check.
+const MAX_NAMESPACES: usize = 128;
+
 /// SHA-256 fingerprint of the "NVIDIA CoRIM signing Root CA" certificate.
 const ROOT: &str = "12977b5115acb0381179279fffeb5a8c4d264971ebb32298023a465fa41df5d1";
 
@@ -64,6 +68,9 @@ impl ReferenceManifest {
         };
         if text.len() > MAX_BYTES {
             return Err(reject("a larger document"));
+        }
+        if text.matches("xmlns").count() > MAX_NAMESPACES {
+            return Err(reject("too many namespace declarations"));
         }
         let options = ParsingOptions {
             nodes_limit: MAX_NODES,
@@ -158,4 +165,20 @@ fn digests(resource: Node<'_, '_>) -> Option<Vec<Vec<u8>>> {
         hex::decode(digits).ok()
     };
     (0..alternatives).map(value).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn excess_namespaces_are_rejected_before_canonicalisation() {
+        let found = |count: usize| {
+            let declarations: String = (1..count).map(|number| format!(" xmlns:n{number}='u'")).collect();
+            let text = format!("<a{declarations}><Signature xmlns='{XMLDSIG_NAMESPACE}'/></a>");
+            ReferenceManifest::verify(&text).unwrap_err().found
+        };
+        assert_eq!(found(MAX_NAMESPACES), "a different root");
+        assert_eq!(found(MAX_NAMESPACES + 1), "too many namespace declarations");
+    }
 }
