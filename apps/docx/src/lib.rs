@@ -13,6 +13,8 @@ mod symbols;
 mod words;
 mod write;
 
+use std::collections::HashSet;
+
 use crypto::ExposedKey;
 use roxmltree::{Document, Node, ParsingOptions};
 use text_diff::sentence;
@@ -25,6 +27,10 @@ const MAX_DEPTH: usize = 100;
 /// Maximum number of equals signs in an XML start tag and the text that follows it. This bounds the number of
 /// attributes, which take quadratic time to parse.
 const MAX_EQUALS_SIGNS: usize = 1000;
+
+/// Maximum product of the namespace declarations and the distinct prefixes in one document part. The XML parser copies
+/// all prefixes in scope for each element that declares a namespace.
+const MAX_NAMESPACE_COPIES: usize = 20_000_000;
 
 /// Maximum length of an XML attribute value, in bytes. The limit is needed because the attributes of a list level are
 /// repeated for every paragraph in that list.
@@ -124,7 +130,7 @@ fn is_markup(text: &str) -> bool {
 /// Parses an XML part. Returns `None` if the part is malformed or exceeds the limits that guard against slow parsing.
 fn parse(xml: &str) -> Option<Document<'_>> {
     let has_many_attributes = |element: &str| element.matches('=').count() > MAX_EQUALS_SIGNS;
-    if xml.split('<').any(has_many_attributes) {
+    if xml.split('<').any(has_many_attributes) || has_many_namespaces(xml) {
         return None;
     }
     let options = ParsingOptions {
@@ -135,6 +141,19 @@ fn parse(xml: &str) -> Option<Document<'_>> {
     let is_deep = |node: Node<'_, '_>| node.ancestors().nth(MAX_DEPTH).is_some();
     let has_depth = document.descendants().any(is_deep);
     (!has_depth).then_some(document)
+}
+
+fn has_many_namespaces(xml: &str) -> bool {
+    let mut prefixes = HashSet::new();
+    // A declaration's name is the last word before an equals sign.
+    let names = xml
+        .split('=')
+        .filter_map(|text| text.split_ascii_whitespace().next_back());
+    let declarations = names.filter(|name| name.starts_with("xmlns"));
+    declarations.zip(1_usize..).any(|(name, count)| {
+        prefixes.insert(name);
+        prefixes.len().saturating_mul(count) > MAX_NAMESPACE_COPIES
+    })
 }
 
 /// Returns `true` if an XML part may exceed the node limit. The estimate assumes that most elements have a start tag,

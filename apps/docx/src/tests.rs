@@ -243,6 +243,17 @@ fn documents_exceeding_resource_limits_are_rejected() {
 }
 
 #[test]
+fn namespaces_that_are_slow_to_resolve_are_rejected() {
+    let nested = |prefixes: usize| {
+        let declarations: String = (0..prefixes).map(|at| format!(" xmlns:n{at}='u'")).collect();
+        let children = "<w:p xmlns:a='u'/>".repeat(25_000);
+        read(&document(&format!("<w:body{declarations}>{children}</w:body>"), ""))
+    };
+    assert_eq!(nested(50).unwrap().text, "");
+    assert!(nested(900).unwrap_err().contains("damaged"));
+}
+
+#[test]
 fn unsupported_file_types_are_identified() {
     for (content, says) in [
         (b"%PDF-1.7".as_slice(), "PDF"),
