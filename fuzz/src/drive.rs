@@ -1,13 +1,39 @@
 use std::{
     fs,
-    panic::{catch_unwind, resume_unwind},
+    panic::{RefUnwindSafe, catch_unwind, resume_unwind},
     path::{Path, PathBuf},
+    time::{Duration, Instant},
 };
+
+use nix::time::{ClockId, clock_gettime};
 
 use crate::mutate::Mutator;
 
 /// Default number of mutated inputs per target in a regular test run.
 const EXECUTIONS: u64 = 1500;
+
+/// Maximum CPU time for one input of a measured target. Elapsed time would depend on the machine's load.
+const MAX_CPU_TIME: Duration = Duration::from_secs(5);
+
+/// Minimum share of a measured target's mutated inputs that get past the first checks, in percent.
+const MIN_ENTERED_PERCENT: u64 = 20;
+
+/// How far an input got. Each target documents what its first checks are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// The input failed the first checks.
+    Stopped,
+    /// The input passed the first checks, and was rejected later.
+    Entered,
+    /// The input was accepted.
+    Accepted,
+}
+
+impl Reach {
+    pub(crate) fn of_rejected(has_entered: bool) -> Self {
+        if has_entered { Self::Entered } else { Self::Stopped }
+    }
+}
 
 /// Runs a fuzz target on the files in `corpus/name/`, and then on mutations of those files.
 ///
@@ -23,14 +49,58 @@ pub fn drive(name: &str, run: fn(&[u8])) {
 /// # Panics
 /// See [`drive`].
 pub fn drive_with_executions(name: &str, run: fn(&[u8]), executions: u64) {
+    execute_all(name, run, executions, drop);
+}
+
+/// Like [`drive_with_executions`], for a target that reports how far each input got. Prints the totals.
+///
+/// # Panics
+/// Also panics if an input takes too much CPU time, if too few mutated inputs get past the first checks, or if none is
+/// accepted.
+pub fn drive_measured(name: &str, run: fn(&[u8]) -> Reach, executions: u64) {
+    let timed = |input: &[u8]| {
+        let start = cpu_time();
+        let reach = run(input);
+        let spent = cpu_time() - start;
+        assert!(spent < MAX_CPU_TIME, "the input took {spent:.1?} of CPU time");
+        (reach, spent)
+    };
+    let start = cpu_time();
+    let (mut tried, mut entered, mut accepted, mut slowest) = (0, 0, 0, Duration::ZERO);
+    execute_all(name, timed, executions, |(reach, spent)| {
+        tried += 1;
+        entered += u64::from(reach != Reach::Stopped);
+        accepted += u64::from(reach == Reach::Accepted);
+        slowest = slowest.max(spent);
+    });
+    println!(
+        "{name}: {tried} inputs, {entered} past the first checks, {accepted} accepted, {:.1?} of CPU time, at most \
+         {slowest:.1?} for one input",
+        cpu_time() - start
+    );
+    assert!(
+        entered * 100 >= tried * MIN_ENTERED_PERCENT && accepted > 0,
+        "too few inputs reach the parser"
+    );
+}
+
+/// Runs a target on its corpus and on mutations, and passes the outcome of each mutation to `record`.
+fn execute_all<T>(name: &str, run: impl Fn(&[u8]) -> T + RefUnwindSafe, executions: u64, mut record: impl FnMut(T)) {
     let corpus = corpus(name);
     for input in &corpus {
-        execute(name, run, input);
+        execute(name, &run, input);
     }
     let mut mutator = Mutator::new(env_number("FUZZ_SEED").unwrap_or(1));
-    for _ in 0..env_number("FUZZ_EXECUTIONS").unwrap_or(executions) {
-        execute(name, run, &mutator.input(&corpus));
+    let end = env_number("FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
+    let executions = env_number("FUZZ_EXECUTIONS").unwrap_or(if end.is_some() { u64::MAX } else { executions });
+    for _ in (0..executions).take_while(|_| end.is_none_or(|end| Instant::now() < end)) {
+        record(execute(name, &run, &mutator.input(&corpus)));
     }
+}
+
+fn cpu_time() -> Duration {
+    let time = clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID);
+    time.expect("the thread's CPU time").into()
 }
 
 /// Returns the files of a corpus, sorted by name.
@@ -48,9 +118,10 @@ fn corpus(name: &str) -> Vec<Vec<u8>> {
         .collect()
 }
 
-fn execute(name: &str, run: fn(&[u8]), input: &[u8]) {
-    let Err(panic) = catch_unwind(|| run(input)) else {
-        return;
+fn execute<T>(name: &str, run: &(impl Fn(&[u8]) -> T + RefUnwindSafe), input: &[u8]) -> T {
+    let panic = match catch_unwind(|| run(input)) {
+        Ok(outcome) => return outcome,
+        Err(panic) => panic,
     };
     let directory =
         std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| manifest_dir().join("../target"), PathBuf::from);
@@ -93,5 +164,11 @@ mod tests {
     #[should_panic(expected = "only the corpus is short")]
     fn failing_target_is_reported() {
         drive("jwt", |input| assert!(input.len() < 4096, "only the corpus is short"));
+    }
+
+    #[test]
+    #[should_panic(expected = "too few inputs reach the parser")]
+    fn target_that_stops_every_input_is_reported() {
+        drive_measured("yaml", |_| Reach::Stopped, 10);
     }
 }

@@ -54,6 +54,26 @@ impl Mutator {
         }
     }
 
+    /// Creates a mutator whose choices depend only on `input`, so that a saved input repeats them.
+    pub(crate) fn for_input(input: &[u8]) -> Self {
+        Self::new(crc32fast::hash(input).into())
+    }
+
+    /// Returns a mutation of `original`. In rare cases, it equals `original`.
+    pub(crate) fn modified(&mut self, original: &[u8]) -> Vec<u8> {
+        self.input(&[original.to_vec()])
+    }
+
+    /// Returns `original` with one bit or byte changed. More such files remain valid than after several mutations.
+    pub(crate) fn slightly_modified(&mut self, original: &[u8]) -> Vec<u8> {
+        let mut copy = original.to_vec();
+        match self.next() % 2 {
+            0 => self.flip(&mut copy),
+            _ => self.overwrite(&mut copy),
+        }
+        copy
+    }
+
     /// Returns a mutation of a random corpus file. Half of the mutations only change bytes in place, which preserves
     /// the input's structure and so reaches the code behind the initial checks.
     ///
@@ -149,7 +169,7 @@ impl Mutator {
     }
 
     /// Returns a random number less than `limit`, or 0 if `limit` is 0.
-    fn below(&mut self, limit: usize) -> usize {
+    pub(crate) fn below(&mut self, limit: usize) -> usize {
         self.random.usize(..limit.max(1))
     }
 

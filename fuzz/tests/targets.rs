@@ -1,6 +1,6 @@
 //! Runs every fuzz target on its corpus and on mutations of it.
 
-use fuzz::drive;
+use fuzz::{drive, drive_measured};
 
 #[test]
 fn certificate() {
@@ -105,4 +105,34 @@ fn attestation_did() {
 #[test]
 fn attestation_document() {
     drive("attestation-document", fuzz::attestation::document::run);
+}
+
+#[test]
+fn age() {
+    drive_measured("age", fuzz::age::run, 500);
+}
+
+#[test]
+fn docx() {
+    drive_measured("docx", fuzz::docx::run, 400);
+}
+
+#[test]
+fn gpu_references() {
+    drive_measured("gpu-references", fuzz::gpu_references::run, 300);
+}
+
+#[test]
+fn job_archive() {
+    drive_measured("job-archive", fuzz::job_archive::run, 1500);
+}
+
+#[test]
+fn pkcs12() {
+    drive_measured("pkcs12", fuzz::pkcs12::run, 400);
+}
+
+#[test]
+fn statement() {
+    drive_measured("statement", fuzz::statement::run, 1000);
 }
