@@ -18,6 +18,9 @@ const LICENCE_FILE_PREFIXES: [&str; 6] = ["license", "licence", "copying", "copy
 /// Directories inside crates whose contents are not linked into the binary.
 const UNLINKED_DIRECTORIES: [&str; 6] = ["tests", "benches", "examples", "fuzz", "googletest", "wasi-libc"];
 
+/// The licence of the evidence sample that `cgs` embeds to simulate a clean room.
+const SAMPLE_LICENCE: &str = "tests/data/attestation/caci/LICENSE";
+
 const RULE: &str = "\n--------------------------------------------------------------------------------\n\n";
 
 /// Returns the project's licence, followed by each distinct third-party licence text and the names of the crates that
@@ -44,6 +47,14 @@ pub(super) fn notices(binary: Binary) -> Result<String> {
                 users.push(name.clone());
             }
         }
+    }
+    if binary == Binary::Full {
+        let text = fs::read_to_string(repository().join(SAMPLE_LICENCE))?;
+        let name = "the evidence sample from Azure/azure-cleanroom".to_owned();
+        users
+            .entry(text.replace('\r', "").trim().to_owned())
+            .or_default()
+            .push(name);
     }
     let mut parts: Vec<(Vec<String>, String)> = users.into_iter().map(|(text, users)| (users, text)).collect();
     parts.sort_unstable();
