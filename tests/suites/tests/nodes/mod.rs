@@ -1,7 +1,5 @@
 //! Runs the scripts in `tests/cluster`, which test real node processes on separate machines with an unreliable network.
 
-mod operator;
-
 use std::process::Command;
 
 use suites::{Result, python, repository, run};

@@ -6,5 +6,6 @@ mod hardware_check;
 mod host;
 mod joining;
 mod key_release;
+mod operator;
 mod sealing;
 mod untrusted_config;
