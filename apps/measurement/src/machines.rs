@@ -9,6 +9,7 @@
 //!
 //! [`PodSpec`] provides the other guest properties that a pod manifest determines, such as the number of vCPUs.
 
+mod ec2;
 mod firmware;
 mod guest;
 mod guest_image;

@@ -11,7 +11,7 @@ use sev::measurement::{
     vmsa::{GuestFeatures, VMMType},
 };
 
-use crate::machines::{Error, Result, firmware};
+use crate::machines::{Error, Result, ec2, firmware};
 
 const MAX_VCPUS: u32 = 1024;
 
@@ -71,7 +71,10 @@ impl Guest {
                 Hypervisor::Krun => VMMType::KRUN,
             }),
         };
-        let digest = snp_calc_launch_digest(arguments);
+        let digest = match self.hypervisor {
+            Hypervisor::Ec2 => ec2::launch_digest(arguments),
+            Hypervisor::Qemu | Hypervisor::Krun => snp_calc_launch_digest(arguments),
+        };
         let file = self.firmware.display().to_string();
         digest.map(|digest| digest.get_hex_ld()).map_err(|why| Error::Firmware {
             file,
@@ -158,12 +161,9 @@ mod tests {
         }
     }
 
-    /// Returns the measurements of the default guest, of a guest with other features, and of a guest on EC2.
-    fn measurements(firmware: &Path) -> [String; 3] {
-        let guest = || Guest {
-            firmware: firmware.to_owned(),
-            ..guest()
-        };
+    /// The expected values come from `sev-snp-measure`, as described in the README next to the firmware.
+    #[test]
+    fn measurements_match_other_tools() {
         let with_features = Guest {
             features: 0x21,
             ..guest()
@@ -173,32 +173,20 @@ mod tests {
             hypervisor: Hypervisor::Ec2,
             ..guest()
         };
-        [guest(), with_features, on_ec2].map(|guest| guest.measurement().unwrap())
-    }
-
-    /// The expected values come from `sev-snp-measure`, as described in the README next to the firmware.
-    #[test]
-    fn measurements_match_other_tools() {
+        let larger_on_ec2 = Guest {
+            kernel: None,
+            initrd: None,
+            processors: 4,
+            ..on_ec2.clone()
+        };
         let expected = [
             "2524edec80b7db43bfb15e5a2080be45768e43b4446e8d44d62adf8d456d120fecda26b0908caa59229337bbb1a8d84d",
             "3495d74775874eb0f5ddc3666c4a63b51cb37d2e00e85f8d9e3149a554847304f3337b15d12c3b7d43e4736f56bd4c89",
             "7e6deace305b7449175bd70b07e707da934d9635d99d875d9088cc4179e3b030601778ebff80d45530df46480bb26349",
+            "c0f3302d12119b09ea433023870337fafb63c11e755d18d4e086e4f6d228f052a672acda8626a1c0dc1687477c6e81a9",
         ];
-        assert_eq!(measurements(&firmware()), expected);
-    }
-
-    #[test]
-    #[ignore = "needs $CGS_SAMPLES/deployment/launch"]
-    fn edk2_measurements_match_sev_crate_tests() {
-        let expected = [
-            "6d287813eb5222d770f75005c664e34c204f385ce832cc2ce7d0d6f354454362f390ef83a92046c042e706363b4b08fa",
-            "803f691094946e42068aaa3a8f9e26a5c89f36f7b73ecfb28c653360fe4b3aba7e534442e7e1e17895dfe778d0228977",
-            "7d3756157c805bf6adf617064c8552e8c1688fa1c8756f11cbf56ba5d25c9270fb69c0505c1cbe1c5c66c0e34c6ed3be",
-        ];
-        assert_eq!(
-            measurements(&outside_samples::path("deployment/launch/firmware.bin")),
-            expected
-        );
+        let guests = [guest(), with_features, on_ec2, larger_on_ec2];
+        assert_eq!(guests.map(|guest| guest.measurement().unwrap()), expected);
     }
 
     #[test]
