@@ -288,9 +288,12 @@ mod tests {
         };
         let release = section("profile.release]");
         let dist = section("profile.dist]");
-        assert!(release.contains("lto = \"thin\""), "{release}");
-        assert!(dist.contains("inherits = \"release\""), "{dist}");
-        assert!(!format!("{release}{dist}").contains("opt-level"));
+        let bench = section("profile.bench]");
+        // Only the shipped binaries and the benchmarks pay for link-time optimisation.
+        assert!(release.contains("lto = \"off\""), "{release}");
+        assert!(bench.contains("lto = \"thin\""), "{bench}");
+        assert!(dist.contains("inherits = \"bench\""), "{dist}");
+        assert!(!format!("{release}{bench}{dist}").contains("opt-level"));
         let small = section("profile.release.package]");
         for fast in [
             "node",
