@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crypto::{KeyFile, KeyFileError, Zeroizing};
-use protocol::custody::MemberConfirmation;
+use protocol::custody::{MemberConfirmation, recovery_key_digest};
 use serde::Serialize;
 use signer::KeyReference;
 
@@ -46,6 +46,15 @@ impl RecoveryKey {
     /// [`ClientError::File`], [`ClientError::Content`] or [`ClientError::Passphrase`].
     pub fn read(file: &Path) -> Result<Self> {
         Self::read_with(file, passphrase_for)
+    }
+
+    /// Identifies a key by its PEM-encoded public key. The caller must have derived that from its own private key.
+    ///
+    /// # Errors
+    /// [`ClientError::Malformed`] if `pem` is not a public key.
+    pub fn from_public_pem(pem: &str) -> Result<Self> {
+        let digest = recovery_key_digest(pem).map(|digest| Self { digest });
+        digest.ok_or_else(|| ClientError::malformed("the recovery key", "it is not a PEM public key"))
     }
 
     fn read_with(file: &Path, passphrase: PassphraseSource) -> Result<Self> {
