@@ -18,11 +18,14 @@ const COMMANDS: &[&str] = &[
 ];
 
 /// The end-to-end tests that cover a directory, as prefixes of their names.
-const END_TO_END: [(&str, &[&str]); 17] = [
+const END_TO_END: [(&str, &[&str]); 20] = [
     ("apps/agent/", &["agent::"]),
     ("apps/audit/", &["audit::"]),
     ("apps/cli/", COMMANDS),
     ("apps/operations/", COMMANDS),
+    ("apps/operations/src/consortium/", &["command_line::consortium::"]),
+    ("apps/operations/src/nodes/", &["command_line::nodes::"]),
+    ("apps/operations/src/recovery/", &["command_line::recovery::"]),
     ("apps/toolkit/", COMMANDS),
     ("apps/web-desk/", &["desk::"]),
     ("apps/web-ui/", &["command_line::ui::"]),
