@@ -16,6 +16,9 @@ jobs:
   ci:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
+    env:
+      # A single run never uses the incremental state, which takes about 9 GB of the runner's disk.
+      CARGO_INCREMENTAL: 0
     container:
       # The tests install their tools from Debian 12's packages.
       image: rust:1.95.0-bookworm
