@@ -1,6 +1,6 @@
 //! Fuzz targets for clean room attestation evidence.
 
-use std::{cell::RefCell, fs, path::Path, sync::LazyLock};
+use std::{cell::RefCell, fs, sync::LazyLock};
 
 use attestation::{Caci, Claims, Cvm, Document, Rejection, Trail, Verifier};
 
@@ -16,21 +16,22 @@ pub mod uvm;
 /// surrounding text.
 const MAX_REJECTION_BYTES: usize = 4000;
 
-/// Genuine evidence from a confidential container and a confidential VM, plus a report without UVM endorsements.
-static GENUINE: LazyLock<[Document; 3]> = LazyLock::new(|| {
-    let json = |name: &str| Document::from_json(&file(name)).expect("genuine evidence");
-    let chain = String::from_utf8(file("genoa/chain.pem")).expect("PEM");
-    let bare = Caci {
-        report: file("genoa/report.bin"),
-        chain,
-        uvm_endorsements: None,
-        endorsed_tcb: None,
+/// Genuine evidence from a confidential container, with and without its UVM endorsement.
+static CONTAINER: LazyLock<[Caci; 2]> = LazyLock::new(|| {
+    let Document::Caci(endorsed) = document("caci/encryption/attestation.json") else {
+        panic!("not the evidence of a container");
     };
-    [
-        json("caci/encryption/attestation.json"),
-        json("cvm/encryption/attestation.json"),
-        Document::Caci(bare),
-    ]
+    let bare = Caci {
+        uvm_endorsements: None,
+        ..endorsed.clone()
+    };
+    [endorsed, bare]
+});
+
+/// Genuine evidence from a confidential VM.
+static MACHINE: LazyLock<Cvm> = LazyLock::new(|| match document("cvm/encryption/attestation.json") {
+    Document::Cvm(evidence) => evidence,
+    other => panic!("{other:?}"),
 });
 
 thread_local! {
@@ -39,31 +40,24 @@ thread_local! {
 }
 
 fn file(name: &str) -> Vec<u8> {
-    let data = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../tests/data/attestation")
-        .join(name);
+    let data = outside_samples::evidence(name);
     fs::read(&data).unwrap_or_else(|why| panic!("{}: {why}", data.display()))
 }
 
-fn container_evidence() -> &'static Caci {
-    match &GENUINE[0] {
-        Document::Caci(evidence) => evidence,
-        other => panic!("{other:?}"),
-    }
+fn document(name: &str) -> Document {
+    Document::from_json(&file(name)).expect("genuine evidence")
 }
 
-fn cvm_evidence() -> &'static Cvm {
-    match &GENUINE[1] {
-        Document::Cvm(evidence) => evidence,
-        other => panic!("{other:?}"),
-    }
+fn container_evidence() -> &'static Caci {
+    &CONTAINER[0]
 }
 
 fn bare_report_evidence() -> &'static Caci {
-    match &GENUINE[2] {
-        Document::Caci(evidence) => evidence,
-        other => panic!("{other:?}"),
-    }
+    &CONTAINER[1]
+}
+
+fn cvm_evidence() -> &'static Cvm {
+    &MACHINE
 }
 
 /// Verifies evidence and returns its claims, or `None` if it is rejected.

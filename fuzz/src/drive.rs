@@ -49,7 +49,15 @@ pub fn drive(name: &str, run: fn(&[u8])) {
 /// # Panics
 /// See [`drive`].
 pub fn drive_with_executions(name: &str, run: fn(&[u8]), executions: u64) {
-    execute_all(name, run, executions, drop);
+    execute_all(name, &corpus(name), run, executions, drop);
+}
+
+/// Like [`drive`], but adds inputs that cannot be stored in the repository to the corpus.
+///
+/// # Panics
+/// See [`drive`].
+pub fn drive_with_samples(name: &str, run: fn(&[u8]), samples: Vec<Vec<u8>>) {
+    execute_all(name, &[corpus(name), samples].concat(), run, EXECUTIONS, drop);
 }
 
 /// Like [`drive_with_executions`], for a target that reports how far each input got. Prints the totals.
@@ -67,7 +75,7 @@ pub fn drive_measured(name: &str, run: fn(&[u8]) -> Reach, executions: u64) {
     };
     let start = cpu_time();
     let (mut tried, mut entered, mut accepted, mut slowest) = (0, 0, 0, Duration::ZERO);
-    execute_all(name, timed, executions, |(reach, spent)| {
+    execute_all(name, &corpus(name), timed, executions, |(reach, spent)| {
         tried += 1;
         entered += u64::from(reach != Reach::Stopped);
         accepted += u64::from(reach == Reach::Accepted);
@@ -85,16 +93,21 @@ pub fn drive_measured(name: &str, run: fn(&[u8]) -> Reach, executions: u64) {
 }
 
 /// Runs a target on its corpus and on mutations, and passes the outcome of each mutation to `record`.
-fn execute_all<T>(name: &str, run: impl Fn(&[u8]) -> T + RefUnwindSafe, executions: u64, mut record: impl FnMut(T)) {
-    let corpus = corpus(name);
-    for input in &corpus {
+fn execute_all<T>(
+    name: &str,
+    corpus: &[Vec<u8>],
+    run: impl Fn(&[u8]) -> T + RefUnwindSafe,
+    executions: u64,
+    mut record: impl FnMut(T),
+) {
+    for input in corpus {
         execute(name, &run, input);
     }
     let mut mutator = Mutator::new(env_number("FUZZ_SEED").unwrap_or(1));
     let end = env_number("FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let executions = env_number("FUZZ_EXECUTIONS").unwrap_or(if end.is_some() { u64::MAX } else { executions });
     for _ in (0..executions).take_while(|_| end.is_none_or(|end| Instant::now() < end)) {
-        record(execute(name, &run, &mutator.input(&corpus)));
+        record(execute(name, &run, &mutator.input(corpus)));
     }
 }
 

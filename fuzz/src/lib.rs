@@ -38,4 +38,4 @@ pub mod statement;
 mod template;
 pub mod yaml;
 
-pub use drive::{Reach, drive, drive_measured, drive_with_executions};
+pub use drive::{Reach, drive, drive_measured, drive_with_executions, drive_with_samples};

@@ -1,6 +1,6 @@
 //! Runs every fuzz target on its corpus and on mutations of it.
 
-use fuzz::{drive, drive_measured};
+use fuzz::{drive, drive_measured, drive_with_samples};
 
 #[test]
 fn certificate() {
@@ -78,8 +78,10 @@ fn attestation_report() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn attestation_chain() {
-    drive("attestation-chain", fuzz::attestation::chain::run);
+    use fuzz::attestation::chain::{run, samples};
+    drive_with_samples("attestation-chain", run, samples());
 }
 
 #[test]

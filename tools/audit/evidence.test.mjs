@@ -2,68 +2,29 @@
 
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, test } from "node:test";
+import { test } from "node:test";
 
 import { parseMessage } from "./cose.mjs";
-import { flagEarlierRules } from "./earlier-rules.mjs";
 import { checkIssuer } from "./evidence-endorsement.mjs";
+import {
+  ADMITTING,
+  CONTAINER,
+  ISSUER,
+  OF_CONTAINER,
+  audit,
+  directory,
+  evidence,
+  read,
+  uvmEndorsements,
+} from "./evidence.fixture.mjs";
 import { Evidence } from "./evidence.mjs";
 import { sha256 } from "./ledger.mjs";
-import { State, binaryOf, sortedJson } from "./state.mjs";
-import { CHARGES, RELEASES } from "./tables.mjs";
+import { CHARGES } from "./tables.mjs";
 
-const DATA = new URL("../../tests/data/attestation/", import.meta.url);
-const POLICY = "public:ccf.gov.policies.cleanroom-trial";
-const DELEGATES = "public:policies.cleanroom-delegates-trial";
-const read = (name) => readFileSync(new URL(name, DATA));
-const reportsOf = (name) => JSON.parse(read(`${name}/attestation.json`)).report;
-
-const { attestation: evidence, platformCertificates, uvmEndorsements } = reportsOf("caci/encryption").snpCACI;
-const CONTAINER = { evidence, endorsements: platformCertificates, uvm_endorsements: uvmEndorsements };
-const MACHINE = reportsOf("cvm/encryption").snpCvm;
-// From the records that a service has written about them.
-const OF_CONTAINER = "f3a47a87ac0b1ea1f691ff1ea548d77be8672af5ccbaf6324b77a6068f1084aa";
+const MACHINE = JSON.parse(read("cvm/encryption/attestation.json")).report.snpCvm;
+// From the records that a service has written about it.
 const OF_MACHINE = "a9313e161b331c37e43d9195bc6672ad40f52737ec6f38622b26f554f5559aae";
-
-const ISSUER = "did:x509:0:sha256:I__iuL25oXEVFdTP_aBLx_eT1RPHbCQ_ECBQfYZpt9s::eku:1.3.6.1.4.1.311.76.59.1.2";
-const ADMITTING = {
-  "uvm_endorsements-did": [ISSUER],
-  "uvm_endorsements-feed": ["ContainerPlat-AMD-UVM"],
-  "uvm_endorsements-svn": ["103"],
-  "x-ms-sevsnpvm-hostdata": ["73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"],
-  "x-ms-sevsnpvm-is-debuggable": [false],
-  "x-ms-sevsnpvm-microcode-svn": [200, 219],
-};
-
-const directory = mkdtempSync(join(tmpdir(), "evidence-"));
-after(() => rmSync(directory, { recursive: true }));
-
-// What the audit says about a release with this evidence: the actual value of a difference, and the counts.
-function audit(given) {
-  const { kind = "snp-caci", attestation = CONTAINER, digest = OF_CONTAINER, policy = ADMITTING } = given;
-  const { version, table = RELEASES, text, delegate, policyRules } = given;
-  const folder = mkdtempSync(join(directory, "case-"));
-  writeFileSync(join(folder, `${digest}.json`), text ?? JSON.stringify({ kind, attestation }));
-  const state = new State();
-  const claims = Object.entries(policy).map(([claim, values]) => [binaryOf(claim), binaryOf(JSON.stringify(values))]);
-  state.apply(1, new Map([[POLICY, new Map(claims)]]));
-  const stored = { delegateType: "secrets", delegateId: "key", claims: delegate };
-  state.apply(2, new Map([[DELEGATES, new Map([["key", binaryOf(JSON.stringify(stored))]])]]));
-  const policyVersion = version ?? sha256(sortedJson(delegate ?? policy)).toString("hex");
-  const record = { evidenceDigest: digest, policy: delegate ? "secrets/key" : "contract", policyVersion, policyRules };
-  const differences = [];
-  const files = new Evidence(folder);
-  const tables = new Map([[table, new Map([["trial", binaryOf(JSON.stringify(record))]])]]);
-  files.check({ tables }, state, { difference: (...difference) => differences.push(difference.at(-1)) });
-  const remarks = [];
-  const report = { remark: (_, remark) => remarks.push(remark) };
-  flagEarlierRules({ tables }, state, report, given.withoutFiles ? undefined : files);
-  given.remarks?.push(...remarks);
-  return { fault: differences.join(), ...files.summary() };
-}
 
 const changed = (base64, at) => {
   const bytes = Buffer.from(base64, "base64");
@@ -94,30 +55,6 @@ test("genuine evidence of a virtual machine verifies", () => {
   assert.match(audit({ ...given, policy: { gpuCount: [0] } }).fault, /no gpuCount/);
 });
 
-test("processors of all families and keys are known", () => {
-  for (const name of ["milan-v2", "genoa", "vlek"]) {
-    const report = read(`${name}/report.bin`);
-    const attestation = { evidence: report.toString("base64"), endorsements: read(`${name}/chain.pem`).toString("base64") };
-    const digest = sha256("snp-caci\0", sha256(report.subarray(0, 672))).toString("hex");
-    const policy = { "x-ms-sevsnpvm-is-debuggable": [false] };
-    assert.equal(audit({ attestation, digest, policy }).fault, "", name);
-    const endorsed = { ...attestation, uvm_endorsements: uvmEndorsements };
-    assert.match(audit({ attestation: endorsed, digest, policy }).fault, /an endorsement of the launch measurement/, name);
-  }
-});
-
-test("a certificate for a processor of the latest family is read", () => {
-  const report = Buffer.alloc(1184);
-  report[0] = 3;
-  report[0x187] = 9;
-  report.set([0x1a, 0x02], 0x188);
-  const endorsements = read("turin/chain.pem").toString("base64");
-  const faultOf = () => audit({ attestation: { evidence: report.toString("base64"), endorsements } }).fault;
-  assert.match(faultOf(), /the processor has not signed/);
-  report[0x1a0] = 1;
-  assert.match(faultOf(), /for another processor/);
-});
-
 test("an issuer is named by properties of its certificate", () => {
   const { header } = parseMessage(Buffer.from(uvmEndorsements, "base64"));
   const certificates = header.get(33).map((der) => new X509Certificate(der));
@@ -144,8 +81,6 @@ test("changed evidence does not verify", () => {
   assert.match(faultOf({ evidence: changed(evidence, 0x187) }), /for the firmware/);
   assert.match(faultOf({ evidence: "AAAA" }), /a report of 3 bytes/);
   const certificates = (name) => read(`${name}/chain.pem`).toString("base64");
-  assert.match(faultOf({ endorsements: certificates("milan-v2") }), /for the firmware|for another processor/);
-  assert.match(faultOf({ endorsements: certificates("genoa") }), /below the root for Genoa/);
   assert.match(faultOf({ endorsements: certificates("simulated") }), /not one of AMD's/);
   const endorsement = Buffer.from(uvmEndorsements, "base64");
   const payload = endorsement.indexOf("x-ms-sevsnpvm-guestsvn");

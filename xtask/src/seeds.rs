@@ -50,7 +50,7 @@ impl Simulation {
         if self.suite == "suites" {
             command.env("CGS_PYTHON", python::environment()?);
         }
-        command.args([self.test, "--", "--nocapture"]);
+        command.args([self.test, "--", "--nocapture", "--include-ignored"]);
         Ok(command)
     }
 }

@@ -423,7 +423,7 @@ mod tests {
     fn genuine_evidence_values_have_no_mistakes() {
         let has_form = |claim: &str| ClaimForm::of(claim).is_some_and(|form| form != ClaimForm::Text);
         for file in ["caci/encryption/attestation.json", "cvm/encryption/attestation.json"] {
-            let evidence = std::fs::read(format!("../../tests/data/attestation/{file}")).unwrap();
+            let evidence = std::fs::read(outside_samples::evidence(file)).unwrap();
             let evidence = Document::from_json(&evidence).unwrap();
             let claims = Verifier::new(0).verify(&evidence, &mut Trail::new()).unwrap().claims;
             assert!(claims.keys().filter(|claim| has_form(claim)).count() > 5, "{file}");

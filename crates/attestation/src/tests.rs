@@ -1,4 +1,4 @@
-//! Tests that genuine evidence (`tests/data/attestation`) is accepted, and that modified or forged evidence is
+//! Tests that genuine evidence is accepted, and that modified or forged evidence is
 //! rejected.
 
 mod branches;

@@ -10,7 +10,7 @@
     reason = "a panic is the failure report of a test"
 )]
 
-use std::path::PathBuf;
+use std::{path::PathBuf, process::Command};
 
 use attestation::{Check, Trail, snp};
 use sev::{
@@ -31,7 +31,9 @@ const IGNORED_BY_SEV: [std::ops::Range<usize>; 7] = [
     0x330..snp::SIZE,
 ];
 /// Names of the samples that consist of a certificate chain and a report.
-const SAMPLES: [&str; 3] = ["genoa", "milan-v2", "vlek"];
+const SAMPLES: [&str; 3] = ["genoa", SEV_CRATE, "vlek"];
+/// The version 2 Milan report in the package of the `sev` crate.
+const SEV_CRATE: &str = "sev";
 
 /// Returns the number of modifications to test per sample. `DIFFERENTIAL_CASES` overrides the default.
 fn cases() -> usize {
@@ -39,8 +41,21 @@ fn cases() -> usize {
 }
 
 fn read(name: &str) -> Vec<u8> {
-    let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
-    std::fs::read(data.join(name)).unwrap()
+    std::fs::read(outside_samples::evidence(name)).unwrap()
+}
+
+/// Returns the directory into which Cargo has unpacked the `sev` crate.
+fn sev_crate_directory() -> PathBuf {
+    let mut cargo = Command::new(env!("CARGO"));
+    let output = cargo
+        .args(["metadata", "--offline", "--format-version=1"])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let mut packages = metadata["packages"].as_array().unwrap().iter();
+    let sev = packages.find(|package| package["name"] == "sev").unwrap();
+    PathBuf::from(sev["manifest_path"].as_str().unwrap()).with_file_name("")
 }
 
 /// A report and its DER certificate chain, in the order chip, intermediate, root.
@@ -52,12 +67,26 @@ struct Evidence {
 
 impl Evidence {
     fn sample(name: &str) -> Self {
+        if name == SEV_CRATE {
+            return Self::sample_of_sev_crate();
+        }
         let pem = String::from_utf8(read(&format!("{name}/chain.pem"))).unwrap();
         let chain = crypto::certificates_from_pem(&pem).unwrap();
         let chain: Vec<Vec<u8>> = chain.iter().map(|certificate| certificate.der().to_vec()).collect();
         Self {
             report: read(&format!("{name}/report.bin")),
             chain: chain.try_into().unwrap(),
+        }
+    }
+
+    fn sample_of_sev_crate() -> Self {
+        let directory = sev_crate_directory().join("tests/certs_data");
+        let text = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
+        let authorities = crypto::certificates_from_pem(&text("cert_chain_milan")).unwrap();
+        let chip = std::fs::read(directory.join("vcek_milan.der")).unwrap();
+        Self {
+            report: hex::decode(text("report_milan.hex").trim()).unwrap(),
+            chain: [chip, authorities[0].der().to_vec(), authorities[1].der().to_vec()],
         }
     }
 
@@ -98,6 +127,7 @@ impl Evidence {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn both_accept_genuine_reports_with_equal_fields() {
     for name in SAMPLES {
         let evidence = Evidence::sample(name);
@@ -105,6 +135,7 @@ fn both_accept_genuine_reports_with_equal_fields() {
         let theirs = evidence.theirs().unwrap();
         let family = ours.chain.family();
         let report = &ours.report;
+        assert_eq!(report.cpuid().is_none(), name == SEV_CRATE);
         assert_eq!(
             (report.version(), report.guest_svn(), report.vmpl()),
             (theirs.version, theirs.guest_svn, theirs.vmpl)
@@ -155,6 +186,7 @@ fn both_accept_genuine_reports_with_equal_fields() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn both_reject_modified_reports() {
     let mut random = fastrand::Rng::with_seed(1);
     let mut believed_there = 0;
@@ -187,6 +219,7 @@ fn both_reject_modified_reports() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn both_reject_modified_chains() {
     let mut random = fastrand::Rng::with_seed(2);
     for name in SAMPLES {
@@ -218,12 +251,13 @@ fn unsigned_part(certificate: &[u8]) -> std::ops::Range<usize> {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn both_reject_mixed_evidence() {
     for (ours, other) in [
-        ("genoa", "milan-v2"),
-        ("milan-v2", "vlek"),
+        ("genoa", SEV_CRATE),
+        (SEV_CRATE, "vlek"),
         ("vlek", "genoa"),
-        ("vlek", "milan-v2"),
+        ("vlek", SEV_CRATE),
     ] {
         let genuine = Evidence::sample(ours);
         let stranger = Evidence::sample(other);

@@ -163,9 +163,7 @@ mod tests {
     use crate::canned::*;
 
     fn genuine(name: &str) -> PathBuf {
-        PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-            .join("../../tests/data/attestation")
-            .join(name)
+        outside_samples::evidence(name)
     }
 
     #[tokio::test]

@@ -104,8 +104,7 @@ pub(crate) mod tests {
 
     /// Returns the certificate table that a host would provide for a genuine chain, and the chain as PEM.
     pub(crate) fn genuine(name: &str) -> (Vec<u8>, String) {
-        let data = std::path::PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
-        let pem = std::fs::read_to_string(data.join(name).join("chain.pem")).unwrap();
+        let pem = std::fs::read_to_string(outside_samples::evidence(name).join("chain.pem")).unwrap();
         let chain = crypto::certificates_from_pem(&pem).unwrap();
         let ders: Vec<Vec<u8>> = chain.iter().map(|cert| cert.der().to_vec()).collect();
         let crl = ("92f81bc358114d3d97ffd19f88dc67ea", vec![1, 2, 3]);
@@ -120,7 +119,7 @@ pub(crate) mod tests {
 
     #[test]
     fn table_certificates_are_ordered_into_chain() {
-        let (bytes, chain) = genuine("genoa");
+        let (bytes, chain) = genuine("simulated");
         let read = CertificateTable::read(&bytes).unwrap();
         assert_eq!(read.chain(), Some(chain.clone()));
         let extended = [&[1; snp::SIZE][..], &bytes].concat();
@@ -136,7 +135,7 @@ pub(crate) mod tests {
         assert_eq!(CertificateTable::read(&[]).unwrap(), CertificateTable::default());
         assert_eq!(CertificateTable::read(&[0; 4096]).unwrap(), CertificateTable::default());
         assert_eq!(CertificateTable::read(&[1; 23]).unwrap().chain(), None);
-        let (bytes, _) = genuine("genoa");
+        let (bytes, _) = genuine("simulated");
         let found = |bytes: &[u8]| CertificateTable::read(bytes).unwrap_err().to_string();
         assert!(found(&bytes[..bytes.len() - 1]).contains("are missing"));
         assert!(found(&table(&[(VCEK, vec![0x30])])).contains("the host's certificates"));

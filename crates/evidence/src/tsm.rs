@@ -238,8 +238,7 @@ mod tests {
     use crate::table::tests::genuine;
 
     fn report(name: &str) -> Vec<u8> {
-        let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
-        fs::read(data.join(name).join("report.bin")).unwrap()
+        fs::read(outside_samples::evidence(name).join("report.bin")).unwrap()
     }
 
     /// The contents that a mock kernel writes into a request directory.
@@ -308,14 +307,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let wanted = report_data_of(b"key", None);
         let obtained = reports(directory.path())
-            .obtain(wanted, MockKernel::for_sample("genoa").fill())
+            .obtain(wanted, MockKernel::for_sample("simulated").fill())
             .await;
         let Document::Caci(evidence) = obtained.unwrap() else {
             panic!("a report")
         };
         assert_eq!(
             (&evidence.report, &evidence.chain),
-            (&report("genoa"), &genuine("genoa").1)
+            (&report("simulated"), &genuine("simulated").1)
         );
         attestation::Verifier::new(0)
             .verify(&Document::Caci(evidence), &mut attestation::Trail::new())
@@ -337,7 +336,7 @@ mod tests {
             let kernel = MockKernel {
                 floor: Some(floor),
                 counts,
-                ..MockKernel::for_sample("genoa")
+                ..MockKernel::for_sample("simulated")
             };
             reports(directory.path()).obtain([7; 64], kernel.fill()).await.unwrap();
             let entry = fs::read_dir(directory.path()).unwrap().next().unwrap().unwrap().path();
@@ -350,11 +349,12 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs $CGS_SAMPLES/attestation"]
     async fn outdated_host_certificates_are_replaced() {
         let directory = tempfile::tempdir().unwrap();
         let kernel = || MockKernel {
             table: genuine("milan-v2").0,
-            ..MockKernel::for_sample("genoa")
+            ..MockKernel::for_sample("simulated")
         };
         let error = reports(directory.path())
             .obtain([7; 64], kernel().fill())
@@ -367,7 +367,7 @@ mod tests {
         );
         assert!(error.contains("neither a directory nor a server"), "{error}");
         // Retry with the correct certificates available from another source.
-        let known = serde_json::json!({"vcekCert": genuine("genoa").1, "certificateChain": ""}).to_string();
+        let known = serde_json::json!({"vcekCert": genuine("simulated").1, "certificateChain": ""}).to_string();
         let certificates = Certificates::new(None, Vec::new(), Duration::from_secs(1)).unwrap();
         let reports = KernelReports::new(
             directory.path(),
@@ -412,7 +412,7 @@ mod tests {
             ),
         ] {
             let directory = tempfile::tempdir().unwrap();
-            let mut kernel = MockKernel::for_sample("genoa");
+            let mut kernel = MockKernel::for_sample("simulated");
             change(&mut kernel);
             let obtained = reports(directory.path()).obtain([7; 64], kernel.fill()).await;
             let error = obtained.unwrap_err().to_string();
@@ -425,7 +425,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let kernel = MockKernel {
             table: Vec::new(),
-            ..MockKernel::for_sample("genoa")
+            ..MockKernel::for_sample("simulated")
         };
         let error = reports(directory.path())
             .obtain([7; 64], kernel.fill())

@@ -320,9 +320,7 @@ mod tests {
     use super::*;
 
     fn canned(name: &str) -> PathBuf {
-        PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-            .join("../../tests/data/attestation")
-            .join(name)
+        outside_samples::evidence(name)
     }
 
     fn names(body: &BodyFields) -> Vec<&str> {

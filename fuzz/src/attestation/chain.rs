@@ -7,11 +7,20 @@ use crypto::{Certificate, certificates_from_pem};
 
 use super::{check, file};
 
+const SAMPLES: [&str; 4] = ["genoa", "milan-v2", "turin", "vlek"];
+
 /// Genuine certificate chains, DER-encoded.
 static GENUINE: LazyLock<Vec<Vec<Vec<u8>>>> = LazyLock::new(|| {
     let read = |name: &&str| ders(&String::from_utf8(file(&format!("{name}/chain.pem"))).expect("PEM"));
-    ["genoa", "milan-v2", "turin", "vlek"].iter().map(read).collect()
+    SAMPLES.iter().map(read).collect()
 });
+
+/// Returns the inputs that outside samples add to the corpus.
+#[must_use]
+pub fn samples() -> Vec<Vec<u8>> {
+    let chains = SAMPLES.iter().map(|name| file(&format!("{name}/chain.pem")));
+    chains.chain(GENUINE.iter().map(|chain| chain[0].clone())).collect()
+}
 
 /// Verifies the input as a PEM chain, and also substitutes it for each certificate of a genuine chain. The input's
 /// length selects the genuine chain.

@@ -2,7 +2,7 @@
 
 use attestation::Document;
 
-use super::{GENUINE, check, verify, without_signature};
+use super::{check, container_evidence, cvm_evidence, verify, without_signature};
 
 /// Verifies the input as an evidence document.
 ///
@@ -18,7 +18,11 @@ pub fn run(data: &[u8]) {
     let claims = without_signature(claims);
     // Ignore UVM endorsement claims that the fuzzed document lacks, because genuine evidence is also valid without its
     // UVM endorsement.
-    let is_genuine = GENUINE
+    let genuine = [
+        Document::Caci(container_evidence().clone()),
+        Document::Cvm(cvm_evidence().clone()),
+    ];
+    let is_genuine = genuine
         .iter()
         .filter_map(verify)
         .map(without_signature)

@@ -2,7 +2,7 @@
 
 pub(crate) mod deposits;
 
-use std::{path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
 use attestation::{
     Bound, Document, ParsedEvidence, Platform, Proven, Trail, TrustedHost, TrustedOperator, Verifier, report_data_of,
@@ -122,8 +122,8 @@ pub(crate) struct CleanRoom {
 }
 
 fn recording(name: &str) -> Value {
-    let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
-    serde_json::from_slice(&std::fs::read(data.join(name).join("encryption/attestation.json")).unwrap()).unwrap()
+    serde_json::from_slice(&std::fs::read(outside_samples::evidence(name).join("encryption/attestation.json")).unwrap())
+        .unwrap()
 }
 
 fn genuine(platform: &'static str, recording: &Value, attestation: Value) -> CleanRoom {

@@ -11,10 +11,23 @@ const DEFAULT_DIRECTORY: &str = "../shared/testdata";
 /// A test that calls this function must declare the sample with `#[ignore = "needs $CGS_SAMPLES/NAME"]`.
 #[must_use]
 pub fn path(name: &str) -> PathBuf {
-    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let repository = package.ancestors().nth(2).unwrap_or(package);
     let directory = std::env::var_os("CGS_SAMPLES").filter(|directory| !directory.is_empty());
-    repository
+    repository()
         .join(directory.unwrap_or_else(|| DEFAULT_DIRECTORY.into()))
         .join(name)
+}
+
+/// Returns the path of a file of attestation evidence, such as `genoa/report.bin`. The evidence in `caci`, `cvm` and
+/// `simulated` is in the repository. All other evidence is in the sample directory, and must be declared as for [`path`].
+#[must_use]
+pub fn evidence(name: &str) -> PathBuf {
+    match name.split('/').next() {
+        Some("caci" | "cvm" | "simulated") => repository().join("tests/data/attestation").join(name),
+        _ => path("attestation").join(name),
+    }
+}
+
+fn repository() -> &'static Path {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    package.ancestors().nth(2).unwrap_or(package)
 }

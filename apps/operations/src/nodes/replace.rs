@@ -426,9 +426,9 @@ impl SnpJoinPolicy {
 mod tests {
     use super::*;
 
-    /// Returns a node whose evidence is a genuine report with the measurement and host data overwritten.
+    /// Returns a node whose evidence is a report with the measurement and host data overwritten.
     fn node(id: &str, measurement: u8, host_data: u8) -> NodeRecord {
-        let mut report = include_bytes!("../../../../tests/data/attestation/genoa/report.bin").to_vec();
+        let mut report = include_bytes!("../../../../tests/data/attestation/simulated/report.bin").to_vec();
         report[0x90..0xC0].fill(measurement);
         report[0xC0..0xE0].fill(host_data);
         let quote = json!({ "format": "AMD_SEV_SNP_v1", "quote": STANDARD.encode(report) });

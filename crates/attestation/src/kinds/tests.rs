@@ -134,9 +134,8 @@ fn assert_round_trip(document: &Document) {
 
 #[test]
 fn documents_round_trip() {
-    let data = std::path::PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
     for name in ["caci", "cvm"] {
-        let file = data.join(name).join("encryption/attestation.json");
+        let file = outside_samples::evidence(name).join("encryption/attestation.json");
         assert_round_trip(&Document::from_json(&std::fs::read(file).unwrap()).unwrap());
     }
     let endorsed_tcb = Some("0300000000000004".into());

@@ -26,26 +26,11 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs $CGS_SAMPLES/attestation"]
     fn genuine_chains_are_completed() {
-        for (name, chain) in [
-            (
-                "milan",
-                include_str!("../../../../tests/data/attestation/milan-v2/chain.pem"),
-            ),
-            (
-                "genoa",
-                include_str!("../../../../tests/data/attestation/genoa/chain.pem"),
-            ),
-            (
-                "turin",
-                include_str!("../../../../tests/data/attestation/turin/chain.pem"),
-            ),
-            (
-                "vlek",
-                include_str!("../../../../tests/data/attestation/vlek/chain.pem"),
-            ),
-        ] {
-            let chain = certificates_from_pem(chain).unwrap();
+        for name in ["milan-v2", "genoa", "turin", "vlek"] {
+            let pem = std::fs::read_to_string(outside_samples::evidence(name).join("chain.pem")).unwrap();
+            let chain = certificates_from_pem(&pem).unwrap();
             let expected: String = chain[1..].iter().map(Certificate::to_pem).collect();
             assert_eq!(issuer_chain_pem(&chain[0]), Some(expected), "{name}");
         }

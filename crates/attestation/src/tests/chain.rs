@@ -38,6 +38,7 @@ fn pem(ders: &[Vec<u8>]) -> String {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn every_modified_certificate_is_rejected() {
     let mut random = fastrand::Rng::with_seed(2);
     for (name, evidence) in reports() {
@@ -83,6 +84,7 @@ fn every_modified_certificate_is_rejected() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn certificate_with_modified_key_is_rejected() {
     let genuine = ders(&bare("genoa").chain);
     let certificates = crypto::certificates_from_pem(&bare("genoa").chain).unwrap();
@@ -107,6 +109,7 @@ fn certificate_with_modified_key_is_rejected() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn wrong_certificate_order_or_count_is_rejected() {
     let genuine = split(&bare("genoa").chain);
     let [chip, intermediate, root] = [0, 1, 2].map(|at| genuine[at].as_str());
@@ -143,6 +146,7 @@ fn wrong_certificate_order_or_count_is_rejected() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn chain_mixing_families_or_key_types_is_rejected() {
     let chains = ["genoa", "milan-v2", "turin", "vlek"]
         .map(|name| String::from_utf8(bytes(&format!("{name}/chain.pem"))).unwrap());
@@ -173,6 +177,7 @@ fn chain_mixing_families_or_key_types_is_rejected() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn forged_root_with_amd_names_is_rejected() {
     for family in Family::ALL {
         let chip = ChipChainBuilder::for_vcek(family).make();
@@ -205,6 +210,7 @@ fn genuine_chain_pem(family: Family) -> String {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn chain_with_non_certificate_content_is_rejected() {
     let genuine = bare("genoa").chain;
     let spaced = format!("\n{}\n\n", genuine.replace('\n', "\r\n"));
@@ -418,6 +424,7 @@ fn both_amd_chip_id_encodings_are_accepted() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn chain_cache_is_keyed_by_certificates_and_evicts_oldest() {
     let chains = ["genoa", "milan-v2", "vlek"].map(|name| bare(name).chain);
     let mut cache = ChainCache::new(2);

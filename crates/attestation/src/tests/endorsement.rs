@@ -143,6 +143,7 @@ fn truncated_padded_or_oversized_endorsement_is_rejected() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn endorsement_of_different_measurement_is_rejected() {
     let mut other = bare("genoa");
     other.uvm_endorsements = Some(genuine());
@@ -151,6 +152,7 @@ fn endorsement_of_different_measurement_is_rejected() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn d27_policy_decides_which_vendor_is_trusted() {
     let mut evidence = bare("genoa");
     let mut maker = TestUvmVendor::new();

@@ -167,6 +167,7 @@ fn paravisor_report_rejection(vmpl: u8, claims: &[u8]) -> Rejection {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn every_check_can_fail() {
     for check in Check::ALL {
         let rejection = provoke_rejection(*check);

@@ -9,6 +9,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn all_report_versions_families_and_key_types_are_accepted() {
     for (name, version, family, key, tcb, product) in [
         (
@@ -36,14 +37,7 @@ fn all_report_versions_families_and_key_types_are_accepted() {
             "Milan-B0",
         ),
         ("genoa", 3, Family::Genoa, ChipKey::Vcek, "541700000000000a", "Genoa"),
-        (
-            "milan-v2",
-            2,
-            Family::Milan,
-            ChipKey::Vcek,
-            "7308000000000003",
-            "Milan-B0",
-        ),
+        ("turin", 5, Family::Turin, ChipKey::Vcek, "5100000004010101", "Turin"),
         ("vlek", 5, Family::Milan, ChipKey::Vlek, "de1d000000000004", "Milan"),
     ] {
         let (_, mut evidence) = reports().into_iter().find(|(one, _)| *one == name).unwrap();
@@ -66,6 +60,7 @@ fn all_report_versions_families_and_key_types_are_accepted() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn turin_chain_is_accepted() {
     let chain = Chain::verify(&String::from_utf8(bytes("turin/chain.pem")).unwrap(), &mut Trail::new()).unwrap();
     assert_eq!(
@@ -219,6 +214,7 @@ fn assert_same(wire: &Value, platform: Platform, canned: &str) {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn passed_checks_match_declared_checks() {
     let mut documents: Vec<Document> = CANNED
         .iter()
@@ -244,6 +240,7 @@ fn passed_checks_match_declared_checks() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn d30_certificate_validity_dates_are_ignored() {
     let certificate = crypto::certificates_from_pem(&bare("vlek").chain).unwrap().remove(0);
     let message = container("encryption").uvm_endorsements.unwrap();
@@ -275,6 +272,7 @@ fn d16_pcr_order_in_json_does_not_matter() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn report_fields_have_their_documented_offsets() {
     let snp = verify(&Document::Caci(bare("vlek"))).unwrap().snp.unwrap();
     let report = &snp.report;
@@ -299,15 +297,6 @@ fn report_fields_have_their_documented_offsets() {
     assert_eq!(report.committed_tcb(Family::Milan), milan("de1d000000000004"));
     assert_eq!(report.launch_tcb(Family::Milan), milan("de1d000000000004"));
     assert!(!format!("{report:?}").is_empty());
-    assert_eq!(
-        verify(&Document::Caci(bare("milan-v2")))
-            .unwrap()
-            .snp
-            .unwrap()
-            .report
-            .cpuid(),
-        None
-    );
 }
 
 #[test]

@@ -90,6 +90,7 @@ fn modified_field_or_missing_vcek_is_rejected() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn report_without_a_processor_certificate_is_rejected() {
     let fields = to_fields(&samples::bare("genoa").report, Family::Genoa);
     for chain in [Value::Null, json!([{ "cert_type": "ASK", "data": [] }])] {

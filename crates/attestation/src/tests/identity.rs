@@ -22,6 +22,7 @@ fn expected_identity(platform: &str, statements: &[&[u8]]) -> Digest {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn d33_identity_is_digest_of_signed_parts() {
     let genoa = bare("genoa");
     assert_eq!(
@@ -104,6 +105,7 @@ fn d33_reencoded_cvm_evidence_keeps_identity() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn d33_distinct_evidence_has_distinct_identity() {
     let mut unendorsed = container("encryption");
     unendorsed.uvm_endorsements = None;

@@ -166,6 +166,7 @@ fn every_modified_hcl_report_is_rejected() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn separate_snp_report_must_match_embedded_report() {
     let genuine = machine();
     let other = bare("milan-v2").report;
@@ -180,6 +181,7 @@ fn separate_snp_report_must_match_embedded_report() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn aik_certificate_must_match_attestation_key() {
     let genuine = machine();
     let change = |change: &dyn Fn(&mut Vec<u8>)| {
@@ -263,6 +265,7 @@ fn cvm_evidence_parts_have_size_limits() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn chain_from_other_chip_is_rejected() {
     for (name, expected) in [
         ("genoa", Check::ChainFamily),

@@ -123,6 +123,7 @@ fn nitro_documents_and_gpu_reports_are_parsed_from_tool_output() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn snp_certificates_are_accepted_in_any_format() {
     let genuine = samples::bare("genoa");
     let mut certificates = samples::split(&genuine.chain);
@@ -158,6 +159,7 @@ fn snp_certificates_are_accepted_in_any_format() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn embedded_certificates_and_zero_padding_are_recognised() {
     let genuine = samples::bare("genoa");
     let chip = crypto::Certificate::from_pem(&samples::split(&genuine.chain)[0]).unwrap();

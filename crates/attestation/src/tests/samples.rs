@@ -1,9 +1,6 @@
 //! Genuine evidence samples that tests use as a basis for modifications.
 
-use std::{
-    path::PathBuf,
-    sync::{LazyLock, Mutex, PoisonError},
-};
+use std::sync::{LazyLock, Mutex, PoisonError};
 
 use serde_json::Value;
 
@@ -17,8 +14,7 @@ pub(super) const CANNED: [&str; 3] = [
 ];
 
 pub(super) fn bytes(name: &str) -> Vec<u8> {
-    let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
-    std::fs::read(data.join(name)).unwrap()
+    std::fs::read(outside_samples::evidence(name)).unwrap()
 }
 
 /// Reads a sample that is not part of the repository, from `$CGS_SAMPLES/attestation`.
@@ -56,7 +52,8 @@ pub(crate) fn machine() -> Cvm {
     }
 }
 
-/// Returns a sample that has only a report and its chain. `name` is `genoa`, `milan-v2` or `vlek`.
+/// Returns a sample that has only a report and a chain. `name` is `genoa`, `vlek` or `milan-v2`. The report and the chain
+/// of `milan-v2` come from different processors, so they serve only as foreign parts.
 pub(super) fn bare(name: &str) -> Caci {
     let chain = String::from_utf8(bytes(&format!("{name}/chain.pem"))).unwrap();
     Caci {
@@ -72,6 +69,12 @@ pub(super) fn reports() -> Vec<(&'static str, Caci)> {
     let below = machine();
     let report = below.snp_report.unwrap();
     let chain = below.chain;
+    let turin = Caci {
+        report: bytes("reports/turin-report.bin"),
+        chain: String::from_utf8(bytes("reports/turin-chain.pem")).unwrap(),
+        uvm_endorsements: None,
+        endorsed_tcb: None,
+    };
     vec![
         ("encryption", container("encryption")),
         ("signing", container("signing")),
@@ -85,7 +88,7 @@ pub(super) fn reports() -> Vec<(&'static str, Caci)> {
             },
         ),
         ("genoa", bare("genoa")),
-        ("milan-v2", bare("milan-v2")),
+        ("turin", turin),
         ("vlek", bare("vlek")),
     ]
 }

@@ -63,6 +63,7 @@ fn version_6_has_extended_firmware_versions() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn known_fields_of_future_version_are_checked() {
     for family in Family::ALL {
         let chip = ChipChainBuilder::for_vcek(family).make();
@@ -139,7 +140,7 @@ fn rejection_identifies_chip_secret_vcek() {
 }
 
 #[test]
-#[ignore = "needs $CGS_SAMPLES/attestation/reports"]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn genuine_vlek_report_from_other_provider_is_accepted() {
     let (report, chip) = (
         external_sample("reports/vlek-report.bin"),

@@ -39,8 +39,11 @@ impl VerifyFixture {
 }
 
 fn genuine_evidence_path(name: &str) -> String {
-    let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
-    data.join(name).canonicalize().unwrap().display().to_string()
+    outside_samples::evidence(name)
+        .canonicalize()
+        .unwrap()
+        .display()
+        .to_string()
 }
 
 fn outcomes(json: &Value) -> Vec<&str> {
@@ -53,6 +56,7 @@ fn outcomes(json: &Value) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn genuine_evidence_verifies_in_every_format() {
     let place = VerifyFixture::new();
     let wire = {
@@ -123,6 +127,7 @@ fn genuine_evidence_verifies_in_every_format() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn text_output_includes_checks_cpu_and_claims() {
     let place = VerifyFixture::new();
     let evidence = genuine_evidence_path("caci/encryption/attestation.json");
@@ -163,6 +168,7 @@ fn text_output_includes_checks_cpu_and_claims() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn tdx_quote_collateral_is_fetched() {
     let place = VerifyFixture::new();
     let machine = attestation::simulated::TdxMachine::new(1_800_000_000).unwrap();
@@ -198,6 +204,7 @@ fn tdx_quote_collateral_is_fetched() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn failed_check_is_explained_and_stops_verification() {
     let place = VerifyFixture::new();
     let mut report = fs::read(genuine_evidence_path("genoa/report.bin")).unwrap();
@@ -235,6 +242,7 @@ fn failed_check_is_explained_and_stops_verification() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn malformed_evidence_is_reported() {
     let place = VerifyFixture::new();
     for (content, part) in [

@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn host_table_entries_form_chain_and_malformed_entries_are_skipped() {
-        let (_, chain) = genuine("genoa");
+        let (_, chain) = genuine("simulated");
         let certificates = crypto::certificates_from_pem(&chain).unwrap();
         let entries = [
             CertTableEntry::new(CertType::ARK, certificates[2].der().to_vec()),

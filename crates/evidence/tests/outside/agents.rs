@@ -201,6 +201,7 @@ async fn first_reachable_agent_is_used() {
 
 /// Simulates a host that still provides certificates from before a firmware update.
 #[tokio::test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 async fn outdated_certificates_are_replaced() {
     let genuine = [container(), machine()];
     let old = String::from_utf8(genuine_chain("milan-v2")).unwrap();

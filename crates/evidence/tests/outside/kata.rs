@@ -62,6 +62,7 @@ async fn ask(answer: &Value) -> (Result<Document, EvidenceError>, Server) {
 }
 
 #[tokio::test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 async fn signed_report_is_rebuilt_from_json_fields() {
     for (name, kinds) in [("genoa", ["VCEK", "ASK", "ARK"]), ("vlek", ["VLEK", "ASK", "ARK"])] {
         let (document, server) = ask(&agent_response(name, kinds)).await;
@@ -84,6 +85,7 @@ async fn signed_report_is_rebuilt_from_json_fields() {
 }
 
 #[tokio::test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 async fn evidence_without_certificates_is_accepted() {
     let mut without = agent_response("genoa", ["VCEK", "ASK", "ARK"]);
     without["cert_chain"] = Value::Null;
@@ -92,6 +94,7 @@ async fn evidence_without_certificates_is_accepted() {
 }
 
 #[tokio::test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
 async fn malformed_responses_are_reported() {
     let mut short = agent_response("genoa", ["VCEK", "ASK", "ARK"]);
     short["attestation_report"]["measurement"] = json!([1]);

@@ -14,10 +14,7 @@ mod kata;
 mod server;
 mod verifiers;
 
-use std::path::PathBuf;
-
 /// Reads a file of genuine evidence.
 fn genuine(name: &str) -> Vec<u8> {
-    let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
-    std::fs::read(data.join(name)).unwrap()
+    std::fs::read(outside_samples::evidence(name)).unwrap()
 }

@@ -358,7 +358,7 @@ async fn d28_evidence_must_bind_nonce_when_policy_requires_it() -> Result<()> {
         "{refused}"
     );
 
-    let file = repository().join("tests/data/attestation/cvm/encryption/attestation.json");
+    let file = outside_samples::evidence("cvm/encryption/attestation.json");
     let genuine: Value = serde_json::from_slice(&std::fs::read(file)?)?;
     let agent = MockJsonServer::responding_with(&genuine["report"]["snpCvm"]).await?;
     let port = ["--cvm-agent-port", &agent.port.to_string()];
@@ -415,7 +415,7 @@ async fn port_opens_only_when_evidence_and_service_are_available() -> Result<()>
     );
 
     world.node.stop().await?;
-    let file = repository().join("tests/data/attestation/cvm/encryption/attestation.json");
+    let file = outside_samples::evidence("cvm/encryption/attestation.json");
     let genuine: Value = serde_json::from_slice(&std::fs::read(file)?)?;
     let _agent = MockJsonServer::on_port(agent, &genuine["report"]["snpCvm"]).await?;
     sidecar.wait_for_log("Check that the node is running")?;

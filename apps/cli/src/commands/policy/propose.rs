@@ -239,7 +239,6 @@ fn claims_from_evidence(file: &Path, beside: &SupportingFiles, operation: Operat
 #[cfg(test)]
 mod tests {
     use ::attestation::{Document, policy::Policy};
-    use base64::{Engine as _, engine::general_purpose::STANDARD};
     use serde_json::json;
     use workflows::{
         policy_change::{LAUNCH_MEASUREMENT, container_policy_warning},
@@ -252,11 +251,10 @@ mod tests {
 
     #[test]
     fn unendorsed_guest_is_admitted_by_measurement() {
-        let encoded = |name: &str| {
-            let bytes = std::fs::read(format!("../../tests/data/attestation/genoa/{name}")).unwrap();
-            STANDARD.encode(bytes)
-        };
-        let evidence = json!({"evidence": encoded("report.bin"), "endorsements": encoded("chain.pem")});
+        let recording = std::fs::read("../../tests/data/attestation/caci/encryption/attestation.json").unwrap();
+        let recording: serde_json::Value = serde_json::from_slice(&recording).unwrap();
+        let parts = &recording["report"]["snpCACI"];
+        let evidence = json!({"evidence": parts["attestation"], "endorsements": parts["platformCertificates"]});
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), evidence.to_string()).unwrap();
         let claims = claims_from_evidence(file.path(), &SupportingFiles::default(), Operation::Add)

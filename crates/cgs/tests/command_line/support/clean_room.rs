@@ -14,8 +14,11 @@ pub const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73
 
 /// Returns the path of a file in the recorded attestation test data.
 pub fn genuine(name: &str) -> String {
-    let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
-    data.join(name).canonicalize().unwrap().display().to_string()
+    outside_samples::evidence(name)
+        .canonicalize()
+        .unwrap()
+        .display()
+        .to_string()
 }
 
 pub struct CleanRoom {
