@@ -9,7 +9,6 @@
 use std::{
     fs,
     io::{Read as _, Write as _},
-    path::PathBuf,
 };
 
 use crate::support::TestUser;

@@ -1,7 +1,5 @@
 //! A minimal clean room client that presents recorded genuine evidence and holds the key bound to it.
 
-use std::path::PathBuf;
-
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{Answer, Body, Connection};
 use crypto::{Certificate, RsaKey};
