@@ -10,7 +10,7 @@
     reason = "a panic is the failure report of a test"
 )]
 
-use std::{path::PathBuf, process::Command};
+use std::{path::PathBuf, process::Command, sync::LazyLock};
 
 use attestation::{Check, Trail, snp};
 use sev::{
@@ -44,8 +44,8 @@ fn read(name: &str) -> Vec<u8> {
     std::fs::read(outside_samples::evidence(name)).unwrap()
 }
 
-/// Returns the directory into which Cargo has unpacked the `sev` crate.
-fn sev_crate_directory() -> PathBuf {
+/// The directory into which Cargo has unpacked the `sev` crate.
+static SEV_CRATE_DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
     let mut cargo = Command::new(env!("CARGO"));
     let output = cargo
         .args(["metadata", "--offline", "--format-version=1"])
@@ -56,7 +56,7 @@ fn sev_crate_directory() -> PathBuf {
     let mut packages = metadata["packages"].as_array().unwrap().iter();
     let sev = packages.find(|package| package["name"] == "sev").unwrap();
     PathBuf::from(sev["manifest_path"].as_str().unwrap()).with_file_name("")
-}
+});
 
 /// A report and its DER certificate chain, in the order chip, intermediate, root.
 #[derive(Clone)]
@@ -80,7 +80,7 @@ impl Evidence {
     }
 
     fn sample_of_sev_crate() -> Self {
-        let directory = sev_crate_directory().join("tests/certs_data");
+        let directory = SEV_CRATE_DIRECTORY.join("tests/certs_data");
         let text = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
         let authorities = crypto::certificates_from_pem(&text("cert_chain_milan")).unwrap();
         let chip = std::fs::read(directory.join("vcek_milan.der")).unwrap();

@@ -11,7 +11,7 @@ use std::{
     io::{Read as _, Write as _},
 };
 
-use crate::support::TestUser;
+use crate::support::{TestUser, clean_room::genuine};
 use serde_json::{Value, json};
 
 /// A test user with a scratch directory for evidence files.
@@ -37,14 +37,6 @@ impl VerifyFixture {
     }
 }
 
-fn genuine_evidence_path(name: &str) -> String {
-    outside_samples::evidence(name)
-        .canonicalize()
-        .unwrap()
-        .display()
-        .to_string()
-}
-
 fn outcomes(json: &Value) -> Vec<&str> {
     json["checks"]
         .as_array()
@@ -60,27 +52,22 @@ fn genuine_evidence_verifies_in_every_format() {
     let place = VerifyFixture::new();
     let wire = {
         let mut canned: Value =
-            serde_json::from_slice(&fs::read(genuine_evidence_path("caci/signing/attestation.json")).unwrap()).unwrap();
+            serde_json::from_slice(&fs::read(genuine("caci/signing/attestation.json")).unwrap()).unwrap();
         let part = canned["report"]["snpCACI"].take();
         json!({"evidence": part["attestation"], "endorsements": part["platformCertificates"], "uvm_endorsements": part["uvmEndorsements"]})
     };
     let machine = {
         let mut canned: Value =
-            serde_json::from_slice(&fs::read(genuine_evidence_path("cvm/encryption/attestation.json")).unwrap())
-                .unwrap();
+            serde_json::from_slice(&fs::read(genuine("cvm/encryption/attestation.json")).unwrap()).unwrap();
         canned["report"]["snpCvm"].take()
     };
     for (arguments, platform, claim) in [
         (
-            genuine_evidence_path("caci/encryption/attestation.json"),
+            genuine("caci/encryption/attestation.json"),
             "snp-caci",
             "uvm_endorsements-feed",
         ),
-        (
-            genuine_evidence_path("cvm/encryption/attestation.json"),
-            "snp-cvm",
-            "pcr23",
-        ),
+        (genuine("cvm/encryption/attestation.json"), "snp-cvm", "pcr23"),
         (
             place.write("wire.json", wire.to_string()).to_owned(),
             "snp-caci",
@@ -92,20 +79,12 @@ fn genuine_evidence_verifies_in_every_format() {
             "pcr0",
         ),
         (
-            format!(
-                "{} --chain {}",
-                genuine_evidence_path("genoa/report.bin"),
-                genuine_evidence_path("genoa/chain.pem")
-            ),
+            format!("{} --chain {}", genuine("genoa/report.bin"), genuine("genoa/chain.pem")),
             "snp-caci",
             "x-ms-ver",
         ),
         (
-            format!(
-                "{} --chain {}",
-                genuine_evidence_path("vlek/report.bin"),
-                genuine_evidence_path("vlek/chain.pem")
-            ),
+            format!("{} --chain {}", genuine("vlek/report.bin"), genuine("vlek/chain.pem")),
             "snp-caci",
             "x-ms-ver",
         ),
@@ -129,7 +108,7 @@ fn genuine_evidence_verifies_in_every_format() {
 #[ignore = "needs $CGS_SAMPLES/attestation"]
 fn text_output_includes_checks_cpu_and_claims() {
     let place = VerifyFixture::new();
-    let evidence = genuine_evidence_path("caci/encryption/attestation.json");
+    let evidence = genuine("caci/encryption/attestation.json");
     let brief = place.verify(&evidence).expect_exit(0);
     assert!(
         brief.starts_with("verdict:   verified\n") && brief.contains("uvm_endorsements-svn:"),
@@ -157,8 +136,8 @@ fn text_output_includes_checks_cpu_and_claims() {
     }
     let lent = place.verify(&format!(
         "{} --chain {} --verbose",
-        genuine_evidence_path("vlek/report.bin"),
-        genuine_evidence_path("vlek/chain.pem")
+        genuine("vlek/report.bin"),
+        genuine("vlek/chain.pem")
     ));
     assert!(
         lent.expect_exit(0)
@@ -173,7 +152,7 @@ fn tdx_quote_collateral_is_fetched() {
     let machine = attestation::simulated::TdxMachine::new(1_800_000_000).unwrap();
     let quote = hex::encode(machine.evidence(&[7; 64]).unwrap().quote) + "\n";
     let quote = place.write("quote.hex", quote);
-    let with_certificates = format!("{quote} --chain {}", genuine_evidence_path("genoa/chain.pem"));
+    let with_certificates = format!("{quote} --chain {}", genuine("genoa/chain.pem"));
     for arguments in [quote, &with_certificates] {
         let text = place.verify(arguments).expect_exit(1);
         assert!(text.contains("--collateral") && text.contains("https://"), "{text}");
@@ -206,10 +185,10 @@ fn tdx_quote_collateral_is_fetched() {
 #[ignore = "needs $CGS_SAMPLES/attestation"]
 fn failed_check_is_explained_and_stops_verification() {
     let place = VerifyFixture::new();
-    let mut report = fs::read(genuine_evidence_path("genoa/report.bin")).unwrap();
+    let mut report = fs::read(genuine("genoa/report.bin")).unwrap();
     report[0x50] ^= 1;
     let changed = place.write("changed.bin", &report);
-    let arguments = format!("{changed} --chain {}", genuine_evidence_path("genoa/chain.pem"));
+    let arguments = format!("{changed} --chain {}", genuine("genoa/chain.pem"));
     let text = place.verify(&arguments).expect_exit(14);
     assert!(
         text.contains("NOT VERIFIED: SEV-SNP: Chip certificate (VCEK) did not sign this attestation"),
@@ -226,7 +205,7 @@ fn failed_check_is_explained_and_stops_verification() {
     let json = place
         .verify(&format!(
             "{changed} --chain {} --output json",
-            genuine_evidence_path("vlek/chain.pem")
+            genuine("vlek/chain.pem")
         ))
         .json(14);
     let failed: Vec<&Value> = json["checks"]
@@ -258,7 +237,7 @@ fn malformed_evidence_is_reported() {
             "{part}: {text}"
         );
     }
-    let bare = genuine_evidence_path("genoa/report.bin");
+    let bare = genuine("genoa/report.bin");
     assert!(place.verify(&bare).expect_exit(1).contains("with --chain"));
     place.verify("missing.json").expect_exit(1);
     place.verify("").expect_exit(2);
@@ -275,7 +254,7 @@ fn malformed_evidence_is_reported() {
 #[test]
 fn a_policy_is_explained_claim_by_claim() {
     let place = VerifyFixture::new();
-    let evidence = genuine_evidence_path("caci/encryption/attestation.json");
+    let evidence = genuine("caci/encryption/attestation.json");
     let host = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
     let good = json!({"x-ms-sevsnpvm-hostdata": [host], "uvm_endorsements-svn": [100]});
     let good = place.write("good.json", json!({"policy": good, "proposalIds": []}).to_string());
@@ -323,7 +302,7 @@ fn a_policy_is_explained_claim_by_claim() {
 #[test]
 fn d16_cvm_pcrs_are_compared_with_policy() {
     let place = VerifyFixture::new();
-    let evidence = genuine_evidence_path("cvm/encryption/attestation.json");
+    let evidence = genuine("cvm/encryption/attestation.json");
     let canned: Value = serde_json::from_slice(&fs::read(&evidence).unwrap()).unwrap();
     let value = &canned["report"]["snpCvm"]["evidence"]["pcrs"]["4"];
     let policy = place.write("policy.json", json!({"pcr4": [value]}).to_string());
@@ -335,9 +314,9 @@ fn d16_cvm_pcrs_are_compared_with_policy() {
 #[test]
 fn key_binding_requires_exact_match() {
     let place = VerifyFixture::new();
-    let container = genuine_evidence_path("caci/encryption/attestation.json");
-    let machine = genuine_evidence_path("cvm/encryption/attestation.json");
-    let key = |name: &str| genuine_evidence_path(&format!("{name}/encryption/pub_key.pem"));
+    let container = genuine("caci/encryption/attestation.json");
+    let machine = genuine("cvm/encryption/attestation.json");
+    let key = |name: &str| genuine(&format!("{name}/encryption/pub_key.pem"));
     let text = place
         .verify(&format!("{container} --key {}", key("caci")))
         .expect_exit(0);
