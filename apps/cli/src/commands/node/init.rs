@@ -59,8 +59,8 @@ pub(crate) struct NodeInitArgs {
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     published_address: Option<String>,
     /// The founding member's name [default: member0]
-    #[arg(long, value_name = "NAME", value_parser = founder_name)]
-    founder: Option<String>,
+    #[arg(long, value_name = "NAME", value_parser = FounderName::parse)]
+    founder: Option<FounderName>,
     /// Create a strict service, which implies --members-only
     #[arg(long, conflicts_with = "join")]
     strict: bool,
@@ -78,92 +78,33 @@ pub(crate) struct NodeInitArgs {
     require_tee: bool,
 }
 
-impl NodeInitArgs {
-    /// Adds the settings that every kind of node shares, and returns the contents of the configuration file.
-    fn render(&self, mut configuration: Value) -> String {
-        if let Some(settings) = configuration.as_object_mut().filter(|_| self.require_tee) {
-            settings.insert("attestation".into(), json!({ "require_tee": true }));
-        }
-        serde_json::to_string_pretty(&configuration).unwrap_or_default() + "\n"
-    }
-}
-
-struct Founder {
-    name: String,
-    /// The member's name in a form that is safe for file names.
-    file: String,
-}
-
-impl Founder {
-    fn new(name: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            file: file_name(name),
-        }
-    }
-
-    /// Takes the founder from `--founder`, or prompts for a name if there is a terminal.
-    fn from_args_or_prompt(args: &NodeInitArgs, context: &Context) -> Result<Self> {
-        if let Some(name) = &args.founder {
-            return Ok(Self::new(name));
-        }
-        let has_user = io::stdin().is_terminal() && io::stderr().is_terminal() && !context.output.is_json();
-        if !has_user {
-            return Ok(Self::new(DEFAULT_FOUNDER));
-        }
-        eprint!("founding member's name, for example ada [{DEFAULT_FOUNDER}]: ");
-        let mut name = String::new();
-        if io::stdin().lock().take(MAX_NAME_BYTES).read_line(&mut name)? == 0 {
-            eprintln!();
-        }
-        match name.trim() {
-            "" => Ok(Self::new(DEFAULT_FOUNDER)),
-            name => founder_name(name).map(|name| Self::new(&name)).map_err(CliError::usage),
-        }
-    }
-}
-
-fn founder_name(text: &str) -> Result<String, String> {
-    match text.trim() {
-        "" => Err("the name must not be empty".into()),
-        name if name.chars().any(char::is_control) => Err("the name must not contain control characters".into()),
-        name => Ok(name.to_owned()),
-    }
-}
-
 pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
-    let directory = &args.dir;
-    let existing = directory.join(CONFIG_FILE);
-    if existing.symlink_metadata().is_ok() {
-        bail!("{} already exists, so nothing was written", existing.display());
+    let node = NewNode {
+        directory: &args.dir,
+        address: &args.address,
+        published_address: args.published_address.as_ref().unwrap_or(&args.address),
+        require_tee: args.require_tee,
+    };
+    node.check_unconfigured()?;
+    match &args.join {
+        Some(target) => join(&node, target, args.service_cert.as_deref(), context),
+        None => found(&node, args, context),
     }
-    if let Some(target) = &args.join {
-        return write_joining(args, target, context);
-    }
-    let founder = Founder::from_args_or_prompt(args, context)?;
-    let published = args.published_address.as_ref().unwrap_or(&args.address);
-    let mut configuration = with_founder(published_at(&args.address, published), &founder.file);
-    if let Some(start) = configuration
-        .pointer_mut("/command/start")
-        .and_then(Value::as_object_mut)
-    {
-        start.insert("members_only_governance".into(), args.members_only.into());
-    }
-    if args.strict {
-        make_strict(&mut configuration);
-    }
-    let text = args.render(configuration);
-    let readme = README.replace("ADDRESS", published).replace("FOUNDER", &founder.file);
-    let member = json!({ "identifier": founder.name }).to_string() + "\n";
-    let data = data_file(&founder.file);
-    let files = [
-        (CONFIG_FILE, text.as_str()),
-        ("constitution.js", sandbox::DEFAULT_CONSTITUTION),
-        (data.as_str(), &member),
-        ("README.md", &readme),
-    ];
-    write_files(directory, &files)?;
-    let value = json!({ "directory": directory, "files": files.map(|(name, _)| name), "founder": founder.name });
+}
+
+fn found(node: &NewNode<'_>, args: &NodeInitArgs, context: &Context) -> Result {
+    let founder = match &args.founder {
+        Some(founder) => founder.clone(),
+        None => prompt_for_founder(context)?,
+    };
+    let kind = match (args.strict, args.members_only) {
+        (true, _) => ServiceKind::Strict,
+        (false, true) => ServiceKind::MembersOnly,
+        (false, false) => ServiceKind::Public,
+    };
+    let written = node.write_founding(&founder, kind)?;
+    let directory = node.directory;
+    let value = json!({ "directory": directory, "files": written.names, "founder": founder.as_str() });
     context.show(&value, || {
         format!(
             "created {0}/node.json (see {0}/README.md for details)\nnext: cd {1} && cgs member keygen {2} && cgs \
@@ -171,7 +112,7 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
              machine instead, and copy only {2}_cert.pem and {2}_enc_pubk.pem into {0}",
             directory.display(),
             shell_path(directory),
-            founder.file,
+            founder.file_stem(),
         )
     })?;
     context.note(if args.strict {
@@ -180,13 +121,147 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
         "note: this service will not be strict, which cannot be changed after its first start. To create a strict \
          service, pass --strict"
     });
-    let unverifiable = node::config::Config::parse(&text).map(|config| config.unverifiable_addresses());
-    for warning in unverifiable.unwrap_or_default() {
+    for warning in written.unverifiable_addresses {
         context.note(format!(
             "warning: {warning}. Use --published-address to set the address that clients connect to"
         ));
     }
     Ok(())
+}
+
+/// Prompts for the founder's name if there is a terminal, and otherwise returns the default founder.
+fn prompt_for_founder(context: &Context) -> Result<FounderName> {
+    let mut name = String::new();
+    if io::stdin().is_terminal() && io::stderr().is_terminal() && !context.output.is_json() {
+        eprint!("founding member's name, for example ada [{DEFAULT_FOUNDER}]: ");
+        if io::stdin().lock().take(MAX_NAME_BYTES).read_line(&mut name)? == 0 {
+            eprintln!();
+        }
+    }
+    let name = if name.trim().is_empty() { DEFAULT_FOUNDER } else { &name };
+    FounderName::parse(name).map_err(CliError::usage)
+}
+
+/// A node whose directory is about to be created.
+#[derive(Debug)]
+pub(crate) struct NewNode<'a> {
+    pub(crate) directory: &'a Path,
+    /// The address that the node listens on, as `HOST:PORT`.
+    pub(crate) address: &'a str,
+    /// The address at which clients reach the node.
+    pub(crate) published_address: &'a str,
+    /// Whether the node refuses to start outside an SEV-SNP guest.
+    pub(crate) require_tee: bool,
+}
+
+/// The rules with which a new service starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ServiceKind {
+    /// A strict service (D63), which also has members-only governance.
+    Strict,
+    /// Only authenticated callers can read members, proposals and contracts.
+    MembersOnly,
+    /// Anyone who can reach a node can read them.
+    Public,
+}
+
+/// The name of a new service's first member.
+#[derive(Debug, Clone)]
+pub(crate) struct FounderName {
+    name: String,
+}
+
+/// The files of a new service.
+#[derive(Debug)]
+pub(crate) struct FoundingFiles {
+    pub(crate) names: Vec<String>,
+    /// A warning for each address at which clients could not verify the node.
+    pub(crate) unverifiable_addresses: Vec<String>,
+}
+
+impl NewNode<'_> {
+    /// Fails if the directory already has a node configuration.
+    pub(crate) fn check_unconfigured(&self) -> Result {
+        let existing = self.directory.join(CONFIG_FILE);
+        if existing.symlink_metadata().is_ok() {
+            bail!("{} already exists, so nothing was written", existing.display());
+        }
+        Ok(())
+    }
+
+    /// Writes the files for a new service's first node, except for the founder's public keys.
+    pub(crate) fn write_founding(&self, founder: &FounderName, kind: ServiceKind) -> Result<FoundingFiles> {
+        let stem = founder.file_stem();
+        let mut configuration = with_founder(published_at(self.address, self.published_address), &stem);
+        if let Some(start) = configuration
+            .pointer_mut("/command/start")
+            .and_then(Value::as_object_mut)
+        {
+            start.insert("members_only_governance".into(), (kind != ServiceKind::Public).into());
+        }
+        if kind == ServiceKind::Strict {
+            make_strict(&mut configuration);
+        }
+        let text = self.render(configuration);
+        let readme = README
+            .replace("ADDRESS", self.published_address)
+            .replace("FOUNDER", &stem);
+        let member = json!({ "identifier": founder.name }).to_string() + "\n";
+        let data = data_file(&stem);
+        let files = [
+            (CONFIG_FILE, text.as_str()),
+            ("constitution.js", sandbox::DEFAULT_CONSTITUTION),
+            (data.as_str(), &member),
+            ("README.md", &readme),
+        ];
+        write_files(self.directory, &files)?;
+        let unverifiable = node::config::Config::parse(&text).map(|config| config.unverifiable_addresses());
+        Ok(FoundingFiles {
+            names: files.map(|(name, _)| name.to_owned()).into(),
+            unverifiable_addresses: unverifiable.unwrap_or_default(),
+        })
+    }
+
+    /// Writes the files for a node that joins the service at `target` (`HOST:PORT`), and returns their names.
+    pub(crate) fn write_joining(&self, target: &str, service_certificate: &str) -> Result<Vec<&'static str>> {
+        let text = self.render(joining_configuration(self.address, self.published_address, target));
+        let readme = JOINING_README.replace("TARGET", target);
+        let files = [
+            (CONFIG_FILE, text.as_str()),
+            (SERVICE_CERT_FILE, service_certificate),
+            ("README.md", &readme),
+        ];
+        write_files(self.directory, &files)?;
+        Ok(files.map(|(name, _)| name).into())
+    }
+
+    /// Adds the settings that every kind of node shares, and returns the contents of the configuration file.
+    fn render(&self, mut configuration: Value) -> String {
+        if let Some(settings) = configuration.as_object_mut().filter(|_| self.require_tee) {
+            settings.insert("attestation".into(), json!({ "require_tee": true }));
+        }
+        format!("{configuration:#}\n")
+    }
+}
+
+impl FounderName {
+    /// Checks a name that a user has entered. The error is a message for that user.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        match text.trim() {
+            "" => Err("the name must not be empty".into()),
+            name if name.chars().any(char::is_control) => Err("the name must not contain control characters".into()),
+            name => Ok(Self { name: name.to_owned() }),
+        }
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the name in a form that is safe for file names.
+    pub(crate) fn file_stem(&self) -> String {
+        file_name(&self.name)
+    }
 }
 
 /// Writes all of `files`, or none of them if one already exists with different content.
@@ -218,25 +293,13 @@ fn write_files(directory: &Path, files: &[(&str, &str)]) -> Result {
     Ok(())
 }
 
-// Configuration for a node that joins an existing service.
-
 const JOINING_README: &str = include_str!("init/further_node.md");
 
-/// Writes a joining node's configuration, along with the service certificate.
-fn write_joining(args: &NodeInitArgs, target: &str, context: &Context) -> Result {
+fn join(node: &NewNode<'_>, target: &str, service_cert: Option<&Path>, context: &Context) -> Result {
     let target = target_address(target)?;
-    let certificate = certificate(args.service_cert.as_deref(), context)?;
-    let directory = &args.dir;
-    let published = args.published_address.as_ref().unwrap_or(&args.address);
-    let text = args.render(joining_configuration(&args.address, published, &target));
-    let readme = JOINING_README.replace("TARGET", &target);
-    let files = [
-        (CONFIG_FILE, text.as_str()),
-        (SERVICE_CERT_FILE, &certificate),
-        ("README.md", &readme),
-    ];
-    write_files(directory, &files)?;
-    let value = json!({ "directory": directory, "files": files.map(|(name, _)| name), "joins": target });
+    let files = node.write_joining(&target, &certificate(service_cert, context)?)?;
+    let directory = node.directory;
+    let value = json!({ "directory": directory, "files": files, "joins": target });
     context.show(&value, || {
         format!(
             "created {0}/node.json (see {0}/README.md for details)\nnext: cd {1} && cgs node --config node.json",
@@ -312,9 +375,9 @@ mod tests {
 
     #[test]
     fn founder_files_are_named_after_founder() {
-        assert!(founder_name("a\u{1b}[2K").is_err() && founder_name(" ").is_err());
-        let founder = Founder::new("Öko Bank");
-        let configuration = with_founder(published_at("127.0.0.1:1", "127.0.0.1:1"), &founder.file);
+        assert!(FounderName::parse("a\u{1b}[2K").is_err() && FounderName::parse(" ").is_err());
+        let founder = FounderName::parse("Öko Bank").unwrap();
+        let configuration = with_founder(published_at("127.0.0.1:1", "127.0.0.1:1"), &founder.file_stem());
         assert_eq!(
             configuration["command"]["start"]["members"][0]["certificate_file"],
             "ko-Bank_cert.pem"
