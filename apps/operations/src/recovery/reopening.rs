@@ -241,7 +241,7 @@ impl<'a> Recovery<'a> {
         let mut state = self.state().await?;
         if !state.is_open() {
             self.check_pin().await?;
-            if state.status == "Recovering" {
+            if state.awaits_votes() {
                 self.vote_to_open(&state).await?;
                 state = self.state().await?;
             }
@@ -282,6 +282,11 @@ impl<'a> Recovery<'a> {
 impl RecoveryState {
     pub fn is_open(&self) -> bool {
         self.status == "Open"
+    }
+
+    /// Whether the members still have to vote to open the service.
+    pub fn awaits_votes(&self) -> bool {
+        self.status == "Recovering"
     }
 
     /// Whether enough shares have been submitted for the service to complete the recovery automatically.

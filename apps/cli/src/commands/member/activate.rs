@@ -120,7 +120,7 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
             if acknowledged.needs_spare_key {
                 context.note(KEEP_DATA_KEYS_NOTE);
             }
-            rollback::remind(session, context).await;
+            rollback::remind(session, context.reporter()).await;
             match spare? {
                 Some(spare) => spare.remarks().for_each(|remark| context.note(remark)),
                 None => advise_spare_key(session, context).await,

@@ -41,7 +41,7 @@ async fn confirm(session: &Session, context: &Context) -> Result {
     if let Some(checked) = &checked {
         context.note(describe(checked));
         service.witness_resume(checked).await?;
-        rollback::remind(service, context).await;
+        rollback::remind(service, context.reporter()).await;
     }
     let (status, members) = tokio::join!(service.resume_status(), service.members());
     let status = status?;

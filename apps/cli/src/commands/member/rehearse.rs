@@ -37,7 +37,7 @@ pub(super) async fn run(args: &MemberRehearseArgs, context: &Context) -> Result 
             let open = |encrypted: &[u8]| -> Result<Share> {
                 // Load the key that decrypts the recovery share only when there is a share to decrypt, because members
                 // without a share have no such key.
-                let key = ShareKey::find(args.encryption_key.as_deref(), context)?;
+                let key = ShareKey::find(args.encryption_key.as_deref(), &context.active_profile()?)?;
                 let share = key.open(encrypted)?;
                 Share::from_bytes(&share).map_err(|why| usage!("the service returned an invalid recovery share: {why}"))
             };

@@ -12,6 +12,7 @@ use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
     output::one_line,
+    reporter::Reporter,
 };
 
 use crate::context::{Context, Session};
@@ -53,11 +54,11 @@ pub(crate) async fn confirm(_: &ConfirmArgs, context: &Context) -> Result {
 
 /// Reminds a member that accepted a rollback that its data is still withheld. Call this after a command whose signature
 /// would normally make the service release the member's data again.
-pub(crate) async fn remind(service: &Service, context: &Context) {
+pub(crate) async fn remind(service: &Service, reporter: &Reporter) {
     // Ignore a failure to query the service here. The member's signature is already recorded, so the command must not
     // fail.
     if service.awaits_consent_review().await.unwrap_or_default() {
-        context.remark("your data is still being withheld after the rollback. Run `cgs member review`");
+        reporter.remark("your data is still being withheld after the rollback. Run `cgs member review`");
     }
 }
 

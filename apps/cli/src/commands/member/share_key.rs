@@ -4,13 +4,12 @@ use std::path::{Path, PathBuf};
 
 use client::ClientError;
 use crypto::Zeroizing;
+use operations::ActiveProfile;
 use signer::KeyReference;
 use toolkit::{
     error::{Result, usage},
     key_files,
 };
-
-use crate::context::Context;
 
 pub(super) struct ShareKey {
     file: PathBuf,
@@ -19,10 +18,10 @@ pub(super) struct ShareKey {
 
 impl ShareKey {
     /// Reads the key from the given file or, by default, from the file next to the member's signing key.
-    pub(super) fn find(given: Option<&Path>, context: &Context) -> Result<Self> {
+    pub(super) fn find(given: Option<&Path>, active: &ActiveProfile<'_>) -> Result<Self> {
         let file = match given {
             Some(file) => file.to_owned(),
-            None => default_share_key_path(context)?,
+            None => default_share_key_path(active)?,
         };
         let pem = key_files::read_share_decryption_key(&file)?;
         Ok(Self { file, pem })
@@ -41,8 +40,8 @@ impl ShareKey {
 }
 
 /// Returns the path of the recovery share's key, which is stored next to the member's signing key.
-fn default_share_key_path(context: &Context) -> Result<PathBuf> {
-    let profile = context.profiles()?.load(&context.profile()?)?;
+fn default_share_key_path(active: &ActiveProfile<'_>) -> Result<PathBuf> {
+    let profile = active.profiles.load(&active.name)?;
     let near = profile.member_key_file.as_deref().ok_or(ClientError::NoIdentity)?;
     profile.recovery_key_file().ok_or_else(|| {
         let near = match &profile.member_certificate_file {
