@@ -1,18 +1,20 @@
 //! `cgs apply`, which proposes the differences between `consortium.yaml` and the service, and votes for them.
 
-use client::{Action, Ballot, ContractState, Proposal};
+use client::{Action, Ballot, ContractState, Proposal, Service};
 use process::signals::stop_requested;
+use protocol::{action_names, codes};
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Exit, Result},
     output::{indent_continuation_lines, one_line, short},
+    reporter::Reporter,
 };
 use workflows::{
-    DraftDetails, TextKind,
-    consortium::{EntryKind, EquivalentProposals, PlannedEntry, Step},
+    CurrentText, DraftDetails, TextKind,
+    consortium::{EntryKind, EquivalentProposals, OverwrittenDraft, PlannedEntry, Step},
 };
 
-use super::plan::{ConsortiumPlan, TextArgs};
+use super::plan::{Comparison, ConsortiumPlan, TextArgs};
 use crate::{
     commands::policy::nonce,
     context::{Context, Session},
@@ -22,11 +24,6 @@ use crate::{
         voting::{self, ProposalOutcome, ProposeOptions},
     },
 };
-
-/// Error code that the service returns when a member has too many open proposals.
-const TOO_MANY_PROPOSALS_CODE: &str = "TooManyOpenProposals";
-/// Error code for a vote or withdrawal that arrives after the proposal has been decided.
-const NOT_OPEN_CODE: &str = "ProposalNotOpen";
 
 /// Propose the changes that make the service match consortium.yaml
 ///
@@ -61,39 +58,20 @@ pub(crate) struct ApplyArgs {
     accept: AcceptArgs,
 }
 
-struct AppliedEntry<'a> {
-    entry: &'a PlannedEntry,
-    result: Result<ProposalOutcome>,
-}
-
-/// Signs the requests for a plan's entries. Each request is reported on standard error as soon as it has succeeded, so
-/// that the user knows what was signed even if the process is killed.
-struct Applier<'a> {
-    planned: &'a ConsortiumPlan,
-    proposals: EquivalentProposals<'a>,
-    me: &'a str,
-    votes: bool,
-    session: &'a Session,
-    context: &'a Context,
-}
-
 pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
     context
         .online(async |session| {
             let me = session.connection().identity()?.id();
             let planned = ConsortiumPlan::read(&args.text, session, context).await?;
-            check(args, &planned, me, context)?;
+            let checked = match CheckedPlan::new(&planned, me, args.expect.as_deref()) {
+                Ok(checked) => checked,
+                Err(refusal) => return refuse(&refusal, &planned, context),
+            };
             for entry in &planned.plan.entries {
                 nonce::check_actions(&entry.actions, session, context).await?;
             }
-            let mut applier = Applier {
-                planned: &planned,
-                proposals: EquivalentProposals::new(&planned.plan),
-                me,
-                votes: args.proposing.votes(),
-                session,
-                context,
-            };
+            let proposer = CommandProposer { session, context };
+            let mut applier = Applier::new(checked, args.proposing.votes(), session, proposer, context.reporter());
             let mut applied = Vec::new();
             let applying = async {
                 tokio::select! {
@@ -113,48 +91,159 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
         .await
 }
 
-/// Fails unless the plan is the one that the caller reviewed and no entry is blocked. This runs before anything is
-/// written.
-fn check(args: &ApplyArgs, planned: &ConsortiumPlan, me: &str, context: &Context) -> Result {
-    let number = planned.plan.number();
-    if planned.plan.is_blocked() {
-        context.show(&planned.value(), || planned.text(&|words| context.command(words)))?;
-        return Err(CliError::Conflict(
-            "nothing was written, because an entry is blocked".into(),
-        ));
-    }
-    let read = || context.command(&format!("plan {}", planned.arguments()));
-    match &args.expect {
-        Some(expected) if planned.plan.is_covered_by(expected) => return Ok(()),
-        Some(_) => {
-            return Err(CliError::Conflict(format!(
-                "nothing was written, because the plan has changed and is now {number}. To review it, run: {}",
-                read()
-            )));
+/// Explains why the plan cannot be applied, and fails.
+fn refuse(refusal: &Refusal<'_>, planned: &ConsortiumPlan, context: &Context) -> Result {
+    Err(CliError::Conflict(match refusal {
+        Refusal::Blocked => {
+            context.show(&planned.value(), || planned.text(&|words| context.command(words)))?;
+            "nothing was written, because an entry is blocked".into()
         }
-        None => {}
-    }
-    let proposed = planned
-        .open_entries(me)
-        .filter(|(entry, has_say)| *has_say && entry.step == Step::Propose);
-    for (entry, _) in proposed {
-        let of_other = entry.below.as_ref().filter(|below| below.author.as_deref() != Some(me));
-        if let Some(below) = of_other {
-            return Err(CliError::Conflict(format!(
-                "nothing was written: the entry {} {}\n\n{}\nTo replace the draft, confirm the plan: {}",
-                one_line(&entry.name),
-                planned.describe_replaced_draft(below),
-                planned.differences(entry),
-                context.command(&planned.next())
-            )));
-        }
-    }
-    Ok(())
+        Refusal::Changed => format!(
+            "nothing was written, because the plan has changed and is now {}. To review it, run: {}",
+            planned.plan.number(),
+            context.command(&format!("plan {}", planned.arguments()))
+        ),
+        Refusal::OverwritesDraft(entry, draft) => format!(
+            "nothing was written: the entry {} {}\n\n{}\nTo replace the draft, confirm the plan: {}",
+            one_line(&entry.name),
+            planned.describe_replaced_draft(draft),
+            planned.differences(entry),
+            context.command(&planned.next())
+        ),
+    }))
 }
 
-impl<'a> Applier<'a> {
-    /// Applies each entry on which the caller has a say, and adds the results to `applied`.
-    async fn apply_all(&mut self, applied: &mut Vec<AppliedEntry<'a>>) {
+/// Writes drafts and proposals as the other commands do, so that the profile records them as reviewed.
+struct CommandProposer<'a> {
+    session: &'a Session,
+    context: &'a Context,
+}
+
+impl Proposer for CommandProposer<'_> {
+    type Outcome = ProposalOutcome;
+
+    async fn ensure_draft(&self, draft: &WantedDraft<'_>, replaced: Option<&CurrentText>) -> Result<CurrentText> {
+        let target = TextTarget::new(draft.kind, draft.id, self.session, self.context);
+        target
+            .with_details(draft.details.clone())
+            .ensure(draft.data, replaced)
+            .await
+    }
+
+    async fn propose(&self, actions: &[Action]) -> Result<Proposal> {
+        voting::submit_planned(self.session, self.context, actions).await
+    }
+
+    async fn outcome(&self, proposal: Proposal) -> Result<ProposalOutcome> {
+        ProposalOutcome::fetch(self.session, proposal).await
+    }
+}
+
+/// The reason why none of a plan may be applied.
+pub(crate) enum Refusal<'a> {
+    /// An entry cannot be proposed.
+    Blocked,
+    /// The plan that the member reviewed does not cover the current plan.
+    Changed,
+    /// An entry would overwrite another member's draft, and the member has not reviewed the plan.
+    OverwritesDraft(&'a PlannedEntry, &'a OverwrittenDraft),
+}
+
+/// A plan that a member may apply.
+pub(crate) struct CheckedPlan<'a> {
+    planned: &'a Comparison,
+    me: &'a str,
+}
+
+/// The steps that each front end provides, because it keeps its own record of what the member has reviewed.
+pub(crate) trait Proposer {
+    /// What the front end displays about a proposal.
+    type Outcome;
+
+    /// Overwrites the draft `replaced`. If that is `None`, creates the draft unless it exists. Returns the current text.
+    fn ensure_draft(
+        &self,
+        draft: &WantedDraft<'_>,
+        replaced: Option<&CurrentText>,
+    ) -> impl Future<Output = Result<CurrentText>>;
+
+    /// Proposes actions that the plan has checked, without voting for them.
+    fn propose(&self, actions: &[Action]) -> impl Future<Output = Result<Proposal>>;
+
+    /// Describes an entry's proposal after the last request for that entry.
+    fn outcome(&self, proposal: Proposal) -> impl Future<Output = Result<Self::Outcome>>;
+}
+
+/// A contract or document as `consortium.yaml` specifies it.
+pub(crate) struct WantedDraft<'a> {
+    pub(crate) kind: TextKind,
+    pub(crate) id: &'a str,
+    pub(crate) data: &'a Value,
+    pub(crate) details: DraftDetails,
+}
+
+/// An entry for which requests were sent, with its [`Proposer::Outcome`].
+pub(crate) struct AppliedEntry<'a, T> {
+    pub(crate) entry: &'a PlannedEntry,
+    pub(crate) result: Result<T>,
+}
+
+/// Signs the requests for a plan's entries. Each request is reported as soon as it has succeeded, so that the user
+/// knows what was signed even if the process is killed.
+pub(crate) struct Applier<'a, P> {
+    planned: &'a Comparison,
+    proposals: EquivalentProposals<'a>,
+    me: &'a str,
+    votes: bool,
+    service: &'a Service,
+    proposer: P,
+    reporter: &'a Reporter,
+}
+
+impl<'a> CheckedPlan<'a> {
+    /// Checks the plan for the member `me`. `reviewed` is the number of the plan that the member has read, if any.
+    pub(crate) fn new(planned: &'a Comparison, me: &'a str, reviewed: Option<&str>) -> Result<Self, Refusal<'a>> {
+        if planned.plan.is_blocked() {
+            return Err(Refusal::Blocked);
+        }
+        let refusal = match reviewed {
+            Some(number) => (!planned.plan.is_covered_by(number)).then_some(Refusal::Changed),
+            None => planned
+                .open_entries(me)
+                .filter(|(entry, has_say)| *has_say && entry.step == Step::Propose)
+                .find_map(|(entry, _)| {
+                    let draft = entry.below.as_ref()?;
+                    (draft.author.as_deref() != Some(me)).then_some(Refusal::OverwritesDraft(entry, draft))
+                }),
+        };
+        refusal.map_or(Ok(Self { planned, me }), Err)
+    }
+}
+
+impl<'a, P: Proposer> Applier<'a, P> {
+    /// Prepares to apply a plan. If `votes` is set, the member also votes for each entry's proposal.
+    pub(crate) fn new(
+        checked: CheckedPlan<'a>,
+        votes: bool,
+        service: &'a Service,
+        proposer: P,
+        reporter: &'a Reporter,
+    ) -> Self {
+        let CheckedPlan { planned, me } = checked;
+        Self {
+            planned,
+            proposals: EquivalentProposals::new(&planned.plan),
+            me,
+            votes,
+            service,
+            proposer,
+            reporter,
+        }
+    }
+
+    /// Applies each entry on which the caller has a say. The results are added to `applied`, so that they remain
+    /// available if the caller cancels the future.
+    pub(crate) async fn apply_all(&mut self, applied: &mut Vec<AppliedEntry<'a, P::Outcome>>) {
         let (planned, me) = (self.planned, self.me);
         for (entry, has_say) in planned.open_entries(me) {
             if !has_say || !matches!(entry.step, Step::Propose | Step::InVote(_)) {
@@ -165,7 +254,10 @@ impl<'a> Applier<'a> {
             }
             let result = self.apply(entry).await.transpose();
             applied.extend(result.map(|result| AppliedEntry { entry, result }));
-            if applied.last().is_some_and(AppliedEntry::ends_run) {
+            if applied
+                .last()
+                .is_some_and(|last| last.result.as_ref().is_err_and(ends_run))
+            {
                 break;
             }
         }
@@ -173,65 +265,65 @@ impl<'a> Applier<'a> {
 
     /// Makes sure that an entry has exactly one proposal, and votes for it if the caller asked to. Returns `None` if
     /// there was nothing to do.
-    async fn apply(&mut self, entry: &PlannedEntry) -> Result<Option<ProposalOutcome>> {
-        let mut found = self.proposals.find(entry, self.session).await?;
+    async fn apply(&mut self, entry: &PlannedEntry) -> Result<Option<P::Outcome>> {
+        let mut found = self.proposals.find(entry, self.service).await?;
         if found.is_empty() && entry.step == Step::Propose {
             // Another member's proposal for this entry can make this one fail, so look for it before reporting failure.
             let made = match self.propose(entry).await {
                 Err(why) if ends_run(&why) => return Err(why),
                 made => made,
             };
-            found = self.proposals.find(entry, self.session).await?;
+            found = self.proposals.find(entry, self.service).await?;
             if found.is_empty() {
-                return made.map(Some);
+                return self.proposer.outcome(made?).await.map(Some);
             }
         }
         let mut found = found.into_iter();
         let Some(mut kept) = found.next() else { return Ok(None) };
         let mut has_acted = entry.step == Step::Propose;
         for duplicate in found.filter(|other| other.is_open() && other.proposer_id == self.me) {
-            if unless_closed(self.session.withdraw(&duplicate.id).await)?.is_some() {
+            if unless_closed(self.service.withdraw(&duplicate.id).await)?.is_some() {
                 let (id, kept) = (short(&duplicate.id), short(&kept.id));
                 self.report(entry, format!("withdrew your proposal {id}, which duplicates {kept}"));
                 has_acted = true;
             }
         }
-        if self.votes && kept.is_open() && self.session.ballot(&kept.id, self.me).await?.is_none() {
-            kept = match unless_closed(self.session.vote(&kept.id, &Ballot::Accept).await)? {
+        if self.votes && kept.is_open() && self.service.ballot(&kept.id, self.me).await?.is_none() {
+            kept = match unless_closed(self.service.vote(&kept.id, &Ballot::Accept).await)? {
                 Some(after) => {
                     self.report(entry, format!("voted for proposal {}", short(&after.id)));
                     after
                 }
-                None => self.session.proposal(&kept.id).await?,
+                None => self.service.proposal(&kept.id).await?,
             };
             has_acted = true;
         }
         if !has_acted {
             return Ok(None);
         }
-        ProposalOutcome::fetch(self.session, kept).await.map(Some)
+        self.proposer.outcome(kept).await.map(Some)
     }
 
     /// Writes an entry's draft, if it has one, and proposes the entry's actions without voting for them.
-    async fn propose(&self, entry: &PlannedEntry) -> Result<ProposalOutcome> {
+    async fn propose(&self, entry: &PlannedEntry) -> Result<Proposal> {
         let mut actions = entry.actions.clone();
         for action in &mut actions {
-            if ["set_contract", "set_member_document"].contains(&action.name.as_str()) {
-                *action = write(entry, self.planned, self.session, self.context).await?;
+            if [action_names::SET_CONTRACT, action_names::SET_MEMBER_DOCUMENT].contains(&action.name.as_str()) {
+                *action = write(entry, self.planned, &self.proposer).await?;
             }
         }
-        let made = voting::submit_planned(self.session, self.context, &actions, ProposeOptions::default()).await?;
-        self.report(entry, format!("created proposal {}", short(&made.proposal.id)));
+        let made = self.proposer.propose(&actions).await?;
+        self.report(entry, format!("created proposal {}", short(&made.id)));
         Ok(made)
     }
 
     fn report(&self, entry: &PlannedEntry, text: impl std::fmt::Display) {
-        self.context.note(format!("{}: {text}", one_line(&entry.name)));
+        self.reporter.note(format!("{}: {text}", one_line(&entry.name)));
     }
 }
 
 /// Writes an entry's draft unless it already exists, and returns the action that accepts the draft.
-async fn write(entry: &PlannedEntry, planned: &ConsortiumPlan, session: &Session, context: &Context) -> Result<Action> {
+async fn write(entry: &PlannedEntry, planned: &Comparison, proposer: &impl Proposer) -> Result<Action> {
     let id = entry.name.as_str();
     let (kind, data, details) = if entry.kind == EntryKind::Document {
         let wanted = planned.wanted.documents.iter().find(|document| document.id == id);
@@ -250,12 +342,17 @@ async fn write(entry: &PlannedEntry, planned: &ConsortiumPlan, session: &Session
         };
         (TextKind::Contract, wanted.map(|contract| &contract.data), details)
     };
-    let target = TextTarget::new(kind, id, session, context).with_details(details);
     let below = entry.below.as_ref().map(|below| &below.text);
     let data = data.unwrap_or(&Value::Null);
-    let now = match target.ensure(data, below).await {
-        // Another member may just have written the same draft. Without a version, `ensure` overwrites nothing.
-        Err(why) if why.exit() == Exit::Conflict => target.ensure(data, None).await?,
+    let draft = WantedDraft {
+        kind,
+        id,
+        data,
+        details,
+    };
+    let now = match proposer.ensure_draft(&draft, below).await {
+        // Another member may just have written the same draft. Without a version, nothing is overwritten.
+        Err(why) if why.exit() == Exit::Conflict => proposer.ensure_draft(&draft, None).await?,
         now => now?,
     };
     let changed = || {
@@ -270,7 +367,7 @@ async fn write(entry: &PlannedEntry, planned: &ConsortiumPlan, session: &Session
 /// Converts the error for a proposal that another member's request has just closed into `None`.
 fn unless_closed(response: client::Result<Proposal>) -> Result<Option<Proposal>> {
     match response {
-        Err(why) if why.code() == Some(NOT_OPEN_CODE) => Ok(None),
+        Err(why) if why.code() == Some(codes::PROPOSAL_NOT_OPEN) => Ok(None),
         response => Ok(Some(response?)),
     }
 }
@@ -278,53 +375,49 @@ fn unless_closed(response: client::Result<Proposal>) -> Result<Option<Proposal>>
 /// Returns `true` if `cgs apply` must stop after this error, because the service is unreachable or accepts no more
 /// proposals.
 fn ends_run(error: &CliError) -> bool {
-    error.is_refused_with(TOO_MANY_PROPOSALS_CODE) || !matches!(error.exit(), Exit::Refused | Exit::Conflict)
+    error.is_refused_with(codes::TOO_MANY_OPEN_PROPOSALS) || !matches!(error.exit(), Exit::Refused | Exit::Conflict)
 }
 
-impl AppliedEntry<'_> {
-    fn ends_run(&self) -> bool {
-        self.result.as_ref().is_err_and(ends_run)
-    }
+type Attempt<'a> = AppliedEntry<'a, ProposalOutcome>;
 
-    /// Returns `true` if the entry was not proposed, or if its proposal could not be applied.
-    fn has_failed(&self) -> bool {
-        self.result.as_ref().map_or(true, |outcome| outcome.check().is_err())
-    }
+/// Returns `true` if the entry was not proposed, or if its proposal could not be applied.
+fn has_failed(attempt: &Attempt<'_>) -> bool {
+    attempt.result.as_ref().map_or(true, |outcome| outcome.check().is_err())
+}
 
-    fn value(&self) -> Value {
-        let name = &self.entry.name;
-        match &self.result {
-            Ok(outcome) => json!({ "entry": name, "outcome": outcome.value() }),
-            Err(why) => json!({ "entry": name, "error": why.to_string() }),
-        }
+fn attempt_value(attempt: &Attempt<'_>) -> Value {
+    let name = &attempt.entry.name;
+    match &attempt.result {
+        Ok(outcome) => json!({ "entry": name, "outcome": outcome.value() }),
+        Err(why) => json!({ "entry": name, "error": why.to_string() }),
     }
+}
 
-    fn text(&self, context: &Context) -> String {
-        let text = match &self.result {
-            Ok(outcome) => outcome.text(context),
-            Err(why) => format!("failed: {}", context.complete(&why.to_string())),
-        };
-        format!(
-            "{}: {}\n",
-            one_line(&self.entry.name),
-            indent_continuation_lines(&text, 2)
-        )
-    }
+fn attempt_text(attempt: &Attempt<'_>, context: &Context) -> String {
+    let text = match &attempt.result {
+        Ok(outcome) => outcome.text(context),
+        Err(why) => format!("failed: {}", context.complete(&why.to_string())),
+    };
+    format!(
+        "{}: {}\n",
+        one_line(&attempt.entry.name),
+        indent_continuation_lines(&text, 2)
+    )
 }
 
 /// Prints the entries that were applied and the entries that remain.
-fn show(applied: &[AppliedEntry<'_>], planned: &ConsortiumPlan, me: &str, context: &Context) -> Result {
+fn show(applied: &[Attempt<'_>], planned: &ConsortiumPlan, me: &str, context: &Context) -> Result {
     let is_done = |entry: &PlannedEntry| {
         applied
             .iter()
             .any(|attempt| attempt.entry.name == entry.name && attempt.result.is_ok())
     };
     let left: Vec<_> = planned.open_entries(me).filter(|(entry, _)| !is_done(entry)).collect();
-    let values: Vec<Value> = applied.iter().map(AppliedEntry::value).collect();
+    let values: Vec<Value> = applied.iter().map(attempt_value).collect();
     let names: Vec<&str> = left.iter().map(|(entry, _)| entry.name.as_str()).collect();
     let value = json!({ "applied": values, "left": names });
     context.show(&value, || {
-        let mut text: String = applied.iter().map(|attempt| attempt.text(context)).collect();
+        let mut text: String = applied.iter().map(|attempt| attempt_text(attempt, context)).collect();
         for (entry, has_say) in &left {
             let name = one_line(&entry.name);
             text += &match (has_say, &entry.step) {
@@ -342,7 +435,7 @@ fn show(applied: &[AppliedEntry<'_>], planned: &ConsortiumPlan, me: &str, contex
         }
         text
     })?;
-    if !applied.iter().any(AppliedEntry::has_failed) {
+    if !applied.iter().any(has_failed) {
         return Ok(());
     }
     let left = left
@@ -350,7 +443,7 @@ fn show(applied: &[AppliedEntry<'_>], planned: &ConsortiumPlan, me: &str, contex
         .filter(|(entry, has_say)| *has_say && entry.step == Step::Propose);
     Err(CliError::usage(match left.count() {
         0 => {
-            let failed = applied.iter().filter(|attempt| attempt.has_failed());
+            let failed = applied.iter().filter(|attempt| has_failed(attempt));
             let names: Vec<_> = failed.map(|attempt| one_line(&attempt.entry.name)).collect();
             format!(
                 "could not apply {}, for the reason shown above. To see what remains, run: {}",

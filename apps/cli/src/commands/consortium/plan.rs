@@ -1,15 +1,18 @@
 //! `cgs plan`, which describes how the service differs from `consortium.yaml` and who must approve each change.
 
-use std::path::PathBuf;
+use std::{
+    ops::Deref,
+    path::{Path, PathBuf},
+};
 
-use client::{Action, Deciders};
+use client::{Action, Deciders, Service};
 use operations::consortium::{agreed, text};
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Exit, Result, argument, did_you_mean},
     files,
     members::MemberDirectory,
-    output::{date, indent_continuation_lines, one_line, short, visible},
+    output::{Printer, date, indent_continuation_lines, one_line, short, visible},
     time_format::format_minute,
 };
 use workflows::{
@@ -88,78 +91,115 @@ pub(crate) async fn run(args: &PlanArgs, context: &Context) -> Result {
     Ok(())
 }
 
-/// The result of comparing `consortium.yaml` with a service.
+/// A comparison, with what the commands need to display it.
 pub(super) struct ConsortiumPlan {
-    pub(super) wanted: Consortium,
-    pub(super) plan: Plan,
+    comparison: Comparison,
     /// The directory that contains `consortium.yaml`, formatted as a command-line argument.
     pub(super) dir: String,
     /// The entries that are proposed again although members have rejected or undone them.
     again: Vec<String>,
+    /// The readable terms of each entry's new contract, in the order of the plan's entries.
+    terms: Vec<String>,
+}
+
+impl Deref for ConsortiumPlan {
+    type Target = Comparison;
+
+    fn deref(&self) -> &Comparison {
+        &self.comparison
+    }
+}
+
+/// The result of comparing `consortium.yaml` with a service.
+pub(crate) struct Comparison {
+    pub(crate) wanted: Consortium,
+    pub(crate) plan: Plan,
     /// The differences between the file and what `cgs export` would write.
-    drift: Vec<Drift>,
+    pub(crate) drift: Vec<Drift>,
     /// The members, under the names that `consortium.yaml` gives them.
-    people: MemberDirectory,
-    /// Additional details for each entry of the plan, in the same order.
-    remarks: Vec<EntryDetails>,
+    pub(crate) people: MemberDirectory,
+    /// The approvers of each entry of the plan, in the same order.
+    approvers: Vec<Approvers>,
 }
 
-/// Details about a plan entry that come from the service.
-struct EntryDetails {
-    /// The members who must approve the entry.
+/// The members who must approve a plan entry.
+struct Approvers {
     deciders: Deciders,
-    /// IDs of the members who must approve the entry.
     ids: Vec<String>,
-    /// Readable description of a new contract's terms.
-    terms: String,
 }
 
-impl ConsortiumPlan {
-    pub(super) async fn read(args: &TextArgs, session: &Session, context: &Context) -> Result<Self> {
-        let members = MemberDirectory::new(session.members().await?);
-        let wanted = text::read(&args.dir, &members, context.output)?;
+impl Comparison {
+    /// Compares the file in `directory` with the service. `again` lists the entries to propose although members have
+    /// rejected or undone them.
+    pub(crate) async fn read(directory: &Path, again: &[String], service: &Service, output: Printer) -> Result<Self> {
+        let members = MemberDirectory::new(service.members().await?);
+        let wanted = text::read(directory, &members, output)?;
         let people = text::with_names(&members, &wanted.members)?;
-        let (plan, present) = Plan::read(&wanted, &args.again, session).await?;
-        for name in &args.again {
+        let (plan, present) = Plan::read(&wanted, again, service).await?;
+        for name in again {
             let names = || plan.entries.iter().map(|entry| entry.name.as_str());
             if !names().any(|known| known == name) {
                 let meant = did_you_mean(name, names());
                 return Err(argument!("--again {name}: consortium.yaml has no such entry{meant}"));
             }
         }
-        let mut remarks = Vec::new();
+        let mut approvers = Vec::new();
         for entry in &plan.entries {
-            let deciders = session.deciders(&entry.actions).await?;
+            let deciders = service.deciders(&entry.actions).await?;
             let voters = members.iter().filter(|member| member.decides());
             let ids = deciders.among(voters.map(|member| member.id.as_str()));
-            let terms = format_all_terms(&entry.actions, session, &people).await?;
-            remarks.push(EntryDetails {
+            approvers.push(Approvers {
                 deciders,
                 ids: ids.into_iter().collect(),
-                terms: terms.into_iter().map(|terms| terms.text).collect(),
             });
         }
         Ok(Self {
-            drift: agreed::drift(&wanted, &present, session).await?,
-            again: args.again.clone(),
+            drift: agreed::drift(&wanted, &present, service).await?,
             wanted,
             plan,
-            dir: crypto::shell_path(&args.dir),
             people,
-            remarks,
+            approvers,
         })
     }
 
+    /// Returns all entries of the plan, each with the IDs of the members who must approve it.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&PlannedEntry, &[String])> {
+        let ids = self.approvers.iter().map(|approvers| approvers.ids.as_slice());
+        self.plan.entries.iter().zip(ids)
+    }
+
     /// Returns whether the file and the service contain the same decisions.
-    pub(super) fn matches_service(&self) -> bool {
+    pub(crate) fn matches_service(&self) -> bool {
         self.drift.is_empty() && !self.plan.differs()
     }
 
     /// Returns the entries that differ from the service, each with whether `member` can take its next step.
-    pub(super) fn open_entries(&self, member: &str) -> impl Iterator<Item = (&PlannedEntry, bool)> {
-        let all = self.plan.entries.iter().zip(&self.remarks);
+    pub(crate) fn open_entries(&self, member: &str) -> impl Iterator<Item = (&PlannedEntry, bool)> {
+        let all = self.plan.entries.iter().zip(&self.approvers);
         let open = all.filter(|(entry, _)| entry.step != Step::Nothing);
-        open.map(move |(entry, remarks)| (entry, remarks.deciders.includes(member) && !entry.needs_other_proposer))
+        open.map(move |(entry, approvers)| {
+            (
+                entry,
+                approvers.deciders.includes(member) && !entry.needs_other_proposer,
+            )
+        })
+    }
+}
+
+impl ConsortiumPlan {
+    pub(super) async fn read(args: &TextArgs, session: &Session, context: &Context) -> Result<Self> {
+        let comparison = Comparison::read(&args.dir, &args.again, session, context.output).await?;
+        let mut terms = Vec::new();
+        for entry in &comparison.plan.entries {
+            let formatted = format_all_terms(&entry.actions, session, &comparison.people).await?;
+            terms.push(formatted.into_iter().map(|terms| terms.text).collect());
+        }
+        Ok(Self {
+            comparison,
+            dir: crypto::shell_path(&args.dir),
+            again: args.again.clone(),
+            terms,
+        })
     }
 
     /// Returns the arguments with which `cgs plan` and `cgs apply` compute this plan.
@@ -177,16 +217,15 @@ impl ConsortiumPlan {
     }
 
     pub(super) fn value(&self) -> Value {
-        let open = self.plan.entries.iter().zip(&self.remarks);
-        let open = open.filter(|(entry, _)| entry.step != Step::Nothing);
+        let open = self.entries().filter(|(entry, _)| entry.step != Step::Nothing);
         let entries: Vec<Value> = open
-            .map(|(entry, remarks)| {
+            .map(|(entry, deciders)| {
                 json!({
                     "kind": entry.kind,
                     "name": entry.name,
                     "step": entry.step,
                     "actions": entry.actions,
-                    "deciders": remarks.ids,
+                    "deciders": deciders,
                     "differences": entry.differences,
                     "findings": entry.findings,
                     "proposalMismatch": entry.mismatch,
@@ -204,9 +243,9 @@ impl ConsortiumPlan {
     /// Renders the plan as text. `command` expands each suggested command into a full command line.
     pub(super) fn text(&self, command: &dyn Fn(&str) -> String) -> String {
         let mut text = String::new();
-        for (entry, remarks) in self.plan.entries.iter().zip(&self.remarks) {
+        for ((entry, deciders), terms) in self.entries().zip(&self.terms) {
             if entry.step != Step::Nothing {
-                text += &self.entry(entry, remarks, command);
+                text += &self.entry(entry, deciders, terms, command);
             }
         }
         if self.matches_service() {
@@ -282,7 +321,13 @@ impl ConsortiumPlan {
     }
 
     /// Describes an entry: its name and required step, its consequences, and the changed lines.
-    fn entry(&self, entry: &PlannedEntry, remarks: &EntryDetails, command: &dyn Fn(&str) -> String) -> String {
+    fn entry(
+        &self,
+        entry: &PlannedEntry,
+        deciders: &[String],
+        terms: &str,
+        command: &dyn Fn(&str) -> String,
+    ) -> String {
         let name = one_line(&entry.name);
         let mut text = format!("{name}: {}\n", self.step(entry, command));
         let mut line =
@@ -295,16 +340,16 @@ impl ConsortiumPlan {
             self.consequences(entry)
                 .iter()
                 .for_each(|consequence| line(consequence));
-            if !remarks.terms.is_empty() {
-                line(&remarks.terms);
+            if !terms.is_empty() {
+                line(terms);
             }
         }
         if entry.step == Step::Propose {
-            let names = remarks.ids.iter().map(|id| self.people.name(id));
+            let names = deciders.iter().map(|id| self.people.name(id));
             line(
                 &Phrase::default()
                     .names(names)
-                    .text(if remarks.ids.len() == 1 { " decides" } else { " decide" })
+                    .text(if deciders.len() == 1 { " decides" } else { " decide" })
                     .to_string(),
             );
         }

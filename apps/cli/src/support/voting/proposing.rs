@@ -75,20 +75,14 @@ pub(crate) async fn print_findings(actions: &[Action], session: &Session, contex
     Ok(())
 }
 
-/// Submits one proposal of a plan and returns its outcome. The actions are not checked here, because the plan has
-/// already checked them.
-pub(crate) async fn submit_planned(
-    session: &Session,
-    context: &Context,
-    actions: &[Action],
-    proposing: ProposeOptions,
-) -> Result<ProposalOutcome> {
+/// Submits one proposal of a plan. The actions are not checked here, because the plan has already checked them.
+pub(crate) async fn submit_planned(session: &Session, context: &Context, actions: &[Action]) -> Result<Proposal> {
     let private = PrivateActions::new(actions)?;
     let made = session.propose_privately(&private).await?;
     if let Err(why) = ReviewText::for_proposal(&made.id, &json!(private.actions())).record_made(session, context) {
         context.note(not_recorded_error(&why));
     }
-    proposing.vote_if_asked(session, made, private.actions()).await
+    Ok(made)
 }
 
 /// Like [`propose`], but leaves personal data in plaintext if `publishing` requests that.
