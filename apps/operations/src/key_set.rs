@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 use toolkit::{
     error::{CliError, Result, bail},
     files,
-    output::Printer,
+    reporter::Reporter,
 };
 
 /// JWK parameters that hold private values (RFC 7518, section 6), which must never reach the public ledger.
@@ -25,11 +25,11 @@ const CARRIER_VALIDITY_DAYS: u32 = 3650;
 
 /// Reads the keys that can verify tokens of `issuer`, in a form that every constitution accepts. Skips the other keys with a
 /// warning.
-pub fn read(file: &Path, issuer: &str, output: Printer) -> Result<Value> {
+pub fn read(file: &Path, issuer: &str, reporter: &Reporter) -> Result<Value> {
     let set = normalise_key_set(file, files::object(file)?)?;
     let (set, had_secrets) = without_secrets(set);
     if had_secrets {
-        output.remark(format!(
+        reporter.note(format!(
             "{} also contains private keys, which will not be sent",
             file.display()
         ));
@@ -48,7 +48,7 @@ pub fn read(file: &Path, issuer: &str, output: Printer) -> Result<Value> {
         bail!("{} contains no usable keys: {why}", file.display());
     }
     for key in &unusable {
-        output.remark(format!("warning: skipped a key: {}", key.why));
+        reporter.note(format!("warning: skipped a key: {}", key.why));
     }
     let keys = keys.into_iter().map(with_certificate).collect::<Result<Vec<_>, _>>()?;
     Ok(json!({ "keys": keys }))
@@ -127,14 +127,13 @@ mod tests {
     use crypto::{Certificate, rsa_numbers, wrap::generate_rsa_pair};
 
     use super::*;
-    use toolkit::output::Format;
 
     const ISSUER: &str = "https://login.example";
 
     fn read_value(value: &Value) -> Result<Value, String> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), value.to_string()).unwrap();
-        read(file.path(), ISSUER, Printer::new(Format::Table)).map_err(|error| error.to_string())
+        read(file.path(), ISSUER, &Reporter::silent()).map_err(|error| error.to_string())
     }
 
     fn rsa(kid: &str) -> Value {

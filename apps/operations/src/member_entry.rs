@@ -6,7 +6,7 @@ use cli_support::key_files::take;
 use client::Action;
 use crypto::{Certificate, KeyFile, PeerPublicKey};
 use serde_json::json;
-use toolkit::{error::Result, files, key_files, output::Printer};
+use toolkit::{error::Result, files, key_files, reporter::Reporter};
 
 /// What the members agree on about a new one, beside its name.
 #[derive(Debug, clap::Args)]
@@ -65,7 +65,7 @@ impl MemberEntry {
         name: &str,
         share_file: Option<&Path>,
         certificate: &Certificate,
-        output: Printer,
+        reporter: &Reporter,
     ) -> Result<Action> {
         let mut data = self.data.as_deref().map(files::object).transpose()?.unwrap_or_default();
         data.insert("identifier".into(), json!(name));
@@ -73,7 +73,7 @@ impl MemberEntry {
             data.insert("isOperator".into(), true.into());
         }
         let share_key = share_file
-            .map(|file| key_files::read_share_encryption_key(file, output))
+            .map(|file| key_files::read_share_encryption_key(file, reporter))
             .transpose()?;
         let arguments = json!({
             "cert": certificate.to_pem(),

@@ -6,7 +6,7 @@ use ::attestation::EvidenceKind;
 use toolkit::{
     error::{Result, argument, usage},
     files,
-    output::Printer,
+    reporter::Reporter,
 };
 use workflows::{
     policy_change::{Operation, PolicyChange},
@@ -40,7 +40,7 @@ impl InitialPolicyArgs {
     /// Returns the attestation policy given in the arguments, as one part per kind of evidence, or an empty list if no
     /// policy was given. Missing claims are not errors here, because the service may have been using this policy for a
     /// long time.
-    pub fn parts(&self, output: Printer) -> Result<Vec<PolicyChange>> {
+    pub fn parts(&self, reporter: &Reporter) -> Result<Vec<PolicyChange>> {
         let (host_data, note) = match (&self.policy, &self.host_data, &self.container_policy) {
             (Some(file), ..) => {
                 let kind = EvidenceKind::of_unnamed().name;
@@ -51,7 +51,7 @@ impl InitialPolicyArgs {
             (None, None, None) => return Ok(Vec::new()),
         };
         if let Some(note) = note {
-            output.remark(note);
+            reporter.note(note);
         }
         let change = PolicyChange {
             operation: Operation::Add,

@@ -22,7 +22,8 @@ use signer::{ExternalKey, KeyReference, SignerError};
 use crate::{
     error::{CliError, Result, bail, usage},
     new_file::{directory, sync_directory},
-    output::{Printer, visible},
+    output::visible,
+    reporter::Reporter,
 };
 pub use renewed_certificates::{explain_renewed_files, explain_vault_renewal, login_command, without_number};
 
@@ -77,12 +78,12 @@ pub fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
 fn extract_public<T>(
     file: &Path,
     expected: &str,
-    output: Printer,
+    reporter: &Reporter,
     of: impl FnOnce(&KeyFile) -> Result<T, KeyFileError>,
 ) -> Result<T> {
     let (taken, has_private_key) = take(file, expected, of)?;
     if has_private_key {
-        output.remark(format!(
+        reporter.note(format!(
             "{} also contains a private key, which will not be sent",
             file.display()
         ));
@@ -95,19 +96,19 @@ pub fn read_service_certificate(file: &Path) -> Result<Certificate> {
 }
 
 /// Reads a member certificate, whose key must be suitable for signing requests.
-pub fn read_member_certificate(file: &Path, output: Printer) -> Result<Certificate> {
-    extract_public(file, "a member certificate", output, |keys| {
+pub fn read_member_certificate(file: &Path, reporter: &Reporter) -> Result<Certificate> {
+    extract_public(file, "a member certificate", reporter, |keys| {
         keys.member_certificate().cloned()
     })
 }
 
-pub fn read_user_certificate(file: &Path, output: Printer) -> Result<Certificate> {
-    extract_public(file, "a certificate", output, |keys| keys.certificate().cloned())
+pub fn read_user_certificate(file: &Path, reporter: &Reporter) -> Result<Certificate> {
+    extract_public(file, "a certificate", reporter, |keys| keys.certificate().cloned())
 }
 
 /// Reads all certificates in a file and returns them as concatenated PEM.
-pub fn read_bundle(file: &Path, output: Printer) -> Result<String> {
-    extract_public(file, "a certificate bundle", output, |keys| {
+pub fn read_bundle(file: &Path, reporter: &Reporter) -> Result<String> {
+    extract_public(file, "a certificate bundle", reporter, |keys| {
         keys.certificate()
             .or_else(|why| keys.certificates().first().ok_or(why))?;
         Ok(keys.certificates().iter().map(Certificate::to_pem).collect())
@@ -115,8 +116,8 @@ pub fn read_bundle(file: &Path, output: Printer) -> Result<String> {
 }
 
 /// Reads the public key used to encrypt a recovery share, and returns it as PEM.
-pub fn read_share_encryption_key(file: &Path, output: Printer) -> Result<String> {
-    extract_public(file, "an encryption key", output, KeyFile::encryption_key)
+pub fn read_share_encryption_key(file: &Path, reporter: &Reporter) -> Result<String> {
+    extract_public(file, "an encryption key", reporter, KeyFile::encryption_key)
 }
 
 pub fn read_signing_key(file: &Path) -> Result<SigningKey> {
@@ -233,13 +234,12 @@ mod tests {
     };
 
     use super::*;
-    use crate::output::Format;
 
     #[test]
     fn private_keys_stay_in_their_files() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("both.pem");
-        let output = Printer::new(Format::Table);
+        let reporter = &Reporter::silent();
         let key = SigningKey::generate(Curve::P256).unwrap();
         let certificate = self_signed(&key, "x", &[], Validity { from: 0, days: 1 }).unwrap();
         let (public, private) = wrap::generate_rsa_pair().unwrap();
@@ -250,11 +250,11 @@ mod tests {
         ]
         .concat();
         std::fs::write(&file, both.replace('\n', "\r\n")).unwrap();
-        assert_eq!(read_bundle(&file, output).unwrap(), certificate.to_pem().repeat(2));
-        assert_eq!(read_member_certificate(&file, output).unwrap(), certificate);
+        assert_eq!(read_bundle(&file, reporter).unwrap(), certificate.to_pem().repeat(2));
+        assert_eq!(read_member_certificate(&file, reporter).unwrap(), certificate);
         std::fs::write(&file, [private.as_str(), &public].concat()).unwrap();
-        assert_eq!(read_share_encryption_key(&file, output).unwrap(), public);
-        let why = read_bundle(&file, output).unwrap_err().to_string();
+        assert_eq!(read_share_encryption_key(&file, reporter).unwrap(), public);
+        let why = read_bundle(&file, reporter).unwrap_err().to_string();
         assert!(
             why.contains("both.pem is not a certificate bundle: expected a certificate"),
             "{why}"

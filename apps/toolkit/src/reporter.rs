@@ -20,6 +20,11 @@ impl Reporter {
         }
     }
 
+    /// Creates a reporter that discards all notes.
+    pub fn silent() -> Self {
+        Self::new(FollowUp::default(), |_| ())
+    }
+
     pub fn follow_up(&self) -> &FollowUp {
         &self.follow_up
     }

@@ -55,7 +55,7 @@ pub(crate) async fn run(verb: &CaBundleCommand, context: &Context) -> Result {
     match verb {
         CaBundleCommand::List => list(context).await,
         CaBundleCommand::Set { name, file, proposing } => {
-            let bundle = key_files::read_bundle(file, context.output)?;
+            let bundle = key_files::read_bundle(file, context.reporter())?;
             let action = Action::new("set_ca_cert_bundle", json!({ "name": name, "cert_bundle": bundle }));
             voting::propose_action(context, action, *proposing).await
         }

@@ -107,7 +107,7 @@ pub(crate) async fn run(verb: &JwtIssuerCommand, context: &Context) -> Result {
             jwks,
             proposing,
         } => {
-            let keys = key_set::read(jwks, issuer, context.output)?;
+            let keys = key_set::read(jwks, issuer, context.reporter())?;
             let action = Action::new("set_jwt_public_signing_keys", json!({ "issuer": issuer, "jwks": keys }));
             change(action, issuer, *proposing, context).await
         }
@@ -174,7 +174,7 @@ fn arguments(issuer: &str, entry: &IssuerEntry, context: &Context) -> Result<Val
     entry.check(issuer)?;
     let keys = entry.jwks.as_deref();
     let keys = keys
-        .map(|file| key_set::read(file, issuer, context.output))
+        .map(|file| key_set::read(file, issuer, context.reporter()))
         .transpose()?;
     Ok(files::without_nulls(json!({
         "issuer": issuer,

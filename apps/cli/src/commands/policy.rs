@@ -281,6 +281,6 @@ pub(crate) fn initial_actions(
     context: &Context,
 ) -> Result<Vec<Action>> {
     let secure = |part| nonce::secure(part, policy.is_host_data(), &Map::new(), session, context);
-    let parts = policy.parts(context.output)?.into_iter();
+    let parts = policy.parts(context.reporter())?.into_iter();
     parts.map(|part| Ok(secure(part)?.action(contract))).collect()
 }

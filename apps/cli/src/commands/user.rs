@@ -100,7 +100,7 @@ pub(crate) async fn run(verb: &UserCommand, context: &Context) -> Result {
 }
 
 async fn add(args: &AddArgs, context: &Context) -> Result {
-    let certificate = key_files::read_user_certificate(&args.cert, context.output)?;
+    let certificate = key_files::read_user_certificate(&args.cert, context.reporter())?;
     if let Err(why) = crypto::check_member_key(&certificate) {
         context.note(format!(
             "note: this certificate works with other HTTPS clients, but not with `cgs login`: {why}"

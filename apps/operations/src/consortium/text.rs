@@ -17,7 +17,8 @@ use toolkit::{
     files::{self, Source},
     key_files,
     members::MemberDirectory,
-    output::{Printer, one_line, short},
+    output::{one_line, short},
+    reporter::Reporter,
 };
 use workflows::{
     consortium::{Consortium, ScheduledPolicy, WantedContract, WantedDocument, WantedIssuer, WantedMember},
@@ -102,7 +103,7 @@ struct ServiceEntry {
 
 /// Reads `DIR/consortium.yaml`, resolving member names against `people`, the service's members. The result depends only
 /// on the files and those members, so everyone who reads the same file gets the same result.
-pub fn read(dir: &Path, people: &MemberDirectory, output: Printer) -> Result<Consortium> {
+pub fn read(dir: &Path, people: &MemberDirectory, reporter: &Reporter) -> Result<Consortium> {
     let path = dir.join(NAME);
     let text = files::text(&path)?;
     let within = |why: CliError| argument!("{}: {why}", path.display());
@@ -112,10 +113,10 @@ pub fn read(dir: &Path, people: &MemberDirectory, output: Printer) -> Result<Con
         )));
     }
     let document = yaml::read_as_strings(&text).map_err(|why| within(CliError::usage(why)))?;
-    parse(&document, dir, people, output).map_err(within)
+    parse(&document, dir, people, reporter).map_err(within)
 }
 
-fn parse(document: &Value, dir: &Path, people: &MemberDirectory, output: Printer) -> Result<Consortium> {
+fn parse(document: &Value, dir: &Path, people: &MemberDirectory, reporter: &Reporter) -> Result<Consortium> {
     for (key, _) in members(document)? {
         if let Some((_, why)) = UNSUPPORTED_KEYS.iter().find(|(name, _)| *name == key) {
             return Err(argument!("unknown key {key:?}: {why}"));
@@ -143,7 +144,7 @@ fn parse(document: &Value, dir: &Path, people: &MemberDirectory, output: Printer
         people,
     };
     let wanted = entries(document, "members", |name, entry| {
-        read_member(name, entry, &known, output)
+        read_member(name, entry, &known, reporter)
     })?;
     let people = with_names(people, &wanted)?;
     let around = EntryContext {
@@ -158,10 +159,10 @@ fn parse(document: &Value, dir: &Path, people: &MemberDirectory, output: Printer
     Ok(Consortium {
         members: wanted,
         issuers: entries(document, "jwt-issuers", |url, entry| {
-            read_issuer(url, entry, &around, output)
+            read_issuer(url, entry, &around, reporter)
         })?,
         contracts: entries(document, "contracts", |id, entry| {
-            read_contract(id, entry, &around, output)
+            read_contract(id, entry, &around, reporter)
         })?,
         documents: entries(document, "documents", |id, entry| read_document(id, entry, &around))?,
         recovery_threshold: service.and_then(|service| service.recovery_threshold),
@@ -178,7 +179,7 @@ fn entries<T>(document: &Value, section: &str, read: impl Fn(&str, &Value) -> Re
     entries.into_iter().map(read).collect()
 }
 
-fn read_member(name: &str, entry: &Value, around: &EntryContext<'_>, output: Printer) -> Result<WantedMember> {
+fn read_member(name: &str, entry: &Value, around: &EntryContext<'_>, reporter: &Reporter) -> Result<WantedMember> {
     if let Some(id) = entry.as_str().filter(|id| is_sha256(id) || id.starts_with(DID_PREFIX)) {
         return Ok(WantedMember {
             name: name.to_owned(),
@@ -193,8 +194,8 @@ fn read_member(name: &str, entry: &Value, around: &EntryContext<'_>, output: Pri
         ));
     }
     let entry: MemberEntry = around.read(entry)?;
-    let certificate = key_files::read_member_certificate(&entry.cert, output)?;
-    let admission = entry.admission(name, entry.given_share_file()?, &certificate, output)?;
+    let certificate = key_files::read_member_certificate(&entry.cert, reporter)?;
+    let admission = entry.admission(name, entry.given_share_file()?, &certificate, reporter)?;
     if let Some(address) = admission
         .args
         .as_ref()
@@ -284,16 +285,16 @@ fn conflicting_member<'p>(wanted: &WantedMember, people: &'p MemberDirectory) ->
     })
 }
 
-fn read_issuer(url: &str, entry: &Value, around: &EntryContext<'_>, output: Printer) -> Result<WantedIssuer> {
+fn read_issuer(url: &str, entry: &Value, around: &EntryContext<'_>, reporter: &Reporter) -> Result<WantedIssuer> {
     let entry: IssuerEntry = around.read(entry)?;
     entry.check(url)?;
     let bundle = entry.ca_bundle.as_deref().map(|name| {
         let file = around.file(name)?;
         let stem = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        Ok::<_, CliError>((stem, key_files::read_bundle(&file, output)?))
+        Ok::<_, CliError>((stem, key_files::read_bundle(&file, reporter)?))
     });
     let keys = entry.jwks.as_deref();
-    let keys = keys.map(|file| key_set::read(file, url, output));
+    let keys = keys.map(|file| key_set::read(file, url, reporter));
     Ok(WantedIssuer {
         url: url.to_owned(),
         bundle: bundle.transpose().map_err(|why| argument!("ca-bundle: {why}"))?,
@@ -303,7 +304,7 @@ fn read_issuer(url: &str, entry: &Value, around: &EntryContext<'_>, output: Prin
     })
 }
 
-fn read_contract(id: &str, entry: &Value, around: &EntryContext<'_>, output: Printer) -> Result<WantedContract> {
+fn read_contract(id: &str, entry: &Value, around: &EntryContext<'_>, reporter: &Reporter) -> Result<WantedContract> {
     let entry: ContractEntry = around.read(entry)?;
     let terms = entry.terms.terms(around.people, None)?;
     if is_sealed(terms.as_ref()) {
@@ -317,7 +318,7 @@ fn read_contract(id: &str, entry: &Value, around: &EntryContext<'_>, output: Pri
         id: id.to_owned(),
         data: entry.source.read()?,
         terms,
-        policy: entry.policy.parts(output)?,
+        policy: entry.policy.parts(reporter)?,
         next_policy: next_policy
             .map(|(file, from)| read_next_policy(file, from))
             .transpose()?,
@@ -364,7 +365,6 @@ mod tests {
 
     use super::*;
     use crate::testing::people;
-    use toolkit::output::Format;
 
     const ADA: &str = "aaaa1111";
 
@@ -389,7 +389,7 @@ mod tests {
         }
         let text = text.replace("HELIO", &certificate.member_id());
         fs::write(folder.path().join(NAME), text).unwrap();
-        let read = super::read(folder.path(), &people(), Printer::new(Format::Table));
+        let read = super::read(folder.path(), &people(), &Reporter::silent());
         read.map_err(|why| why.to_string())
     }
 
@@ -459,7 +459,7 @@ service: {recovery-threshold: 2}
     #[test]
     fn example_consortium_is_valid() {
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/consortium");
-        let read = super::read(&example, &MemberDirectory::new(Vec::new()), Printer::new(Format::Table)).unwrap();
+        let read = super::read(&example, &MemberDirectory::new(Vec::new()), &Reporter::silent()).unwrap();
         let [contract] = read.contracts.as_slice() else {
             panic!("{read:#?}")
         };

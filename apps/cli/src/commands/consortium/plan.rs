@@ -12,7 +12,8 @@ use toolkit::{
     error::{CliError, Exit, Result, argument, did_you_mean},
     files,
     members::MemberDirectory,
-    output::{Printer, date, indent_continuation_lines, one_line, short, visible},
+    output::{date, indent_continuation_lines, one_line, short, visible},
+    reporter::Reporter,
     time_format::format_minute,
 };
 use workflows::{
@@ -131,9 +132,14 @@ struct Approvers {
 impl Comparison {
     /// Compares the file in `directory` with the service. `again` lists the entries to propose although members have
     /// rejected or undone them.
-    pub(crate) async fn read(directory: &Path, again: &[String], service: &Service, output: Printer) -> Result<Self> {
+    pub(crate) async fn read(
+        directory: &Path,
+        again: &[String],
+        service: &Service,
+        reporter: &Reporter,
+    ) -> Result<Self> {
         let members = MemberDirectory::new(service.members().await?);
-        let wanted = text::read(directory, &members, output)?;
+        let wanted = text::read(directory, &members, reporter)?;
         let people = text::with_names(&members, &wanted.members)?;
         let (plan, present) = Plan::read(&wanted, again, service).await?;
         for name in again {
@@ -188,7 +194,7 @@ impl Comparison {
 
 impl ConsortiumPlan {
     pub(super) async fn read(args: &TextArgs, session: &Session, context: &Context) -> Result<Self> {
-        let comparison = Comparison::read(&args.dir, &args.again, session, context.output).await?;
+        let comparison = Comparison::read(&args.dir, &args.again, session, context.reporter()).await?;
         let mut terms = Vec::new();
         for entry in &comparison.plan.entries {
             let formatted = format_all_terms(&entry.actions, session, &comparison.people).await?;

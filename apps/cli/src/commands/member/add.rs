@@ -47,11 +47,11 @@ pub(crate) struct MemberAddArgs {
 }
 
 pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
-    let certificate = key_files::read_member_certificate(&args.entry.cert, context.output)?;
+    let certificate = key_files::read_member_certificate(&args.entry.cert, context.reporter())?;
     let share_file = args.entry.share_file()?;
     let action = args
         .entry
-        .admission(&args.name, share_file.as_deref(), &certificate, context.output)?;
+        .admission(&args.name, share_file.as_deref(), &certificate, context.reporter())?;
     let share_key = action
         .args
         .as_ref()

@@ -110,7 +110,7 @@ fn read_successor_keys(given: &[String], people: &MemberDirectory, context: &Con
         let (name, file) = given
             .split_once('=')
             .ok_or_else(|| usage!("--recovery-key {given}: expected NAME=FILE"))?;
-        let key = key_files::read_share_encryption_key(Path::new(file), context.output)?;
+        let key = key_files::read_share_encryption_key(Path::new(file), context.reporter())?;
         keys.push(json!({ "member_id": people.find(name)?.id, "encryption_pub_key": key }));
     }
     Ok(Some(keys).filter(|keys| !keys.is_empty()))

@@ -193,7 +193,7 @@ impl KeyRequest {
         if with_passphrase || has_passphrase(&self.files.file("privk")) == Some(true) {
             self.files.passphrase = Some(key_files::new_passphrase(&self.files.file("enc_privk"))?);
         }
-        let certificate = key_files::read_member_certificate(&self.files.file("cert"), context.output)?;
+        let certificate = key_files::read_member_certificate(&self.files.file("cert"), context.reporter())?;
         self.files.write_share_key()?;
         let public = self.files.file("enc_pubk");
         let value =

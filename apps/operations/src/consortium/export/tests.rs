@@ -1,7 +1,7 @@
 //! Tests that an exported `consortium.yaml` can be read back unchanged.
 
 use client::Member;
-use toolkit::output::{Format, Printer};
+use toolkit::reporter::Reporter;
 use workflows::consortium::{CurrentContract, CurrentState, Plan, drift};
 
 use super::*;
@@ -111,7 +111,7 @@ fn exported_file_plans_no_changes() {
     }
 
     let people = MemberDirectory::new(present.members.clone());
-    let read = || text::read(folder.path(), &people, Printer::new(Format::Table)).unwrap();
+    let read = || text::read(folder.path(), &people, &Reporter::silent()).unwrap();
     let plan = Plan::new(&read(), &[], &present);
     assert!(!plan.differs(), "{text}\n{plan:#?}");
     assert_eq!(drift(&agreed.consortium, &read()), [], "{text}");
