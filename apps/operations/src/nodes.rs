@@ -1,6 +1,7 @@
 //! A service's nodes: their health, their configuration, and changes to the cluster's membership.
 
 pub mod health;
+pub mod init;
 pub mod lookup;
 pub mod node_changes;
 pub mod node_config;
