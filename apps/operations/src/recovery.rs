@@ -1,9 +1,10 @@
 //! Disaster recovery and recovery drills.
 //!
 //! Both read a ledger copy through [`source`], which yields the [`remains`] of the service. A recovery then configures
-//! a node with [`node_setup`], and the members open the service with [`reopening`]. A drill instead compares the copy
-//! with the [`live_service`] and estimates the [`loss`].
+//! a node with [`node_setup`] and starts the [`reopening`], to which each member makes its [`contribution`]. A drill
+//! instead compares the copy with the [`live_service`] and estimates the [`loss`].
 
+pub mod contribution;
 pub mod drills;
 mod host_names;
 pub mod ledger_copy;
@@ -15,4 +16,5 @@ pub mod renewed_keys;
 pub mod reopening;
 pub mod rollback_notice;
 pub mod service_identity;
+pub mod share_key;
 pub mod source;

@@ -11,7 +11,6 @@ mod recover;
 mod rehearse;
 mod renew;
 pub(crate) mod rollback;
-mod share_key;
 pub(crate) mod shares;
 pub(crate) mod spare;
 

@@ -1,6 +1,7 @@
 //! Tells a member how the service has responded to the report of a rollback.
 
-use client::{PinPolicy, recovery::RollbackReport};
+use client::{PinPolicy, Service, recovery::RollbackReport};
+use toolkit::reporter::Reporter;
 
 use crate::ActiveProfile;
 
@@ -29,5 +30,15 @@ pub fn print_report(report: RollbackReport, profile: &ActiveProfile<'_>) {
              transaction, that consent is back in force. Check your consents with `cgs member review`",
         ),
         _ => {}
+    }
+}
+
+/// Reminds a member that accepted a rollback that its data is still withheld. Call this after a command whose signature
+/// would normally make the service release the member's data again.
+pub async fn remind(service: &Service, reporter: &Reporter) {
+    // Ignore a failure to query the service here. The member's signature is already recorded, so the command must not
+    // fail.
+    if service.awaits_consent_review().await.unwrap_or_default() {
+        reporter.remark("your data is still being withheld after the rollback. Run `cgs member review`");
     }
 }

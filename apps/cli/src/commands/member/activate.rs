@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use client::custody::{Acknowledge, Acknowledged, RecoveryKey};
+use operations::recovery::rollback_notice;
 use serde_json::json;
 use signer::KeyReference;
 use toolkit::{
@@ -11,7 +12,7 @@ use toolkit::{
     key_files::has_passphrase,
 };
 
-use super::{rollback, spare};
+use super::spare;
 use crate::{
     context::{Context, Session},
     support::gate::{self, AcceptArgs},
@@ -120,7 +121,7 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
             if acknowledged.needs_spare_key {
                 context.note(KEEP_DATA_KEYS_NOTE);
             }
-            rollback::remind(session, context.reporter()).await;
+            rollback_notice::remind(session, context.reporter()).await;
             match spare? {
                 Some(spare) => spare.remarks().for_each(|remark| context.note(remark)),
                 None => advise_spare_key(session, context).await,

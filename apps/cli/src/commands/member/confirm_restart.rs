@@ -1,10 +1,10 @@
 //! Confirms a restart of the service.
 
 use client::{ClientError, resume::Checked};
+use operations::recovery::rollback_notice;
 use serde_json::json;
 use toolkit::{error::Result, members::MemberDirectory};
 
-use super::rollback;
 use crate::{
     context::{Context, Session},
     support::restart,
@@ -41,7 +41,7 @@ async fn confirm(session: &Session, context: &Context) -> Result {
     if let Some(checked) = &checked {
         context.note(describe(checked));
         service.witness_resume(checked).await?;
-        rollback::remind(service, context.reporter()).await;
+        rollback_notice::remind(service, context.reporter()).await;
     }
     let (status, members) = tokio::join!(service.resume_status(), service.members());
     let status = status?;

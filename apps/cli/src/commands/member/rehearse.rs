@@ -2,14 +2,16 @@ use std::path::PathBuf;
 
 use client::Service;
 use ledger::shares::Share;
-use operations::recovery::drills::{RecoveryDrills, ShareHolder};
+use operations::recovery::{
+    drills::{RecoveryDrills, ShareHolder},
+    share_key::ShareKey,
+};
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result, usage},
     members::MemberDirectory,
 };
 
-use super::share_key::ShareKey;
 use crate::context::Context;
 
 /// Run a recovery drill to prove that you can decrypt your recovery share

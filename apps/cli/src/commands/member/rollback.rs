@@ -2,17 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use client::{
-    Service,
-    recovery::{Permission, PermissionKind},
-};
+use client::recovery::{Permission, PermissionKind};
 use crypto::shell_word;
 use operations::recovery::rollback_notice::REVIEWED_FILE;
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
     output::one_line,
-    reporter::Reporter,
 };
 
 use crate::context::{Context, Session};
@@ -50,16 +46,6 @@ pub(crate) async fn confirm(_: &ConfirmArgs, context: &Context) -> Result {
     context
         .online(async |session| sign_review(session, context).await)
         .await
-}
-
-/// Reminds a member that accepted a rollback that its data is still withheld. Call this after a command whose signature
-/// would normally make the service release the member's data again.
-pub(crate) async fn remind(service: &Service, reporter: &Reporter) {
-    // Ignore a failure to query the service here. The member's signature is already recorded, so the command must not
-    // fail.
-    if service.awaits_consent_review().await.unwrap_or_default() {
-        reporter.remark("your data is still being withheld after the rollback. Run `cgs member review`");
-    }
 }
 
 async fn show_review(session: &Session, context: &Context) -> Result {

@@ -4,21 +4,22 @@ use std::path::{Path, PathBuf};
 
 use client::ClientError;
 use crypto::Zeroizing;
-use operations::ActiveProfile;
 use signer::KeyReference;
 use toolkit::{
     error::{Result, usage},
     key_files,
 };
 
-pub(super) struct ShareKey {
+use crate::ActiveProfile;
+
+pub struct ShareKey {
     file: PathBuf,
     pem: Zeroizing<String>,
 }
 
 impl ShareKey {
     /// Reads the key from the given file or, by default, from the file next to the member's signing key.
-    pub(super) fn find(given: Option<&Path>, active: &ActiveProfile<'_>) -> Result<Self> {
+    pub fn find(given: Option<&Path>, active: &ActiveProfile<'_>) -> Result<Self> {
         let file = match given {
             Some(file) => file.to_owned(),
             None => default_share_key_path(active)?,
@@ -28,7 +29,7 @@ impl ShareKey {
     }
 
     /// Decrypts the member's recovery share.
-    pub(super) fn open(&self, encrypted: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+    pub fn open(&self, encrypted: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         crypto::wrap::rsa_oaep_decrypt(&self.pem, encrypted).map_err(|_| {
             usage!(
                 "{} cannot decrypt your recovery share, which was encrypted with a different key. Pass the matching \
