@@ -5,7 +5,7 @@
 //! |---|---|
 //! | [`recovery`] | Disaster recovery and recovery drills |
 //! | [`nodes`] | Cluster health, node configuration and node replacement |
-//! | [`consortium`] | Parses and exports `consortium.yaml` |
+//! | [`consortium`] | Parses, applies and exports `consortium.yaml` |
 //! | [`member_entry`], [`issuer_entry`], [`key_set`], [`terms`], [`policy_input`] | Inputs shared by commands and that file |
 //! | [`local_service`], [`local_api`] | A service and a clean room on this machine |
 

@@ -1,26 +1,21 @@
 //! `cgs plan`, which describes how the service differs from `consortium.yaml` and who must approve each change.
 
-use std::{
-    ops::Deref,
-    path::{Path, PathBuf},
-};
+use std::{ops::Deref, path::PathBuf};
 
-use client::{Action, Deciders, Service};
-use operations::consortium::{agreed, text};
+use client::Action;
+use operations::consortium::comparison::Comparison;
 use serde_json::{Value, json};
 use toolkit::{
-    error::{CliError, Exit, Result, argument, did_you_mean},
+    error::{CliError, Exit, Result},
     files,
-    members::MemberDirectory,
     output::{date, indent_continuation_lines, one_line, short, visible},
-    reporter::Reporter,
     time_format::format_minute,
 };
 use workflows::{
     Phrase,
     consortium::{
-        Consortium, Decision, Difference, Drift, DriftKind, EntryKind, Mismatch, Obstacle, OverwrittenDraft, Plan,
-        PlannedEntry, Prerequisite, Step,
+        Decision, Difference, DriftKind, EntryKind, Mismatch, Obstacle, OverwrittenDraft, PlannedEntry, Prerequisite,
+        Step,
     },
 };
 
@@ -108,87 +103,6 @@ impl Deref for ConsortiumPlan {
 
     fn deref(&self) -> &Comparison {
         &self.comparison
-    }
-}
-
-/// The result of comparing `consortium.yaml` with a service.
-pub(crate) struct Comparison {
-    pub(crate) wanted: Consortium,
-    pub(crate) plan: Plan,
-    /// The differences between the file and what `cgs export` would write.
-    pub(crate) drift: Vec<Drift>,
-    /// The members, under the names that `consortium.yaml` gives them.
-    pub(crate) people: MemberDirectory,
-    /// The approvers of each entry of the plan, in the same order.
-    approvers: Vec<Approvers>,
-}
-
-/// The members who must approve a plan entry.
-struct Approvers {
-    deciders: Deciders,
-    ids: Vec<String>,
-}
-
-impl Comparison {
-    /// Compares the file in `directory` with the service. `again` lists the entries to propose although members have
-    /// rejected or undone them.
-    pub(crate) async fn read(
-        directory: &Path,
-        again: &[String],
-        service: &Service,
-        reporter: &Reporter,
-    ) -> Result<Self> {
-        let members = MemberDirectory::new(service.members().await?);
-        let wanted = text::read(directory, &members, reporter)?;
-        let people = text::with_names(&members, &wanted.members)?;
-        let (plan, present) = Plan::read(&wanted, again, service).await?;
-        for name in again {
-            let names = || plan.entries.iter().map(|entry| entry.name.as_str());
-            if !names().any(|known| known == name) {
-                let meant = did_you_mean(name, names());
-                return Err(argument!("--again {name}: consortium.yaml has no such entry{meant}"));
-            }
-        }
-        let mut approvers = Vec::new();
-        for entry in &plan.entries {
-            let deciders = service.deciders(&entry.actions).await?;
-            let voters = members.iter().filter(|member| member.decides());
-            let ids = deciders.among(voters.map(|member| member.id.as_str()));
-            approvers.push(Approvers {
-                deciders,
-                ids: ids.into_iter().collect(),
-            });
-        }
-        Ok(Self {
-            drift: agreed::drift(&wanted, &present, service).await?,
-            wanted,
-            plan,
-            people,
-            approvers,
-        })
-    }
-
-    /// Returns all entries of the plan, each with the IDs of the members who must approve it.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (&PlannedEntry, &[String])> {
-        let ids = self.approvers.iter().map(|approvers| approvers.ids.as_slice());
-        self.plan.entries.iter().zip(ids)
-    }
-
-    /// Returns whether the file and the service contain the same decisions.
-    pub(crate) fn matches_service(&self) -> bool {
-        self.drift.is_empty() && !self.plan.differs()
-    }
-
-    /// Returns the entries that differ from the service, each with whether `member` can take its next step.
-    pub(crate) fn open_entries(&self, member: &str) -> impl Iterator<Item = (&PlannedEntry, bool)> {
-        let all = self.plan.entries.iter().zip(&self.approvers);
-        let open = all.filter(|(entry, _)| entry.step != Step::Nothing);
-        open.map(move |(entry, approvers)| {
-            (
-                entry,
-                approvers.deciders.includes(member) && !entry.needs_other_proposer,
-            )
-        })
     }
 }
 
