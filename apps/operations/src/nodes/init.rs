@@ -11,14 +11,14 @@ use toolkit::{
     new_file::make_directory,
 };
 
-use super::node_config::{data_file, make_strict, published_at, with_founder};
+use super::node_config::{certificate_file, data_file, encryption_key_file, make_strict, published_at, with_founder};
 
 const README: &str = include_str!("init/new_service.md");
 
 const CONFIG_FILE: &str = "node.json";
 
 /// Name of the file that holds the pinned service certificate.
-const SERVICE_CERT_FILE: &str = "service_cert.pem";
+pub const SERVICE_CERT_FILE: &str = "service_cert.pem";
 
 const JOINING_README: &str = include_str!("init/further_node.md");
 
@@ -100,6 +100,18 @@ impl NewNode<'_> {
             names: files.map(|(name, _)| name.to_owned()).into(),
             unverifiable_addresses: unverifiable.unwrap_or_default(),
         })
+    }
+
+    /// Writes the founder's certificate and the public key for its recovery share, both given as PEM.
+    pub fn write_founder_keys(&self, founder: &FounderName, certificate: &str, encryption_key: &str) -> Result {
+        let stem = founder.file_stem();
+        write_files(
+            self.directory,
+            &[
+                (&certificate_file(&stem), certificate),
+                (&encryption_key_file(&stem), encryption_key),
+            ],
+        )
     }
 
     /// Writes the files for a node that joins the service at `target` (`HOST:PORT`), and returns their names.

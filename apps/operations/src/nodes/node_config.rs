@@ -31,14 +31,19 @@ pub fn with_founder(mut configuration: Value, founder: &str) -> Value {
         .pointer_mut("/command/start/members/0")
         .and_then(Value::as_object_mut)
     {
-        member.insert("certificate_file".into(), format!("{founder}_cert.pem").into());
-        member.insert(
-            "encryption_public_key_file".into(),
-            format!("{founder}_enc_pubk.pem").into(),
-        );
+        member.insert("certificate_file".into(), certificate_file(founder).into());
+        member.insert("encryption_public_key_file".into(), encryption_key_file(founder).into());
         member.insert("data_json_file".into(), data_file(founder).into());
     }
     configuration
+}
+
+pub(super) fn certificate_file(founder: &str) -> String {
+    format!("{founder}_cert.pem")
+}
+
+pub(super) fn encryption_key_file(founder: &str) -> String {
+    format!("{founder}_enc_pubk.pem")
 }
 
 pub fn data_file(founder: &str) -> String {

@@ -1,19 +1,17 @@
-//! Creates a strict service (D63) for a founding member who uses only the web UI, by running `cgs node init` and
-//! `cgs node` with the web UI's member key.
+//! Creates a strict service (D63) for a founding member who uses only the web UI, and starts its node as a subprocess.
 
 use std::{
     fs, io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream},
     path::{Path, PathBuf},
-    process::Stdio,
     thread,
     time::{Duration, Instant},
 };
 
 use ::agent::MemberKey;
 use crypto::Certificate;
-use serde_json::Value;
-use toolkit::child_process::{NODE_ARGS, Process, this_program};
+use operations::nodes::init::{FounderName, NewNode, SERVICE_CERT_FILE, ServiceKind};
+use toolkit::child_process::{NODE_ARGS, Process};
 
 use super::FoundedService;
 
@@ -27,7 +25,7 @@ const SERVICES_DIR: &str = ".services";
 /// Maximum number of service directories with the same base name.
 const MAX_SAME_NAME: usize = 100;
 
-/// Creates services on behalf of the web UI by running `cgs` subprocesses.
+/// Creates services on behalf of the web UI.
 #[derive(Debug, Clone, Copy)]
 pub struct Founder;
 
@@ -50,20 +48,18 @@ impl Founder {
                 _ => format!("This computer cannot listen on port {port}: {why}. Choose a different port."),
             });
         }
+        let founder = FounderName::parse(&key.name)?;
+        let (certificate, encryption_key) = split_public_keys(&key.public)?;
         let directory = free_directory(key)?;
-        let init = this_program()
-            .args(["node", "init", "--strict"])
-            .arg(&directory)
-            // Pass the option and its value as one argument, because a name can start with a hyphen.
-            .arg(format!("--founder={}", key.name))
-            .args(["--address", &listen.to_string(), "--published-address", address])
-            .stdin(Stdio::null())
-            .output();
-        let init = init.map_err(|why| why.to_string())?;
-        if !init.status.success() {
-            return Err(String::from_utf8_lossy(&init.stderr).trim().to_owned());
-        }
-        store_certificates(&directory, key)?;
+        let node = NewNode {
+            directory: &directory,
+            address: &listen.to_string(),
+            published_address: address,
+            require_tee: false,
+        };
+        node.write_founding(&founder, ServiceKind::Strict)
+            .and_then(|_| node.write_founder_keys(&founder, &certificate, encryption_key))
+            .map_err(|why| why.to_string())?;
         let service_certificate = start(&directory, &own_addresses(listen))?;
         Ok(FoundedService {
             url: format!("https://{address}"),
@@ -131,42 +127,17 @@ fn free_directory(key: &MemberKey) -> Result<PathBuf, String> {
         })
 }
 
-/// Writes the founder's certificate and recovery share public key to the files that the node configuration expects.
-fn store_certificates(directory: &Path, key: &MemberKey) -> Result<(), String> {
-    let failed = |path: &Path| {
-        let path = path.display().to_string();
-        move |why: std::io::Error| format!("{path}: {why}")
-    };
-    let file = directory.join("node.json");
-    let configuration = fs::read(&file).map_err(failed(&file))?;
-    let configuration: Value = serde_json::from_slice(&configuration).map_err(|why| why.to_string())?;
-    let member = configuration.pointer("/command/start/members/0");
-    let named = |name: &str| member.and_then(|member| member.get(name)?.as_str());
-    // Split the PEM text, which holds the member's certificate followed by the public key for its recovery share.
+/// Splits a member's PEM text into its certificate and the public key for its recovery share.
+fn split_public_keys(pem: &str) -> Result<(String, &str), &'static str> {
     let end = "-----END CERTIFICATE-----";
-    let (certificate, share) = key
-        .public
-        .split_once(end)
-        .ok_or("The key does not include a certificate.")?;
-    let certificate = format!("{certificate}{end}\n");
-    let parts = [
-        ("certificate_file", certificate.as_str()),
-        ("encryption_public_key_file", share.trim_start()),
-    ];
-    for (name, content) in parts {
-        let Some(path) = named(name).map(|path| directory.join(path)) else {
-            continue;
-        };
-        if content.is_empty() {
-            return Err(
-                "Your key does not include an encryption key for a recovery share. Start again with a key created in \
-                 the web UI."
-                    .into(),
-            );
-        }
-        fs::write(&path, content).map_err(failed(&path))?;
+    let (certificate, rest) = pem.split_once(end).ok_or("The key does not include a certificate.")?;
+    match rest.trim_start() {
+        "" => Err(
+            "Your key does not include an encryption key for a recovery share. Start again with a key created in the \
+             web UI.",
+        ),
+        encryption_key => Ok((format!("{certificate}{end}\n"), encryption_key)),
     }
-    Ok(())
 }
 
 /// Starts the node, which keeps running after the web UI exits. Returns the service certificate once the node accepts
@@ -182,7 +153,7 @@ fn start(directory: &Path, addresses: &[SocketAddr]) -> Result<String, String> {
             let last = log.lines().last().unwrap_or("Its log is empty.").to_owned();
             return Err(format!("The service exited during startup: {last}"));
         }
-        let certificate = fs::read_to_string(directory.join("service_cert.pem")).unwrap_or_default();
+        let certificate = fs::read_to_string(directory.join(SERVICE_CERT_FILE)).unwrap_or_default();
         let is_complete = Certificate::from_pem(&certificate).is_ok();
         if is_complete && TcpStream::connect(addresses).is_ok() {
             node.detach();
