@@ -4,6 +4,7 @@ mod job_sandbox;
 mod samples;
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
@@ -42,7 +43,7 @@ const HOST_FEATURES: [HostFeature; 8] = [
     },
     HostFeature {
         name: "/dev/net/tun",
-        is_present: || Path::new("/dev/net/tun").exists(),
+        is_present: || File::options().read(true).write(true).open("/dev/net/tun").is_ok(),
     },
     HostFeature {
         name: "/dev/fuse",
