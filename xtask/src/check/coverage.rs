@@ -17,15 +17,21 @@ const COMMANDS: &[&str] = &[
     "command_line::terms::",
 ];
 
-/// The end-to-end tests that cover a directory, as prefixes of their names.
-const END_TO_END: [(&str, &[&str]); 20] = [
+/// The end-to-end tests that cover a directory or file, as prefixes of their names.
+const END_TO_END: &[(&str, &[&str])] = &[
     ("apps/agent/", &["agent::"]),
     ("apps/audit/", &["audit::"]),
     ("apps/cli/", COMMANDS),
     ("apps/operations/", COMMANDS),
     ("apps/operations/src/consortium/", &["command_line::consortium::"]),
-    ("apps/operations/src/nodes/", &["command_line::nodes::"]),
-    ("apps/operations/src/recovery/", &["command_line::recovery::"]),
+    (
+        "apps/operations/src/nodes/",
+        &["command_line::nodes::", "command_line::offline::"],
+    ),
+    (
+        "apps/operations/src/recovery/",
+        &["command_line::recovery::", "command_line::recovery_drill::"],
+    ),
     ("apps/toolkit/", COMMANDS),
     ("apps/web-desk/", &["desk::"]),
     ("apps/web-ui/", &["command_line::ui::"]),
@@ -41,13 +47,83 @@ const END_TO_END: [(&str, &[&str]); 20] = [
         &["packages::in_memory_", "packages::workloads_"],
     ),
     ("tests/cluster/", &["nodes::"]),
+    ("tests/data/access.tsv", &["access::"]),
+    ("tests/data/agent-api.txt", &["agent::"]),
+    ("tests/data/member-removed.tar.xz", &["recompute::"]),
+    ("tests/data/released/", &["recompute::"]),
     ("tools/audit/", &["recompute::"]),
+];
+
+const COMMAND_DIRECTORY: &str = "apps/cli/src/commands/";
+
+/// The tests of each command module, apart from a test module with the same name.
+const COMMAND_TESTS: &[(&str, &[&str])] = &[
+    ("agent", &["agent_server::"]),
+    ("audit", &["audit::"]),
+    ("ca", &["command_line::application::"]),
+    ("ca_bundle", &["command_line::service::"]),
+    ("completions", &["command_line::offline::"]),
+    ("constitution", &["command_line::service::"]),
+    ("contract", &["command_line::editing::", "command_line::texts::"]),
+    ("data", &["command_line::dataset::", "command_line::tables::"]),
+    ("dev", &["packages::workloads_get_"]),
+    ("document", &["command_line::editing::", "command_line::texts::"]),
+    ("event", &["command_line::application::"]),
+    ("inbox", &["command_line::orientation::"]),
+    ("invitation", &["command_line::governance::"]),
+    ("job", &["packages::jobs_"]),
+    ("jwt_issuer", &["command_line::service::"]),
+    ("key_release", &["command_line::room::"]),
+    ("ledger", &["command_line::backup::", "command_line::offline::"]),
+    ("log", &["log::"]),
+    ("login", &["command_line::orientation::", "command_line::sign_in::"]),
+    (
+        "member",
+        &[
+            "command_line::key_files::",
+            "command_line::recovery::",
+            "command_line::resume::",
+        ],
+    ),
+    ("node", &["command_line::nodes::", "command_line::offline::"]),
+    ("oidc", &["command_line::stale_keys::"]),
+    ("option", &["command_line::application::"]),
+    ("policy", &["command_line::trusted_host::"]),
+    ("profile", &["command_line::orientation::"]),
+    ("proposal", &["command_line::reading::"]),
+    ("question", &["packages::question_"]),
+    ("receipt", &["command_line::flow::"]),
+    ("reference", &["command_line::offline::"]),
+    ("result", &["results::"]),
+    ("secret", &["command_line::application::"]),
+    (
+        "service",
+        &["command_line::recovery::", "command_line::recovery_drill::"],
+    ),
+    ("signing", &["command_line::application::"]),
+    ("software", &["command_line::manual::releases"]),
+    ("statement", &["statements::"]),
+    ("status", &["command_line::orientation::"]),
+    ("user", &["command_line::governance::"]),
+    ("user_document", &["command_line::editing::", "command_line::texts::"]),
+];
+
+/// The packages whose tests read a directory or file outside the package.
+const READERS: &[(&str, &[&str])] = &[
+    ("constitution/", &["sandbox", "governance"]),
+    ("tests/data/access.tsv", &["web-desk"]),
+    ("tests/data/agent-api.txt", &["agent"]),
+    ("tests/data/attestation/", &["attestation", "evidence"]),
+    ("tests/data/deployment/", &["deployment", "measurement"]),
+    ("tests/data/key-files/", &["crypto"]),
+    ("tests/data/powers.tsv", &["governance"]),
+    ("tests/data/terms.tsv", &["application", "governance"]),
 ];
 
 /// The directories whose files or subdirectories are named after suites or modules, each with the prefix of those
 /// tests' names. For example, `command_line::consent` tests the commands in `consent.rs`.
 const NAMED_AFTER_TESTS: [(&str, &str); 4] = [
-    ("apps/cli/src/commands/", "command_line::"),
+    (COMMAND_DIRECTORY, "command_line::"),
     ("crates/cgs/tests/command_line/", "command_line::"),
     ("tests/suites/tests/", ""),
     ("tests/", ""),
@@ -57,6 +133,7 @@ const NAMED_AFTER_TESTS: [(&str, &str); 4] = [
 pub(super) fn select(files: &[String]) -> Selection {
     // A deleted package's files also show up as changed.
     let packages: BTreeSet<&str> = (files.iter().filter_map(|file| package(file)))
+        .chain(files.iter().flat_map(|file| look_up(READERS, file)))
         .filter(|name| package_directory(name).is_some())
         .collect();
     let prefixes: BTreeSet<String> = files.iter().flat_map(|file| end_to_end_tests(file)).collect();
@@ -69,12 +146,11 @@ pub(super) fn select(files: &[String]) -> Selection {
     }
 }
 
-/// Returns the package that a repository file belongs to. The constitution belongs to `sandbox`, which embeds it.
+/// Returns the package that a repository file belongs to.
 fn package(file: &str) -> Option<&str> {
     let (folder, rest) = file.split_once('/')?;
     match folder {
         "service" | "crates" | "apps" | "tests" => Some(rest.split_once('/')?.0),
-        "constitution" => Some("sandbox"),
         "bench" => (!rest.starts_with("loadgen/")).then_some(folder),
         "fuzz" | "xtask" => Some(folder),
         _ => None,
@@ -82,14 +158,26 @@ fn package(file: &str) -> Option<&str> {
 }
 
 fn end_to_end_tests(file: &str) -> impl Iterator<Item = String> {
-    let listed = END_TO_END.iter().filter(|(directory, _)| file.starts_with(directory));
-    let named = NAMED_AFTER_TESTS.iter().find_map(|(directory, prefix)| {
-        let module = file.strip_prefix(directory)?.split(['/', '.']).next()?;
-        Some(format!("{prefix}{module}::"))
-    });
-    listed
-        .flat_map(|(_, tests)| tests.iter().map(|&test| test.to_owned()))
+    let command = module_below(COMMAND_DIRECTORY, file);
+    let command_tests = COMMAND_TESTS.iter().filter(move |(name, _)| Some(*name) == command);
+    let named = NAMED_AFTER_TESTS
+        .iter()
+        .find_map(|(directory, prefix)| Some(format!("{prefix}{}::", module_below(directory, file)?)));
+    look_up(END_TO_END, file)
+        .chain(command_tests.flat_map(|(_, tests)| tests.iter().copied()))
+        .map(str::to_owned)
         .chain(named)
+}
+
+/// Returns the names that a table lists for `file` and for the directories that contain it.
+fn look_up<'a>(table: &'a [(&str, &[&str])], file: &'a str) -> impl Iterator<Item = &'a str> {
+    let rows = table.iter().filter(move |(path, _)| file.starts_with(path));
+    rows.flat_map(|(_, names)| names.iter().copied())
+}
+
+/// Returns the module directly below `directory` that `file` belongs to.
+fn module_below<'a>(directory: &str, file: &'a str) -> Option<&'a str> {
+    file.strip_prefix(directory)?.split(['/', '.']).next()
 }
 
 #[cfg(test)]
@@ -106,11 +194,11 @@ mod tests {
     fn files_map_to_their_packages() {
         for (file, packages) in [
             ("service/node/src/lib.rs", &["node"][..]),
-            ("constitution/rules.js", &["sandbox"]),
+            ("constitution/rules.js", &["governance", "sandbox"]),
             ("tests/suites/tests/cli.rs", &["suites"]),
             ("tests/compat/src/lib.rs", &["compat"]),
             ("apps/deleted/src/lib.rs", &[]),
-            ("tests/data/access.tsv", &[]),
+            ("tests/data/terms.tsv", &["application", "governance"]),
             ("bench/loadgen/src/main.rs", &[]),
             ("README.md", &[]),
         ] {
@@ -122,6 +210,8 @@ mod tests {
     fn files_select_the_end_to_end_tests_that_cover_them() {
         for (file, test) in [
             ("apps/cli/src/commands/room/run.rs", "command_line::room::runs"),
+            ("apps/cli/src/commands/data/grant.rs", "command_line::dataset::grants"),
+            ("tests/data/access.tsv", "access::routes"),
             ("apps/workflows/src/terms.rs", "command_line::terms::are_shown"),
             ("crates/cgs/tests/command_line/pin.rs", "command_line::pin::moves"),
             ("packages/answers/src/answers/noise.py", "packages::query_engine_passes"),
@@ -137,23 +227,60 @@ mod tests {
         assert!(select_one("docs/SUMMARY.md").suites.is_empty());
     }
 
+    fn file_names(directory: &str) -> impl Iterator<Item = String> {
+        let entries = std::fs::read_dir(repository().join(directory)).unwrap();
+        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap())
+    }
+
+    fn tests_exist(prefix: &str) -> bool {
+        let read = |file: &str| std::fs::read_to_string(repository().join(file)).unwrap();
+        let (suite, rest) = prefix.split_once("::").unwrap();
+        match (suite, rest.split_once("::")) {
+            _ if rest.is_empty() => SUITES.iter().any(|known| known.name == suite),
+            (COMMAND_LINE, Some(("manual", page))) => {
+                read("crates/cgs/tests/command_line/manual/mod.rs").contains(&format!(" {page}: "))
+            }
+            (COMMAND_LINE, Some((module, _))) => {
+                read("crates/cgs/tests/command_line/main.rs").contains(&format!("mod {module};"))
+            }
+            _ => read(&format!("tests/suites/tests/{suite}.rs")).contains(&format!("fn {rest}")),
+        }
+    }
+
     /// A renamed directory or test would otherwise silently leave the check.
     #[test]
-    fn listed_directories_and_tests_exist() {
-        let read = |file: &str| std::fs::read_to_string(repository().join(file)).unwrap();
-        for (directory, tests) in END_TO_END {
-            assert!(repository().join(directory).is_dir(), "{directory}");
-            for test in tests {
-                let (suite, rest) = test.split_once("::").unwrap();
-                let exists = match (suite, rest.trim_end_matches(':')) {
-                    (_, "") => SUITES.iter().any(|known| known.name == suite),
-                    (COMMAND_LINE, module) => {
-                        read("crates/cgs/tests/command_line/main.rs").contains(&format!("mod {module};"))
-                    }
-                    (_, name) => read(&format!("tests/suites/tests/{suite}.rs")).contains(&format!("fn {name}")),
-                };
-                assert!(exists, "{test}");
-            }
+    fn listed_paths_packages_and_tests_exist() {
+        for (path, _) in END_TO_END.iter().chain(READERS) {
+            assert!(repository().join(path).exists(), "{path}");
+        }
+        for package in READERS.iter().flat_map(|(_, packages)| *packages) {
+            assert!(package_directory(package).is_some(), "{package}");
+        }
+        for test in END_TO_END.iter().chain(COMMAND_TESTS).flat_map(|(_, tests)| *tests) {
+            assert!(tests_exist(test), "{test}");
+        }
+    }
+
+    #[test]
+    fn every_command_has_its_own_tests() {
+        for file in file_names(COMMAND_DIRECTORY) {
+            let command = file.trim_end_matches(".rs");
+            let is_listed = COMMAND_TESTS.iter().any(|(name, _)| *name == command);
+            assert!(
+                is_listed || tests_exist(&format!("command_line::{command}::")),
+                "add {command} to COMMAND_TESTS"
+            );
+        }
+    }
+
+    #[test]
+    fn all_test_data_selects_tests() {
+        for name in file_names("tests/data") {
+            let selection = select_one(&format!("tests/data/{name}/"));
+            assert!(
+                selection.has_unit_tests() || !selection.suites.is_empty(),
+                "add {name} to READERS or END_TO_END"
+            );
         }
     }
 }
