@@ -236,3 +236,13 @@ async fn failed_proposal_that_issued_certificate_is_recomputed() -> Result<()> {
     node.kill()?;
     audit_node(&node)
 }
+
+#[test]
+#[ignore = "needs $CGS_SAMPLES/attestation"]
+fn audit_verifies_evidence_of_other_machines() -> Result<()> {
+    let mut node = Command::new("node");
+    node.args(["--test", "tools/audit/evidence.samples.mjs"]);
+    node.current_dir(repository())
+        .env("CGS_SAMPLES", outside_samples::path(""));
+    run(&mut node)?.expect_success("node --test").map(drop)
+}

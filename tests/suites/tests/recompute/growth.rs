@@ -63,13 +63,3 @@ fn audit_scripts_are_isolated_from_each_other() -> Result<()> {
 fn env_number(variable: &str, default: usize) -> Result<usize> {
     Ok(std::env::var(variable).map_or(Ok(default), |text| text.parse())?)
 }
-
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn audit_verifies_evidence_of_other_machines() -> Result<()> {
-    let mut node = Command::new("node");
-    node.args(["--test", "tools/audit/evidence.samples.mjs"]);
-    node.current_dir(repository())
-        .env("CGS_SAMPLES", outside_samples::path(""));
-    run(&mut node)?.expect_success("node --test").map(drop)
-}
