@@ -158,6 +158,12 @@ impl Chip {
             // A provider that loads a VLEK also masks the chip ID.
             ChipKey::Vlek => put(0x48, &[1 << 2]),
         }
+        self.sign(&mut report)?;
+        Ok(report)
+    }
+
+    /// Replaces a report's signature.
+    pub(crate) fn sign(&self, report: &mut [u8]) -> Result {
         let signature = self.key.sign(&report[..SIGNED_LENGTH])?;
         for (at, number) in [
             (SIGNED_LENGTH, &signature[..48]),
@@ -166,7 +172,7 @@ impl Chip {
             report[at..at + 48].copy_from_slice(number);
             report[at..at + 48].reverse();
         }
-        Ok(report)
+        Ok(())
     }
 
     /// Derives a key for the guest with these claims. The function differs from the firmware's, but has the same

@@ -5,12 +5,14 @@
 //! | The processor's firmware | [`Chip`] | AMD 56860, "SEV Secure Nested Paging Firmware ABI" |
 //! | `/dev/sev-guest` and configfs-tsm | [`GuestFiles`] | `drivers/virt/coco` in Linux 6.12 |
 //! | What each platform's host provides | [`Profile`] | `docs/reference/sev-snp.md` |
+//! | An Azure VM's paravisor and virtual TPM | [`record_azure_vm`] | OpenHCL; TPM 2.0 Library, part 2 |
 //! | AMD's Key Distribution Service | [`KeyDistributionService`] | AMD 57230, "VCEK Certificate and KDS Interface" |
 //!
 //! All certificates chain to a root whose private key is in this repository. Only debug builds with the
 //! `simulated-processor` feature of the `attestation` crate accept that root.
 
 mod authority;
+mod azure_vm;
 mod chip;
 mod chip_directory;
 mod driver;
@@ -23,6 +25,7 @@ mod security_context;
 mod tests;
 mod tsm;
 
+pub use azure_vm::record_azure_vm;
 pub use chip::{Chip, Claims, KeyRequest, Refusal};
 pub use chip_directory::ChipDirectory;
 pub use files::{CONFIGFS, DEVICE, GuestFiles, SECURITY_CONTEXT};

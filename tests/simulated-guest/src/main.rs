@@ -19,7 +19,7 @@ const FAILURE: u8 = 125;
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 struct CommandLine {
     #[command(subcommand)]
-    server: Option<Server>,
+    task: Option<Task>,
     #[command(flatten)]
     guest: Option<GuestOptions>,
     #[arg(long, hide = true)]
@@ -30,7 +30,7 @@ struct CommandLine {
 }
 
 #[derive(Subcommand)]
-enum Server {
+enum Task {
     /// Serve DIR/sev-guest, DIR/tsm and DIR/security-context, as far as the profile has them, and print `mounted`
     Serve {
         /// The mount point, which is created if necessary
@@ -53,6 +53,11 @@ enum Server {
         #[arg(long)]
         https: bool,
     },
+    /// Write the evidence of a simulated Azure confidential VM, and the key that it binds
+    RecordAzureVm {
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+    },
 }
 
 fn main() -> ExitCode {
@@ -66,8 +71,8 @@ fn main() -> ExitCode {
 }
 
 fn run(line: CommandLine) -> Result {
-    match line.server {
-        Some(Server::Serve {
+    match line.task {
+        Some(Task::Serve {
             mount,
             guest,
             exit_with_parent,
@@ -81,7 +86,7 @@ fn run(line: CommandLine) -> Result {
             writeln!(std::io::stdout(), "{}", namespace::MOUNTED)?;
             mount.serve(files)
         }
-        Some(Server::Kds { chip, port, https }) => {
+        Some(Task::Kds { chip, port, https }) => {
             let transport = if https { Transport::Https } else { Transport::Http };
             let service = KeyDistributionService::start(ChipDirectory::open(&chip)?, port, transport)?;
             writeln!(std::io::stdout(), "{}", service.url())?;
@@ -89,6 +94,7 @@ fn run(line: CommandLine) -> Result {
                 std::thread::park();
             }
         }
+        Some(Task::RecordAzureVm { directory }) => simulated_guest::record_azure_vm(&directory),
         None if line.guest.is_none() => Err("--profile and --chip are required".into()),
         None if line.in_namespace => match namespace::run(&line.command[0], &line.command[1..])? {},
         None => match namespace::enter()? {},
