@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 use attestation::simulated::{self, Gpu, NitroMachine, TdxMachine, TokenIssuer};
 use attestation::{Document, EvidenceKind, ParsedEvidence, Trail, Verifier, VerifierToken, quote_nonce_of};
 use serde_json::json;
-use suites::{Result, repository};
+use suites::Result;
 
 const CASE_DURATION: Duration = Duration::from_secs(2);
 
@@ -26,12 +26,16 @@ pub fn measure() -> Result<Vec<EvidenceThroughput>> {
     if let Document::Caci(evidence) = &mut alone {
         evidence.uvm_endorsements = None;
     }
-    let machine = read("cvm/encryption/attestation.json")?;
-    let genuine = [
+    let mut genuine = vec![
         ("Azure container (`snp-caci`) with a UVM endorsement", container),
         ("Azure container without a UVM endorsement", alone),
-        ("Azure VM (`snp-cvm`)", machine),
     ];
+    let machine = "cvm/encryption/attestation.json";
+    if outside_samples::evidence(machine).exists() {
+        genuine.push(("Azure VM (`snp-cvm`)", read(machine)?));
+    } else {
+        eprintln!("skipped the Azure VM, which needs $CGS_SAMPLES/attestation/{machine}");
+    }
     let genuine = genuine.into_iter().map(|(name, document)| {
         let evidence = document.evidence();
         Ok(EvidenceThroughput {
@@ -82,7 +86,7 @@ fn simulate_evidence() -> Result<Vec<(&'static str, Box<dyn ParsedEvidence>)>> {
 }
 
 fn read(name: &str) -> Result<Document> {
-    let file = repository().join("tests/data/attestation").join(name);
+    let file = outside_samples::evidence(name);
     Ok(Document::from_json(&std::fs::read(file)?)?)
 }
 

@@ -28,8 +28,8 @@ static CONTAINER: LazyLock<[Caci; 2]> = LazyLock::new(|| {
     [endorsed, bare]
 });
 
-/// Genuine evidence from a confidential VM.
-static MACHINE: LazyLock<Cvm> = LazyLock::new(|| match document("cvm/encryption/attestation.json") {
+/// Evidence from a simulated confidential VM. It verifies only in builds with debug assertions.
+static MACHINE: LazyLock<Cvm> = LazyLock::new(|| match document("simulated/cvm/encryption/attestation.json") {
     Document::Cvm(evidence) => evidence,
     other => panic!("{other:?}"),
 });

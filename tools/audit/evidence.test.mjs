@@ -22,10 +22,6 @@ import { Evidence } from "./evidence.mjs";
 import { sha256 } from "./ledger.mjs";
 import { CHARGES } from "./tables.mjs";
 
-const MACHINE = JSON.parse(read("cvm/encryption/attestation.json")).report.snpCvm;
-// From the records that a service has written about it.
-const OF_MACHINE = "a9313e161b331c37e43d9195bc6672ad40f52737ec6f38622b26f554f5559aae";
-
 const changed = (base64, at) => {
   const bytes = Buffer.from(base64, "base64");
   bytes[at] ^= 1;
@@ -36,23 +32,6 @@ test("genuine evidence of a container verifies", () => {
   const { fault, verified, releases, charges } = audit({});
   assert.deepEqual({ fault, verified, releases, charges }, { fault: "", verified: 1, releases: 1, charges: 0 });
   assert.equal(audit({ table: CHARGES }).charges, 1);
-});
-
-test("genuine evidence of a virtual machine verifies", () => {
-  const policy = { pcr4: [MACHINE.evidence.pcrs[4]], "paravisor-guestsvn": [9], "machine-nonce-bound": [true] };
-  const given = { kind: "snp-cvm", attestation: MACHINE, digest: OF_MACHINE, policy };
-  const { fault, releases, claimsNotCompared } = audit(given);
-  assert.equal(fault, "");
-  assert.equal(releases, 1);
-  assert.deepEqual(claimsNotCompared, { "machine-nonce-bound": 1 });
-  assert.match(audit({ ...given, policy: { "paravisor-guestsvn": [11] } }).fault, /^10$/);
-  const pcrs = { ...MACHINE.evidence.pcrs, 4: MACHINE.evidence.pcrs[5] };
-  const other = { ...MACHINE, evidence: { ...MACHINE.evidence, pcrs } };
-  assert.match(audit({ ...given, attestation: other }).fault, /registers that the quote does not have/);
-  assert.match(audit({ ...given, attestation: { ...MACHINE, nonce: "AAAA" } }).fault, /another nonce/);
-  assert.equal(audit({ ...given, attestation: { vtpm: MACHINE } }).fault, "");
-  assert.match(audit({ ...given, attestation: { vtpm: MACHINE, userDataDocument: "e30=" } }).fault, /do not bind/);
-  assert.match(audit({ ...given, policy: { gpuCount: [0] } }).fault, /no gpuCount/);
 });
 
 test("an issuer is named by properties of its certificate", () => {

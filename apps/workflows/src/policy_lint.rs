@@ -420,6 +420,7 @@ mod tests {
 
     /// Validates the expected claim formats against genuine evidence.
     #[test]
+    #[ignore = "needs $CGS_SAMPLES/attestation/cvm/encryption"]
     fn genuine_evidence_values_have_no_mistakes() {
         let has_form = |claim: &str| ClaimForm::of(claim).is_some_and(|form| form != ClaimForm::Text);
         for file in ["caci/encryption/attestation.json", "cvm/encryption/attestation.json"] {

@@ -162,15 +162,11 @@ impl<S: Source> Source for Certified<S> {
 mod tests {
     use crate::canned::*;
 
-    fn genuine(name: &str) -> PathBuf {
-        outside_samples::evidence(name)
-    }
-
     #[tokio::test]
     async fn recorded_evidence_is_returned_only_for_its_own_key() {
-        for folder in ["caci/encryption", "caci/signing", "cvm/encryption"] {
-            let canned = Canned::read(&genuine(&format!("{folder}/attestation.json"))).unwrap();
-            let key = std::fs::read_to_string(genuine(&format!("{folder}/pub_key.pem"))).unwrap();
+        for folder in ["caci/encryption", "caci/signing", "simulated/cvm/encryption"] {
+            let canned = Canned::read(&outside_samples::evidence(&format!("{folder}/attestation.json"))).unwrap();
+            let key = std::fs::read_to_string(outside_samples::evidence(&format!("{folder}/pub_key.pem"))).unwrap();
             assert_eq!(canned.public_key_pem(), key);
             let document = canned.evidence(key.as_bytes(), None).await.unwrap();
             let proven = attestation::Verifier::new(0)

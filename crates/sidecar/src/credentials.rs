@@ -319,18 +319,17 @@ mod tests {
 
     use super::*;
 
-    fn canned(name: &str) -> PathBuf {
-        outside_samples::evidence(name)
-    }
-
     fn names(body: &BodyFields) -> Vec<&str> {
         body.keys().map(String::as_str).collect()
     }
 
     #[tokio::test]
     async fn request_bodies_have_documented_fields() {
-        for (folder, platform) in [("caci", "snp-caci"), ("cvm", "snp-cvm")] {
-            let credentials = Credentials::canned(&canned(&format!("{folder}/encryption/attestation.json"))).unwrap();
+        for (folder, platform) in [("caci", "snp-caci"), ("simulated/cvm", "snp-cvm")] {
+            let credentials = Credentials::canned(&outside_samples::evidence(&format!(
+                "{folder}/encryption/attestation.json"
+            )))
+            .unwrap();
             let proof = credentials.proof().await.unwrap();
             assert_eq!(
                 (names(&proof), &proof["platform"]),
@@ -353,7 +352,7 @@ mod tests {
 
     #[test]
     fn keys_that_do_not_support_wrapping_are_rejected() {
-        let error = Credentials::canned(&canned("caci/signing/attestation.json"))
+        let error = Credentials::canned(&outside_samples::evidence("caci/signing/attestation.json"))
             .err()
             .unwrap()
             .to_string();

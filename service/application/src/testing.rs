@@ -113,7 +113,7 @@ pub(crate) fn body<T>(output: &Output<T>) -> Value {
     serde_json::from_str(text(output)).unwrap()
 }
 
-/// A test clean room, with evidence recorded on real hardware and the key that the evidence binds.
+/// A test clean room, with recorded evidence and the key that the evidence binds.
 pub(crate) struct CleanRoom {
     pub(crate) platform: &'static str,
     pub(crate) attestation: Value,
@@ -126,7 +126,7 @@ fn recording(name: &str) -> Value {
         .unwrap()
 }
 
-fn genuine(platform: &'static str, recording: &Value, attestation: Value) -> CleanRoom {
+fn recorded_room(platform: &'static str, recording: &Value, attestation: Value) -> CleanRoom {
     let key = |name: &str| recording[name].as_str().unwrap().to_owned();
     CleanRoom {
         platform,
@@ -144,12 +144,12 @@ pub(crate) fn container() -> CleanRoom {
         "endorsements": part["platformCertificates"],
         "uvm_endorsements": part["uvmEndorsements"],
     });
-    genuine("snp-caci", &recording, attestation)
+    recorded_room("snp-caci", &recording, attestation)
 }
 
 pub(crate) fn machine() -> CleanRoom {
-    let recording = recording("cvm");
-    genuine("snp-cvm", &recording, recording["report"]["snpCvm"].clone())
+    let recording = recording("simulated/cvm");
+    recorded_room("snp-cvm", &recording, recording["report"]["snpCvm"].clone())
 }
 
 /// The nonce that the evidence of a [`trusted_host`] binds.

@@ -17,12 +17,12 @@ pub fn path(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// Returns the path of a file of attestation evidence, such as `genoa/report.bin`. The evidence in `caci`, `cvm` and
+/// Returns the path of a file of attestation evidence, such as `genoa/report.bin`. The evidence in `caci` and
 /// `simulated` is in the repository. All other evidence is in the sample directory, and must be declared as for [`path`].
 #[must_use]
 pub fn evidence(name: &str) -> PathBuf {
     match name.split('/').next() {
-        Some("caci" | "cvm" | "simulated") => repository().join("tests/data/attestation").join(name),
+        Some("caci" | "simulated") => repository().join("tests/data/attestation").join(name),
         _ => path("attestation").join(name),
     }
 }

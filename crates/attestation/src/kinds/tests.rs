@@ -134,7 +134,7 @@ fn assert_round_trip(document: &Document) {
 
 #[test]
 fn documents_round_trip() {
-    for name in ["caci", "cvm"] {
+    for name in ["caci", "simulated/cvm"] {
         let file = outside_samples::evidence(name).join("encryption/attestation.json");
         assert_round_trip(&Document::from_json(&std::fs::read(file).unwrap()).unwrap());
     }

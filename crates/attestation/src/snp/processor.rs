@@ -119,8 +119,8 @@ impl ChipKey {
 /// Whether this build accepts reports from the simulated CPU that the test suites use. The simulated root key is
 /// public, so anyone can forge such reports.
 ///
-/// True only in debug builds with the `simulated-processor` feature.
-pub const ACCEPTS_SIMULATED_PROCESSOR: bool = cfg!(all(feature = "simulated-processor", debug_assertions));
+/// True only in debug builds with the `simulated-processor` feature, and in this crate's own unit tests.
+pub const ACCEPTS_SIMULATED_PROCESSOR: bool = cfg!(any(test, all(feature = "simulated-processor", debug_assertions)));
 
 /// SHA-256 of the SubjectPublicKeyInfo of the simulated CPU's root key,
 /// `tests/data/attestation/simulated/root_privk.pem`.

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::samples::{CANNED, bare, bytes, container, json, machine, reports, verify};
+use super::samples::{CANNED, bare, bytes, container, genuine_machine, json, machine, reports, verify};
 use crate::{
     Bound, Check, Claims, Document, Platform, Trail, Verifier, claims,
     snp::{Chain, ChipKey, Family},
@@ -120,6 +120,7 @@ fn container_claims_match_recorded_values() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation/cvm/encryption"]
 fn cvm_claims_contain_pcrs_and_paravisor_claims() {
     let expected = json("cvm/encryption/attestation.json")["report"]["snpCvm"]["evidence"]["pcrs"].clone();
     let mut expected: Claims = expected
@@ -148,7 +149,9 @@ fn cvm_claims_contain_pcrs_and_paravisor_claims() {
     expected.extend(paravisor.as_object().unwrap().clone());
     expected.extend(processor.as_object().unwrap().clone());
     expected.insert("machine-report-known".into(), true.into());
-    assert_eq!(verify(&Document::Cvm(machine())).unwrap().claims, expected);
+    let proven = verify(&Document::Cvm(genuine_machine())).unwrap();
+    assert_eq!(proven.claims, expected);
+    assert_eq!(proven.bound.check_key(&bytes("cvm/encryption/pub_key.pem")), Ok(()));
 }
 
 /// The constitution must allow exactly the claims that the evidence provides, and containers and VMs must not share a
@@ -199,8 +202,8 @@ fn both_field_naming_conventions_are_accepted() {
         "endorsed_tcb": "",
     });
     assert_same(&wire, Platform::SnpCaci, "caci/signing/attestation.json");
-    let machine = canned("cvm/encryption/attestation.json")["snpCvm"].take();
-    assert_same(&machine, Platform::SnpCvm, "cvm/encryption/attestation.json");
+    let machine = canned("simulated/cvm/encryption/attestation.json")["snpCvm"].take();
+    assert_same(&machine, Platform::SnpCvm, "simulated/cvm/encryption/attestation.json");
 }
 
 fn assert_same(wire: &Value, platform: Platform, canned: &str) {
@@ -255,7 +258,7 @@ fn d30_certificate_validity_dates_are_ignored() {
 
 #[test]
 fn d16_pcr_order_in_json_does_not_matter() {
-    let text = String::from_utf8(bytes("cvm/encryption/attestation.json")).unwrap();
+    let text = String::from_utf8(bytes("simulated/cvm/encryption/attestation.json")).unwrap();
     let mut json: Value = serde_json::from_str(&text).unwrap();
     let pcrs = &mut json["report"]["snpCvm"]["evidence"]["pcrs"];
     let reversed: serde_json::Map<String, Value> = pcrs

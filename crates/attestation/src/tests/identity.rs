@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{
     machine::TestCvm,
     report::negate,
-    samples::{bare, container, machine, verify},
+    samples::{aik_length, bare, container, machine, verify},
 };
 use crate::{Document, policy::Policy};
 
@@ -98,7 +98,7 @@ fn d33_reencoded_cvm_evidence_keeps_identity() {
     same("another version of paravisors", &|changed| changed.hcl_report[4] ^= 3);
     same("zeros", &|changed| changed.hcl_report.push(0));
     same("a certificate of another issuer", &|changed| {
-        changed.aik_certificate.as_mut().unwrap()[1008] ^= 1;
+        changed.aik_certificate.as_mut().unwrap()[aik_length(&genuine) - 1] ^= 1;
     });
     same("no certificate", &|changed| changed.aik_certificate = None);
     same("no report beside", &|changed| changed.snp_report = None);

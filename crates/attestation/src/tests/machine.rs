@@ -1,4 +1,4 @@
-//! Tests for confidential VM evidence, using modified genuine evidence and a test paravisor.
+//! Tests for confidential VM evidence, using modified copies of a simulated recording and a test paravisor.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use crypto::{KeyParts, PeerPublicKey, SigningKey, sha256, sign_rs256};
 
 use super::{
     forge::{self, Chip},
-    samples::{bare, bytes, failed_cvm_check, machine, one_in, verify},
+    samples::{aik_length, bare, bytes, container, failed_cvm_check, machine, one_in, verify},
 };
 use crate::{
     Bound, Check, Document, TdxCvm, Trail, cvm,
@@ -14,14 +14,14 @@ use crate::{
     snp::{self, Family},
 };
 
-/// Byte offsets within the genuine TPM quote.
+/// Byte offsets within the recorded TPM quote.
 const ATTEST: usize = 2;
 const EXTRA_DATA: usize = ATTEST + 6 + 2 + 34 + 2;
 
 #[test]
 fn every_modified_quote_is_rejected() {
-    let genuine = machine();
-    let attest = usize::from(u16::from_be_bytes([genuine.quote[0], genuine.quote[1]]));
+    let valid = machine();
+    let attest = usize::from(u16::from_be_bytes([valid.quote[0], valid.quote[1]]));
     let algorithm = ATTEST + attest;
     let clock = EXTRA_DATA + 32;
     let selection = clock + 25;
@@ -50,61 +50,59 @@ fn every_modified_quote_is_rejected() {
             algorithm + 4..algorithm + 6,
             Check::QuoteFormat,
         ),
-        ("signature", algorithm + 6..genuine.quote.len(), Check::QuoteSignature),
+        ("signature", algorithm + 6..valid.quote.len(), Check::QuoteSignature),
     ] {
         for at in place {
             for bit in (0..8).filter(|bit| (at + bit).is_multiple_of(one_in(8))) {
-                let found = failed_cvm_check(&genuine, |changed| changed.quote[at] ^= 1 << bit);
+                let found = failed_cvm_check(&valid, |changed| changed.quote[at] ^= 1 << bit);
                 assert_eq!(found, Some(expected), "{part}, byte {at}, bit {bit}");
             }
         }
     }
-    for length in [0, 1, algorithm, genuine.quote.len() - 1] {
-        let found = failed_cvm_check(&genuine, |changed| changed.quote.truncate(length));
+    for length in [0, 1, algorithm, valid.quote.len() - 1] {
+        let found = failed_cvm_check(&valid, |changed| changed.quote.truncate(length));
         assert_eq!(found, Some(Check::QuoteFormat), "{length}");
     }
     assert_eq!(
-        failed_cvm_check(&genuine, |changed| changed.quote.push(0)),
+        failed_cvm_check(&valid, |changed| changed.quote.push(0)),
         Some(Check::QuoteFormat)
     );
 }
 
 #[test]
 fn d16_pcrs_must_match_quoted_pcrs_exactly() {
-    let genuine = machine();
+    let valid = machine();
     let mut random = fastrand::Rng::with_seed(4);
     for number in 0..24 {
         let at = random.usize(..32);
         let bit = random.usize(..8);
-        let found = failed_cvm_check(&genuine, |changed| {
-            changed.pcrs.get_mut(&number).unwrap()[at] ^= 1 << bit
-        });
+        let found = failed_cvm_check(&valid, |changed| changed.pcrs.get_mut(&number).unwrap()[at] ^= 1 << bit);
         assert_eq!(found, Some(Check::QuoteDigest), "register {number}");
-        let found = failed_cvm_check(&genuine, |changed| changed.pcrs.retain(|index, _| *index != number));
+        let found = failed_cvm_check(&valid, |changed| changed.pcrs.retain(|index, _| *index != number));
         assert_eq!(found, Some(Check::QuoteSelection), "without register {number}");
     }
-    let found = failed_cvm_check(&genuine, |changed| {
+    let found = failed_cvm_check(&valid, |changed| {
         let first = changed.pcrs[&0];
         let second = changed.pcrs[&1];
         changed.pcrs.extend([(0, second), (1, first)]);
     });
     assert_eq!(found, Some(Check::QuoteDigest), "two registers swapped");
-    let found = failed_cvm_check(&genuine, |changed| changed.pcrs.extend([(24, [0; 32])]));
+    let found = failed_cvm_check(&valid, |changed| changed.pcrs.extend([(24, [0; 32])]));
     assert_eq!(found, Some(Check::CvmFormat), "a register that there is not");
     assert_eq!(
-        failed_cvm_check(&genuine, |changed| changed.pcrs.clear()),
+        failed_cvm_check(&valid, |changed| changed.pcrs.clear()),
         Some(Check::CvmFormat)
     );
 }
 
 #[test]
 fn every_modified_hcl_report_is_rejected() {
-    let genuine = machine();
-    let claims_end = 1236 + 1110;
+    let valid = machine();
+    let claims_end = 1236 + cvm::parts(&valid.hcl_report, None).unwrap().1.len();
     let alone = |changed: &mut crate::Cvm| changed.snp_report = None;
     let flip = |at: usize, bit: usize| {
-        let with = failed_cvm_check(&genuine, |changed| changed.hcl_report[at] ^= 1 << bit);
-        let without = failed_cvm_check(&genuine, |changed| {
+        let with = failed_cvm_check(&valid, |changed| changed.hcl_report[at] ^= 1 << bit);
+        let without = failed_cvm_check(&valid, |changed| {
             alone(changed);
             changed.hcl_report[at] ^= 1 << bit;
         });
@@ -114,7 +112,7 @@ fn every_modified_hcl_report_is_rejected() {
         for bit in 0..8 {
             // The paravisor report has two valid versions. Make sure that this bit flip does not turn one into the
             // other, which would not be an error.
-            let is_version = at == 4 && [0, 1].contains(&bit) && genuine.hcl_report[4] ^ 1 << bit == 2;
+            let is_version = at == 4 && [0, 1].contains(&bit) && valid.hcl_report[4] ^ 1 << bit == 2;
             assert!(!is_version);
             assert_eq!(
                 flip(at, bit),
@@ -147,48 +145,47 @@ fn every_modified_hcl_report_is_rejected() {
         );
     }
     for length in [0, 31, 32, 1215, 1235, 1236, claims_end - 1] {
-        let found = failed_cvm_check(&genuine, |changed| changed.hcl_report.truncate(length));
+        let found = failed_cvm_check(&valid, |changed| changed.hcl_report.truncate(length));
         assert_eq!(found, Some(Check::HclReport), "{length}");
     }
-    let versions = [0, 1, 2, 3].map(|version| failed_cvm_check(&genuine, |changed| changed.hcl_report[4] = version));
+    let versions = [0, 1, 2, 3].map(|version| failed_cvm_check(&valid, |changed| changed.hcl_report[4] = version));
     assert_eq!(versions, [Some(Check::HclReport), None, None, Some(Check::HclReport)]);
     assert_eq!(
-        failed_cvm_check(&genuine, |changed| changed.hcl_report.truncate(claims_end)),
+        failed_cvm_check(&valid, |changed| changed.hcl_report.truncate(claims_end)),
         None,
         "without padding"
     );
     assert_eq!(
-        failed_cvm_check(&genuine, |changed| changed.hcl_report.push(0)),
+        failed_cvm_check(&valid, |changed| changed.hcl_report.push(0)),
         None,
         "more of it"
     );
-    assert_eq!(failed_cvm_check(&genuine, alone), None);
+    assert_eq!(failed_cvm_check(&valid, alone), None);
 }
 
 #[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn separate_snp_report_must_match_embedded_report() {
-    let genuine = machine();
-    let other = bare("milan-v2").report;
+    let valid = machine();
+    let other = container("encryption").report;
     assert_eq!(
-        failed_cvm_check(&genuine, |changed| changed.snp_report = Some(other)),
+        failed_cvm_check(&valid, |changed| changed.snp_report = Some(other)),
         Some(Check::HclReport)
     );
     assert_eq!(
-        failed_cvm_check(&genuine, |changed| changed.snp_report = Some(Vec::new())),
+        failed_cvm_check(&valid, |changed| changed.snp_report = Some(Vec::new())),
         Some(Check::HclReport)
     );
 }
 
 #[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
 fn aik_certificate_must_match_attestation_key() {
-    let genuine = machine();
+    let valid = machine();
     let change = |change: &dyn Fn(&mut Vec<u8>)| {
-        failed_cvm_check(&genuine, |changed| change(changed.aik_certificate.as_mut().unwrap()))
+        failed_cvm_check(&valid, |changed| change(changed.aik_certificate.as_mut().unwrap()))
     };
-    let padded = genuine.aik_certificate.clone().unwrap();
-    let certificate = crypto::Certificate::from_der(&padded[..1009]).unwrap();
+    let length = aik_length(&valid);
+    let padded = valid.aik_certificate.clone().unwrap();
+    let certificate = crypto::Certificate::from_der(&padded[..length]).unwrap();
     let key = certificate.spki_der();
     let at = padded.windows(key.len()).position(|window| window == key).unwrap();
     assert_eq!(
@@ -201,42 +198,46 @@ fn aik_certificate_must_match_attestation_key() {
         Some(Check::AikCertificate),
         "something behind it"
     );
-    assert_eq!(change(&|der| der.truncate(1008)), Some(Check::AikCertificate), "cut");
+    assert_eq!(
+        change(&|der| der.truncate(length - 1)),
+        Some(Check::AikCertificate),
+        "cut"
+    );
     assert_eq!(change(&Vec::clear), Some(Check::AikCertificate));
-    assert_eq!(change(&|der| der.truncate(1009)), None);
-    let other = crypto::certificates_from_pem(&bare("genoa").chain).unwrap()[1]
+    assert_eq!(change(&|der| der.truncate(length)), None);
+    let other = crypto::certificates_from_pem(&container("encryption").chain).unwrap()[1]
         .der()
         .to_vec();
     assert_eq!(change(&|der| der.clone_from(&other)), Some(Check::AikCertificate));
     // The issuers of the certificate for the TPM's attestation key (AIK) are not part of the evidence, so only the
     // certificate's key can be checked. Nothing depends on its other fields, and changing them goes unnoticed.
-    assert_eq!(change(&|der| der[1008] ^= 1), None);
+    assert_eq!(change(&|der| der[length - 1] ^= 1), None);
 }
 
 #[test]
 fn nonce_must_match_quoted_nonce() {
-    let genuine = machine();
+    let valid = machine();
     assert_eq!(
-        failed_cvm_check(&genuine, |changed| changed.nonce[0] ^= 1),
+        failed_cvm_check(&valid, |changed| changed.nonce[0] ^= 1),
         Some(Check::QuoteNonce)
     );
     assert_eq!(
-        failed_cvm_check(&genuine, |changed| changed.nonce.truncate(31)),
+        failed_cvm_check(&valid, |changed| changed.nonce.truncate(31)),
         Some(Check::QuoteNonce)
     );
     assert_eq!(
-        failed_cvm_check(&genuine, |changed| changed.nonce.push(0)),
+        failed_cvm_check(&valid, |changed| changed.nonce.push(0)),
         Some(Check::QuoteNonce)
     );
     assert_eq!(
-        failed_cvm_check(&genuine, |changed| changed.nonce.clear()),
+        failed_cvm_check(&valid, |changed| changed.nonce.clear()),
         Some(Check::CvmFormat)
     );
 }
 
 #[test]
 fn cvm_evidence_parts_have_size_limits() {
-    let genuine = machine();
+    let valid = machine();
     for (part, expected) in [
         (0, Check::QuoteFormat),
         (1, Check::HclReport),
@@ -245,7 +246,7 @@ fn cvm_evidence_parts_have_size_limits() {
         (4, Check::QuoteNonce),
     ] {
         let grow = |size: usize| {
-            failed_cvm_check(&genuine, |changed| {
+            failed_cvm_check(&valid, |changed| {
                 let crate::Cvm {
                     quote,
                     hcl_report,
@@ -293,12 +294,13 @@ pub(super) struct TestCvm {
 
 /// Returns a known private key that acts as the virtual TPM's attestation key.
 fn private_key() -> String {
-    String::from_utf8(bytes("cvm/encryption/priv_key.pem")).unwrap()
+    String::from_utf8(bytes("simulated/cvm/encryption/priv_key.pem")).unwrap()
 }
 
 fn jwk(kid: &str) -> String {
     use base64::prelude::*;
-    let key = PeerPublicKey::from_pem(&String::from_utf8(bytes("cvm/encryption/pub_key.pem")).unwrap()).unwrap();
+    let key =
+        PeerPublicKey::from_pem(&String::from_utf8(bytes("simulated/cvm/encryption/pub_key.pem")).unwrap()).unwrap();
     let KeyParts::Rsa { n, e } = KeyParts::from_spki_der(key.spki_der()).unwrap() else {
         panic!("RSA")
     };
@@ -591,14 +593,14 @@ fn malformed_quotes_are_rejected() {
 
 #[test]
 fn quote_signed_by_other_key_is_rejected() {
-    let genuine = machine();
+    let valid = machine();
     let own = TestCvm::new();
     assert_eq!(
-        failed_cvm_check(&genuine, |changed| changed.quote = own.quote()),
+        failed_cvm_check(&valid, |changed| changed.quote = own.quote()),
         Some(Check::QuoteSignature)
     );
     let claims = format!(r#"{{"keys":[{}]}}"#, jwk("HCLAkPub"));
-    let found = failed_cvm_check(&genuine, |changed| {
+    let found = failed_cvm_check(&valid, |changed| {
         let report = &mut changed.hcl_report;
         report.truncate(1236);
         report.extend_from_slice(claims.as_bytes());
@@ -622,7 +624,7 @@ fn user_data_binds_guest_key() {
         panic!("{bound:?}")
     };
     assert_eq!(digits, &digits.to_uppercase());
-    assert!(bound.check_key(&bytes("cvm/encryption/pub_key.pem")).is_ok());
+    assert!(bound.check_key(&bytes("simulated/cvm/encryption/pub_key.pem")).is_ok());
     assert!(bound.check_key(&bytes("caci/encryption/pub_key.pem")).is_err());
     assert!(
         SigningKey::from_pem(&private_key()).is_err(),

@@ -206,8 +206,9 @@ fn incomplete_cvm_evidence_is_not_parsed_as_bare_report() {
 }
 
 #[test]
+#[ignore = "needs $CGS_SAMPLES/attestation/cvm/encryption"]
 fn guest_components_evidence_verifies_as_cvm() {
-    let genuine = samples::machine();
+    let genuine = samples::genuine_machine();
     let evidence = guest_machine(&genuine);
     let parsed = EvidenceKind::parse_raw(evidence.to_string().as_bytes(), None)
         .unwrap()

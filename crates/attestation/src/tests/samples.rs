@@ -1,4 +1,4 @@
-//! Genuine evidence samples that tests use as a basis for modifications.
+//! Evidence samples that tests use as a basis for modifications.
 
 use std::sync::{LazyLock, Mutex, PoisonError};
 
@@ -10,7 +10,7 @@ use crate::{Caci, Check, Cvm, Document, Proven, Rejection, Trail, Verifier};
 pub(super) const CANNED: [&str; 3] = [
     "caci/encryption/attestation.json",
     "caci/signing/attestation.json",
-    "cvm/encryption/attestation.json",
+    "simulated/cvm/encryption/attestation.json",
 ];
 
 pub(super) fn bytes(name: &str) -> Vec<u8> {
@@ -45,8 +45,24 @@ pub(super) fn container(name: &str) -> Caci {
     }
 }
 
+/// Returns the evidence of a simulated confidential VM.
 pub(crate) fn machine() -> Cvm {
-    match Document::from_json(&bytes("cvm/encryption/attestation.json")).unwrap() {
+    read_machine("simulated/cvm/encryption/attestation.json")
+}
+
+/// Returns the evidence of a real confidential VM, which is an outside sample.
+pub(super) fn genuine_machine() -> Cvm {
+    read_machine("cvm/encryption/attestation.json")
+}
+
+/// Returns the length of the attestation key's certificate without its padding.
+pub(super) fn aik_length(machine: &Cvm) -> usize {
+    let der = machine.aik_certificate.as_ref().unwrap();
+    4 + usize::from(u16::from_be_bytes([der[2], der[3]]))
+}
+
+fn read_machine(name: &str) -> Cvm {
+    match Document::from_json(&bytes(name)).unwrap() {
         Document::Cvm(evidence) => evidence,
         other => panic!("{other:?}"),
     }
@@ -66,7 +82,7 @@ pub(super) fn bare(name: &str) -> Caci {
 
 /// Returns every genuine report with its chain. The confidential VM sample contributes only its SEV-SNP report.
 pub(super) fn reports() -> Vec<(&'static str, Caci)> {
-    let below = machine();
+    let below = genuine_machine();
     let report = below.snp_report.unwrap();
     let chain = below.chain;
     let turin = Caci {

@@ -302,7 +302,7 @@ fn a_policy_is_explained_claim_by_claim() {
 #[test]
 fn d16_cvm_pcrs_are_compared_with_policy() {
     let place = VerifyFixture::new();
-    let evidence = genuine("cvm/encryption/attestation.json");
+    let evidence = genuine("simulated/cvm/encryption/attestation.json");
     let canned: Value = serde_json::from_slice(&fs::read(&evidence).unwrap()).unwrap();
     let value = &canned["report"]["snpCvm"]["evidence"]["pcrs"]["4"];
     let policy = place.write("policy.json", json!({"pcr4": [value]}).to_string());
@@ -315,15 +315,17 @@ fn d16_cvm_pcrs_are_compared_with_policy() {
 fn key_binding_requires_exact_match() {
     let place = VerifyFixture::new();
     let container = genuine("caci/encryption/attestation.json");
-    let machine = genuine("cvm/encryption/attestation.json");
+    let machine = genuine("simulated/cvm/encryption/attestation.json");
     let key = |name: &str| genuine(&format!("{name}/encryption/pub_key.pem"));
     let text = place
         .verify(&format!("{container} --key {}", key("caci")))
         .expect_exit(0);
     assert!(text.contains("✓ bound"), "{text}");
-    place.verify(&format!("{machine} --key {}", key("cvm"))).expect_exit(0);
+    place
+        .verify(&format!("{machine} --key {}", key("simulated/cvm")))
+        .expect_exit(0);
     let text = place
-        .verify(&format!("{container} --key {}", key("cvm")))
+        .verify(&format!("{container} --key {}", key("simulated/cvm")))
         .expect_exit(13);
     assert!(
         text.contains("Attestation report_data value did not match calculated value."),

@@ -24,7 +24,7 @@ fn container() -> Value {
 }
 
 fn machine() -> Value {
-    let mut canned: Value = serde_json::from_slice(&genuine("cvm/encryption/attestation.json")).unwrap();
+    let mut canned: Value = serde_json::from_slice(&genuine("simulated/cvm/encryption/attestation.json")).unwrap();
     canned["report"]["snpCvm"].take()
 }
 
@@ -68,7 +68,7 @@ async fn cvm_agent_receives_key_digest() {
         .evidence(b"a key", None)
         .await
         .unwrap();
-    assert_binds_key(&document, "cvm/encryption/pub_key.pem");
+    assert_binds_key(&document, "simulated/cvm/encryption/pub_key.pem");
     let [request] = &server.requests()[..] else {
         panic!("one request")
     };
@@ -205,7 +205,7 @@ async fn first_reachable_agent_is_used() {
 async fn outdated_certificates_are_replaced() {
     let genuine = [container(), machine()];
     let old = String::from_utf8(genuine_chain("milan-v2")).unwrap();
-    for (number, name) in ["caci", "cvm"].into_iter().enumerate() {
+    for (number, name) in ["caci", "simulated/cvm"].into_iter().enumerate() {
         let right = match Document::from_json(genuine[number].to_string().as_bytes()).unwrap() {
             Document::Caci(evidence) => evidence.chain,
             Document::Cvm(evidence) => evidence.chain,

@@ -14,7 +14,7 @@ mod kata;
 mod server;
 mod verifiers;
 
-/// Reads a file of genuine evidence.
+/// Reads a file of recorded evidence.
 fn genuine(name: &str) -> Vec<u8> {
     std::fs::read(outside_samples::evidence(name)).unwrap()
 }

@@ -346,6 +346,7 @@ async fn sidecar_discovers_service_certificate() -> Result<()> {
 /// Mocks the local attestation agent with real recorded evidence. Every check passes except that the evidence must bind
 /// the nonce, which only real hardware can satisfy.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs $CGS_SAMPLES/attestation/cvm/encryption"]
 async fn d28_evidence_must_bind_nonce_when_policy_requires_it() -> Result<()> {
     let world = World::start("sidecar-fresh").await?;
     world.allow("snp-caci", &json!({"container-nonce-bound": true})).await?;
@@ -415,9 +416,9 @@ async fn port_opens_only_when_evidence_and_service_are_available() -> Result<()>
     );
 
     world.node.stop().await?;
-    let file = outside_samples::evidence("cvm/encryption/attestation.json");
-    let genuine: Value = serde_json::from_slice(&std::fs::read(file)?)?;
-    let _agent = MockJsonServer::on_port(agent, &genuine["report"]["snpCvm"]).await?;
+    let file = outside_samples::evidence("simulated/cvm/encryption/attestation.json");
+    let recording: Value = serde_json::from_slice(&std::fs::read(file)?)?;
+    let _agent = MockJsonServer::on_port(agent, &recording["report"]["snpCvm"]).await?;
     sidecar.wait_for_log("Check that the node is running")?;
     assert!(
         TcpStream::connect(("127.0.0.1", sidecar.port())).is_err(),

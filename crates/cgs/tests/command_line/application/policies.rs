@@ -6,7 +6,7 @@ use super::*;
 fn policy_is_tested_proposed_and_explained() {
     let (_scratch, _node, person) = with_contract();
     let evidence = genuine("caci/encryption/attestation.json");
-    let machine = genuine("cvm/encryption/attestation.json");
+    let machine = genuine("simulated/cvm/encryption/attestation.json");
     let none = person.run_line("policy show trial").expect_exit(0);
     assert!(
         none.contains("nothing is released") && none.contains("cgs policy propose trial"),
