@@ -2,7 +2,8 @@
 //!
 //! Local programs need no token, because existing clients of cgs-client send none. Other websites can also send
 //! requests from this machine through a browser. Those requests are detected by the `Host` (DNS rebinding), `Origin`
-//! and `Sec-Fetch-Site` headers. Requests from other machines need the token.
+//! and `Sec-Fetch-Site` headers. Requests from other machines need the token. If the profile is strict, so do requests
+//! from other users of this machine (D79).
 
 use std::net::IpAddr;
 
@@ -24,6 +25,26 @@ pub(crate) struct Guard {
     is_for_all: bool,
     is_for_pages: bool,
     is_for_any_user: bool,
+}
+
+/// The other end of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Peer {
+    /// A program on this machine that is trusted with the agent's key.
+    Local,
+    /// A program on this machine that must belong to the agent's user, but is not known to.
+    OtherUser,
+    Remote,
+}
+
+impl From<IpAddr> for Peer {
+    fn from(ip: IpAddr) -> Self {
+        if ip.to_canonical().is_loopback() {
+            Self::Local
+        } else {
+            Self::Remote
+        }
+    }
 }
 
 /// Where an accepted web UI request came from.
@@ -85,15 +106,15 @@ impl Guard {
     }
 
     /// Returns `true` if web UI requests must carry the cookie of a signed-in browser.
-    pub(crate) fn needs_known_browser(&self) -> bool {
-        self.is_for_all || self.is_for_pages
+    pub(crate) fn needs_known_browser(&self, peer: Peer) -> bool {
+        self.is_for_all || self.is_for_pages || peer != Peer::Local
     }
 
     /// Checks whether an API request is allowed.
     ///
     /// # Errors
     /// Returns 401 if a required token is missing, and 403 if the request could have come from another website.
-    pub(crate) fn check(&self, peer: IpAddr, uri: &Uri, headers: &HeaderMap) -> Result<(), Failure> {
+    pub(crate) fn check(&self, peer: Peer, uri: &Uri, headers: &HeaderMap) -> Result<(), Failure> {
         if self.is_authenticated(headers) {
             return Ok(());
         }
@@ -101,8 +122,13 @@ impl Guard {
             let message = "This agent serves only the web UI. To use the API, run `cgs agent serve`.";
             return Err(Failure::new(403, "PagesOnly", message));
         }
-        if self.is_for_all || !peer.to_canonical().is_loopback() {
+        if self.is_for_all || peer == Peer::Remote {
             return Err(token_missing());
+        }
+        if peer == Peer::OtherUser {
+            let message = "This agent's profile is strict, so other users of this machine need the agent's token. Start \
+                the agent with --token-file, and send the token as Authorization: Bearer TOKEN.";
+            return Err(Failure::new(401, "AgentTokenMissing", message));
         }
         let host = own_host(uri, headers)?;
         if is_first_party(&host, headers) {
@@ -118,7 +144,7 @@ impl Guard {
     /// See [`Self::check`].
     pub(crate) fn check_page(
         &self,
-        peer: IpAddr,
+        peer: Peer,
         method: &Method,
         uri: &Uri,
         headers: &HeaderMap,
@@ -126,7 +152,7 @@ impl Guard {
         if self.is_authenticated(headers) {
             return Ok(Origin::Token);
         }
-        if !peer.to_canonical().is_loopback() {
+        if peer == Peer::Remote {
             return Err(token_missing());
         }
         let host = own_host(uri, headers)?;
@@ -221,7 +247,11 @@ mod tests {
             all
         });
         guard
-            .check(peer.parse().unwrap(), &"/show".parse().unwrap(), &headers)
+            .check(
+                peer.parse::<IpAddr>().unwrap().into(),
+                &"/show".parse().unwrap(),
+                &headers,
+            )
             .map_err(|why| why.code().unwrap())
     }
 
@@ -247,6 +277,21 @@ mod tests {
     }
 
     #[test]
+    fn other_users_need_token_or_signed_in_browser() {
+        let guard = Guard::default().with_token(TOKEN);
+        let check = |token: &str| {
+            let mut headers = HeaderMap::new();
+            headers.insert(header::HOST, "localhost".parse().unwrap());
+            headers.insert(TOKEN_HEADER, token.parse().unwrap());
+            let checked = guard.check(Peer::OtherUser, &Uri::from_static("/show"), &headers);
+            checked.map_err(|why| why.code().unwrap())
+        };
+        assert_eq!(check("wrong"), Err("AgentTokenMissing".to_owned()));
+        assert_eq!(check(TOKEN), Ok(()));
+        assert!(guard.needs_known_browser(Peer::OtherUser));
+    }
+
+    #[test]
     fn foreign_host_header_is_rejected() {
         let refused = Err("HostNotAllowed".to_owned());
         for host in [
@@ -264,13 +309,7 @@ mod tests {
         let guard = Guard::default();
         let headers = HeaderMap::from_iter([(header::HOST, "localhost".parse().unwrap())]);
         let uri = "http://evil.example/show".parse().unwrap();
-        assert_eq!(
-            guard
-                .check("127.0.0.1".parse().unwrap(), &uri, &headers)
-                .unwrap_err()
-                .status(),
-            403
-        );
+        assert_eq!(guard.check(Peer::Local, &uri, &headers).unwrap_err().status(), 403);
     }
 
     #[test]
@@ -312,7 +351,7 @@ mod tests {
             }
             let uri = "/ui/proposals/1".parse().unwrap();
             Guard::default()
-                .check_page("127.0.0.1".parse().unwrap(), &method, &uri, &headers)
+                .check_page(Peer::Local, &method, &uri, &headers)
                 .map_err(|why| why.status())
         };
         assert_eq!(from(Method::GET, &[]), Ok(Origin::Link));
@@ -341,8 +380,8 @@ mod tests {
             check_with(&guard, "127.0.0.1", &[("host", "localhost")]),
             Err("PagesOnly".to_owned())
         );
-        assert!(guard.needs_known_browser() && guard.is_for_own_user());
-        assert!(!Guard::default().needs_known_browser());
+        assert!(guard.needs_known_browser(Peer::Local) && guard.is_for_own_user());
+        assert!(!Guard::default().needs_known_browser(Peer::Local));
     }
 
     #[test]

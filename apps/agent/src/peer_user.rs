@@ -6,6 +6,8 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use tokio::sync::OnceCell;
+
 /// The kernel's TCP socket tables, in the format described in proc(5).
 const SOCKET_TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 
@@ -17,9 +19,36 @@ const ATTEMPTS: usize = 3;
 
 const ROOT: u32 = 0;
 
+/// The client of a connection, whose user is looked up at most once.
+#[derive(Debug)]
+pub(crate) struct Client {
+    address: SocketAddr,
+    server: Option<SocketAddr>,
+    is_own_user: OnceCell<bool>,
+}
+
+impl Client {
+    pub(crate) fn new(address: SocketAddr, server: Option<SocketAddr>) -> Self {
+        Self {
+            address,
+            server,
+            is_own_user: OnceCell::new(),
+        }
+    }
+
+    pub(crate) fn ip(&self) -> IpAddr {
+        self.address.ip()
+    }
+
+    pub(crate) async fn is_own_user(&self) -> bool {
+        let Some(server) = self.server else { return false };
+        *self.is_own_user.get_or_init(|| is_own_user(self.address, server)).await
+    }
+}
+
 /// Returns `true` if the connection's client runs as the same user as this process, or as root. Also returns `true` on
 /// systems without socket tables, where the user cannot be determined.
-pub(crate) async fn is_own_user(client: SocketAddr, server: SocketAddr) -> bool {
+async fn is_own_user(client: SocketAddr, server: SocketAddr) -> bool {
     let user = rustix::process::geteuid().as_raw();
     let look = move || {
         if !SOCKET_TABLES.iter().any(|list| File::open(list).is_ok()) {
@@ -36,6 +65,8 @@ pub(crate) async fn is_own_user(client: SocketAddr, server: SocketAddr) -> bool 
 }
 
 fn socket_owner(list: &File, client: SocketAddr, server: SocketAddr) -> Option<u32> {
+    // A server that listens on `[::]` sees an IPv4 client under a mapped address.
+    let [client, server] = [client, server].map(|address| SocketAddr::new(address.ip().to_canonical(), address.port()));
     let forms = [
         (kernel_format(client), kernel_format(server)),
         (kernel_format_mapped(client), kernel_format_mapped(server)),
@@ -92,6 +123,8 @@ mod tests {
             .iter()
             .find_map(|list| socket_owner(&File::open(list).ok()?, peer, server));
         assert_eq!(user, Some(rustix::process::geteuid().as_raw()));
+        let mapped = |port| SocketAddr::from((std::net::Ipv4Addr::LOCALHOST.to_ipv6_mapped(), port));
+        assert!(is_own_user(mapped(peer.port()), mapped(server.port())).await);
         drop(client);
         let unknown = SocketAddr::new(peer.ip(), 1);
         assert!(!is_own_user(unknown, server).await, "a connection that does not exist");

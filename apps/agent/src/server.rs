@@ -1,12 +1,6 @@
 //! The agent's HTTP server: connection handling, limits, and dispatch of requests to endpoints.
 
-use std::{
-    future::Future,
-    io,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{future::Future, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -26,8 +20,8 @@ use crate::{
     connections::{Connection, ConnectionLimits, Connections, respond_within},
     control_socket::LoginSocket,
     endpoints,
-    guard::Origin,
-    peer_user,
+    guard::{Origin, Peer},
+    peer_user::Client,
     reply::{Failure, Reply},
 };
 
@@ -57,13 +51,6 @@ struct Server {
     limiter: Arc<Limiter>,
     pages: Router,
     browsers: Arc<Browsers>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Peer {
-    ip: IpAddr,
-    /// Whether the agent rejects this client because it runs as a different OS user on this machine.
-    is_refused: bool,
 }
 
 /// Serves the API and monitors the service until `stop` completes. Then finishes in-flight requests and saves the
@@ -137,42 +124,36 @@ async fn serve_login_links(entrance: Option<&LoginSocket>, browsers: &Browsers) 
 }
 
 async fn serve_connection(stream: TcpStream, client: SocketAddr, connection: Connection, server: Server) {
-    let is_refused = server.agent.0.guard.refuses_other_users()
-        && match stream.local_addr() {
-            Ok(address) => !peer_user::is_own_user(client, address).await,
-            Err(_) => true,
-        };
-    let peer = Peer {
-        ip: client.ip(),
-        is_refused,
-    };
+    let client = Arc::new(Client::new(client, stream.local_addr().ok()));
     let answer = move |request| {
         let server = server.clone();
-        async move { respond(&server, peer, request).await }
+        let client = client.clone();
+        async move { respond(&server, &client, request).await }
     };
     connection.serve(stream, answer).await;
 }
 
 /// Handles a request within the concurrency and time limits, and records it in the metrics.
-async fn respond(server: &Server, peer: Peer, request: Request<Body>) -> Response {
+async fn respond(server: &Server, client: &Client, request: Request<Body>) -> Response {
     let agent = &server.agent.0;
     let mut route = "unknown";
     let outcome = match server.limiter.admit() {
         Ok(_permit) => {
             let noted = &mut route;
             let answering = respond_within(REQUEST_TIMEOUT, request, move |request| async move {
-                if peer.is_refused {
+                if agent.guard.refuses_other_users() && !client.is_own_user().await {
                     tracing::warn!(
                         "rejected a connection that could not be verified as coming from the current user. To use a \
                          Windows browser with WSL, run `cgs ui --any-user`"
                     );
                     return reject_other_user(request.uri().path());
                 }
+                let peer = classify(agent, client).await;
                 if is_page(request.uri().path()) {
                     *noted = PAGES;
-                    return page(server, peer.ip, request).await;
+                    return page(server, peer, request).await;
                 }
-                handle_api_request(agent, peer.ip, request, noted)
+                handle_api_request(agent, peer, request, noted)
                     .await
                     .map(IntoResponse::into_response)
             });
@@ -197,6 +178,22 @@ async fn respond(server: &Server, peer: Peer, request: Request<Body>) -> Respons
     response
 }
 
+/// Decides how far a client is trusted. This runs for each request, because the profile can become strict while a
+/// connection is open. A profile whose strictness cannot be read counts as strict.
+async fn classify(agent: &Inner, client: &Client) -> Peer {
+    let workspace = agent.workspace();
+    let is_strict = || {
+        workspace
+            .service
+            .as_ref()
+            .is_some_and(|link| link.is_strict().unwrap_or(true))
+    };
+    match Peer::from(client.ip()) {
+        Peer::Local if is_strict() && !client.is_own_user().await => Peer::OtherUser,
+        peer => peer,
+    }
+}
+
 /// Rejects a request from another OS user, with an HTML page for web UI paths and an API error otherwise.
 fn reject_other_user(path: &str) -> Result<Response, Failure> {
     let message = "This agent accepts requests only from the user who started it.";
@@ -219,7 +216,7 @@ fn is_page(path: &str) -> bool {
 }
 
 /// Dispatches a request to the web UI, if this browser is allowed to see it.
-async fn page(server: &Server, peer: IpAddr, mut request: Request<Body>) -> Result<Response, Failure> {
+async fn page(server: &Server, peer: Peer, mut request: Request<Body>) -> Result<Response, Failure> {
     let guard = &server.agent.0.guard;
     let browsers = &server.browsers;
     let uri = request.uri();
@@ -233,7 +230,7 @@ async fn page(server: &Server, peer: IpAddr, mut request: Request<Body>) -> Resu
             LoginOutcome::Known(response) => return Ok(response),
             LoginOutcome::Unknown => request = locked(),
         }
-    } else if guard.needs_known_browser()
+    } else if guard.needs_known_browser(peer)
         && origin != Origin::Token
         && !uri.path().starts_with(PUBLIC_PAGES)
         && !browsers.is_signed_in(headers)
@@ -263,7 +260,7 @@ fn locked() -> Request<Body> {
 
 async fn handle_api_request(
     agent: &Arc<Inner>,
-    peer: IpAddr,
+    peer: Peer,
     request: Request<Body>,
     route: &mut &'static str,
 ) -> Result<Reply, Failure> {
@@ -329,7 +326,7 @@ mod tests {
         };
         let request = Request::post("/ui").header("host", "localhost");
         let request = request.body(Body::empty()).unwrap();
-        let answering = page(&server, IpAddr::from([127, 0, 0, 1]), request);
+        let answering = page(&server, Peer::Local, request);
         assert!(timeout(Duration::from_millis(10), answering).await.is_err());
         assert_eq!(timeout(Duration::from_secs(10), completed.recv()).await, Ok(Some(())));
     }

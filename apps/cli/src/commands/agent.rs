@@ -44,8 +44,9 @@ pub(crate) enum AgentCommand {
 ///   az cleanroom governance proposal list
 ///   cgs agent serve --config desk.json                 # run a team portal
 ///
-/// Local programs do not need a token. Requests from websites and other machines are rejected. To
-/// allow access from other machines, use --token-file and --address.
+/// Your own local programs do not need a token. Requests from websites and other machines are rejected,
+/// and with a strict profile, so are requests from other users. To admit other users, use --token-file.
+/// For other machines, also use --address.
 ///
 /// The agent also monitors the service. It reports rollbacks, and can notify people of new inbox items
 /// with --webhook or --reminders. See "Member agent" in the manual.

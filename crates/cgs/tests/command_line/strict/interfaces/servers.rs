@@ -6,6 +6,7 @@ mod company;
 
 use std::{
     fs::{self, File},
+    os::unix::process::CommandExt,
     path::PathBuf,
     process::{Child, Command},
     time::{Duration, Instant},
@@ -39,6 +40,8 @@ pub(super) struct Server {
 pub(super) struct Client {
     origin: String,
     cookies: PathBuf,
+    /// The operating system user that sends the requests, if it differs from the server's.
+    user: Option<u32>,
 }
 
 #[derive(Debug)]
@@ -110,6 +113,14 @@ impl Server {
         client
     }
 
+    /// Returns a client that runs as the user `nobody`. Only root can use it.
+    pub(super) fn other_user(&self) -> Client {
+        Client {
+            user: Some(65_534),
+            ..self.anonymous("nobody")
+        }
+    }
+
     pub(super) fn log(&self) -> String {
         fs::read_to_string(self.directory.join("server.log")).unwrap()
     }
@@ -127,6 +138,7 @@ impl Server {
         Client {
             origin: self.origin.clone(),
             cookies: self.directory.join(format!("{person}.cookies")),
+            user: None,
         }
     }
 }
@@ -175,6 +187,9 @@ impl Client {
 
     fn curl(&self, path: &str, arguments: &[&str]) -> Option<Response> {
         let mut curl = Command::new("curl");
+        if let Some(user) = self.user {
+            curl.uid(user);
+        }
         curl.args(["--silent", "--insecure", "--include", "--globoff", "--max-time", "120"]);
         curl.arg("--cookie")
             .arg(&self.cookies)
