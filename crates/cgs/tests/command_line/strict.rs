@@ -8,6 +8,7 @@
     reason = "a panic is the failure report of a test"
 )]
 
+mod drills;
 mod gate;
 mod interfaces;
 mod joining;

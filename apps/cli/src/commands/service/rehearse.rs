@@ -39,7 +39,7 @@ use crate::{context::Context, support::job_metrics::MonitoredJob};
 ///   11  The backup contains transactions that the running service does not
 ///   13  --max-loss or --max-time is exceeded, too few members have run a drill in the last 400 days,
 ///       or the ledger is valid but cannot be recovered, for example because CCF wrote it
-///   14  The backup is damaged or incomplete
+///   14  The backup is damaged or incomplete, or a strict profile trusts another service
 ///
 ///   cgs service rehearse /backups/cgs
 ///   cgs service rehearse /backups/cgs --max-loss 2h --max-time 5m --output json >> rehearsals.jsonl
@@ -138,24 +138,42 @@ fn parse_duration(text: &str) -> Result<Duration, String> {
     number.checked_mul(seconds).map(Duration::from_secs).ok_or_else(wrong)
 }
 
-/// Returns the selected profile's URL if the profile trusts the copy's service, and warns if it trusts another service.
-/// A drill also works without a profile.
-fn profile_url(service: &Certificate, context: &Context) -> Option<String> {
-    let name = context.profile().ok()?;
-    let profile = context.profiles().ok()?.load(&name).ok()?;
-    let trusted = profile.service().ok()?;
+/// Returns the selected profile's URL if the profile trusts the copy's service. If it trusts another service, a strict
+/// profile fails the drill unless the caller chose the service with `--service-cert`, and other profiles warn. A drill
+/// also works without a profile.
+fn profile_url(service: &Certificate, args: &ServiceRehearseArgs, context: &Context) -> Result<Option<String>> {
+    let (Ok(name), Ok(profiles)) = (context.profile(), context.profiles()) else {
+        return Ok(None);
+    };
+    let must_match = args.service_cert.is_none() && profiles.is_strict(&name)?;
+    let (trusted, url) = match profiles
+        .load(&name)
+        .and_then(|profile| Ok((profile.service()?, profile.url)))
+    {
+        Ok(loaded) => loaded,
+        Err(why) if must_match => return Err(why.into()),
+        Err(_) => return Ok(None),
+    };
     // Compare the keys, because a renewal changes the certificate.
     if trusted.spki_der() == service.spki_der() {
-        return Some(profile.url);
+        return Ok(Some(url));
     }
-    context.note(format!(
-        "warning: this copy belongs to service {}, but the profile {name} trusts service {}. Either these are \
-         different services, or one was recovered from the other. The verdict applies only to the copy's service. To \
-         fail the drill in this case, pass --service-cert",
+    let mismatch = format!(
+        "this copy belongs to service {}, but the profile {name} trusts service {}. Either these are different \
+         services, or one was recovered from the other",
         short(&service.id()),
         short(&trusted.id())
+    );
+    if must_match {
+        return Err(CliError::OtherService(format!(
+            "{mismatch}. Take a new backup with `cgs ledger backup`, or pass the copy's certificate with --service-cert"
+        )));
+    }
+    context.note(format!(
+        "warning: {mismatch}. The verdict applies only to the copy's service. To fail the drill in this case, pass \
+         --service-cert"
     ));
-    None
+    Ok(None)
 }
 
 struct DrillReport {
@@ -183,7 +201,7 @@ impl DrillReport {
         let remains = source.check(None, expected)?;
         let duration = begin.elapsed();
         let rehearsals = read_recovery_drills(&mut Tx::new(remains.state.clone()), remains.threshold)?;
-        let url = profile_url(&remains.service, context);
+        let url = profile_url(&remains.service, args, context)?;
         let (comparison, renewed_members) = live_service::compare(&remains, url).await;
         let recorded = source.recorded_end(&remains);
         let loss = DataLoss::estimate(
