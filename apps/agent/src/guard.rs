@@ -32,7 +32,7 @@ pub(crate) struct Guard {
 pub(crate) enum Peer {
     /// A program on this machine that is trusted with the agent's key.
     Local,
-    /// A program on this machine that must belong to the agent's user, but is not known to.
+    /// A local program of another or an unidentified user, when the profile is strict.
     OtherUser,
     Remote,
 }
@@ -106,8 +106,8 @@ impl Guard {
     }
 
     /// Returns `true` if web UI requests must carry the cookie of a signed-in browser.
-    pub(crate) fn needs_known_browser(&self, peer: Peer) -> bool {
-        self.is_for_all || self.is_for_pages || peer != Peer::Local
+    pub(crate) fn needs_known_browser(&self) -> bool {
+        self.is_for_all || self.is_for_pages
     }
 
     /// Checks whether an API request is allowed.
@@ -122,14 +122,10 @@ impl Guard {
             let message = "This agent serves only the web UI. To use the API, run `cgs agent serve`.";
             return Err(Failure::new(403, "PagesOnly", message));
         }
-        if self.is_for_all || peer == Peer::Remote {
+        if self.is_for_all {
             return Err(token_missing());
         }
-        if peer == Peer::OtherUser {
-            let message = "This agent's profile is strict, so other users of this machine need the agent's token. Start \
-                the agent with --token-file, and send the token as Authorization: Bearer TOKEN.";
-            return Err(Failure::new(401, "AgentTokenMissing", message));
-        }
+        require_local(peer)?;
         let host = own_host(uri, headers)?;
         if is_first_party(&host, headers) {
             Ok(())
@@ -152,9 +148,8 @@ impl Guard {
         if self.is_authenticated(headers) {
             return Ok(Origin::Token);
         }
-        if peer == Peer::Remote {
-            return Err(token_missing());
-        }
+        // A cookie is not enough for another user, because browsers also send it to that user's ports.
+        require_local(peer)?;
         let host = own_host(uri, headers)?;
         if is_first_party(&host, headers) {
             return Ok(Origin::Own);
@@ -181,6 +176,18 @@ impl Guard {
             .into_iter()
             .flatten()
             .any(|token| sha256(token) == *expected)
+    }
+}
+
+fn require_local(peer: Peer) -> Result<(), Failure> {
+    match peer {
+        Peer::Local => Ok(()),
+        Peer::Remote => Err(token_missing()),
+        Peer::OtherUser => {
+            let message = "This agent's profile is strict, so other users of this machine need the agent's token. Start \
+                the agent with --token-file, and send the token as Authorization: Bearer TOKEN.";
+            Err(Failure::new(401, "AgentTokenMissing", message))
+        }
     }
 }
 
@@ -277,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn other_users_need_token_or_signed_in_browser() {
+    fn other_users_need_token() {
         let guard = Guard::default().with_token(TOKEN);
         let check = |token: &str| {
             let mut headers = HeaderMap::new();
@@ -288,7 +295,6 @@ mod tests {
         };
         assert_eq!(check("wrong"), Err("AgentTokenMissing".to_owned()));
         assert_eq!(check(TOKEN), Ok(()));
-        assert!(guard.needs_known_browser(Peer::OtherUser));
     }
 
     #[test]
@@ -380,8 +386,8 @@ mod tests {
             check_with(&guard, "127.0.0.1", &[("host", "localhost")]),
             Err("PagesOnly".to_owned())
         );
-        assert!(guard.needs_known_browser(Peer::Local) && guard.is_for_own_user());
-        assert!(!Guard::default().needs_known_browser(Peer::Local));
+        assert!(guard.needs_known_browser() && guard.is_for_own_user());
+        assert!(!Guard::default().needs_known_browser());
     }
 
     #[test]

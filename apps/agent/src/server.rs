@@ -189,6 +189,8 @@ async fn classify(agent: &Inner, client: &Client) -> Peer {
             .is_some_and(|link| link.is_strict().unwrap_or(true))
     };
     match Peer::from(client.ip()) {
+        // `cgs ui` has its own rule, which `--any-user` can lift.
+        peer if agent.guard.is_for_own_user() => peer,
         Peer::Local if is_strict() && !client.is_own_user().await => Peer::OtherUser,
         peer => peer,
     }
@@ -230,7 +232,7 @@ async fn page(server: &Server, peer: Peer, mut request: Request<Body>) -> Result
             LoginOutcome::Known(response) => return Ok(response),
             LoginOutcome::Unknown => request = locked(),
         }
-    } else if guard.needs_known_browser(peer)
+    } else if guard.needs_known_browser()
         && origin != Origin::Token
         && !uri.path().starts_with(PUBLIC_PAGES)
         && !browsers.is_signed_in(headers)

@@ -71,7 +71,7 @@ pub(crate) struct AgentArgs {
     /// Interval between checks of the service, in seconds
     #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     watch_interval: u64,
-    /// File containing the token that clients on other machines must present
+    /// File containing the token that other machines, and with a strict profile other users, must present
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// Require the token from local programs too (az cannot send a token)

@@ -20,7 +20,7 @@ fn d79_strict_agent_refuses_other_users() {
         refused.status == 401 && refused.text.contains("AgentTokenMissing"),
         "{refused:?}"
     );
-    assert!(!other.get("/ui/contracts").text.contains("earlier-study"));
+    assert_eq!(other.get("/ui/contracts").status, 401);
     for path in ["/contracts", "/ui/contracts"] {
         let listed = agent.client("owner").get(path).text;
         assert!(
