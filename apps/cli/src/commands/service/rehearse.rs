@@ -115,6 +115,7 @@ fn empty_record(args: &ServiceRehearseArgs, faults: &[String]) -> Value {
 /// Prints the record of a drill that could not read the copy. Auditors read these records, and must see failures too.
 fn show_failure(args: &ServiceRehearseArgs, why: &CliError, context: &Context) -> Result {
     let verdict = match why.exit() {
+        _ if matches!(why, CliError::OtherService(_)) => "NOT recoverable as the expected service",
         Exit::NotAsExpected | Exit::ProofFailed => "NOT recoverable",
         _ => "none, because the drill could not be completed",
     };
@@ -152,7 +153,12 @@ fn profile_url(service: &Certificate, args: &ServiceRehearseArgs, context: &Cont
     {
         Ok(loaded) => loaded,
         Err(why) if must_match => return Err(why.into()),
-        Err(_) => return Ok(None),
+        Err(why) => {
+            context.note(format!(
+                "warning: the copy was not compared with the profile {name}: {why}"
+            ));
+            return Ok(None);
+        }
     };
     // Compare the keys, because a renewal changes the certificate.
     if trusted.spki_der() == service.spki_der() {
