@@ -11,7 +11,7 @@ pub(crate) use protocol::tables::SIGNED_TIME;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{Result, stored};
+use crate::{GovernanceError, Result, stored};
 
 /// A member's acknowledgement record in `members.acks`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub(crate) fn acknowledgement(tx: &mut Tx, member_id: &str) -> Result<Option<Ack
 /// Returns a member's last recorded acknowledgement: the signed message (base64) and its signing time.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
+/// [`GovernanceError::Stored`]
 pub(crate) fn last_acknowledgement(tx: &mut Tx, member_id: &str) -> Result<Option<(String, i64)>> {
     let message = acknowledgement(tx, member_id)?.and_then(|ack| ack.cose_sign1_req);
     Ok(message.and_then(|message| Some((message.clone(), time_of(&message)?))))
@@ -49,11 +49,16 @@ pub(crate) fn put_history(tx: &mut Tx, member_id: &str, message: String) {
 pub(crate) fn last_of_member(tx: &mut Tx, member_id: &str) -> Result<i64> {
     let decided: Option<String> = stored::json(tx, tables::COSE_HISTORY, member_id.as_bytes())?;
     let acknowledged = acknowledgement(tx, member_id)?.and_then(|ack| ack.cose_sign1_req);
-    let times = [decided, acknowledged]
-        .into_iter()
-        .flatten()
-        .filter_map(|message| time_of(&message));
-    Ok(times.max().unwrap_or_default())
+    let mut latest = None;
+    for (table, message) in [(tables::COSE_HISTORY, decided), (tables::MEMBERS_ACKS, acknowledged)] {
+        let unreadable = || GovernanceError::stored(table, "not a dated COSE message");
+        latest = latest.max(
+            message
+                .map(|message| time_of(&message).ok_or_else(unreadable))
+                .transpose()?,
+        );
+    }
+    Ok(latest.unwrap_or(0))
 }
 
 /// Returns the signing time of a base64-encoded request, according to the signer's clock.
@@ -72,7 +77,7 @@ struct SignedTime {
 /// Returns the latest time that any member has signed, or 0 if none has been recorded.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
+/// [`GovernanceError::Stored`]
 pub(crate) fn latest(tx: &mut Tx) -> Result<i64> {
     let latest: Option<SignedTime> = stored::single(tx, SIGNED_TIME)?;
     Ok(latest.map_or(0, |latest| latest.created_at))
@@ -81,7 +86,7 @@ pub(crate) fn latest(tx: &mut Tx) -> Result<i64> {
 /// Advances the latest signed time to `created_at`, if `created_at` is later.
 ///
 /// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
+/// [`GovernanceError::Stored`]
 pub(crate) fn raise(tx: &mut Tx, created_at: i64) -> Result {
     let latest: Option<SignedTime> = stored::single(tx, SIGNED_TIME)?;
     if latest.is_none_or(|latest| latest.created_at < created_at) {
@@ -89,4 +94,20 @@ pub(crate) fn raise(tx: &mut Tx, created_at: i64) -> Result {
         tx.put(SIGNED_TIME, UNIT_KEY.to_vec(), json!(latest).to_string());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn d78_unreadable_request_has_no_default_time() {
+        let mut tx = Tx::new(kv::State::default());
+        assert_eq!(last_of_member(&mut tx, "ada").unwrap(), 0);
+        put_history(&mut tx, "ada", "AAAA".into());
+        assert!(matches!(
+            last_of_member(&mut tx, "ada"),
+            Err(GovernanceError::Stored { .. })
+        ));
+    }
 }

@@ -32,13 +32,13 @@ use crate::{
 /// data of members that have left, and enforce signed consent and the conditions of deposits.
 pub const FORMAT_LEVEL: u64 = protocol::custody::LEVEL;
 
-/// Returns the format level in use.
+/// Returns the format level in use. An unreadable level counts as newer than any version supports, so the node stops
+/// instead of dropping the rules of later levels.
 #[must_use]
 pub fn format_level(state: &State) -> u64 {
-    let stored = state
-        .get(FORMAT, &UNIT_KEY)
-        .and_then(|stored| std::str::from_utf8(&stored.value).ok()?.parse().ok());
-    stored.unwrap_or_else(first)
+    state.get(FORMAT, &UNIT_KEY).map_or_else(first, |stored| {
+        String::from_utf8_lossy(&stored.value).parse().unwrap_or(u64::MAX)
+    })
 }
 
 /// Raises the format level to the highest level that all trusted nodes support, including this node. Returns whether
@@ -119,5 +119,19 @@ mod tests {
             assert_eq!(tx.get(FORMAT, &UNIT_KEY).is_some(), rises);
         }
         failpoints::enable(None);
+    }
+
+    #[test]
+    fn d78_unreadable_level_is_neither_supported_nor_overwritten() {
+        let mut state = State::default();
+        assert!(check_format(&state).is_ok());
+        let mut tx = Tx::new(state.clone());
+        tx.put(FORMAT, UNIT_KEY.to_vec(), "3.1");
+        state.apply(TxId::new(2, 1), tx.writes());
+        assert!(matches!(
+            check_format(&state),
+            Err(ReplicationError::NewerFormat { .. })
+        ));
+        assert!(!raise_format(&mut Tx::new(state)));
     }
 }

@@ -23,7 +23,7 @@ const MAX_CLOCK_SKEW_SECONDS: i64 = 300;
 /// 500 if a record is invalid.
 pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     let mut items: Vec<Value> = confirmation_item(tx, me).into_iter().collect();
-    items.extend(future_date_item(tx, me, clock));
+    items.extend(terms::last_signed_date(tx, me)?.and_then(|date| future_date_item(date, me, clock)));
     items.extend(failing_issuers(tx)?);
     items.extend(outdated_constitution_item(tx)?);
     Ok(items)
@@ -46,8 +46,7 @@ fn confirmation_item(tx: &mut Tx, me: &str) -> Option<Value> {
 
 /// Returns an inbox item if the member's last signed request is dated in the future. The terms of the member's
 /// contracts are then evaluated at that future date, so a contract can expire early.
-fn future_date_item(tx: &mut Tx, me: &str, clock: u64) -> Option<Value> {
-    let date = terms::last_signed_date(tx, me)?;
+fn future_date_item(date: terms::Moment, me: &str, clock: u64) -> Option<Value> {
     let is_ahead = clock > 0 && date.0 > terms::moment_from_clock(clock).0.saturating_add(MAX_CLOCK_SKEW_SECONDS);
     is_ahead.then(|| json!({ "kind": "date", "id": me, "until": date.0 }))
 }

@@ -229,15 +229,36 @@ fn is_bound(bound: &Bound, mut digest: Vec<u8>) -> bool {
 /// Returns whether every trusted node runs without a TEE, in which case the host can read all secrets anyway.
 fn is_unprotected(tx: &mut Tx) -> bool {
     let nodes = tx.entries(NODES_INFO);
+    let nodes: Result<Vec<_>, _> = nodes.iter().map(|(_, node)| records::parse(NODES_INFO, node)).collect();
+    // An unreadable record may describe a node in a TEE.
+    let Ok(nodes) = nodes else { return false };
     let mut trusted = nodes
         .iter()
-        .filter_map(|(_, node)| records::parse(NODES_INFO, node).ok())
-        .filter(|node| NodeRecord::new(node).is_trusted())
+        .map(NodeRecord::new)
+        .filter(|node| node.is_trusted())
         .peekable();
-    trusted.peek().is_some() && trusted.all(|node| QuoteInfo::new(NodeRecord::new(&node).quote_info).is_virtual())
+    trusted.peek().is_some() && trusted.all(|node| QuoteInfo::new(node.quote_info).is_virtual())
 }
 
 /// Builds the 401 `AttestationError` for a failed handshake. The client retries up to five times.
 pub(super) fn attestation_error(why: String) -> ApiError {
     ApiError::new(401, codes::ATTESTATION_ERROR, format!("Attestation error: {why}."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn d78_unreadable_node_counts_as_protected() {
+        let mut tx = crate::testing::world();
+        tx.put(
+            NODES_INFO,
+            "a",
+            r#"{"status":"Trusted","quote_info":{"format":"Insecure_Virtual"}}"#,
+        );
+        assert!(is_unprotected(&mut tx));
+        tx.put(NODES_INFO, "b", "{");
+        assert!(!is_unprotected(&mut tx));
+    }
 }

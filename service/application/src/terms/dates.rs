@@ -45,7 +45,7 @@ pub(crate) fn moment_from_clock(clock: u64) -> Moment {
 pub(crate) fn last_signed(tx: &mut Tx, terms: &Terms) -> Result<Option<(String, Moment)>> {
     let mut latest: Option<(String, Moment)> = None;
     for member in effective_parties(tx, terms)? {
-        let date = last_signed_date(tx, &member);
+        let date = last_signed_date(tx, &member)?;
         if let Some(date) = date.filter(|date| latest.as_ref().is_none_or(|(_, latest)| date > latest)) {
             latest = Some((member, date));
         }
@@ -55,24 +55,55 @@ pub(crate) fn last_signed(tx: &mut Tx, terms: &Terms) -> Result<Option<(String, 
 
 /// Returns the date on a member's most recent signed governance request or acknowledgement. The date comes from the
 /// member's own clock.
-pub(crate) fn last_signed_date(tx: &mut Tx, member: &str) -> Option<Moment> {
+///
+/// # Errors
+/// 500 if the stored request cannot be read.
+pub(crate) fn last_signed_date(tx: &mut Tx, member: &str) -> Result<Option<Moment>> {
     let key = member.as_bytes();
     let decided = tx.written(COSE_HISTORY, key);
     let acknowledged = tx.written(MEMBERS_ACKS, key);
-    let decided_last = decided > acknowledged;
-    let in_history = |tx: &mut Tx| signed_date(records::get(tx, COSE_HISTORY, key).ok()??.as_str()?);
-    let in_ack = |tx: &mut Tx| {
-        let ack = records::get(tx, MEMBERS_ACKS, key).ok()??;
-        signed_date(AckRecord::new(&ack).signed_request?)
-    };
-    if decided_last {
-        in_history(tx).or_else(|| in_ack(tx))
-    } else {
-        in_ack(tx).or_else(|| in_history(tx))
+    let mut tables = [MEMBERS_ACKS, COSE_HISTORY];
+    if decided > acknowledged {
+        tables.reverse();
     }
+    for table in tables {
+        let Some(record) = records::get(tx, table, key)? else {
+            continue;
+        };
+        let date = match table {
+            MEMBERS_ACKS => match AckRecord::new(&record).signed_request {
+                Some(message) => signed_date(message),
+                // The member has requested a state digest, but has never signed one.
+                None => continue,
+            },
+            _ => record.as_str().and_then(signed_date),
+        };
+        return date
+            .map(Some)
+            .ok_or_else(|| records::invalid_record(table, "not a dated COSE message"));
+    }
+    Ok(None)
 }
 
 fn signed_date(message: &str) -> Option<Moment> {
     let message = Sign1::from_bytes(&STANDARD.decode(message).ok()?).ok()?;
     message.int_header(CREATED_AT).map(Moment)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{commit, refused, sign_at, world};
+
+    #[test]
+    fn d78_unreadable_request_does_not_yield_an_earlier_date() {
+        for record in ["{", "1", r#""AAAA""#] {
+            let mut tx = world();
+            sign_at(&mut tx, "active", 5000);
+            let mut tx = commit(tx);
+            assert_eq!(last_signed_date(&mut tx, "active").unwrap(), Some(Moment(5)));
+            tx.put(COSE_HISTORY, "active", record);
+            assert_eq!(refused(last_signed_date(&mut commit(tx), "active")).0, 500, "{record}");
+        }
+    }
 }

@@ -2,14 +2,14 @@
 //! these signatures, because releases after the last recovered transaction are not counted. Releases to
 //! publisher-signed software also wait, because a party may have withdrawn that software.
 
-use kv::{Tx, TxId};
+use kv::Tx;
 use ledger::tables;
 use protocol::tables::{
     CONTRACT_TERMS, RECOVERY_CONFIRMATIONS as CONFIRMATIONS, TRANSPARENCY_LEDGERS, UNCONFIRMED_RECOVERY as UNCONFIRMED,
 };
 use serde_json::json;
 
-use super::rollback;
+use super::{creation_tx_id, rollback};
 use crate::{Result, service, stored::sorted_text};
 
 /// Records that a member is participating in a service that went through disaster recovery, by removing the member from
@@ -30,9 +30,8 @@ pub(crate) fn note_ballot(tx: &mut Tx, member_id: &str, proposal_id: &str) -> Re
     if !tx.has(UNCONFIRMED, member_id.as_bytes()) {
         return Ok(());
     }
-    let created = service::record(tx)?.current_service_create_txid;
-    let created = created.and_then(|id| id.parse::<TxId>().ok());
-    if tx.written(tables::PROPOSALS, proposal_id.as_bytes()) > created {
+    let created = creation_tx_id(&service::record(tx)?)?;
+    if tx.written(tables::PROPOSALS, proposal_id.as_bytes()) > Some(created) {
         record_participation(tx, member_id);
     }
     Ok(())
@@ -49,13 +48,10 @@ pub(crate) fn note_ballot(tx: &mut Tx, member_id: &str, proposal_id: &str) -> Re
 /// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub(crate) fn confirm(tx: &mut Tx, member_id: &str) -> Result {
     let info = service::record(tx)?;
-    let created = info
-        .current_service_create_txid
-        .as_deref()
-        .filter(|_| info.recovery_count > 0);
-    let Some(created) = created.and_then(|id| id.parse::<TxId>().ok()) else {
+    if info.recovery_count == 0 {
         return Ok(());
-    };
+    }
+    let created = creation_tx_id(&info)?;
     let requested = tx.written(tables::MEMBERS_ACKS, member_id.as_bytes());
     let is_early = requested.is_none_or(|requested| requested.seqno <= created.seqno);
     if is_early {
