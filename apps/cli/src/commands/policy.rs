@@ -236,7 +236,8 @@ async fn run_cancel_replacement(contract: &str, session: &Session, context: &Con
 async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -> Result {
     let change = read_complete_policy(&args.claims, &args.kind, Operation::Replace, context.output)?;
     let is_generated = args.claims.source.file.is_none();
-    let mut action = nonce::secure(change, is_generated, &Map::new(), session, context)?.action(&args.contract);
+    let mut action =
+        nonce::secure(change, is_generated, &Map::new(), session, context.reporter())?.action(&args.contract);
     let from = args.from.as_deref().map(parse::parse_moment).transpose()?;
     let from = from.map(|from| from.to_string());
     session.require_accepted(&args.contract).await?;
@@ -280,7 +281,7 @@ pub(crate) fn initial_actions(
     session: &Session,
     context: &Context,
 ) -> Result<Vec<Action>> {
-    let secure = |part| nonce::secure(part, policy.is_host_data(), &Map::new(), session, context);
+    let secure = |part| nonce::secure(part, policy.is_host_data(), &Map::new(), session, context.reporter());
     let parts = policy.parts(context.reporter())?.into_iter();
     parts.map(|part| Ok(secure(part)?.action(contract))).collect()
 }

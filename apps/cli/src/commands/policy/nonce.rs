@@ -1,11 +1,9 @@
 //! Makes the policies that a strict profile proposes require fresh evidence, or warns that they do not.
 
-use client::Action;
+use client::{Action, Service};
 use serde_json::{Map, Value};
-use toolkit::error::Result;
+use toolkit::{error::Result, reporter::Reporter};
 use workflows::policy_change::PolicyChange;
-
-use crate::context::{Context, Session};
 
 /// Returns the change to propose. `present` is the policy that it changes, and `is_generated` says whether cgs chose the
 /// claims. The claims in a file are never altered.
@@ -13,10 +11,10 @@ pub(super) fn secure(
     change: PolicyChange,
     is_generated: bool,
     present: &Map<String, Value>,
-    session: &Session,
-    context: &Context,
+    service: &Service,
+    reporter: &Reporter,
 ) -> Result<PolicyChange> {
-    if !session.is_strict()? {
+    if !service.is_strict()? {
         return Ok(change);
     }
     let change = if is_generated {
@@ -25,14 +23,14 @@ pub(super) fn secure(
         change
     };
     if let Some(warning) = change.nonce_warning(present) {
-        context.note(format!("warning: {warning}"));
+        reporter.note(format!("warning: {warning}"));
     }
     Ok(change)
 }
 
 /// Warns about the policy changes among actions that come from a file.
-pub(crate) async fn check_actions(actions: &[Action], session: &Session, context: &Context) -> Result {
-    if !session.is_strict()? {
+pub(crate) async fn check_actions(actions: &[Action], service: &Service, reporter: &Reporter) -> Result {
+    if !service.is_strict()? {
         return Ok(());
     }
     let changes = actions.iter().filter(|action| action.name == "set_clean_room_policy");
@@ -40,7 +38,13 @@ pub(crate) async fn check_actions(actions: &[Action], session: &Session, context
         let contract = arguments.get("contractId").and_then(Value::as_str);
         let change = PolicyChange::read(arguments.clone(), attestation::EvidenceKind::of_unnamed().name);
         if let (Some(contract), Ok(change)) = (contract, change) {
-            secure(change, false, &session.policy(contract).await?.claims, session, context)?;
+            secure(
+                change,
+                false,
+                &service.policy(contract).await?.claims,
+                service,
+                reporter,
+            )?;
         }
     }
     Ok(())

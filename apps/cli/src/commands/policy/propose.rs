@@ -98,7 +98,7 @@ pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context
         vec![wanted.change]
     };
     let is_generated = args.claims.source.file.is_none();
-    let secure = |change| nonce::secure(change, is_generated, &voted, session, context);
+    let secure = |change| nonce::secure(change, is_generated, &voted, session, context.reporter());
     let changes = match operation {
         Operation::Remove => changes,
         _ => changes.into_iter().map(secure).collect::<Result<_>>()?,
