@@ -7,6 +7,7 @@
 //! | [`nodes`] | Cluster health, node configuration and node replacement |
 //! | [`consortium`] | Parses, applies and exports `consortium.yaml` |
 //! | [`member_entry`], [`issuer_entry`], [`key_set`], [`terms`], [`policy_input`] | Inputs shared by commands and that file |
+//! | [`nonce`] | Fresh evidence in a strict profile's policies |
 //! | [`local_service`], [`local_api`] | A service and a clean room on this machine |
 
 mod active_profile;
@@ -17,6 +18,7 @@ pub mod local_api;
 pub mod local_service;
 pub mod member_entry;
 pub mod nodes;
+pub mod nonce;
 pub mod policy_input;
 pub mod proposals;
 pub mod recovery;

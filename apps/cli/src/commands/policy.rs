@@ -1,7 +1,6 @@
 //! `cgs policy`: attestation policies for clean rooms.
 
 mod claim_args;
-pub(crate) mod nonce;
 mod propose;
 mod show;
 
@@ -10,6 +9,7 @@ use std::path::PathBuf;
 use ::attestation::EvidenceKind;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{Action, Judgement};
+use operations::nonce;
 use operations::{policy_input::InitialPolicyArgs, terms::parse};
 use serde_json::{Map, Value, json};
 use toolkit::{

@@ -15,7 +15,6 @@ use workflows::{
 
 use super::plan::{ConsortiumPlan, TextArgs};
 use crate::{
-    commands::policy::nonce,
     context::{Context, Session},
     support::{
         draft::TextTarget,
@@ -67,7 +66,7 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
                 Err(refusal) => return refuse(&refusal, &planned, context),
             };
             for entry in &planned.plan.entries {
-                nonce::check_actions(&entry.actions, session, context.reporter()).await?;
+                operations::nonce::check_actions(&entry.actions, session, context.reporter()).await?;
             }
             let proposer = CommandProposer { session, context };
             let mut applier = Applier::new(checked, args.proposing.votes(), session, proposer, context.reporter());

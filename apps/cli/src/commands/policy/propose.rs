@@ -5,6 +5,7 @@ use std::path::Path;
 use ::attestation::{EvidenceKind, Rejection, Trail, TrustedOperator, Verifier};
 use client::Action;
 use crypto::PublicKey;
+use operations::nonce;
 use operations::policy_input::{container_policy_host_data, parse_host_data, read_claims_file};
 use serde_json::{Map, Value};
 use toolkit::{
@@ -13,10 +14,7 @@ use toolkit::{
 };
 use workflows::policy_change::{Operation, PolicyChange};
 
-use super::{
-    claim_args::{Claims, evidence_kind_parser},
-    nonce,
-};
+use super::claim_args::{Claims, evidence_kind_parser};
 use crate::{
     commands::attestation::{self, SupportingFiles},
     context::{Context, Session},

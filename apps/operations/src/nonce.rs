@@ -7,7 +7,7 @@ use workflows::policy_change::PolicyChange;
 
 /// Returns the change to propose. `present` is the policy that it changes, and `is_generated` says whether cgs chose the
 /// claims. The claims in a file are never altered.
-pub(super) fn secure(
+pub fn secure(
     change: PolicyChange,
     is_generated: bool,
     present: &Map<String, Value>,
@@ -29,7 +29,7 @@ pub(super) fn secure(
 }
 
 /// Warns about the policy changes among actions that come from a file.
-pub(crate) async fn check_actions(actions: &[Action], service: &Service, reporter: &Reporter) -> Result {
+pub async fn check_actions(actions: &[Action], service: &Service, reporter: &Reporter) -> Result {
     if !service.is_strict()? {
         return Ok(());
     }
