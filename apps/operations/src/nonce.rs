@@ -29,7 +29,7 @@ pub fn secure(
 }
 
 /// Warns about the policy changes among actions that come from a file.
-pub async fn check_actions(actions: &[Action], service: &Service, reporter: &Reporter) -> Result {
+pub(crate) async fn check_actions(actions: &[Action], service: &Service, reporter: &Reporter) -> Result {
     if !service.is_strict()? {
         return Ok(());
     }

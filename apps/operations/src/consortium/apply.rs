@@ -14,6 +14,7 @@ use workflows::{
 };
 
 use super::comparison::Comparison;
+use crate::nonce;
 
 /// The reason why none of a plan may be applied.
 pub enum Refusal<'a> {
@@ -97,16 +98,20 @@ impl<'a> CheckedPlan<'a> {
 }
 
 impl<'a, P: Proposer> Applier<'a, P> {
-    /// Prepares to apply a plan. If `votes` is set, the member also votes for each entry's proposal.
-    pub fn new(
+    /// Warns about the plan's policies, and prepares to apply it. If `votes` is set, the member also votes for each
+    /// entry's proposal.
+    pub async fn prepare(
         checked: CheckedPlan<'a>,
         votes: bool,
         service: &'a Service,
         proposer: P,
         reporter: &'a Reporter,
-    ) -> Self {
+    ) -> Result<Self> {
         let CheckedPlan { planned, me } = checked;
-        Self {
+        for entry in &planned.plan.entries {
+            nonce::check_actions(&entry.actions, service, reporter).await?;
+        }
+        Ok(Self {
             planned,
             proposals: EquivalentProposals::new(&planned.plan),
             me,
@@ -114,7 +119,7 @@ impl<'a, P: Proposer> Applier<'a, P> {
             service,
             proposer,
             reporter,
-        }
+        })
     }
 
     /// Applies each entry on which the caller has a say. The results are added to `applied`, so that they remain

@@ -15,7 +15,7 @@ use super::node_config::{certificate_file, data_file, encryption_key_file, make_
 
 const README: &str = include_str!("init/new_service.md");
 
-const CONFIG_FILE: &str = "node.json";
+pub const CONFIG_FILE: &str = "node.json";
 
 /// Name of the file that holds the pinned service certificate.
 pub const SERVICE_CERT_FILE: &str = "service_cert.pem";

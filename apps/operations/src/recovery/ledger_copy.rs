@@ -7,7 +7,7 @@ use node::config::Config;
 use toolkit::error::{Result, bail, usage};
 
 /// Name of the configuration file in a node's directory.
-pub const CONFIG_FILE: &str = "node.json";
+pub use crate::nodes::init::CONFIG_FILE;
 
 /// What to do if a node's configuration refers to a directory that the node's own directory does not contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

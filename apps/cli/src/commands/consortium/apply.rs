@@ -65,11 +65,9 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
                 Ok(checked) => checked,
                 Err(refusal) => return refuse(&refusal, &planned, context),
             };
-            for entry in &planned.plan.entries {
-                operations::nonce::check_actions(&entry.actions, session, context.reporter()).await?;
-            }
             let proposer = CommandProposer { session, context };
-            let mut applier = Applier::new(checked, args.proposing.votes(), session, proposer, context.reporter());
+            let mut applier =
+                Applier::prepare(checked, args.proposing.votes(), session, proposer, context.reporter()).await?;
             let mut applied = Vec::new();
             let applying = async {
                 tokio::select! {
