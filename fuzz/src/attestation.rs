@@ -28,10 +28,14 @@ static CONTAINER: LazyLock<[Caci; 2]> = LazyLock::new(|| {
     [endorsed, bare]
 });
 
-/// Evidence from a simulated confidential VM. It verifies only in builds with debug assertions.
-static MACHINE: LazyLock<Cvm> = LazyLock::new(|| match document("simulated/cvm/encryption/attestation.json") {
-    Document::Cvm(evidence) => evidence,
-    other => panic!("{other:?}"),
+/// Evidence from a simulated confidential VM.
+static MACHINE: LazyLock<Cvm> = LazyLock::new(|| {
+    let document = document("simulated/cvm/encryption/attestation.json");
+    verify(&document).expect("simulated evidence verifies only in builds with debug assertions");
+    match document {
+        Document::Cvm(evidence) => evidence,
+        other => panic!("{other:?}"),
+    }
 });
 
 thread_local! {

@@ -418,12 +418,14 @@ mod tests {
         mistakes_in(policy.as_object().unwrap()).join("\n")
     }
 
-    /// Validates the expected claim formats against genuine evidence.
+    /// Validates the expected claim formats against verified evidence.
     #[test]
-    #[ignore = "needs $CGS_SAMPLES/attestation/cvm/encryption"]
-    fn genuine_evidence_values_have_no_mistakes() {
+    fn verified_evidence_values_have_no_mistakes() {
         let has_form = |claim: &str| ClaimForm::of(claim).is_some_and(|form| form != ClaimForm::Text);
-        for file in ["caci/encryption/attestation.json", "cvm/encryption/attestation.json"] {
+        for file in [
+            "caci/encryption/attestation.json",
+            "simulated/cvm/encryption/attestation.json",
+        ] {
             let evidence = std::fs::read(outside_samples::evidence(file)).unwrap();
             let evidence = Document::from_json(&evidence).unwrap();
             let claims = Verifier::new(0).verify(&evidence, &mut Trail::new()).unwrap().claims;

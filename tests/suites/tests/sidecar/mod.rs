@@ -343,6 +343,20 @@ async fn sidecar_discovers_service_certificate() -> Result<()> {
     sidecar.wait_for_log("accepting a node without evidence")
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn d28_recorded_evidence_is_refused_when_policy_requires_nonce() -> Result<()> {
+    let world = World::start("sidecar-recorded").await?;
+    world.allow("snp-caci", &json!({"container-nonce-bound": true})).await?;
+    let canned = Sidecar::start(&world.node, "canned", &CONTRACT)?;
+    let refused = canned.post("/consentcheck/execution")?.json(400)?;
+    assert_eq!(refused["error"]["code"], "NonceMissing");
+    assert!(
+        refused.to_string().contains("attestation.json cannot include a nonce"),
+        "{refused}"
+    );
+    Ok(())
+}
+
 /// Mocks the local attestation agent with real recorded evidence. Every check passes except that the evidence must bind
 /// the nonce, which only real hardware can satisfy.
 #[tokio::test(flavor = "multi_thread")]
@@ -351,14 +365,6 @@ async fn d28_evidence_must_bind_nonce_when_policy_requires_it() -> Result<()> {
     let world = World::start("sidecar-fresh").await?;
     world.allow("snp-caci", &json!({"container-nonce-bound": true})).await?;
     world.allow("snp-cvm", &json!({"machine-nonce-bound": true})).await?;
-    let canned = Sidecar::start(&world.node, "canned", &CONTRACT)?;
-    let refused = canned.post("/consentcheck/execution")?.json(400)?;
-    assert_eq!(refused["error"]["code"], "NonceMissing");
-    assert!(
-        refused.to_string().contains("attestation.json cannot include a nonce"),
-        "{refused}"
-    );
-
     let file = outside_samples::evidence("cvm/encryption/attestation.json");
     let genuine: Value = serde_json::from_slice(&std::fs::read(file)?)?;
     let agent = MockJsonServer::responding_with(&genuine["report"]["snpCvm"]).await?;
