@@ -41,7 +41,10 @@ mod tests {
 
     #[test]
     fn work_of_descendants_counts_and_sleep_does_not() {
-        assert!(cpu_time("(ulimit -t 1; while :; do :; done) 2>/dev/null; true") > Duration::from_millis(800));
+        // The loop reads its own CPU time. `ulimit -t` counts timer ticks instead, and stops it early on a busy machine.
+        let work =
+            "(while read -r stat </proc/self/stat; set -- $stat; [ $((${14} + ${15})) -lt 100 ]; do :; done); true";
+        assert!(cpu_time(work) > Duration::from_millis(800));
         assert!(cpu_time("sleep 1") < Duration::from_millis(200));
     }
 }
