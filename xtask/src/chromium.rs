@@ -18,7 +18,8 @@ const FONT: (&str, &str) = ("Liberation Serif", "fonts-liberation");
 /// A shell script that runs the unpacked program of the same name, with the libraries that were unpacked alongside it.
 const LAUNCHER: &str = r#"#!/bin/sh
 root=$(dirname "$0")
-for libraries in "$root"/usr/lib/*-linux-gnu; do LD_LIBRARY_PATH=$libraries:$LD_LIBRARY_PATH; done
+# libpulse finds its private library by an absolute path, which does not exist for an unpacked copy.
+for libraries in "$root"/usr/lib/*-linux-gnu; do LD_LIBRARY_PATH=$libraries:$libraries/pulseaudio:$LD_LIBRARY_PATH; done
 export LD_LIBRARY_PATH
 [ -e /etc/fonts/fonts.conf ] || export FONTCONFIG_SYSROOT="$root"
 exec "$root/usr/lib/chromium/$(basename "$0")" "$@"
