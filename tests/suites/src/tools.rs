@@ -232,9 +232,31 @@ impl ProgramOutput {
         if self.code == 0 {
             return Ok(self.stdout);
         }
-        Err(format!("{what} ended with {}\n{}\n{}", self.code, self.stdout, self.stderr).into())
+        Err(ProgramFailure(format!(
+            "{what} ended with {}\n{}\n{}",
+            self.code, self.stdout, self.stderr
+        ))
+        .into())
     }
 }
+
+/// The output of a failed program. The test harness prints errors with `Debug`, which would escape a string's line
+/// breaks.
+struct ProgramFailure(String);
+
+impl std::fmt::Debug for ProgramFailure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::fmt::Display for ProgramFailure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for ProgramFailure {}
 
 /// Runs a program to completion, with a timeout of [`PROGRAM_TIMEOUT`].
 ///
@@ -258,11 +280,11 @@ pub fn run(command: &mut Command) -> Result<ProgramOutput> {
         if started.elapsed() > PROGRAM_TIMEOUT {
             child.kill()?;
             child.wait()?;
-            return Err(format!(
+            return Err(ProgramFailure(format!(
                 "{name} did not end within {PROGRAM_TIMEOUT:?}\n{}{}",
                 stdout.text(),
                 stderr.text()
-            )
+            ))
             .into());
         }
         std::thread::sleep(POLL_INTERVAL);

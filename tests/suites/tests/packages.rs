@@ -13,17 +13,8 @@ fn test(script: &str) -> Result<()> {
         // Do not load other packages' pytest plugins, which would only slow the run down.
         .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
     command.arg(repository().join("tests/packages").join(script));
-    match run(&mut command).and_then(|output| output.expect_success(script)) {
-        Ok(output) => {
-            print!("{output}");
-            Ok(())
-        }
-        Err(err) => {
-            // The test harness would print a returned error as one line, with its line breaks escaped.
-            println!("{err}");
-            Err(format!("{script} failed").into())
-        }
-    }
+    print!("{}", run(&mut command)?.expect_success(script)?);
+    Ok(())
 }
 
 /// Runs the commands in `docs/workloads/write.md` with the example that the guide shows.
