@@ -233,11 +233,12 @@ const SIMULATIONS: &[Simulation] = &[
 ];
 
 /// Returns the names of the simulations among the packages' own tests. Even their short versions take longer than all
-/// other tests of their packages.
+/// other tests of their packages. The `powers` tests are not listed, because nothing else checks who must approve each
+/// action.
 pub(crate) fn among_package_tests() -> impl Iterator<Item = &'static str> {
     SIMULATIONS
         .iter()
-        .filter(|simulation| ![PYTHON, "suites", "command_line"].contains(&simulation.suite))
+        .filter(|simulation| ![PYTHON, "suites", "command_line", "powers"].contains(&simulation.suite))
         .map(|simulation| simulation.test)
 }
 
