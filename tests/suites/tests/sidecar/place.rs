@@ -86,7 +86,15 @@ impl Sidecar {
             command.arg("--service-cert").arg(node.service_certificate());
         }
         // Start from an empty environment, as in a minimal container.
-        command.env_clear().envs(variables.iter().copied());
+        command.env_clear();
+        if launcher.is_empty() {
+            // A sidecar that rejects its certificates would ask AMD for others. A simulated guest has its own mock.
+            command.env(
+                "ccrgovEndorsementsServers",
+                format!("AMD=127.0.0.1:{}", suites::reserve_port()?),
+            );
+        }
+        command.envs(variables.iter().copied());
         // If no contract is given, configure the sidecar through environment variables, like ccr-governance. Each
         // request then specifies its contract.
         if more
