@@ -13,7 +13,8 @@ const HOST_DATA: std::ops::Range<usize> = 0xC0..0xE0;
 /// A simulated clean room: attestation evidence and the key pair that the evidence binds.
 #[derive(Clone)]
 pub struct CleanRoom {
-    attestation: Value,
+    /// The evidence, as an attestation agent returns it and a request carries it.
+    pub attestation: Value,
     public_key: String,
     private_key: String,
     /// The hex-encoded host data, which an attestation policy must list to admit this clean room.

@@ -74,8 +74,8 @@ async fn cvm_agent_receives_key_digest() {
     };
     assert_eq!(request.line, "POST /snp/attest");
     let body: Value = serde_json::from_slice(&request.body).unwrap();
-    // The request's nonce and report data have the same format as in the genuine quote.
-    assert_eq!(body["nonce"], machine()["nonce"]);
+    // This is the nonce in the quotes of Azure's own clean rooms.
+    assert_eq!(body["nonce"], "CmFzew51TJEK9y1wTWCx/zWoE9QDIVVZ2n3Ubll/YIE=");
     assert_eq!(body.as_object().unwrap().len(), 2);
     let decoded = base64(&body["reportData"]);
     assert_eq!(decoded, attestation::report_data_of(b"a key", None));

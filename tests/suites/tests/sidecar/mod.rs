@@ -407,13 +407,10 @@ async fn d28_evidence_must_bind_nonce_when_policy_requires_it() -> Result<()> {
 async fn port_opens_only_when_evidence_and_service_are_available() -> Result<()> {
     let mut world = World::start("sidecar-late").await?;
     let agent = suites::reserve_port()?;
-    let ports = [
-        "--cvm-agent-port",
-        &agent.to_string(),
-        "--kata-port",
-        &suites::reserve_port()?.to_string(),
-    ];
-    let sidecar = Sidecar::spawn(&world.node, "late", &[&CONTRACT[..], &ports].concat())?;
+    let port = ["--skr-port", &agent.to_string()];
+    let context = world.node.directory().display().to_string();
+    let container = [("UVM_SECURITY_CONTEXT_DIR", context.as_str())];
+    let sidecar = Sidecar::spawn_with(&world.node, "late", &[&CONTRACT[..], &port].concat(), &container)?;
     sidecar.wait_for_log("not ready")?;
     assert!(
         TcpStream::connect(("127.0.0.1", sidecar.port())).is_err(),
@@ -422,9 +419,7 @@ async fn port_opens_only_when_evidence_and_service_are_available() -> Result<()>
     );
 
     world.node.stop().await?;
-    let file = outside_samples::evidence("simulated/cvm/encryption/attestation.json");
-    let recording: Value = serde_json::from_slice(&std::fs::read(file)?)?;
-    let _agent = MockJsonServer::on_port(agent, &recording["report"]["snpCvm"]).await?;
+    let _agent = MockJsonServer::on_port(agent, &suites::CleanRoom::genuine()?.attestation).await?;
     sidecar.wait_for_log("Check that the node is running")?;
     assert!(
         TcpStream::connect(("127.0.0.1", sidecar.port())).is_err(),
