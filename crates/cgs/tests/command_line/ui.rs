@@ -114,6 +114,23 @@ fn mistyped_profile_does_not_create_new_member() {
 }
 
 #[test]
+fn contract_page_lists_outputs_that_can_be_exported() {
+    let (_scratch, _node, me) = open_service();
+    me.write("trial.json", &json!({"purpose": "test"}));
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
+    me.decide("contract propose trial");
+    with_web_ui(&me, &[], |address| {
+        let browser = Browser::open(address);
+        assert!(!browser.get("/ui/contracts/trial").contains("can be exported"));
+        for (option, outputs) in [("logging", "logs"), ("telemetry", "logs and telemetry")] {
+            me.decide(&format!("option enable {option} --contract trial"));
+            let page = browser.get("/ui/contracts/trial");
+            assert!(page.contains(&format!("that {outputs} can be exported")), "{page}");
+        }
+    });
+}
+
+#[test]
 fn contract_page_lists_first_page_of_secrets() {
     let (_scratch, _node, me) = open_service();
     me.write("trial.json", &json!({"purpose": "test"}));

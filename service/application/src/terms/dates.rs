@@ -106,4 +106,20 @@ mod tests {
             assert_eq!(refused(last_signed_date(&mut commit(tx), "active")).0, 500, "{record}");
         }
     }
+
+    #[test]
+    fn latest_date_of_any_party_overrides_a_clock_that_is_behind() {
+        let terms = Terms {
+            parties: Some(vec!["ada".into(), "birch".into()]),
+            ..Terms::default()
+        };
+        for [early, late] in [["ada", "birch"], ["birch", "ada"]] {
+            let mut tx = world();
+            sign_at(&mut tx, early, 5000);
+            sign_at(&mut tx, late, 7000);
+            sign_at(&mut tx, "active", 9000);
+            assert_eq!(time_under(&mut tx, &terms, 1000).unwrap(), Moment(7));
+            assert_eq!(time_under(&mut tx, &terms, 8000).unwrap(), Moment(8));
+        }
+    }
 }
