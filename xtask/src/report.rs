@@ -215,6 +215,11 @@ impl Outcome {
                 failed += bad;
                 programs.failed(bad);
             }
+            // A test binary that panics in its own `main`, or crashes, prints no counts.
+            if line.starts_with("error: test failed") && programs.0.last().is_some_and(|program| program.failed == 0) {
+                failed += 1;
+                programs.failed(1);
+            }
         }
         let (status, cpu_time) = cpu_time::wait(&mut child)?;
         if !status.success() && failed == 0 {
@@ -392,5 +397,16 @@ mod tests {
         );
         assert_eq!(parse_test_binary("Running away (from it)"), None);
         assert_eq!(parse_test_binary("running 3 tests"), None);
+    }
+
+    #[test]
+    fn each_binary_that_fails_without_counts_is_one_failure() {
+        let output = ["", "test result: FAILED. 0 passed; 1 failed\n", ""]
+            .map(|counts| format!("Running a.rs (a-0123456789abcdef)\n{counts}error: test failed\n"));
+        let mut report = Report::default();
+        report
+            .tests("unit", "again", &mut fake_test_binary(&output.concat(), 101))
+            .unwrap();
+        assert_eq!(report.counts(), (0, 3));
     }
 }
