@@ -184,8 +184,8 @@ fn require_local(peer: Peer) -> Result<(), Failure> {
         Peer::Local => Ok(()),
         Peer::Remote => Err(token_missing()),
         Peer::OtherUser => {
-            let message = "This agent's profile is strict, so other users of this machine need the agent's token. Start \
-                the agent with --token-file, and send the token as Authorization: Bearer TOKEN.";
+            let message = "This agent's profile is strict, so other users of this machine must send the token from \
+                the agent's --token-file, as Authorization: Bearer TOKEN.";
             Err(Failure::new(401, "AgentTokenMissing", message))
         }
     }

@@ -60,7 +60,7 @@ pub fn document(file: &Path, text: &str) -> Result<Value> {
         if is_meant_as_json(file, text) {
             return why;
         }
-        usage!("{why}. To read the file as plain text, pass --text")
+        usage!("{why}. To read the file as plain text, give it the extension .md, or pass --text if the command has that option")
     })
 }
 

@@ -175,10 +175,11 @@ fn profile_url(service: &Certificate, args: &ServiceRehearseArgs, context: &Cont
             "{mismatch}. Take a new backup with `cgs ledger backup`, or pass the copy's certificate with --service-cert"
         )));
     }
-    context.note(format!(
-        "warning: {mismatch}. The verdict applies only to the copy's service. To fail the drill in this case, pass \
-         --service-cert"
-    ));
+    let mut warning = format!("warning: {mismatch}. The verdict applies only to the copy's service");
+    if args.service_cert.is_none() {
+        warning += ". To fail the drill in this case, pass --service-cert";
+    }
+    context.note(warning);
     Ok(None)
 }
 
