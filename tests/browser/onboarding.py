@@ -74,8 +74,14 @@ def approve(page: Page) -> None:
 
 def stop_services(directory: Path) -> None:
     """Ends the nodes that a page has started, which outlive it."""
-    for process in Path("/proc").iterdir():
+    # Only root can read a node's working directory in /proc, so find each node by the lock that it holds on its files.
+    files = set()
+    for path in directory.rglob("*"):
         with suppress(OSError):
-            place = (process / "cwd").readlink()
-            if directory.resolve() in place.parents:
-                os.kill(int(process.name), signal.SIGTERM)
+            status = path.stat()
+            files.add(f"{os.major(status.st_dev):02x}:{os.minor(status.st_dev):02x}:{status.st_ino}")
+    for lock in Path("/proc/locks").read_text().splitlines():
+        process, file = lock.split()[-4:-2]
+        if file in files and int(process) > 0:
+            with suppress(ProcessLookupError):
+                os.kill(int(process), signal.SIGTERM)
