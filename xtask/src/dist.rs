@@ -59,14 +59,16 @@ impl Selection {
     /// Writes the selected packages and their digests to a directory, using the binaries beside `full`.
     fn pack(self, full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
         std::fs::create_dir_all(directory)?;
-        let (mut packages, roles) = match self {
-            Self::Everything if release.is_for_clean_rooms() => (pack(full, directory, release)?, &Role::ALL[..]),
-            Self::Everything => (pack(full, directory, release)?, &[][..]),
-            Self::Guests(roles) => (Vec::new(), roles),
+        let write_guests = |roles: &[Role]| guest::write(roles, full.parent().unwrap_or(full), directory, release);
+        let packages = match self {
+            Self::Everything if release.is_for_clean_rooms() => {
+                // The Debian package contains the node image's measurements.
+                let guests = write_guests(&Role::ALL)?;
+                [pack(full, directory, release)?, guests].concat()
+            }
+            Self::Everything => pack(full, directory, release)?,
+            Self::Guests(roles) => write_guests(roles)?,
         };
-        if !roles.is_empty() {
-            packages.extend(guest::write(roles, full.parent().unwrap_or(full), directory, release)?);
-        }
         let mut sums = String::new();
         for package in &packages {
             let name = package.file_name().unwrap_or_default().display();
@@ -262,7 +264,8 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
     }
     let measured = if release.is_for_clean_rooms() {
         let file = directory.join(release.file("cgs", ".images.json"));
-        std::fs::write(&file, measure(&plain, &images, &files, release)?)?;
+        let nodes = guest::node_measurements(&plain, directory, release)?;
+        std::fs::write(&file, measure(&plain, &images, &files, &nodes, release)?)?;
         Some(file)
     } else {
         None
@@ -277,8 +280,9 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
 }
 
 /// Returns a JSON document with the images' digests and layer hashes, from which `cgs` generates container policies for
-/// clean rooms. No image can include this document, because it contains the images' digests.
-fn measure(binary: &Path, images: &[Image], files: &[PathBuf], release: &Release) -> Result<String> {
+/// clean rooms, and with the node image's launch measurements. No image can include this document, because it contains
+/// the images' digests.
+fn measure(binary: &Path, images: &[Image], files: &[PathBuf], nodes: &str, release: &Release) -> Result<String> {
     let mut measured = Vec::new();
     for (image, file) in images.iter().zip(files) {
         let about = image::describe(binary, file, "json")?;
@@ -286,7 +290,7 @@ fn measure(binary: &Path, images: &[Image], files: &[PathBuf], release: &Release
     }
     let version = Json::from(release.version.as_str());
     Ok(format!(
-        "{{\"version\":{version},\"images\":{{{}}}}}\n",
+        "{{\"version\":{version},\"nodes\":{nodes},\"images\":{{{}}}}}\n",
         measured.join(",")
     ))
 }

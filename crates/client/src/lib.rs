@@ -49,6 +49,7 @@ mod files;
 mod governance;
 mod identity;
 mod inbox;
+mod installed;
 mod invitation;
 mod known_service;
 mod live;

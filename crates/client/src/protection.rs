@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use attestation::snp;
 use serde::Serialize;
 
+pub use crate::installed::InstalledImages;
 pub use admitted::AdmittedNodes;
 pub use first_contact::{ReportedSoftware, attested_service_certificate, reported_software};
 pub use level::{Protection, ProtectionLimit};

@@ -12,7 +12,7 @@ use std::{
 };
 
 use super::{
-    Release, digest,
+    Release, command_output, digest,
     image::{Image, python},
     json::Json,
     notices,
@@ -32,6 +32,8 @@ const BASE_PACKAGE: &str = "base-files";
 
 /// The version of the manifest's format, which `measurement::machines::GuestImage` reads.
 const MANIFEST_FORMAT: u64 = 1;
+
+const MANIFEST_SUFFIX: &str = ".guest.json";
 
 /// What a guest runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,7 +103,7 @@ pub(super) fn write(roles: &[Role], binaries: &Path, directory: &Path, release: 
         for name in [firmware::PACKAGE, BASE_PACKAGE] {
             image.record(system.package_with(name, |_| false)?)?;
         }
-        let [initrd, manifest_file] = [".initrd.gz", ".guest.json"].map(|end| output(role.name(), end));
+        let [initrd, manifest_file] = [".initrd.gz", MANIFEST_SUFFIX].map(|end| output(role.name(), end));
         image.write_initramfs(&initrd)?;
         let files = [&firmware_file, &kernel_file, &initrd].map(PathBuf::as_path);
         let is_used = |pin: &&Pin| image.packages.iter().any(|package| package.name == pin.name);
@@ -113,6 +115,13 @@ pub(super) fn write(roles: &[Role], binaries: &Path, directory: &Path, release: 
     sbom::write(Binary::Init, &init, &images, &materials, release)?;
     written.extend([firmware_file, kernel_file, init, init_notices, materials]);
     Ok(written)
+}
+
+/// Returns a JSON list of the launch measurements of the node image that [`write()`] has put in `directory`.
+pub(super) fn node_measurements(cgs: &Path, directory: &Path, release: &Release) -> Result<String> {
+    let manifest = directory.join(release.file(Role::Node.name(), MANIFEST_SUFFIX));
+    let arguments = ["deployment", "guest", "--release-measurements", "--output", "json"];
+    command_output(Command::new(cgs).args(arguments).arg(manifest))
 }
 
 /// Returns the content of a role's initramfs.

@@ -13,7 +13,7 @@ use toolkit::{
     output::one_line,
 };
 
-/// The vCPU counts that are tried in order to explain a mismatch. Each attempt hashes the whole image.
+/// The vCPU counts that a release lists, and that are tried to explain a mismatch. Each one hashes the whole image.
 const COMMON_PROCESSOR_COUNTS: [u32; 12] = [1, 2, 4, 8, 16, 3, 6, 12, 24, 32, 48, 64];
 
 #[derive(Debug, clap::Args)]
@@ -50,17 +50,8 @@ impl ProgramArgs {
         trusted.host_data.extend(self.expect_host_data.iter().cloned());
         for image in &images {
             for &processors in counts {
-                let measurement = image
-                    .measurement(processors)
-                    .map_err(|why| argument!("--image: {why}"))?;
-                trusted.images.insert(TrustedImage {
-                    measurement,
-                    version: image.version().to_owned(),
-                    processors,
-                    build: node_build(image).to_owned(),
-                    manifest_digest: image.manifest_digest().to_owned(),
-                    runs_aml: image.runs_aml(),
-                });
+                let measured = measure(image, processors).map_err(|why| argument!("--image: {why}"))?;
+                trusted.images.insert(measured);
             }
         }
         Ok(ExpectedPrograms { trusted, images })
@@ -97,6 +88,26 @@ impl ExpectedPrograms {
                 .to_owned(),
         })
     }
+}
+
+/// Measures a node image for every common vCPU count.
+pub(crate) fn release_measurements(manifest: &Path) -> Result<Vec<TrustedImage>> {
+    let image = open_node_image(manifest)?;
+    let measured = COMMON_PROCESSOR_COUNTS.into_iter().map(|count| measure(&image, count));
+    measured
+        .map(|image| image.map_err(|why| CliError::usage(why.to_string())))
+        .collect()
+}
+
+fn measure(image: &GuestImage, processors: u32) -> std::result::Result<TrustedImage, measurement::machines::Error> {
+    Ok(TrustedImage {
+        measurement: image.measurement(processors)?,
+        version: image.version().to_owned(),
+        processors,
+        build: node_build(image).to_owned(),
+        manifest_digest: image.manifest_digest().to_owned(),
+        runs_aml: image.runs_aml(),
+    })
 }
 
 fn open_node_image(manifest: &Path) -> Result<GuestImage> {

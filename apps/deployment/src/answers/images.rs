@@ -1,8 +1,9 @@
 //! Images whose digests and layers are known without pulling them: the images published with each cgs version, and the
 //! attestation agent from an Azure Clean Room release.
 
-use std::{fs::File, io::Read as _, sync::LazyLock};
+use std::sync::LazyLock;
 
+use client::protection::InstalledImages;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -12,11 +13,6 @@ use crate::{
     standalone::{EVIDENCE, Image},
     template::digest,
 };
-
-/// Path to the installed `images.json`, relative to the directory that contains the cgs binaries.
-const INSTALLED_IMAGES_PATH: &str = "../share/cgs/images.json";
-
-const MAX_BYTES: u64 = 1 << 20;
 
 /// The images published with a cgs version, as measured by `cargo xtask dist`. The file that lists them cannot be part
 /// of any image, because it contains their digests.
@@ -136,11 +132,7 @@ pub(crate) fn parse_images_file(text: &str) -> Result<(String, Value), String> {
 
 /// Returns the contents of the `images.json` that was installed with this binary, if there is one.
 pub(crate) fn installed_images_file() -> Option<String> {
-    let program = std::env::current_exe().ok()?;
-    let file = File::open(program.parent()?.join(INSTALLED_IMAGES_PATH)).ok()?;
-    let mut text = String::new();
-    file.take(MAX_BYTES).read_to_string(&mut text).ok()?;
-    Some(text)
+    InstalledImages::read().map(|file| file.text)
 }
 
 /// Returns the attestation agent image from an Azure Clean Room release, whose files list the image's layers.

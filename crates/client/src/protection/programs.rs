@@ -1,16 +1,24 @@
 //! The node programs that a member or auditor has identified without relying on the service.
 
-use std::{collections::BTreeSet, fmt};
+use std::{collections::BTreeSet, fmt, sync::LazyLock};
 
 use attestation::uvm;
 use serde::{Deserialize, Serialize};
 
-use crate::{NodePolicy, Profiles, Result, Service};
+use crate::{NodePolicy, Profiles, Result, Service, installed::InstalledImages};
 
 /// A separate file, because earlier versions reject a profile with unknown fields.
 const PROGRAMS_FILE: &str = "programs.json";
 
-/// The programs that the caller trusts to run nodes.
+/// The node images that were released with the running program (D85).
+static RELEASED_IMAGES: LazyLock<BTreeSet<TrustedImage>> = LazyLock::new(|| {
+    let images = InstalledImages::read().map(|file| released_images(&file)).transpose();
+    let images = images.inspect_err(|why| tracing::warn!(%why, "the node images in share/cgs/images.json are ignored"));
+    images.ok().flatten().unwrap_or_default()
+});
+
+/// The programs that the caller trusts to run nodes. An empty set stands for the node images that were released with
+/// the installed cgs package, but does not require nodes to run them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TrustedPrograms {
@@ -38,22 +46,29 @@ pub struct TrustedImage {
 }
 
 impl TrustedPrograms {
-    /// Returns whether no program is trusted.
+    /// Returns whether the caller supplied no program.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.images.is_empty() && self.host_data.is_empty()
     }
 
-    /// Returns the image that has this hex-encoded launch measurement.
+    /// Returns the image that has this hex-encoded launch measurement. If the caller supplied no program, the released
+    /// images are searched instead.
     #[must_use]
     pub fn image(&self, measurement: &str) -> Option<&TrustedImage> {
-        self.images.iter().find(|image| image.measurement == measurement)
+        let images = if self.is_empty() {
+            &*RELEASED_IMAGES
+        } else {
+            &self.images
+        };
+        images.iter().find(|image| image.measurement == measurement)
     }
 
     /// Returns the programs that are in either set. If both describe the same launch measurement, `other` prevails.
     #[must_use]
     pub fn union(mut self, other: &Self) -> Self {
-        self.images.retain(|image| other.image(&image.measurement).is_none());
+        self.images
+            .retain(|image| other.images.iter().all(|new| new.measurement != image.measurement));
         self.images.extend(other.images.iter().cloned());
         self.host_data.extend(other.host_data.iter().cloned());
         self
@@ -99,6 +114,20 @@ impl fmt::Display for TrustedImage {
         let plural = if self.processors == 1 { "" } else { "s" };
         write!(formatter, "cgs {} with {} vCPU{plural}", self.version, self.processors)
     }
+}
+
+fn released_images(file: &InstalledImages) -> std::result::Result<BTreeSet<TrustedImage>, String> {
+    #[derive(Deserialize)]
+    struct ImagesFile {
+        #[serde(default)]
+        nodes: BTreeSet<TrustedImage>,
+    }
+
+    let ImagesFile { nodes } = serde_json::from_str(&file.text).map_err(|why| why.to_string())?;
+    if file.is_protected || nodes.is_empty() {
+        return Ok(nodes);
+    }
+    Err("the file must belong to root or to the owner of cgs, and be writable only by its owner".into())
 }
 
 /// Returns whether an endorser is Microsoft's feed of utility VMs, which enforce the container policy in the host data.

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -17,8 +18,8 @@ use ledger::{
 };
 use serde_json::{Value, json};
 use suites::{
-    Consortium, KeyFolder, Node, Processor, ProgramOutput, Result, Settings, action, audit_report, cgs, chunks,
-    copy_directory, recompute, repository, run, scratch,
+    Consortium, KeyFolder, Node, Processor, ProgramOutput, Result, Settings, action, audit_report, cgs, cgs_binary,
+    chunks, copy_directory, recompute, repository, run, scratch,
 };
 
 use super::{NOT_AS_EXPECTED, NOT_VERIFIABLE};
@@ -202,10 +203,50 @@ async fn program_is_attested_only_by_images_that_member_supplies() -> Result<()>
 
     wrong_images_are_explained(&fixture, &old, &new)?;
     level_follows_expectation(&fixture, &old)?;
+    installed_release_needs_no_image(&fixture, &old, &new)?;
     copied_node_record_attests_no_other_service(&fixture, &old)?;
     level_follows_join_policy(&fixture, &old, &new).await?;
     new.list_binary_of(&fixture.node).await?;
     recovery_with_new_image(&mut fixture, &old, &new).await
+}
+
+fn installed_release_needs_no_image(fixture: &Fixture, booted: &Image, other: &Image) -> Result<()> {
+    let prefix = fixture.directory.join("installed");
+    fs::create_dir_all(prefix.join("bin"))?;
+    fs::create_dir_all(prefix.join("share/cgs"))?;
+    let (binary, file) = (prefix.join("bin/cgs"), prefix.join("share/cgs/images.json"));
+    fs::hard_link(cgs_binary(), &binary).or_else(|_| fs::copy(cgs_binary(), &binary).map(drop))?;
+    let installed = |arguments: &[&str]| {
+        let mut command = Command::new(&binary);
+        command.arg("--profile-dir").arg(prefix.join("profiles"));
+        run(command.args(arguments).args(["--output", "json"]))
+    };
+    let certificate = fixture.node.service_certificate().display().to_string();
+    installed(&[
+        "login",
+        "reader",
+        "--url",
+        &fixture.node.url(),
+        "--service-cert",
+        &certificate,
+    ])?
+    .expect_success("cgs login")?;
+    for (released, mode, options, level) in [
+        (booted, 0o644, &[][..], ATTESTED),
+        (booted, 0o666, &[], ENCRYPTED),
+        (other, 0o644, &[], ENCRYPTED),
+        (booted, 0o644, &other.options(), ENCRYPTED),
+    ] {
+        let nodes = installed(&["deployment", "guest", "--release-measurements", &released.manifest])?;
+        let nodes: Value = serde_json::from_str(&nodes.expect_success("cgs deployment guest")?)?;
+        fs::write(&file, json!({"version": "1", "nodes": nodes, "images": {}}).to_string())?;
+        fs::set_permissions(&file, fs::Permissions::from_mode(mode))?;
+        let said = installed(&[&["service", "verify"], options].concat())?;
+        let report: Value = serde_json::from_str(&said.stdout).map_err(|why| format!("{why}: {said:?}"))?;
+        assert_eq!(report["protection"], level, "{said:?}");
+        assert_eq!(said.code == 0, options.is_empty(), "{said:?}");
+    }
+    Ok(())
 }
 
 fn wrong_images_are_explained(fixture: &Fixture, booted: &Image, other: &Image) -> Result<()> {

@@ -13,7 +13,7 @@ use toolkit::{
 use workflows::policy_change::PolicyChange;
 
 use super::strict::StrictArgs;
-use crate::context::Context;
+use crate::{context::Context, support::expected_programs::release_measurements};
 
 const QEMU: &str = "qemu-system-x86_64";
 
@@ -69,11 +69,18 @@ pub(crate) struct GuestArgs {
     /// Also write the policy to this file
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
+    /// Print only the entries that `cargo xtask dist` writes to images.json for this node image
+    #[arg(long, hide = true)]
+    release_measurements: bool,
     #[command(flatten)]
     strictness: StrictArgs,
 }
 
 pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
+    if args.release_measurements {
+        let images = json!(release_measurements(&args.manifest)?);
+        return context.show(&images, || format!("{images}\n"));
+    }
     let failed = |why: measurement::machines::Error| CliError::usage(why.to_string());
     let image = GuestImage::open(&args.manifest).map_err(failed)?;
     let launch = args.launch(image.role())?;
