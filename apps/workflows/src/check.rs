@@ -53,6 +53,8 @@ pub(crate) struct ServiceState {
     pub(crate) policies: BTreeMap<String, Map<String, Value>>,
     /// Scheduled policy replacements, by contract.
     pub(crate) next_policies: BTreeMap<String, NextPolicy>,
+    /// Whether the caller's profile is strict.
+    pub(crate) is_strict: bool,
 }
 
 /// Returns the errors, warnings and notes for one proposal's actions.
@@ -79,7 +81,8 @@ impl ProposalFinding {
         }
     }
 
-    fn warning(text: impl AsRef<str>) -> Self {
+    /// Creates a warning.
+    pub fn warning(text: impl AsRef<str>) -> Self {
         Self::new(Severity::Warning, text)
     }
 }
@@ -100,7 +103,10 @@ impl ServiceState {
     /// Fetches only the state that the actions affect, so most proposals need no requests.
     async fn read(actions: &[Action], service: &Service) -> client::Result<Self> {
         let has = |names: &[&str]| actions.iter().any(|action| names.contains(&action.name.as_str()));
-        let mut state = Self::default();
+        let mut state = Self {
+            is_strict: service.is_strict()?,
+            ..Self::default()
+        };
         if has(&["set_member"]) {
             state.members = unless_refused(service.members().await)?.unwrap_or_default();
         }
@@ -167,7 +173,10 @@ fn arguments_of<'a>(actions: &'a [Action], name: &'a str) -> impl Iterator<Item 
 ///
 /// A contract can be proposed together with its policy, so it may not exist yet. An invalid ID in another member's
 /// proposal must also not prevent that proposal from being read.
-fn unless_refused<T>(response: client::Result<T>) -> client::Result<Option<T>> {
+///
+/// # Errors
+/// Passes on every other error.
+pub fn unless_refused<T>(response: client::Result<T>) -> client::Result<Option<T>> {
     match response {
         Err(ClientError::Refused { status: 400..500, .. } | ClientError::Name { .. } | ClientError::Id { .. }) => {
             Ok(None)

@@ -193,7 +193,7 @@ pub fn unproven_registers(policy: &Map<String, Value>) -> Option<&'static str> {
 
 /// Warns if a policy relies on the workload claims in a verifier's token without identifying the system that reports
 /// them, in which case the claims prove nothing.
-fn unproven_token_claims(policy: &Map<String, Value>) -> Option<&'static str> {
+pub(crate) fn unproven_token_claims(policy: &Map<String, Value>) -> Option<&'static str> {
     let names = |prefix: &str| policy.keys().any(|claim| claim.starts_with(prefix));
     if (names("tdx_rtmr") || names("tdx_mrconfigid")) && !names("tdx_mrtd") {
         return Some(

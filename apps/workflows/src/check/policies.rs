@@ -38,6 +38,11 @@ impl<'a> PolicyAction<'a> {
         })
     }
 
+    fn admits_verifier_tokens(&self) -> bool {
+        let kind = EvidenceKind::of_claim("verifier");
+        self.operation != "remove" && kind.is_some_and(|kind| !kind.part(self.claims).is_empty())
+    }
+
     /// Warns about claims that this kind of evidence does not contain, which are usually misspellings.
     fn unknown_claims(&self) -> impl Iterator<Item = ProposalFinding> {
         let kind = EvidenceKind::named(self.kind);
@@ -63,7 +68,7 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
         let of_contract = changes.iter().filter(|change| change.contract == contract);
         let (scheduled, immediate): (Vec<_>, Vec<_>) = of_contract.partition(|change| change.is_scheduled);
         for change in scheduled {
-            findings.extend(check_result(Map::new(), &[change]));
+            findings.extend(check_result(Map::new(), &[change], state.is_strict));
         }
         if immediate.iter().any(|change| change.operation == "replace")
             && let Some(next) = state.next_policies.get(contract)
@@ -75,7 +80,7 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
         }
         if !immediate.is_empty() {
             let current = state.policies.get(contract).cloned().unwrap_or_default();
-            findings.extend(check_result(current, &immediate));
+            findings.extend(check_result(current, &immediate, state.is_strict));
         }
     }
     findings
@@ -83,7 +88,11 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
 
 /// Checks the policy that results from applying `changes` in order. A change can look harmless in isolation and still
 /// leave the policy too permissive.
-fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -> Vec<ProposalFinding> {
+fn check_result(
+    mut policy: Map<String, Value>,
+    changes: &[&PolicyAction<'_>],
+    is_strict: bool,
+) -> Vec<ProposalFinding> {
     let is_addition = !policy.is_empty()
         && changes.iter().all(|change| change.operation != "replace")
         && changes
@@ -118,12 +127,22 @@ fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -
     let adds_machines = changes
         .iter()
         .any(|change| change.operation != "remove" && change.kind == Kind::Cvm.name());
-    let error = policy_lint::unproven_registers(&policy).filter(|_| adds_machines);
-    findings.extend(error.map(|text| ProposalFinding::new(Severity::Error, text)));
+    // The same flaw in a policy for verifier tokens stops only a strict profile (D87).
+    let adds_tokens = changes.iter().any(|change| change.admits_verifier_tokens());
+    let errors = [
+        policy_lint::unproven_registers(&policy).filter(|_| adds_machines),
+        policy_lint::unproven_token_claims(&policy).filter(|_| is_strict && adds_tokens),
+    ];
+    findings.extend(
+        errors
+            .iter()
+            .flatten()
+            .map(|text| ProposalFinding::new(Severity::Error, text)),
+    );
     let warnings = policy_lint::check_policy(&policy).into_iter();
     findings.extend(
         warnings
-            .filter(|text| Some(text.as_str()) != error)
+            .filter(|text| !errors.contains(&Some(text.as_str())))
             .map(ProposalFinding::warning),
     );
     findings

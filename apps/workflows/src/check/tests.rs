@@ -66,6 +66,21 @@ fn resulting_policy_is_checked() {
 }
 
 #[test]
+fn d87_strict_profile_refuses_token_policy_without_firmware() {
+    for (workload, system) in [("tdx_rtmr1", "tdx_mrtd"), ("submods.container.image_digest", "swname")] {
+        let mut state = with_policy(json!({workload: ["a", "b"]}));
+        let change = |operation, claim: &str| [policy(operation, "verifier-token", json!({claim: ["a"]}))];
+        assert!(warnings(&state, &change("add", workload)).contains(&format!("Add {system}")));
+        state.is_strict = true;
+        let errors = |operation, claim| messages(&state, &change(operation, claim), Severity::Error);
+        assert!(errors("add", workload).contains(system));
+        assert!(errors("replace", workload).contains(system));
+        assert_eq!(errors("add", system), "");
+        assert_eq!(errors("remove", workload), "");
+    }
+}
+
+#[test]
 fn unsound_policy_is_error_only_when_claims_are_added() {
     let errors = |state: &ServiceState, action| messages(state, &[action], Severity::Error);
     let registers = json!({"pcr4": ["a", "b"]});
