@@ -3,7 +3,7 @@
 use client::{Action, Service};
 use serde_json::{Map, Value};
 use toolkit::{error::Result, reporter::Reporter};
-use workflows::policy_change::PolicyChange;
+use workflows::{check::unless_refused, policy_change::PolicyChange};
 
 /// Returns the change to propose. `present` is the policy that it changes, and `is_generated` says whether cgs chose the
 /// claims. The claims in a file are never altered.
@@ -28,24 +28,21 @@ pub fn secure(
     Ok(change)
 }
 
-/// Warns about the policy changes among actions that come from a file.
-pub(crate) async fn check_actions(actions: &[Action], service: &Service, reporter: &Reporter) -> Result {
+/// Returns the warnings that a strict profile must see before it proposes these actions.
+pub async fn warnings(actions: &[Action], service: &Service) -> client::Result<Vec<String>> {
+    let mut warnings = Vec::new();
     if !service.is_strict()? {
-        return Ok(());
+        return Ok(warnings);
     }
     let changes = actions.iter().filter(|action| action.name == "set_clean_room_policy");
     for arguments in changes.filter_map(|action| action.args.as_ref()?.as_object()) {
         let contract = arguments.get("contractId").and_then(Value::as_str);
         let change = PolicyChange::read(arguments.clone(), attestation::EvidenceKind::of_unnamed().name);
         if let (Some(contract), Ok(change)) = (contract, change) {
-            secure(
-                change,
-                false,
-                &service.policy(contract).await?.claims,
-                service,
-                reporter,
-            )?;
+            let present = unless_refused(service.policy(contract).await)?;
+            warnings.extend(change.nonce_warning(&present.map(|policy| policy.claims).unwrap_or_default()));
         }
     }
-    Ok(())
+    warnings.dedup();
+    Ok(warnings)
 }

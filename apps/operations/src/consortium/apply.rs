@@ -109,7 +109,9 @@ impl<'a, P: Proposer> Applier<'a, P> {
     ) -> Result<Self> {
         let CheckedPlan { planned, me } = checked;
         for entry in &planned.plan.entries {
-            nonce::check_actions(&entry.actions, service, reporter).await?;
+            for warning in nonce::warnings(&entry.actions, service).await? {
+                reporter.note(format!("warning: {warning}"));
+            }
         }
         Ok(Self {
             planned,

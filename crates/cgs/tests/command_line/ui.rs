@@ -48,11 +48,24 @@ impl Browser {
 
     /// Like [`Self::post`], for a form that contains only a file.
     pub(crate) fn upload(&self, page: &str, path: &str, name: &str, content: &str) -> String {
+        self.upload_with(page, path, &[], name, content)
+    }
+
+    /// Like [`Self::upload`], with additional text fields.
+    pub(crate) fn upload_with(
+        &self,
+        page: &str,
+        path: &str,
+        fields: &[(&str, &str)],
+        name: &str,
+        content: &str,
+    ) -> String {
         let part = "--part\r\ncontent-disposition: form-data; name=";
-        let body = format!(
-            "{part}\"form_token\"\r\n\r\n{}\r\n{part}\"file\"; filename=\"{name}\"\r\n\r\n{content}\r\n--part--\r\n",
-            form_token(page)
-        );
+        let mut texts = String::new();
+        for (field, value) in [("form_token", form_token(page))].iter().chain(fields) {
+            texts += &format!("{part}\"{field}\"\r\n\r\n{value}\r\n");
+        }
+        let body = format!("{texts}{part}\"file\"; filename=\"{name}\"\r\n\r\n{content}\r\n--part--\r\n");
         self.send("POST", path, "multipart/form-data; boundary=part", &body)
     }
 

@@ -33,6 +33,8 @@ struct UploadedDeployment {
     of_template: Option<PolicyChange>,
     /// Explicit policy changes, one for each combination of evidence kind and operation.
     changes: Vec<PolicyChange>,
+    /// The evidence kinds for which a claims file was uploaded. Such claims gain no nonce requirement.
+    kinds_from_files: Vec<String>,
 }
 
 /// Returns the actions that set a contract's deployment and admit that deployment's clean rooms.
@@ -66,7 +68,7 @@ pub(super) async fn actions(fields: &ProposalFields, visit: &PageContext) -> Res
             chosen.add("the policy", room.attestation_policy.as_bytes())?;
         }
     }
-    let actions = chosen.actions(&contract, policy?.claims);
+    let actions = chosen.actions(&contract, policy?.claims, service.is_strict()?);
     if actions.is_empty() {
         return Err(ProposeError::input("Choose a template, a policy or both."));
     }
@@ -92,7 +94,8 @@ pub(super) async fn trusted_host_actions(
     })?;
     let mut chosen = UploadedDeployment::default();
     chosen.merge_change(PolicyChange::for_trusted_host(&TrustedOperator::new(&key, &name)));
-    Ok(chosen.actions(&contract, visit.service().policy(&contract).await?.claims))
+    let service = visit.service();
+    Ok(chosen.actions(&contract, service.policy(&contract).await?.claims, service.is_strict()?))
 }
 
 /// Returns whether this build knows the container images for the query engine's clean room.
@@ -168,7 +171,9 @@ impl UploadedDeployment {
             Ok(Value::Object(claims)) => {
                 let change = PolicyChange::read(claims, EvidenceKind::of_unnamed().name);
                 let change = change.and_then(require_known_claims);
-                self.merge_change(change.map_err(|why| ProposeError::input(format!("{name} {why}.")))?);
+                let change = change.map_err(|why| ProposeError::input(format!("{name} {why}.")))?;
+                self.kinds_from_files.push(change.kind.clone());
+                self.merge_change(change);
             }
             _ => {
                 let policy = ContainerPolicy::find(content).map_err(|why| {
@@ -195,7 +200,7 @@ impl UploadedDeployment {
 
     /// Returns the proposal's actions for a contract whose current policy is `policy`. Host data from an uploaded
     /// policy file takes precedence over the template's.
-    fn actions(mut self, contract: &str, mut policy: Map<String, Value>) -> Vec<Action> {
+    fn actions(mut self, contract: &str, mut policy: Map<String, Value>, is_strict: bool) -> Vec<Action> {
         let names_software = |change: &PolicyChange| {
             [HOST_DATA, SOFTWARE_PUBLISHER]
                 .iter()
@@ -211,7 +216,11 @@ impl UploadedDeployment {
             actions.push(Action::new("set_deployment_spec", spec));
         }
         for change in self.changes {
-            for change in change.adapt_to(&policy) {
+            let needs_nonce = is_strict && !self.kinds_from_files.contains(&change.kind);
+            for mut change in change.adapt_to(&policy) {
+                if needs_nonce {
+                    change = change.requiring_nonce(&policy);
+                }
                 policy = change.apply_to(policy);
                 actions.push(change.action(contract));
             }
@@ -362,7 +371,7 @@ mod tests {
         for file in files {
             assert!(chosen.add("a.json", file.to_string().as_bytes()).is_ok(), "{file}");
         }
-        let actions = chosen.actions("trial", present.as_object().unwrap().clone());
+        let actions = chosen.actions("trial", present.as_object().unwrap().clone(), true);
         let arguments = actions.into_iter().filter_map(|action| action.args);
         arguments
             .filter(|arguments| arguments.get("claims").is_some())
@@ -409,6 +418,21 @@ mod tests {
         let of_users = json!({"type": "add", "policyType": "jwt", "claims": {"oid": ["u"]}});
         let both = changes(&[file("add"), of_users], &present);
         assert_eq!(both[1], json!(["add", "jwt", {"oid": ["u"]}]));
+    }
+
+    #[test]
+    fn strict_profile_requires_nonce_only_in_generated_claims() {
+        let guest = || PolicyChange::for_guest("aa", "bb");
+        let has_nonce = |value: Value| value.to_string().contains("nonce-bound");
+        for is_strict in [false, true] {
+            let mut chosen = UploadedDeployment::default();
+            chosen.merge_change(guest());
+            assert_eq!(
+                has_nonce(json!(chosen.actions("trial", Map::new(), is_strict))),
+                is_strict
+            );
+        }
+        assert!(!has_nonce(json!(changes(&[guest().claims.into()], &json!({})))));
     }
 
     #[test]

@@ -89,7 +89,9 @@ impl ProposalDescription {
     /// proposing them, if any.
     pub(super) async fn with_checks(visit: &PageContext, actions: &[Action]) -> Result<(Self, Option<String>)> {
         let mut words = Self::for_actions(visit, actions).await?;
-        let findings = check_actions(actions, visit.service()).await?;
+        let mut findings = check_actions(actions, visit.service()).await?;
+        let replayable = operations::nonce::warnings(actions, visit.service()).await?;
+        findings.extend(replayable.into_iter().map(ProposalFinding::warning));
         let (errors, others): (Vec<_>, Vec<_>) = findings.into_iter().partition(ProposalFinding::is_error);
         words.warnings.extend(others.iter().map(finding_sentence));
         Ok((words, errors.first().map(finding_sentence)))
