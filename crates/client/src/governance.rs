@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use http::Method;
-use protocol::AckStatement;
+use protocol::{AckStatement, consent::service_key_digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -18,6 +18,9 @@ pub const API_VERSION: &str = "api-version=2024-07-01";
 
 /// Maximum length of the reason given with a vote, in characters.
 pub const MAX_REASON_CHARS: usize = 1000;
+
+/// Message type of a signed proposal.
+const PROPOSAL_TYPE: &str = "proposal";
 
 /// A governance request that must be signed by a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,7 +75,7 @@ impl Service {
         match request {
             MemberRequest::Proposal(text) => {
                 let path = "members/proposals:create";
-                self.sign_for(path, "proposal", None, None, text.as_bytes()).await
+                self.sign_for(path, PROPOSAL_TYPE, None, None, text.as_bytes()).await
             }
             MemberRequest::Ballot {
                 proposal,
@@ -110,10 +113,13 @@ impl Service {
     ) -> Result<(String, Body)> {
         ClientError::check_public(payload)?;
         ClientError::check_public(reason.unwrap_or_default().as_bytes())?;
+        // Ballots and withdrawals contain a proposal ID, which already depends on the service's ledger (D86).
+        let is_bound = kind == PROPOSAL_TYPE && self.is_strict()?;
+        let service_key = is_bound.then(|| service_key_digest(self.connection().service()));
         let message = self
             .connection()
             .identity()?
-            .sign_with_reason(kind, proposal, reason, payload)
+            .sign_with_headers(kind, proposal, reason, service_key.as_deref(), payload)
             .await?;
         Ok((format!("/gov/{path}?{API_VERSION}"), Body::Cose(message)))
     }

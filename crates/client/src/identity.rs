@@ -77,6 +77,7 @@ impl IdentityKey {
                 created_at: now(),
                 proposal_id: None,
                 reason: None,
+                service_key: None,
             };
             key.sign(&header, &payload)
         };
@@ -252,6 +253,7 @@ impl Identity {
             created_at: now(),
             proposal_id,
             reason: None,
+            service_key: None,
         };
         self.key.sign(&header, payload)
     }
@@ -262,7 +264,7 @@ impl Identity {
     /// # Errors
     /// See [`Self::sign`].
     pub async fn sign_request(&self, kind: &str, proposal_id: Option<&str>, payload: &[u8]) -> Result<Vec<u8>> {
-        self.sign_with_reason(kind, proposal_id, None, payload).await
+        self.sign_with_headers(kind, proposal_id, None, None, payload).await
     }
 
     /// Decrypts an [`hpke`] message that was encrypted to this identity's key.
@@ -277,12 +279,13 @@ impl Identity {
         }
     }
 
-    /// Like [`Self::sign_request`], but also puts a vote's reason in the `cgs.reason` protected header.
-    pub(crate) async fn sign_with_reason(
+    /// Like [`Self::sign_request`], but also puts a vote's reason or a proposal's service in the protected header.
+    pub(crate) async fn sign_with_headers(
         &self,
         kind: &str,
         proposal_id: Option<&str>,
         reason: Option<&str>,
+        service_key: Option<&str>,
         payload: &[u8],
     ) -> Result<Vec<u8>> {
         let header = GovernanceHeader {
@@ -291,6 +294,7 @@ impl Identity {
             created_at: now(),
             proposal_id,
             reason,
+            service_key,
         };
         if let IdentityKey::Local(_) = self.key {
             return self.key.sign(&header, payload);
@@ -300,11 +304,13 @@ impl Identity {
         let kind = kind.to_owned();
         let proposal_id = proposal_id.map(str::to_owned);
         let reason = reason.map(str::to_owned);
+        let service_key = service_key.map(str::to_owned);
         let created_at = header.created_at;
         let payload = Zeroizing::new(payload.to_vec());
         run_blocking(move || {
             let proposal_id = proposal_id.as_deref();
             let reason = reason.as_deref();
+            let service_key = service_key.as_deref();
             key.sign(
                 &GovernanceHeader {
                     kid: &id,
@@ -312,6 +318,7 @@ impl Identity {
                     created_at,
                     proposal_id,
                     reason,
+                    service_key,
                 },
                 &payload,
             )

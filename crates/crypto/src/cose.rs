@@ -31,6 +31,10 @@ const EPOCH_TIME: u64 = 1;
 /// Label of the protected text header in which a member gives the reason for a ballot.
 pub const REASON: &str = "cgs.reason";
 
+/// Label of the protected text header that restricts a proposal to one service. Its value is the hex-encoded SHA-256
+/// hash of the service's public key.
+pub const SERVICE_KEY: &str = "cgs.service_key";
+
 /// A decoded COSE_Sign1 message. The protected header's original bytes are retained, so the signature is verified over
 /// exactly what was received.
 #[derive(Debug, Clone)]
@@ -196,6 +200,8 @@ pub struct GovernanceHeader<'a> {
     pub proposal_id: Option<&'a str>,
     /// The reason for a ballot, sent in the [`REASON`] header.
     pub reason: Option<&'a str>,
+    /// The only service that may accept a proposal, sent in the [`SERVICE_KEY`] header.
+    pub service_key: Option<&'a str>,
 }
 
 impl GovernanceHeader<'_> {
@@ -214,6 +220,9 @@ impl GovernanceHeader<'_> {
         }
         if let Some(reason) = self.reason {
             header = header.text_value(REASON.into(), Value::from(reason));
+        }
+        if let Some(digest) = self.service_key {
+            header = header.text_value(SERVICE_KEY.into(), Value::from(digest));
         }
         let header = header
             .text_value("ccf.gov.msg.created_at".into(), Value::from(self.created_at))
@@ -246,6 +255,7 @@ pub fn sign_governance(
         created_at,
         proposal_id,
         reason: None,
+        service_key: None,
     };
     header.sign(key.curve(), payload, |data| key.sign(data))
 }

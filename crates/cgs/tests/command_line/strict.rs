@@ -12,6 +12,7 @@ mod drills;
 mod gate;
 mod interfaces;
 mod joining;
+mod proposals;
 
 use client::custody::Risk;
 use serde_json::json;

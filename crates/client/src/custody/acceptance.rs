@@ -247,6 +247,7 @@ mod tests {
                 created_at: 1,
                 proposal_id: None,
                 reason: None,
+                service_key: None,
             };
             let payload = serde_json::to_vec(&SignedFields::from_accepted(&accepted)).unwrap();
             let message = header.sign(Curve::P256, &payload, |data| signer.sign(data)).unwrap();

@@ -41,6 +41,7 @@ fn sign(tx: &mut Tx, kind: &str, reason: Option<&str>, payload: &str) {
         created_at: START,
         proposal_id: Some("p"),
         reason,
+        service_key: None,
     };
     let message = header
         .sign(Curve::P256, payload.as_bytes(), |data| key.sign(data))

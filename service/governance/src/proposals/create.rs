@@ -3,10 +3,14 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
+use crypto::{
+    Certificate,
+    cose::{SERVICE_KEY, Sign1},
+};
 use handler::{ApiError, Result, StorableJsonError, changed_number, from_storable_json, from_unique_json};
 use kv::Tx;
 use ledger::tables;
-use protocol::{codes, json_record};
+use protocol::{codes, consent::service_key_digest, json_record};
 use serde_json::Value;
 
 use super::{
@@ -18,6 +22,7 @@ use crate::{
     envelope::SignedRequest,
     recovery,
     scripts::{ScriptFault, ScriptRequest, Scripts},
+    service,
 };
 
 /// Maximum size of the constitution's rejection reason, in bytes. The reason may quote the whole proposal.
@@ -35,11 +40,12 @@ pub struct ValidatedProposal {
 /// validate again.
 ///
 /// # Errors
-/// - 400 `ProposalFailedToValidate` with the constitution's reason.
+/// - 400 `ProposalFailedToValidate` with the constitution's reason, or if the proposal was signed for another service.
 /// - 400 `InvalidInput` if the payload is not UTF-8.
 /// - 500 if the constitution is defective.
 /// - 503 if no script host is available.
 pub fn validate(tx: &mut Tx, signed: &SignedRequest, scripts: &mut Scripts<'_>) -> Result<ValidatedProposal> {
+    check_service(tx, signed)?;
     let text = std::str::from_utf8(&signed.payload).map_err(|why| {
         ApiError::bad_request(codes::INVALID_INPUT, format!("The proposal is not valid UTF-8: {why}."))
     })?;
@@ -56,6 +62,24 @@ pub fn validate(tx: &mut Tx, signed: &SignedRequest, scripts: &mut Scripts<'_>) 
     Ok(ValidatedProposal {
         payload: signed.payload.clone(),
     })
+}
+
+/// Rejects a proposal that its member signed for another service (D86).
+fn check_service(tx: &mut Tx, signed: &SignedRequest) -> Result {
+    let message = Sign1::from_bytes(&signed.raw).ok();
+    let Some(intended) = message.as_ref().and_then(|message| message.header(SERVICE_KEY)) else {
+        return Ok(());
+    };
+    let certificate = Certificate::from_pem(&service::record(tx)?.cert)
+        .map_err(|why| ApiError::internal(format!("invalid service certificate: {why}")))?;
+    let own = service_key_digest(&certificate);
+    if intended.as_text() == Some(own.as_str()) {
+        return Ok(());
+    }
+    let message = format!(
+        "Proposal failed to validate: it was signed for another service. The header {SERVICE_KEY} must be {own}."
+    );
+    Err(ApiError::bad_request(codes::PROPOSAL_FAILED_TO_VALIDATE, message))
 }
 
 /// Checks that all JSON parsers interpret a proposal in the same way (as in I-JSON, RFC 7493).
