@@ -214,7 +214,9 @@ async fn create_profile(
     context: &Context,
 ) -> Result {
     let mut earlier_programs = TrustedPrograms::default();
-    if let Some(before) = existing_profile(args, context, &profile)? {
+    let before = existing_profile(args, context, &profile)?;
+    let is_new = before.is_none();
+    if let Some(before) = before {
         earlier_programs = context.profiles()?.trusted_programs(&args.name)?;
         // Keep the profile's existing attestation policy for nodes unless a new one was given. Otherwise, a
         // man-in-the-middle could make the client require less than the member was promised.
@@ -259,16 +261,17 @@ async fn create_profile(
         Err(error) if is_unusable(&error) => return Err(refused(error)),
         answer => answer,
     };
-    if member.is_none() && profile.token_file.is_none() {
-        context.note(
-            "warning: this profile has no credentials, so it can read only public information. To log in as a \
-             member, pass --member-cert and --member-key. Users can also log in with --token-file",
-        );
-    }
+    warn_if_anonymous(member, &profile, context);
     let profiles = context.profiles()?;
     let selected = profiles.current()?;
     if args.strict {
+        // A new profile has seen nothing, so it cannot confirm that a recovery lost nothing (D88).
+        let is_unchecked =
+            is_new && member.is_some() && answer.is_ok() && service.awaits_recovery_confirmation().await?;
         profiles.save_strict(&args.name, &profile)?;
+        if is_unchecked {
+            profiles.record_unchecked_recovery(&args.name)?;
+        }
     } else {
         profiles.save(&args.name, &profile)?;
     }
@@ -536,6 +539,15 @@ fn existing_profile(args: &LoginArgs, context: &Context, profile: &Profile) -> R
         args.name,
         before.service()?.id()
     ))
+}
+
+fn warn_if_anonymous(member: Option<&str>, profile: &Profile, context: &Context) {
+    if member.is_none() && profile.token_file.is_none() {
+        context.note(
+            "warning: this profile has no credentials, so it can read only public information. To log in as a \
+             member, pass --member-cert and --member-key. Users can also log in with --token-file",
+        );
+    }
 }
 
 /// Warns if the profile's key file or token file is readable by other users.

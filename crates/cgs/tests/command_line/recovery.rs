@@ -499,6 +499,36 @@ fn d57_members_confirm_consents_separately_after_rollback() {
     assert_eq!(me.run_json("consent show trial")["reason"]["code"], "ContractDisabled");
 }
 
+#[test]
+fn d88_new_strict_profile_cannot_confirm_a_recovery_without_review() {
+    let (scratch, mut node, me) = open_service();
+    let ada = me.with_member("ada");
+    crate::resume::add_third_member("bob", &me, &ada);
+    me.run_line("node backup copy").expect_exit(0);
+    lose_machine(&mut node);
+    let successor = recover(scratch.path(), &me, "copy");
+    let url = &successor.url;
+    me.run_line(&format!("service recover --no-wait --url {url}"))
+        .expect_exit(6);
+    ada.run_line(&format!("member recover --url {url}")).expect_exit(0);
+    me.run_line(&format!("service recover --url {url}")).expect_exit(0);
+    let certificate = me.online("me", async |service| Ok(service.connection().service().to_pem()));
+    fs::write(me.directory.join("recovered.pem"), certificate).unwrap();
+
+    // Ada's vote has confirmed the recovery, whereas Bob was absent.
+    for (name, holds) in [("ada", false), ("bob", true)] {
+        let laptop = TestUser::new(&me.directory, &format!("laptop-{name}"));
+        let keys = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
+        let login = format!("login {name} --strict --url {url} --service-cert recovered.pem {keys}");
+        laptop.run_line(&login).expect_exit(0);
+        let is_held = laptop.online(name, async |service| {
+            service.acknowledge(&service.update_state_digest().await?).await?;
+            service.awaits_consent_review().await
+        });
+        assert_eq!(is_held, holds, "{name}");
+    }
+}
+
 /// The host recovers the service a second time, from a backup that lacks the absent member's rollback statement.
 #[test]
 fn d57_host_cannot_erase_accepted_rollback() {

@@ -324,6 +324,42 @@ fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
 }
 
 #[test]
+fn d88_strict_profile_holds_data_although_another_profile_confirmed() {
+    let (scratch, mut node, me) =
+        open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
+    let duplicate = |name| {
+        let other = TestUser::new(&me.directory, name);
+        copy(&me.profiles, &other.profiles);
+        other
+    };
+    let outdated = duplicate("outdated");
+    node.kill();
+    let yesterday = scratch.path().join("yesterday");
+    copy(&node.directory, &yesterday);
+    node.start();
+    me.run_line("member witness").expect_exit(0);
+    let strict = duplicate("strict");
+    strict.run_line("profile strict").expect_exit(0);
+    node.kill();
+    for name in ["ledger", "ledger.state"] {
+        fs::remove_dir_all(node.directory.join(name)).unwrap();
+        copy(&yesterday.join(name), &node.directory.join(name));
+    }
+    node.start();
+    outdated.run_line("member witness").expect_exit(0);
+
+    let is_held = || outdated.online("me", async |service| service.awaits_consent_review().await);
+    for (person, holds) in [(&me, false), (&strict, true)] {
+        person.run_line("status").expect_exit(11);
+        person.run_line("status --accept-rollback").expect_exit(0);
+        assert_eq!(is_held(), holds);
+    }
+    strict.run_line("member review").expect_exit(0);
+    strict.run_line("member confirm").expect_exit(0);
+    assert!(!is_held());
+}
+
+#[test]
 fn d31_web_ui_signs_the_restart_it_displayed() {
     let (_scratch, mut node, me, _ada) = witnessed_service();
     node.kill();

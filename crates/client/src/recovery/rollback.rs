@@ -12,7 +12,7 @@
 use protocol::AckStatement;
 
 use crate::{
-    ClientError, InboxKind, Result, Service,
+    ClientError, InboxKind, Profiles, Result, Service,
     rollback_file::{RollbackFile, RollbackNote},
     witnesses::key_id,
 };
@@ -37,7 +37,36 @@ pub enum RollbackReport {
     Unsupported,
 }
 
+impl Profiles {
+    /// Records that a profile cannot tell whether a recovery lost transactions. The profile then
+    /// [reports a rollback](Service::report_rollback) before it signs anything.
+    ///
+    /// # Errors
+    /// [`ClientError::File`].
+    pub fn record_unchecked_recovery(&self, name: &str) -> Result<()> {
+        self.rollback_file(name)?.record(true)
+    }
+}
+
 impl Service {
+    /// Returns whether the caller's signature could count as its confirmation of a recovery.
+    ///
+    /// # Errors
+    /// A request error, unless the service only denies the caller an inbox.
+    pub async fn awaits_recovery_confirmation(&self) -> Result<bool> {
+        let network = self.network().await?;
+        if network.is_recovering() || network.recovery_count == Some(0) {
+            return Ok(network.is_recovering());
+        }
+        match self.inbox().await {
+            Err(ClientError::Refused {
+                status: 401 | 403 | 404,
+                ..
+            }) => Ok(false),
+            inbox => Ok(inbox?.items.iter().any(|item| item.kind == InboxKind::Recovery)),
+        }
+    }
+
     /// Reports a rollback that the profile has accepted, if the service was recovered or is waiting for the member's
     /// confirmation. This runs automatically before proposals, ballots, acknowledgements, restart confirmations and
     /// recovery shares. Sends nothing if there was no rollback.
@@ -80,7 +109,9 @@ impl Service {
             }
             return Ok(RollbackReport::Nothing);
         }
-        let needs_hold = is_held || is_recovering || note.needs_hold || was_reported_here;
+        // The service may have stopped waiting because another profile, which never saw the lost transactions, has
+        // confirmed for this member. A strict profile therefore always requests the hold (D88).
+        let needs_hold = is_held || is_recovering || note.needs_hold || was_reported_here || self.is_strict()?;
         let report = if is_held && is_reported {
             RollbackReport::Nothing
         } else if member.decides() && (needs_hold || self.awaits_confirmation().await?) {
