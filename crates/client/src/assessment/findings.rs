@@ -35,7 +35,7 @@ pub(super) fn run_checks(
 ) -> Result<Vec<Finding>> {
     let mut findings = vec![
         check_identity(connection.service(), facts)?,
-        check_evidence(connection, facts, expectations.invitation, required)?,
+        check_evidence(connection, facts, expectations.invitation, required, trusted)?,
         check_constitution(judged, expectations.constitution),
         check_build(judged, expectations.build),
         check_resume_mode(judged, facts.node.resume.as_ref()),
@@ -98,6 +98,7 @@ fn check_evidence(
     facts: &ServiceFacts,
     invitation: Option<&Invitation>,
     required: Option<&NodePolicy>,
+    trusted: &TrustedPrograms,
 ) -> Result<Finding> {
     let what = EVIDENCE;
     let failure = |why: String| Ok(Finding::new(Level::Failure, what, why));
@@ -130,7 +131,9 @@ fn check_evidence(
             return failure(format!("{found}: {why}"));
         }
     }
-    Ok(if promised.is_some() {
+    let measurement = proven.snp.as_ref().map(|snp| hex::encode(snp.report.measurement()));
+    let is_trusted_image = measurement.is_some_and(|measurement| trusted.image(&measurement).is_some());
+    Ok(if promised.is_some() || is_trusted_image {
         Finding::new(Level::Good, what, format!("{found}, as expected"))
     } else {
         let text = "the evidence is valid and meets the join policy, but it was not compared with a value that you \

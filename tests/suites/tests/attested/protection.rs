@@ -231,11 +231,11 @@ fn installed_release_needs_no_image(fixture: &Fixture, booted: &Image, other: &I
         &certificate,
     ])?
     .expect_success("cgs login")?;
-    for (released, mode, options, level) in [
-        (booted, 0o644, &[][..], ATTESTED),
-        (booted, 0o666, &[], ENCRYPTED),
-        (other, 0o644, &[], ENCRYPTED),
-        (booted, 0o644, &other.options(), ENCRYPTED),
+    for (released, mode, options, level, code) in [
+        (booted, 0o644, &[][..], ATTESTED, 0),
+        (booted, 0o666, &[], ENCRYPTED, NOT_VERIFIABLE),
+        (other, 0o644, &[], ENCRYPTED, NOT_VERIFIABLE),
+        (booted, 0o644, &other.options(), ENCRYPTED, NOT_AS_EXPECTED),
     ] {
         let nodes = installed(&["deployment", "guest", "--release-measurements", &released.manifest])?;
         let nodes: Value = serde_json::from_str(&nodes.expect_success("cgs deployment guest")?)?;
@@ -244,7 +244,7 @@ fn installed_release_needs_no_image(fixture: &Fixture, booted: &Image, other: &I
         let said = installed(&[&["service", "verify"], options].concat())?;
         let report: Value = serde_json::from_str(&said.stdout).map_err(|why| format!("{why}: {said:?}"))?;
         assert_eq!(report["protection"], level, "{said:?}");
-        assert_eq!(said.code == 0, options.is_empty(), "{said:?}");
+        assert_eq!(said.code, code, "{said:?}");
     }
     Ok(())
 }
