@@ -504,6 +504,7 @@ fn d88_new_strict_profile_cannot_confirm_a_recovery_without_review() {
     let (scratch, mut node, me) = open_service();
     let ada = me.with_member("ada");
     crate::resume::add_third_member("bob", &me, &ada);
+    me.run_line("profile strict").expect_exit(0);
     me.run_line("node backup copy").expect_exit(0);
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
@@ -511,7 +512,8 @@ fn d88_new_strict_profile_cannot_confirm_a_recovery_without_review() {
     me.run_line(&format!("service recover --no-wait --url {url}"))
         .expect_exit(6);
     ada.run_line(&format!("member recover --url {url}")).expect_exit(0);
-    me.run_line(&format!("service recover --url {url}")).expect_exit(0);
+    me.run_line(&format!("member recover --url {url}")).expect_exit(0);
+    me.run_line("contract list").expect_exit(0);
     let certificate = me.online("me", async |service| Ok(service.connection().service().to_pem()));
     fs::write(me.directory.join("recovered.pem"), certificate).unwrap();
 
@@ -527,6 +529,10 @@ fn d88_new_strict_profile_cannot_confirm_a_recovery_without_review() {
         });
         assert_eq!(is_held, holds, "{name}");
     }
+    // The audit replays the strict profile's proposal to reopen, which is bound to the new service key (D86).
+    me.run_line("ledger backup after").expect_exit(0);
+    me.run_line("audit report after --service-cert recovered.pem")
+        .expect_exit(0);
 }
 
 /// The host recovers the service a second time, from a backup that lacks the absent member's rollback statement.
