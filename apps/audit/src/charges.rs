@@ -48,6 +48,9 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, 
     if let Some(parameters) = record.get("parameters") {
         description.details = vec![Detail::new("Parameters", readable(parameters))];
     }
+    if charges::exact_amounts(&record).is_none() {
+        description.contradict("charge record", "an amount for each budget", "unreadable amounts");
+    }
     check_digest(&mut description, entry, value, "charge record");
     let mut tx = Tx::new(base.state.clone());
     let found = charges::inconsistency(&mut tx, contract, &record);

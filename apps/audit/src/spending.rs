@@ -35,7 +35,8 @@ impl BudgetSpending {
             let record = json(record);
             let analysis = record.get("analysis").and_then(Value::as_str).map(str::to_owned);
             let name = (analysis, describe_software(&record));
-            for (budget, amount) in charges::exact_amounts(&record) {
+            // The check of the charge reports unreadable amounts as a contradiction.
+            for (budget, amount) in charges::exact_amounts(&record).into_iter().flatten() {
                 let spenders = self.0.entry((contract.clone(), budget)).or_default();
                 let is_named = spenders.len() < MAX_SPENDERS || spenders.contains_key(&name);
                 let name = if is_named {

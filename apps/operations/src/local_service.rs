@@ -21,6 +21,7 @@ use toolkit::{
 };
 
 use crate::local_api::{self, SidecarResponse};
+use crate::nodes::init::SERVICE_CERT_FILE;
 
 /// Genuine recorded evidence from a confidential container. Its private key is public, so it proves nothing about this
 /// machine.
@@ -39,8 +40,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 const LOG: &str = "node.log";
-
-const CERTIFICATE: &str = "service_cert.pem";
 
 const LOG_TAIL_LINES: usize = 12;
 
@@ -167,11 +166,11 @@ impl LocalNode {
     /// Starts an additional node that joins the service through this node.
     pub fn start_joining_node(&self, directory: PathBuf, arguments: &[&str], outlives: bool) -> Result<Self> {
         make_directory(&directory)?;
-        let certificate = directory.join(CERTIFICATE);
+        let certificate = directory.join(SERVICE_CERT_FILE);
         std::fs::copy(self.certificate(), &certificate).map_err(CliError::file(&certificate))?;
         Self::run(directory, arguments, outlives, |configuration| {
             let join = json!({ "target_rpc_address": self.address });
-            let command = json!({ "type": "Join", "service_certificate_file": CERTIFICATE, "join": join });
+            let command = json!({ "type": "Join", "service_certificate_file": SERVICE_CERT_FILE, "join": join });
             extend(configuration, "", json!({ "command": command }));
         })
     }
@@ -195,7 +194,7 @@ impl LocalNode {
     }
 
     pub fn certificate(&self) -> PathBuf {
-        self.directory.join(CERTIFICATE)
+        self.directory.join(SERVICE_CERT_FILE)
     }
 
     /// Returns the last lines of the node's log, for inclusion in an error message.

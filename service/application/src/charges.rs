@@ -427,16 +427,21 @@ fn requires_result_review(tx: &mut Tx, contract: &str) -> Result<bool> {
     Ok(terms::read_terms(tx, contract)?.results.is_some())
 }
 
-/// Returns the exact amounts in a charge record, keyed by budget name.
+/// Returns the exact amounts in a charge record, keyed by budget name, or `None` if they cannot be read.
 #[must_use]
-pub fn exact_amounts(record: &Value) -> BTreeMap<String, Amount> {
-    serde_json::from_value(amounts_in(record, ["amounts", "exactAmounts"])).unwrap_or_default()
+pub fn exact_amounts(record: &Value) -> Option<BTreeMap<String, Amount>> {
+    let are_objects = record.get("amounts")?.is_object() && record.get("exactAmounts").is_none_or(Value::is_object);
+    serde_json::from_value(amounts_in(record, ["amounts", "exactAmounts"]))
+        .ok()
+        .filter(|_| are_objects)
 }
 
 /// Formats the amounts in a charge record as a comma-separated list of `AMOUNT of BUDGET`, such as `0.5 of privacy`,
 /// or as `nothing` if there are none.
 pub fn format_amounts(record: &Value) -> String {
-    let amounts = exact_amounts(record);
+    let Some(amounts) = exact_amounts(record) else {
+        return "an unreadable amount".into();
+    };
     let amounts: Vec<String> = amounts
         .iter()
         .map(|(name, amount)| format!("{} of {name}", format_amount(*amount)))

@@ -197,7 +197,7 @@ pub(crate) fn require_rekey(tx: &mut Tx) -> Result {
 fn current_epoch(tx: &mut Tx) -> Result<Epoch> {
     let (threshold, holders) = recovery_shares::holders(tx)?;
     let mut members = members::all(tx)?;
-    let is_delegated = service::has_option(tx, DELEGATED_CONSTITUTION);
+    let is_delegated = service::has_option(tx, DELEGATED_CONSTITUTION)?;
     members.retain(|(_, info)| info.is_voting_member() && !is_delegated);
     let confirmations = confirmations::all(tx)?;
     let unconfirmed = holders.iter().filter(|holder| !holder.is_confirmed(&confirmations));

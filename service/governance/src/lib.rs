@@ -50,11 +50,11 @@ pub const RESUME_MODE: &str = "public:cgs.resume_mode";
 pub const MEMBERS_ONLY: &str = "members-only-governance";
 
 /// Returns whether unauthenticated callers are limited to the information that they need to assess and verify the
-/// service.
+/// service. An unreadable option keeps them out (D78).
 #[must_use]
 pub fn is_for_members_only(state: &kv::State) -> bool {
     let option = state.get(OPTIONS_OF_SERVICE, MEMBERS_ONLY.as_bytes());
-    option.is_some_and(|option| service::is_enabled(&option.value))
+    option.is_some_and(|option| service::is_enabled(&option.value).unwrap_or(true))
 }
 /// Table that holds the application's identity (D2) as a single JSON object with the name, version, build digest and
 /// node measurement.

@@ -263,7 +263,11 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
     Ok(())
 }
 
-fn creation_tx_id(info: &ServiceInfo) -> Result<TxId> {
+/// Returns the transaction that created the service or began its latest recovery.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn creation_tx_id(info: &ServiceInfo) -> Result<TxId> {
     let created = info
         .current_service_create_txid
         .as_deref()

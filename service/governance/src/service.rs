@@ -135,14 +135,19 @@ pub(crate) fn raise_threshold_to(tx: &mut Tx, shares: usize) -> Result {
 }
 
 /// Returns whether a service option is enabled after the writes of `tx`.
-pub(crate) fn has_option(tx: &mut Tx, name: &str) -> bool {
+pub(crate) fn has_option(tx: &mut Tx, name: &str) -> Result<bool> {
     let option = tx.get(protocol::tables::SERVICE_OPTIONS, name.as_bytes());
-    option.is_some_and(|option| is_enabled(&option))
+    option.map_or(Ok(false), |option| is_enabled(&option))
 }
 
 /// Returns whether the record of a service option enables the option.
-pub(crate) fn is_enabled(option: &[u8]) -> bool {
-    serde_json::from_slice::<Value>(option).is_ok_and(|option| option.get("status") == Some(&json!("enabled")))
+pub(crate) fn is_enabled(option: &bytes::Bytes) -> Result<bool> {
+    #[derive(Deserialize)]
+    struct OptionRecord {
+        status: String,
+    }
+    let option: OptionRecord = stored::parse(protocol::tables::SERVICE_OPTIONS, option)?;
+    Ok(option.status == "enabled")
 }
 
 /// Reads the constitution's source code.
@@ -386,5 +391,20 @@ mod tests {
             "The value 'abc' passed as parameter 'transactionId' could not be converted to a valid Transaction ID."
         );
         assert_eq!(body(&transaction_commit(TxId::new(2, 7)))["transactionId"], "2.7");
+    }
+
+    #[test]
+    fn d78_unreadable_option_does_not_count_as_disabled() {
+        for record in ["{", "1", "{}"] {
+            let mut writes = kv::WriteSet::default();
+            writes.put(crate::OPTIONS_OF_SERVICE, crate::MEMBERS_ONLY, record);
+            let mut state = kv::State::default();
+            state.apply(kv::TxId::new(2, 1), &writes);
+            assert!(crate::is_for_members_only(&state), "{record}");
+            assert!(
+                has_option(&mut Tx::new(state), crate::MEMBERS_ONLY).is_err(),
+                "{record}"
+            );
+        }
     }
 }

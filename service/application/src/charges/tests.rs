@@ -427,3 +427,17 @@ fn renew(tx: &mut Tx, renewals: usize, most: u64) {
     }
     tx.put("public:ccf.gov.accepted_contracts", contract, r#"{"data":1}"#);
 }
+
+#[test]
+fn d78_unreadable_charge_is_not_reported_as_nothing() {
+    assert_eq!(format_amounts(&json!({"amounts": {}})), "nothing");
+    for record in [
+        json!({}),
+        json!({"amounts": 1}),
+        json!({"amounts": {"privacy": []}}),
+        json!({"amounts": {}, "exactAmounts": 1}),
+    ] {
+        assert_eq!(exact_amounts(&record), None, "{record}");
+        assert_eq!(format_amounts(&record), "an unreadable amount");
+    }
+}

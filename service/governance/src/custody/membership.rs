@@ -83,7 +83,7 @@ impl Membership {
             }
         }
         check_distinct_keys(tx)?;
-        if custody::is_strict(tx)? && !service::has_option(tx, MEMBERS_ONLY) {
+        if custody::is_strict(tx)? && !service::has_option(tx, MEMBERS_ONLY)? {
             return Err(GovernanceError::StrictMembersOnly);
         }
         if self.constitution != tx.get(tables::CONSTITUTION, &UNIT_KEY) {

@@ -307,7 +307,7 @@ fn check_not_already_recovered(
     has_keys: bool,
 ) -> Result {
     let present = service_certificate(state)?;
-    let recovered = recovered_keys(state);
+    let recovered = recovered_keys(state)?;
     let repeated = || NodeError::Recovered {
         service: present.id(),
         next: preparing_command(config),
@@ -328,15 +328,19 @@ fn check_not_already_recovered(
 }
 
 /// Returns the service's public keys from before each of its recoveries.
-fn recovered_keys(state: &State) -> Vec<PublicKey> {
+fn recovered_keys(state: &State) -> Result<Vec<PublicKey>> {
     let key = |record: &[u8]| {
         let record: Value = serde_json::from_slice(record).ok()?;
         let certificate = Certificate::from_pem(record.text("previousServiceIdentity")?).ok()?;
         certificate.public_key().ok()
     };
+    let invalid = || governance::GovernanceError::Stored {
+        table: RECOVERIES,
+        why: "previousServiceIdentity is not a certificate".into(),
+    };
     state
         .iter(RECOVERIES)
-        .filter_map(|(_, record)| key(&record.value))
+        .map(|(_, record)| key(&record.value).ok_or_else(|| invalid().into()))
         .collect()
 }
 
@@ -504,5 +508,14 @@ mod tests {
                 .contains("is not repeated on restart")
         );
         assert_eq!(checked(None, &several, false), Ok(()), "a new machine");
+    }
+
+    #[test]
+    fn d78_unreadable_recovery_record_is_not_skipped() {
+        let mut writes = kv::WriteSet::default();
+        writes.put(RECOVERIES, "1", "{}");
+        let mut state = State::default();
+        state.apply(TxId::new(2, 1), &writes);
+        assert!(recovered_keys(&state).is_err());
     }
 }

@@ -146,7 +146,14 @@ fn profile_url(service: &Certificate, args: &ServiceRehearseArgs, context: &Cont
     let (Ok(name), Ok(profiles)) = (context.profile(), context.profiles()) else {
         return Ok(None);
     };
-    let must_match = args.service_cert.is_none() && profiles.is_strict(&name)?;
+    let must_match = args.service_cert.is_none()
+        && match profiles.is_strict(&name) {
+            // A damaged record must not switch the check off, but a drill still works without a usable profile.
+            Err(why) if matches!(why, client::ClientError::Content { .. }) || profiles.load(&name).is_ok() => {
+                return Err(why.into());
+            }
+            strict => strict.unwrap_or(false),
+        };
     let (trusted, url) = match profiles
         .load(&name)
         .and_then(|profile| Ok((profile.service()?, profile.url)))

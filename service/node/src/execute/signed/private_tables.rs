@@ -8,7 +8,7 @@ use std::{
 
 use crypto::AesKey;
 use governance::service::{self, ServiceStatus};
-use kv::{State, Tx, TxId};
+use kv::{State, Tx};
 use replication::{PrivateTables, ReplicationError};
 use supervisor::Mutex;
 use tokio::{
@@ -46,13 +46,9 @@ pub(crate) struct PrivateTablesReader {
 
 /// Returns the seqno of the previous service's last transaction, which immediately precedes the first transaction of
 /// the recovery.
-fn last_before_recovery(state: State) -> u64 {
-    let first = service::record(&mut Tx::new(state))
-        .ok()
-        .and_then(|record| record.current_service_create_txid);
-    first
-        .and_then(|first| first.parse::<TxId>().ok())
-        .map_or(0, |first| first.seqno.saturating_sub(1))
+fn last_before_recovery(state: State) -> governance::Result<u64> {
+    let first = governance::recovery::creation_tx_id(&service::record(&mut Tx::new(state))?)?;
+    Ok(first.seqno.saturating_sub(1))
 }
 
 impl PrivateTablesReader {
@@ -80,7 +76,10 @@ impl PrivateTablesReader {
     /// Reads the private tables and opens the service. Failures are logged and retried, because the members would have
     /// to resubmit their shares after a restart. Returns early if the node stops.
     pub(crate) async fn run(&self, ledger_secret: AesKey) {
-        let last = last_before_recovery(self.executor.state());
+        let last = match last_before_recovery(self.executor.state()) {
+            Ok(last) => last,
+            Err(why) => return tracing::error!(%why, "the recovery cannot be completed; the service remains closed"),
+        };
         let done = Arc::new(AtomicU64::new(0));
         self.set_progress(Some((last, done.clone())));
         tracing::info!(
@@ -159,5 +158,15 @@ impl PrivateTablesReader {
                 _ = clock.tick() => tracing::info!(done = done.load(Relaxed), total, "reading the private tables"),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn d78_missing_service_record_does_not_yield_an_empty_ledger() {
+        assert!(last_before_recovery(State::default()).is_err());
     }
 }
