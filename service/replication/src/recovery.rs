@@ -33,7 +33,7 @@ use crate::{
     options::ensure_directories,
     private_tables::MissingPrivate,
     replay::Replay,
-    service::ServiceInfo,
+    service::{ServiceInfo, check_signatures},
     snapshots,
     store::RebuiltChunks,
 };
@@ -76,6 +76,8 @@ pub fn recover(options: Options, previous: Option<&Certificate>) -> Result<Recov
     let (replay, chunks, last_view, discarded) = read.finish()?;
     check_format(&replay.state)?;
     let last = replay.last().seqno;
+    // Discarding an unfinished recovery can end the ledger at a signature that the reader has not verified.
+    check_signatures(&replay.state, replay.last()).map_err(|why| ReplicationError::ledger("ledger", last, why))?;
     if let Some(expected) = previous {
         check_service(&replay, expected).map_err(|why| ReplicationError::ledger("ledger", last, why))??;
     }

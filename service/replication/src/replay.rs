@@ -216,12 +216,22 @@ impl DecodedEntry {
         let tx_id = decoded.tx_id;
         let leaf = decoded.leaf();
         let flags = decoded.header.flags;
-        Self::new(tx_id, decoded.public, leaf, flags)
+        let has_private = !decoded.private.is_empty();
+        let entry = Self::new(tx_id, decoded.public, leaf, flags)?;
+        if has_private && entry.signature.is_some() {
+            return Err(unsigned_write("a private table"));
+        }
+        Ok(entry)
     }
 
     fn new(tx_id: TxId, writes: WriteSet, leaf: Digest, flags: u8) -> Result<Self, LedgerError> {
         let signature = writes.get(tables::SIGNATURES, &UNIT_KEY).flatten();
         let signature = signature.map(|json| NodeSignature::from_json(json)).transpose()?;
+        if signature.is_some()
+            && let Some((table, _)) = writes.maps().find(|(table, _)| !SIGNATURE_TABLES.contains(table))
+        {
+            return Err(unsigned_write(table));
+        }
         Ok(Self {
             tx_id,
             writes,
@@ -238,6 +248,18 @@ impl DecodedEntry {
         self.signature
             .as_ref()
             .map_or(Ok(()), |signature| check_root(&tree.root(), signature))
+    }
+}
+
+/// The only tables that a signature transaction writes. A signature does not cover its own transaction, so anyone could
+/// add other writes to the last one.
+const SIGNATURE_TABLES: [&str; 3] = [tables::SIGNATURES, tables::COSE_SIGNATURES, tables::TREE];
+
+fn unsigned_write(table: &str) -> LedgerError {
+    LedgerError::Differs {
+        field: "writes of a signature transaction",
+        expected: "only the signatures".into(),
+        got: table.escape_debug().to_string(),
     }
 }
 
