@@ -3,6 +3,7 @@
 //! A replay shows which events a transaction must append, but each entry also contains a random nonce. The comparison
 //! with a replay therefore ignores the nonces and the chain's hash, and this module verifies the hash links instead.
 
+use client::custody::KeyHistory;
 use governance::{
     resume::RESUMES,
     service::{self, ServiceStatus},
@@ -55,6 +56,7 @@ impl CustodyHistory {
         for event in events {
             match event {
                 CustodyEvent::Start { strict, upgraded } => (self.0.strict, self.0.complete) = (strict, !upgraded),
+                CustodyEvent::Origin(_) => self.0.strict = true,
                 CustodyEvent::Epoch(epoch) => self.0.epochs.push(summarise(&epoch, transaction(), members)),
                 _ => {}
             }
@@ -64,12 +66,14 @@ impl CustodyHistory {
     }
 
     /// Returns the summary. `state` is the state at the end of the ledger.
-    pub(crate) fn into_summary(self, state: &State) -> CustodySummary {
+    pub(crate) fn into_summary(self, state: &State, keys: KeyHistory) -> CustodySummary {
         let mut tx = Tx::new(state.clone());
         let is_open = service::status(&mut tx) == Ok(ServiceStatus::Open);
         let is_settled = custody::tip(&mut tx).is_ok_and(|tip| tip.is_settled());
         CustodySummary {
             rekey_due: is_open && custody::has_level(&mut tx) && !is_settled,
+            service_key: keys.custody(),
+            keys,
             ..self.0
         }
     }

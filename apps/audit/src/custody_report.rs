@@ -1,18 +1,23 @@
 //! The part of the report that states who could decrypt the ledger, and which constitutions were in force.
 
+use client::custody::{KeyCustody, KeyHistory};
 use serde::Serialize;
 
 /// The custody chain and the constitutions of the audited ledger.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CustodySummary {
-    /// Whether the service was created as a strict service.
+    /// Whether the service is strict.
     pub strict: bool,
     /// Whether the custody chain starts with the service. Otherwise, the epochs do not show who can decrypt the
     /// transactions up to the first epoch.
     pub complete: bool,
     /// Whether the service was open at format level 3, but had yet to replace its ledger secret, when the ledger ends.
     pub rekey_due: bool,
+    /// Which programs can have received the least protected of the service's keys.
+    pub service_key: KeyCustody,
+    /// Every key that the service has had.
+    pub keys: KeyHistory,
     /// The epochs, oldest first.
     pub epochs: Vec<EpochSummary>,
     /// Every constitution that has been in force, oldest first, including those before the custody chain.
@@ -62,9 +67,26 @@ pub struct ConstitutionSummary {
 }
 
 impl CustodySummary {
-    /// The limit of every audit, which each form of the report states.
-    pub const SCOPE: &str = "This audit covers only this copy of the ledger. It cannot show what a founder or host did \
-         with another copy, such as an old disk, on which it may have decided alone and obtained the service key.";
+    /// Returns the limit of the audit, which each form of the report states.
+    #[must_use]
+    pub fn scope(&self) -> &'static str {
+        if self.service_key == KeyCustody::Bound {
+            "This audit covers only this copy of the ledger. However, the service's keys have never left the programs \
+             that you trust, in any copy."
+        } else {
+            "This audit covers only this copy of the ledger. It cannot show what a founder or host did with another \
+             copy, such as an old disk, on which it may have decided alone and obtained the service key."
+        }
+    }
+
+    /// Describes each key, unless none was ever bound, which the [scope](Self::scope) explains.
+    #[must_use]
+    pub fn describe_keys(&self) -> Vec<&str> {
+        match self.keys.keys() {
+            [only] if only.custody == KeyCustody::Transferable => Vec::new(),
+            keys => keys.iter().map(|key| key.text.as_str()).collect(),
+        }
+    }
 
     /// Returns a sentence for each reason why the epochs or the constitutions need the reader's attention.
     #[must_use]

@@ -24,6 +24,7 @@ use crate::{
     narrative::Members,
     records::{table_writes, utf8},
     report::{Detail, Fact, Kind},
+    service_keys,
     timeline::Description,
 };
 
@@ -124,12 +125,21 @@ pub(crate) fn node(entry: &Entry<'_>) -> Result<GenesisNode, &'static str> {
         let records = table_writes(entry, table);
         records.filter_map(move |(key, value)| Some((table, key.to_vec(), value.as_ref()?.to_vec())))
     });
+    let awaited: Vec<(String, String, String)> =
+        single(entry, protocol::tables::AWAITED_JOIN_POLICY).unwrap_or_default();
+    let awaited = awaited.into_iter().filter_map(|(table, key, value)| {
+        Some((
+            JOIN_POLICY.into_iter().find(|known| *known == table)?,
+            key.into(),
+            value.into(),
+        ))
+    });
     Ok(GenesisNode {
         id: utf8(id),
         info: parse_table_value(tables::NODES_INFO, record.as_ref())?,
         endorsed_certificate: text(entry, tables::NODES_ENDORSED_CERTIFICATES, id)
             .ok_or(tables::NODES_ENDORSED_CERTIFICATES)?,
-        join_policy: policy.collect(),
+        join_policy: policy.chain(awaited).collect(),
     })
 }
 
@@ -186,6 +196,7 @@ fn genesis_input(entry: &Entry<'_>) -> Result<GenesisInput, &'static str> {
         resume: single(entry, RESUME_MODE)?,
         is_for_members_only: entry.public.get(OPTIONS_OF_SERVICE, MEMBERS_ONLY.as_bytes()).is_some(),
         is_strict: custody::starts_strict_service(entry),
+        origin: service_keys::recorded_origin(entry),
         application: single(entry, APPLICATION)?,
     })
 }

@@ -58,6 +58,7 @@ mod report;
 mod request;
 mod result_steps;
 mod resumes;
+mod service_keys;
 mod signed_consent;
 mod spending;
 mod statements;

@@ -22,6 +22,7 @@ use crate::{
     narrative::Members,
     records::{json, table_writes, text, utf8},
     report::{Fact, Kind},
+    service_keys,
     timeline::Description,
 };
 
@@ -84,8 +85,12 @@ fn disallowed_step(why: &str) -> Difference {
 
 fn describe_begin(base: ReplayBase<'_>, entry: &Entry<'_>) -> Description {
     let last = base.state.tx_id();
-    let title =
-        format!("The service was recovered from its ledger up to transaction {last}, with a new service identity.");
+    let origin = service_keys::recorded_origin(entry);
+    let title = if origin.as_ref().is_some_and(|attested| attested.origin.is_handover()) {
+        format!("The successor continued the ledger after transaction {last}, with a new service identity.")
+    } else {
+        format!("The service was recovered from its ledger up to transaction {last}, with a new service identity.")
+    };
     let mut description = Description::new(Kind::Recovery, title);
     let service: Option<ServiceInfo> = genesis::single(entry, tables::SERVICE_INFO).ok();
     let earlier = service::record(&mut Tx::new(base.state.clone()))
@@ -106,6 +111,7 @@ fn describe_begin(base: ReplayBase<'_>, entry: &Entry<'_>) -> Description {
                 service_certificate,
                 service_data,
                 tx_id: entry.tx_id,
+                origin,
             };
             compare(base, entry, |tx| recovery::begin(tx, &input))
         }
@@ -224,13 +230,21 @@ fn describe_end(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> D
     let submitters = submitters(base.state);
     let holders = ShareHolders::from_state(base.state);
     let names: Vec<String> = submitters.iter().map(|id| members.display_name(id)).collect();
-    let title = format!(
-        "The recovery was completed with shares from {}, and the service was opened.",
-        names.join(", ")
-    );
+    let origin = governance::binding::origin(&mut Tx::new(base.state.clone()))
+        .ok()
+        .flatten();
+    let is_handover = origin.is_some_and(|attested| attested.origin.is_handover());
+    let title = if is_handover {
+        "The successor opened the service.".to_owned()
+    } else {
+        format!(
+            "The recovery was completed with shares from {}, and the service was opened.",
+            names.join(", ")
+        )
+    };
     let mut description = Description::new(Kind::Recovery, title);
     let is_owner = |id: &String| text(&member(base.state, id), "recovery_role") == "Owner";
-    let is_enough = submitters.len() as u64 >= holders.needed || submitters.iter().any(is_owner);
+    let is_enough = is_handover || submitters.len() as u64 >= holders.needed || submitters.iter().any(is_owner);
     description.differences = match dummy_secrets(entry) {
         Some((secrets, service_key)) => {
             let input = CompleteInput {
@@ -251,7 +265,11 @@ fn describe_end(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> D
         description.contradict("number of submitted recovery shares", expected, found);
     }
     if description.differences.is_empty() {
-        description.confirm("Enough members submitted their shares, and new shares were issued.");
+        description.confirm(if is_handover {
+            "New recovery shares were issued."
+        } else {
+            "Enough members submitted their shares, and new shares were issued."
+        });
     }
     description
 }

@@ -129,6 +129,7 @@ impl RecordedRequest {
             | MessageType::Ballot
             | MessageType::Withdrawal
             | MessageType::Rehearsal
+            | MessageType::ServiceKey
             | MessageType::Resume => Policy::ACTIVE,
             _ => Policy::ANY,
         };
@@ -169,7 +170,7 @@ fn possible_payloads(request: &RecordedRequest, entry: &Entry<'_>) -> Vec<Vec<u8
 }
 
 fn kind_of(name: &str) -> Option<MessageType> {
-    use MessageType::{Ack, Ballot, Certificate, Proposal, Rehearsal, Resume, SpareKey, Withdrawal};
+    use MessageType::{Ack, Ballot, Certificate, Proposal, Rehearsal, Resume, ServiceKey, SpareKey, Withdrawal};
     [
         Proposal,
         Ballot,
@@ -179,6 +180,7 @@ fn kind_of(name: &str) -> Option<MessageType> {
         Resume,
         Certificate,
         SpareKey,
+        ServiceKey,
     ]
     .into_iter()
     .find(|kind| kind.as_str() == name)

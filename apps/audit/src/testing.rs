@@ -203,6 +203,7 @@ impl TestConsortium {
 
     fn genesis_input(&self) -> GenesisInput {
         GenesisInput {
+            origin: None,
             constitution: "// closures".into(),
             members: vec![GenesisMember {
                 certificate: self.member_certificate.to_pem(),

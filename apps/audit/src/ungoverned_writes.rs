@@ -7,6 +7,7 @@
 //!   service is not yet open.
 //! - `jwt.public_signing_keys_metadata_v2`, when the service refreshes the keys of an issuer with `auto_refresh`.
 //! - `members.acks` and the resulting changes (see [`crate::acknowledgement`]).
+//! - Approvals of a new service key, and handovers (see [`crate::service_keys`]).
 //! - Recovery steps (see [`crate::recovery`]).
 //! - Members' confirmations of a restart (see [`crate::resumes`]).
 //! - Certificates and keys that members renew themselves (see [`crate::acknowledgement`]).
@@ -31,7 +32,7 @@ use ledger::{entry::Entry, tables};
 use protocol::{
     consent::POLICY_VOTES,
     nodes::NodeRecord,
-    tables::{DEPARTURES, MEMBER_CONFIRMATIONS},
+    tables::{AWAITED_JOIN_POLICY, DEPARTURES, HANDOVER, KEY_APPROVALS, MEMBER_CONFIRMATIONS, ORIGINS},
 };
 use serde_json::Value;
 
@@ -46,7 +47,7 @@ use crate::{
 const GOVERNANCE: &str = "public:ccf.gov.";
 /// Tables in which the service tracks proposals, signed requests and member keys. Like the governance tables, they are
 /// checked for writes that no governance decision explains.
-const PROPOSAL_RECORDS: [&str; 11] = [
+const PROPOSAL_RECORDS: [&str; 15] = [
     OPEN_PROPOSALS,
     // The service computes `OPEN_SUBJECTS` on demand for scripts and never stores it, so any write to it in the ledger
     // is forged.
@@ -60,6 +61,10 @@ const PROPOSAL_RECORDS: [&str; 11] = [
     MEMBER_KEYS,
     MEMBER_CONFIRMATIONS,
     DEPARTURES,
+    ORIGINS,
+    KEY_APPROVALS,
+    HANDOVER,
+    AWAITED_JOIN_POLICY,
 ];
 /// Settings that never change after the first transaction.
 const SETTINGS: [&str; 2] = [APPLICATION, RESUME_MODE];

@@ -38,6 +38,7 @@ use crate::{
     rehearsals,
     report::{Remark, ReplayCounts, Report, Signature, Verdict},
     resumes::{self, RestartConfirmation},
+    service_keys,
     signed_consent::ConsentSignatures,
     spending::BudgetSpending,
     steps::{self, BATCH_ENTRIES, ReplayState, WalkStep},
@@ -194,6 +195,8 @@ impl<'a> AuditState<'a> {
         }
         let broken_links = self.custody.record_transaction(&step.state, entry, &self.members);
         self.report.contradict(entry.tx_id, broken_links);
+        self.report
+            .contradict(entry.tx_id, service_keys::check(&step.state, entry));
     }
 
     fn audit_signature(&mut self, entry: &Entry<'_>, root: &Digest) {
@@ -243,6 +246,8 @@ impl<'a> AuditState<'a> {
             Ok(self.audit_recovery_step(base, entry, step))
         } else if acknowledgement::is_key_change(entry) {
             acknowledgement::describe(base, entry, &self.members).map(|description| vec![description])
+        } else if let Some(described) = service_keys::describe(base, entry, &self.members) {
+            described.map(|description| vec![description])
         } else if rehearsals::is_recovery_drill(entry) {
             rehearsals::describe(base, entry, &self.members).map(|description| vec![description])
         } else if resumes::is_confirmation(entry) {
@@ -445,7 +450,10 @@ impl<'a> AuditState<'a> {
             jobs,
             evidence,
             trusted_hosts,
-            custody: self.custody.into_summary(state),
+            custody: self.custody.into_summary(
+                state,
+                service_keys::history(state, &input.programs.cloned().unwrap_or_default()),
+            ),
             consent_changes: self.consent.counts,
             ..report
         };

@@ -346,12 +346,17 @@ impl Context {
         for Recovered {
             last_transaction_id,
             opened_by,
+            is_handover,
             ..
         } in recoveries
         {
+            let change = if *is_handover {
+                "handed over to a successor that was approved".to_owned()
+            } else {
+                format!("recovered up to transaction {last_transaction_id} and reopened")
+            };
             self.output.remark(format!(
-                "the service was recovered up to transaction {last_transaction_id} and reopened by {}. This profile \
-                 now trusts the new service certificate.",
+                "the service was {change} by {}. This profile now trusts the new service certificate.",
                 one_line(&opened_by.join(", "))
             ));
         }

@@ -59,7 +59,7 @@ fn label(finding: &RiskFinding) -> &'static str {
         Concern::OldService => "Old version",
         Concern::VirtualPlatform => "No TEE",
         Concern::UnattestedProgram => "Unverified program",
-        Concern::TransferableKey => "Service key",
+        Concern::TransferableKey | Concern::UnprovenKey | Concern::InvalidOrigin => "Service key",
         Concern::SoleDecryptor => "One member alone",
         Concern::StaleKey => "Stale key",
         Concern::CustomConstitution | Concern::AutomaticApproval => "Rules",

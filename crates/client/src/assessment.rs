@@ -297,7 +297,12 @@ async fn assess_without_verifiers(
     let protection = protection::evaluate(service, &facts, &trusted).await?;
     let (protection, image_build) = protection::check_image_build(protection, &judged.application);
     findings.extend(image_build);
-    findings.extend(protection::findings(&protection, &facts, &trusted));
+    findings.extend(protection::findings(
+        &protection,
+        &facts,
+        &trusted,
+        report.custody.service_key,
+    ));
     findings.extend(findings::check_private_keys(service.exposed_records().await)?);
     let mut holders = shares::share_holders(
         &members,

@@ -18,7 +18,7 @@ use crypto::{Certificate, PublicKey};
 use http::{HeaderMap, Method};
 use kv::TxId;
 use net::proxy::Route;
-use protocol::custody;
+use protocol::{custody, handover::SUCCESSOR_HEADER};
 use reqwest::{RequestBuilder, Response};
 use serde::de::DeserializeOwned;
 use tower::{Layer, Service};
@@ -349,7 +349,24 @@ impl Endpoint {
         Ok((self.read_response(response, path).await?, peer))
     }
 
+    /// Returns the URL of the successor to which this node has handed over, if any.
+    pub(crate) async fn successor_url(&self) -> Option<String> {
+        successor_url(&self.exchange(&NodeRequest::get(LIVENESS_PATH)).await.ok()?)
+    }
+
+    /// Sends a request. A node that has handed over processes nothing, and counts as a node with another certificate.
     async fn transmit(&self, request: &NodeRequest<'_>) -> Result<Response, SendFailure> {
+        let response = self.exchange(request).await?;
+        let Some(successor) = successor_url(&response) else {
+            return Ok(response);
+        };
+        Err(SendFailure::before_sending(ClientError::ServiceChanged {
+            url: self.url.clone(),
+            why: format!("it has handed over to {successor}"),
+        }))
+    }
+
+    async fn exchange(&self, request: &NodeRequest<'_>) -> Result<Response, SendFailure> {
         let failed = |error: reqwest::Error| SendFailure {
             was_sent: !error.is_connect(),
             error: match tls::to_client_error(&self.url, &error) {
@@ -455,6 +472,11 @@ pub(crate) fn primary_redirect_url(response: &Response) -> Option<String> {
     let location = header(response.headers(), "location").filter(|_| response.status().as_u16() == 307)?;
     let url = location.strip_suffix(&format!("{}{query}", asked.path()))?;
     base_url(url).ok().filter(|_| url.starts_with("https://"))
+}
+
+fn successor_url(response: &Response) -> Option<String> {
+    let url = header(response.headers(), SUCCESSOR_HEADER).filter(|_| response.status().as_u16() == 410)?;
+    base_url(url).ok()
 }
 
 /// Returns the network route to a URL, using the proxy configured in the environment, if any.

@@ -8,6 +8,8 @@
 //!   ([`Witnesses`](crate::Witnesses)) have signed a proposal that specifies both identities. Enough means an operator,
 //!   as many other members as the recovery threshold, or all voting members. If the members changed after the profile
 //!   last connected, the profile reads the changes from the ledger that the trusted identity signed.
+//! - After a handover, or if the pinned key was bound, a majority of those voters have instead approved the new key's
+//!   origin. A bound key is followed only by bound keys.
 //! - The service produces the pinned receipt, signed by the previous identity, which the new identity endorses.
 //!
 //! Until the recovered service has been opened, members inspect it and submit their recovery shares through
@@ -19,7 +21,9 @@
 //! A member that accepts the loss of transactions [reports the rollback](crate::Service::report_rollback) to the
 //! service, which withholds the member's data until the member confirms its [`Permission`]s.
 
+mod handover;
 mod member_history;
+mod new_key;
 mod opening;
 mod predecessor;
 mod recovering;
@@ -30,6 +34,7 @@ mod successor;
 
 use std::collections::BTreeMap;
 
+use protocol::custody::AttestedOrigin;
 use serde::{Deserialize, Serialize};
 
 pub use opening::votes_to_reopen;
@@ -44,7 +49,7 @@ pub use successor::{Successor, successor};
 pub use crate::types::Recovered;
 
 /// Number of days for which a recovery drill remains valid: one year, plus a few weeks in which to repeat it.
-pub const REHEARSAL_DAYS: i64 = 400;
+pub const REHEARSAL_DAYS: i64 = protocol::REHEARSAL_DAYS;
 
 /// A service's disaster recovery history and status.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +88,12 @@ pub struct Recovery {
     /// Status of the recovery shares, while the service is waiting for them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shares: Option<Shares>,
+    /// The origin of the new key, after a handover or the recovery of a bound key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<AttestedOrigin>,
+    /// The members' signed approvals of `key`, in base64, by member ID.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub approvals: BTreeMap<String, String>,
 }
 
 /// A signed request that proposes to open a recovered service, or votes on such a proposal.

@@ -183,8 +183,20 @@ impl Witnesses {
     /// # Errors
     /// See [`Service::members`].
     pub async fn of(service: &Service) -> Result<Self> {
-        let (info, members) = tokio::try_join!(service.service_info(), service.members())?;
+        let (signed, info, members) =
+            tokio::join!(SignedWitnesses::of(service), service.service_info(), service.members());
+        // Only the signed list states that the key is bound, so a host must not be able to hide it by failing the request.
+        let signed = match signed {
+            Err(crate::ClientError::Refused { status: 404, .. }) => None,
+            signed => signed?.verify(service.connection().service()).ok(),
+        };
+        if let Some(bound) = signed.filter(|signed| signed.binding.is_some()) {
+            return Ok(bound);
+        }
+        let (info, members) = (info?, members?);
         Ok(Self {
+            binding: None,
+            custody: None,
             service_key: key_id(service.connection().service())?,
             recovery_threshold: info.configuration.recovery_threshold,
             members: members

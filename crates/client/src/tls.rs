@@ -50,26 +50,18 @@ pub(crate) fn config(
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(config_error)?;
-    let builder = match proven {
-        None => builder.with_webpki_verifier(webpki),
-        Some(proven) => {
-            // Check during the handshake that the server's key is attested, so that an unattested server receives
-            // neither the client certificate nor any request.
-            let accepts = move |server: &PresentedServer<'_>| {
-                webpki.verify_server_cert(
-                    server.certificate,
-                    server.intermediates,
-                    server.name,
-                    server.ocsp_response,
-                    server.now,
-                )?;
-                check_attested(&proven, server.certificate)
-            };
-            builder
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(PeerVerifier::for_server_certs(&provider, accepts)))
-        }
+    // Check during the handshake that the server's key is attested, so that an unattested server receives neither the
+    // client certificate nor any request.
+    let accepts = move |server: &PresentedServer<'_>| {
+        // Intermediates are ignored. Receipts endorse the service's previous keys, which must not stand in for it here.
+        webpki.verify_server_cert(server.certificate, &[], server.name, server.ocsp_response, server.now)?;
+        proven
+            .as_ref()
+            .map_or(Ok(()), |proven| check_attested(proven, server.certificate))
     };
+    let builder = builder
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(PeerVerifier::for_server_certs(&provider, accepts)));
     let mut config = match identity {
         Some(identity) => match identity.key() {
             IdentityKey::Local(key) => {

@@ -215,6 +215,8 @@ pub struct Recovered {
     pub last_transaction_id: String,
     /// Names or IDs of the members whose signatures vouch for the new identity.
     pub opened_by: Vec<String>,
+    /// Whether a successor took over the complete ledger.
+    pub is_handover: bool,
 }
 
 #[cfg(test)]

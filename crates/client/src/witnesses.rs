@@ -1,5 +1,6 @@
 use base64::prelude::*;
 use crypto::{Certificate, cose::Sign1};
+use protocol::custody::{Binding, CustodyHead};
 use serde::{Deserialize, Serialize};
 
 use crate::{ClientError, Member, Result};
@@ -20,6 +21,12 @@ pub struct Witnesses {
     pub recovery_threshold: u64,
     /// The active members.
     pub members: Vec<Witness>,
+    /// The program to which the service key is bound, if it is bound. Every later key must then be bound too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binding: Option<Binding>,
+    /// For a bound key, the custody chain of the copy that had these members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub custody: Option<CustodyHead>,
 }
 
 /// A member's details, as stored by a client for verifying a future recovery.
@@ -80,6 +87,10 @@ impl SignedWitnesses {
         let malformed = |why: String| ClientError::malformed("the signed list of members", why);
         let node = Certificate::from_pem(&self.certificate)?;
         node.verify_issued_by(service)?;
+        // The service also certifies its previous keys, but as authorities.
+        if node.may_sign_certificates() && node.spki_der() != service.spki_der() {
+            return Err(malformed("it was not signed by a node".into()));
+        }
         let message = BASE64_STANDARD
             .decode(&self.message)
             .map_err(|why| malformed(why.to_string()))?;

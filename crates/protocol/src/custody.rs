@@ -7,6 +7,7 @@
 mod chain;
 mod confirmation;
 mod epoch;
+mod origin;
 mod stored;
 
 use std::{fmt, str::FromStr};
@@ -14,8 +15,9 @@ use std::{fmt, str::FromStr};
 pub use chain::{ChainEntry, CustodyChain, CustodyError, CustodyPage, PageEntry, Readers};
 pub use confirmation::{Confirmation, MemberConfirmation, Risk};
 pub use epoch::{Epoch, Holder, recovery_key_digest};
+pub use origin::{AttestedOrigin, Binding, Origin, Program, SnpEvidence, meets_tcb};
 use serde::{Deserialize, Serialize};
-pub use stored::{CustodyTip, append, departure, entry, has_level, is_strict, page, tip};
+pub use stored::{CustodyTip, append, departure, entry, has_level, is_strict, origin_of, page, tip};
 
 /// The format level from which nodes keep the custody chain and enforce the rules that depend on it.
 pub const LEVEL: u64 = 3;
@@ -53,8 +55,15 @@ pub enum CustodyEvent {
     Epoch(Epoch),
     /// The service restarted from a disk.
     Restart,
-    /// A disaster recovery began.
+    /// A disaster recovery or a successor replaced the service key.
     Recovery,
+    /// The origin of the key that the same transaction introduced.
+    Origin(Box<AttestedOrigin>),
+    /// The service committed its final transaction.
+    Handover {
+        /// The ID of the successor's service key.
+        successor: String,
+    },
     /// An event that a later cgs version has introduced.
     #[serde(other)]
     Unknown,

@@ -27,3 +27,6 @@ impl Rehearsal {
         !self.only_renewed && self.key == key
     }
 }
+
+/// Number of days for which a recovery drill remains valid: one year, plus a few weeks in which to repeat it.
+pub const REHEARSAL_DAYS: i64 = 400;

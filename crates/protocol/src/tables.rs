@@ -107,3 +107,18 @@ pub const MEMBER_CONFIRMATIONS: &str = "public:cgs.member_confirmations";
 /// Members that were removed or lost their vote at format level 3 or later. Maps a member ID to `{}`. The record is
 /// permanent, and its version is the transaction of the member's latest departure.
 pub const DEPARTURES: &str = "public:cgs.departures";
+
+/// Maps the ID of a service key to the number of the custody entry that holds its origin.
+pub const ORIGINS: &str = "public:cgs.origins";
+
+/// Maps `RECOVERY.MEMBER` to the member's signed [`KeyApproval`](crate::handover::KeyApproval), in base64. A handover
+/// has a number like a recovery.
+pub const KEY_APPROVALS: &str = "public:cgs.key_approvals";
+
+/// The [`Offer`](crate::handover::Offer) that the service accepted in its final transaction. While this single record
+/// exists, nodes order only the transaction that removes it, which is the first one under a new key.
+pub const HANDOVER: &str = "public:cgs.handover";
+
+/// A recovering node's entries for the join policy, as a single list of `[table, key, value]`, until the members have
+/// approved its program.
+pub const AWAITED_JOIN_POLICY: &str = "public:cgs.awaited_join_policy";

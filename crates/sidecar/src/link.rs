@@ -229,9 +229,9 @@ impl Link {
                 return Ok(answer);
             }
             let continuity = match self.check_custody(known, reported).await {
-                Err(SidecarError::Service(ClientError::Unreachable { url, why }))
-                    if !is_unprocessed && method != Method::GET =>
-                {
+                Err(SidecarError::Service(
+                    ClientError::Unreachable { url, why } | ClientError::ServiceChanged { url, why },
+                )) if !is_unprocessed && method != Method::GET => {
                     let request = "the check of its custody chain".into();
                     let look = None;
                     return Err(ClientError::OutcomeUnknown {
@@ -306,7 +306,12 @@ impl Link {
         };
         let source = self.source();
         let checking: BoxFuture<'_, _> = Box::pin(source.chain.check(known, reported, page));
-        source.with_timeout(checking).await
+        let continuity = source.with_timeout(checking).await?;
+        if let Some(service) = self.live.opened().filter(|_| continuity == Continuity::Extends) {
+            let refreshing: BoxFuture<'_, ()> = Box::pin(source.keep_members_current(&service));
+            refreshing.await;
+        }
+        Ok(continuity)
     }
 
     /// Returns the names of the members that have not yet confirmed the service's last restart.
@@ -425,9 +430,10 @@ impl PinnedSource {
     }
 
     async fn open_with(&self, anchor: TrustAnchor, earlier: Option<&Service>) -> Result<Service> {
+        let moved_to = anchor.moved_to.clone().or_else(|| self.state().identity.moved_to());
         let mut connection = Connection::new(&self.url, anchor.certificate.clone(), None)?
             .requiring_if_given(self.nodes.as_ref())?
-            .also_at(&self.others)?;
+            .also_at(moved_to.iter().chain(&self.others))?;
         connection = match earlier {
             Some(earlier) => connection.continuing(earlier.connection()),
             None => connection.with_published(&self.state().addresses),

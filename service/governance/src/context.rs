@@ -10,7 +10,7 @@ use ledger::secrets::Secret;
 use sandbox::CertificateRequest;
 
 use crate::{
-    GovernanceError, Result,
+    GovernanceError, Result, binding,
     service::{self, DEFAULT_MAXIMUM_VALIDITY_DAYS},
 };
 
@@ -107,6 +107,7 @@ pub(crate) fn issue_certificate(tx: &mut Tx, wanted: &CertificateRequest, issuer
             valid_from,
             days,
         } => {
+            binding::check_certificate_request(tx, request)?;
             let most = limits.maximum_node_certificate_validity_days;
             issuer.endorse(request, validity("a node", valid_from, *days, most)?, &service)
         }

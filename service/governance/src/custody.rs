@@ -10,7 +10,7 @@ use crypto::{Digest, hmac_sha256, sha256};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
 use protocol::{
-    custody::{self, CustodyEvent, CustodyPage, CustodyRecord, CustodyTip, Epoch},
+    custody::{self, AttestedOrigin, CustodyEvent, CustodyPage, CustodyRecord, CustodyTip, Epoch},
     tables::{CUSTODY, OPEN_PROPOSALS},
 };
 
@@ -22,7 +22,7 @@ use crate::{
     stored,
 };
 pub(crate) use confirmations::{confirm_renewed_key, record_confirmation};
-pub(crate) use membership::{Membership, check_distinct_keys, may_remove_absent_member};
+pub(crate) use membership::{Membership, check_distinct_keys, find_duplicate_key, may_remove_absent_member};
 
 /// Label used to derive an entry's nonce from the transaction's random seed.
 const NONCE_LABEL: &[u8] = b"custody nonce";
@@ -91,6 +91,23 @@ pub(crate) fn record_recovery(tx: &mut Tx, service_certificate: &str) -> Result 
     record(tx, CustodyEvent::Recovery, &sha256(service_certificate.as_bytes()))
 }
 
+/// Records the origin of the key that this transaction introduces.
+pub(crate) fn record_origin(tx: &mut Tx, origin: &AttestedOrigin) -> Result {
+    let nonce = sha256(&origin.origin.attested_bytes());
+    record(tx, CustodyEvent::Origin(Box::new(origin.clone())), &nonce)
+}
+
+/// Records a handover's final transaction. `successor` is the ID of the next service key.
+pub(crate) fn record_handover(tx: &mut Tx, successor: &str) -> Result {
+    record(
+        tx,
+        CustodyEvent::Handover {
+            successor: successor.to_owned(),
+        },
+        &sha256(successor.as_bytes()),
+    )
+}
+
 /// Notes that a rekey is due if a recovery has issued shares to keys other than the latest epoch's. The transaction that
 /// completes a recovery already records one ledger secret, and cannot record a second.
 pub(crate) fn note_completed_recovery(tx: &mut Tx) -> Result {
@@ -126,14 +143,16 @@ pub fn page(tx: &mut Tx, from: u64) -> Result<CustodyPage> {
     })
 }
 
-/// Like [`page`], but returns only the hash links, for unauthenticated callers under members-only governance.
+/// Like [`page`], but returns only the hash links and the origins, for outsiders under members-only governance.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub fn links(tx: &mut Tx, from: u64) -> Result<CustodyPage> {
     let mut page = custody::page(tx, from)?;
-    for entry in &mut page.entries {
-        entry.record = None;
+    for (entry, number) in page.entries.iter_mut().zip(from..=u64::MAX) {
+        if !matches!(custody::entry(tx, number)?, CustodyEvent::Origin(_)) {
+            entry.record = None;
+        }
     }
     Ok(page)
 }

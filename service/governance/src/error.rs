@@ -102,6 +102,9 @@ pub enum GovernanceError {
     #[error("a strict service cannot disable members-only governance")]
     StrictMembersOnly,
 
+    /// A constitution would let a bound service key, or something that it protects, reach another program (D80).
+    #[error("the service key is bound to its program, so a proposal cannot {0}")]
+    BoundKey(&'static str),
     /// The service would have no trusted node left.
     #[error("no trusted node would be left, and the service could not go on: its only node cannot be removed")]
     NoTrustedNode,

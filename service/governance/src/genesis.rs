@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crypto::Certificate;
 use kv::{State, Tx, TxId, UNIT_KEY, WriteSet};
 use ledger::tables;
-use protocol::nodes::NodeRecord;
+use protocol::{custody::AttestedOrigin, nodes::NodeRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -87,6 +87,8 @@ pub struct GenesisInput {
     pub is_for_members_only: bool,
     /// Whether the service is strict (D63), which implies members-only governance and can never be changed.
     pub is_strict: bool,
+    /// The origin of the service key, if the key is bound.
+    pub origin: Option<AttestedOrigin>,
     pub application: Application,
 }
 
@@ -130,6 +132,9 @@ pub fn genesis(input: &GenesisInput) -> Result<WriteSet> {
     tx.restore_writes(writes);
     custody::start_new_service(&mut tx, input.is_strict, &input.service_certificate)
         .map_err(|why| GovernanceError::Genesis(why.to_string()))?;
+    if let Some(origin) = input.origin.as_ref().filter(|_| input.is_strict) {
+        custody::record_origin(&mut tx, origin)?;
+    }
     Ok(tx.into_parts().1)
 }
 

@@ -128,7 +128,7 @@ fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result
     };
     let has_moved = NodeRecord::new(&stored).rpc_interfaces != NodeRecord::new(renewed).rpc_interfaces;
     let mut info = renewed.clone();
-    for decided in ["status", "node_data", "ledger_secret_seqno"] {
+    for decided in crate::binding::DECIDED_NODE_FIELDS {
         if let Some(value) = stored.get(decided) {
             info.insert(decided.to_owned(), value.clone());
         }

@@ -9,14 +9,17 @@
 //! Actions that the node must perform after the commit are returned as [`NodeEffect`]s.
 
 pub mod api_version;
+pub mod binding;
 mod context;
 pub mod custody;
 pub mod effects;
 pub mod envelope;
 mod error;
 pub mod genesis;
+pub mod handover;
 pub mod join;
 pub mod jwt;
+mod key_approvals;
 pub mod key_leak_scan;
 pub mod member_keys;
 pub mod members;

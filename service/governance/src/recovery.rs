@@ -6,6 +6,7 @@
 
 mod acknowledgements;
 mod endorsement;
+mod new_key;
 mod rehearsal;
 mod rollback;
 mod submit;
@@ -19,21 +20,26 @@ use ledger::{
     shares::RecoveryShares,
     tables,
 };
-use protocol::{JsonFields, codes};
+use protocol::{
+    JsonFields, codes,
+    custody::{AttestedOrigin, origin_of},
+    tables::HANDOVER,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::{
-    GovernanceError, Result, custody,
+    GovernanceError, Result, binding, custody,
     genesis::GenesisNode,
-    member_keys,
+    key_approvals, member_keys,
     members::{self, RecoveryRole},
     recovery_shares, resume,
     secret_chain::{HISTORICAL, last_rekey},
     service::{self, ServiceInfo, ServiceStatus},
     stored::{self, json_response, put_single, sorted_text},
 };
+pub(crate) use new_key::approve_key;
 pub use protocol::tables::{RECOVERIES, RECOVERY_CONFIRMATIONS as CONFIRMATIONS, UNCONFIRMED_RECOVERY as UNCONFIRMED};
 pub use rehearsal::{
     REHEARSALS, RecoveryDrillResponse, Rehearsal, enough_rehearsed_since, is_known_rehearsal, rehearse,
@@ -94,13 +100,16 @@ pub struct BeginInput {
     pub service_data: Option<Value>,
     /// The ID of the recovery's first transaction.
     pub tx_id: TxId,
+    /// The origin of the new key. A successor has one, and so has the recovery of a bound key.
+    pub origin: Option<AttestedOrigin>,
 }
 
 /// Writes the first transaction of a recovered service. The base state of `tx` must be the public tables as of the
 /// previous service's last signature.
 ///
 /// As in CCF, the previous nodes and their certificates are removed, so none of them can rejoin. The new node's claims
-/// are added to the join policy wherever the policy has no rule for them.
+/// are added to the join policy wherever the policy has no rule for them. If the key has an origin, that waits for the
+/// members' approval. A successor needs neither a vote nor shares, so [`complete()`] can follow at once.
 ///
 /// # Errors
 /// Returns [`GovernanceError::Recovery`] if the service cannot be recovered from this state, or
@@ -109,14 +118,22 @@ pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
     let earlier = service::record(tx)?;
     check(tx, &earlier, input)?;
     let root = last_signed_root(tx)?;
+    new_key::check(tx, input, &root)?;
+    let is_handover = input
+        .origin
+        .as_ref()
+        .is_some_and(|attested| attested.origin.is_handover());
     let recovery = earlier.recovery_count + 1;
-    let record = json!({
+    let mut record = json!({
         "createTransactionId": input.tx_id.to_string(),
         "firstTransactionId": earlier.current_service_create_txid,
         "lastTransactionId": tx.base().tx_id().to_string(),
         "previousServiceIdentity": earlier.cert,
         "serviceIdentity": input.service_certificate,
     });
+    if let Some(record) = record.as_object_mut().filter(|_| is_handover) {
+        record.insert("handover".into(), true.into());
+    }
     tx.put(RECOVERIES, recovery.to_string(), sorted_text(&record));
     put_single(tx, tables::SERVICE_PREVIOUS_SERVICE_IDENTITY, &earlier.cert);
     put_single(tx, tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT, &root);
@@ -126,12 +143,26 @@ pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
         previous_service_identity_version: service::record_seqno(tx),
         recovery_count: recovery,
         service_data: input.service_data.clone().unwrap_or(earlier.service_data),
-        status: ServiceStatus::Recovering,
+        status: if is_handover {
+            ServiceStatus::WaitingForRecoveryShares
+        } else {
+            ServiceStatus::Recovering
+        },
     };
     put_single(tx, tables::SERVICE_INFO, &info);
     replace_nodes(tx, &input.node);
     resume::clear(tx);
-    custody::record_recovery(tx, &input.service_certificate)
+    if tx.has(HANDOVER, &UNIT_KEY) {
+        tx.remove(HANDOVER, UNIT_KEY.to_vec());
+    }
+    custody::record_recovery(tx, &input.service_certificate)?;
+    if let Some(origin) = &input.origin {
+        return new_key::record(tx, input, origin);
+    }
+    for (table, key, value) in &input.node.join_policy {
+        extend_join_policy(tx, table, key, value);
+    }
+    Ok(())
 }
 
 /// Checks that the recovered service has a new identity and that the members will be able to open it.
@@ -166,7 +197,10 @@ fn check_shares(tx: &mut Tx, earlier: &ServiceInfo) -> Result {
 
 /// Returns the Merkle root from the previous service's last signature, which must be the final transaction in its
 /// ledger.
-fn last_signed_root(tx: &mut Tx) -> Result<String> {
+///
+/// # Errors
+/// [`GovernanceError::Recovery`] or [`GovernanceError::Stored`]
+pub fn last_signed_root(tx: &mut Tx) -> Result<String> {
     let last = tx.base().tx_id();
     let signature: Option<Value> = stored::single(tx, tables::SIGNATURES)?;
     let is_last = tx
@@ -190,12 +224,13 @@ fn replace_nodes(tx: &mut Tx, node: &GenesisNode) {
         node.id.clone(),
         node.endorsed_certificate.clone(),
     );
-    // Add the recovering node's claims to the join policy, but never overwrite an existing entry, so that the policy
-    // that the members voted for is not weakened.
-    for (table, key, value) in &node.join_policy {
-        if !tx.has(table, key) {
-            tx.put(table, key.clone(), value.clone());
-        }
+}
+
+/// Adds a recovering node's claim to the join policy. An existing entry is kept, so that the policy that the members voted
+/// for is not weakened.
+fn extend_join_policy(tx: &mut Tx, table: &str, key: &[u8], value: &[u8]) {
+    if !tx.has(table, key) {
+        tx.put(table, key.to_vec(), value.to_vec());
     }
 }
 
@@ -349,6 +384,16 @@ pub fn status(tx: &mut Tx) -> Result<Value> {
     for (number, record) in &mut recoveries {
         record.insert("recovery".into(), (*number).into());
         record.insert("requests".into(), submit::requests_for_recovery(tx, *number)?.into());
+        let key = binding::key_id(
+            record
+                .get("serviceIdentity")
+                .and_then(Value::as_str)
+                .unwrap_or_default(),
+        )?;
+        if let Some(origin) = origin_of(tx, &key)? {
+            record.insert("key".into(), json!(origin));
+            record.insert("approvals".into(), json!(key_approvals::signed(tx, *number)));
+        }
     }
     if service::status(tx)? == ServiceStatus::WaitingForRecoveryShares
         && let Some((_, current)) = recoveries.last_mut()

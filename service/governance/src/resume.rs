@@ -168,7 +168,7 @@ pub fn awaited(tx: &mut Tx) -> Result<Vec<String>> {
 
 /// Returns the voting members that have not confirmed the restart, ordered by ID. Members that were removed by a vote
 /// since the restart are excluded.
-fn missing(tx: &mut Tx) -> Result<Vec<String>> {
+pub(crate) fn missing(tx: &mut Tx) -> Result<Vec<String>> {
     let mut missing = Vec::new();
     for (id, _) in rows(tx)?.into_iter().filter(|(_, row)| row.request.is_none()) {
         if members::info(tx, &id)?.is_some_and(|info| info.is_voting_member()) {
@@ -208,7 +208,8 @@ pub fn check(tx: &mut Tx) -> Result<(), ApiError> {
 pub fn encrypt_carried_secret(tx: &mut Tx, previous: &Secret, next: &AesKey) -> Result<Option<String>> {
     let trusted = nodes::with_status(tx, NodeStatus::Trusted)?;
     let keeps_key = |(_, info): &(String, Value)| NodeRecord::new(info).keeps_encryption_key;
-    if trusted.iter().all(keeps_key) {
+    // Anyone who knows the previous secret could read a carried one, and no older node has a bound key.
+    if trusted.iter().all(keeps_key) || crate::binding::is_bound(tx)? {
         return Ok(None);
     }
     let seal = || {

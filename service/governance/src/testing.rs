@@ -230,6 +230,7 @@ pub(crate) fn genesis_input(count: usize) -> (GenesisInput, Vec<Member>) {
         ),
     ];
     let input = GenesisInput {
+        origin: None,
         constitution: CONSTITUTION.into(),
         members: given,
         node: GenesisNode {

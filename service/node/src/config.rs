@@ -161,6 +161,9 @@ impl Default for NodeCertificate {
 pub struct Attestation {
     /// Whether the node refuses to start on the `virtual` platform or with recorded evidence.
     pub require_tee: bool,
+    /// The lowest TCB version for each further processor model to which a new service key is bound.
+    #[serde(deserialize_with = "values::tcb_versions")]
+    pub snp_other_processors: Vec<(String, String)>,
     /// Servers from which to fetch the VCEK certificate chain.
     pub snp_endorsements_servers: Vec<EndorsementsServer>,
     /// File with the security policy, whose digest is the host data.

@@ -300,6 +300,12 @@ pub enum NodeError {
         address: String,
         why: String,
     },
+    /// The ledger ends with a handover's final transaction.
+    #[error(
+        "this service has handed over to its successor at {url}, so this node cannot start again. If the successor \
+         failed before it opened, recover the service from this node's directory (see `cgs service recover --help`)"
+    )]
+    HandedOver { url: String },
     /// The stored keys cannot be read or written.
     #[error(transparent)]
     Keystore(#[from] KeystoreError),

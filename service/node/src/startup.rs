@@ -12,6 +12,7 @@ pub(crate) mod directories;
 pub(crate) mod existing;
 pub(crate) mod files;
 pub(crate) mod join;
+pub(crate) mod new_key;
 pub(crate) mod node_record;
 pub(crate) mod plan;
 mod recorded_service;
@@ -44,6 +45,7 @@ use crate::{
 use create::Genesis;
 use directories::has_ledger;
 use files::absolute;
+use new_key::NewKey;
 use plan::{ConstitutionCheck, Machine, Plan, PreparedStartup};
 use recover::IntactServiceState;
 use restart::GroupRestart;
@@ -60,6 +62,8 @@ pub(crate) struct StartedNode {
     pub(crate) secrets: LedgerSecretStore,
     /// The lock on the state directory.
     pub(crate) lock: disk::Lock,
+    /// For a successor, the previous service's last ledger secret, with which it must still read the private tables.
+    pub(crate) inherited_secret: Option<crypto::AesKey>,
 }
 
 /// Starts the node according to the configured command. `now` is Unix time in seconds.
@@ -97,6 +101,14 @@ async fn create_or_restart(
     let is_new = !Keystore::exists(&*disk, &plan.config.state_directory)?;
     if is_new {
         plan.attest(None).await?;
+        if command.strict
+            && let attester @ Some(_) = plan.attester()
+        {
+            let key = NewKey::generate()?
+                .with_origin(attester, plan.node_key()?.public(), None)
+                .await?;
+            plan.founding_key = Some(key);
+        }
     }
     let StoredKeys {
         keystore,
@@ -312,6 +324,7 @@ impl ReadyNode {
         let signing_certificate = self.signer.node_certificate.clone();
         let mut group = GroupNode::new(node.node_id.as_str(), transport, participation);
         group.secret_opener = Some(ReceivedSecrets::new(&node.node_id, &node.encryption_key, &stored));
+        group.required_signer = identity.binding().map(|_| identity.service_certificate.clone());
         // With the `recovery` resume mode, returning nodes must not restart the service from their disks. The members
         // recover it instead.
         if participation != Participation::Returns || node.resume != ResumeMode::Recovery {
@@ -328,6 +341,7 @@ impl ReadyNode {
             names: plan.names.clone(),
             signing_certificate,
             lock: self.lock,
+            inherited_secret: None,
         })
     }
 }

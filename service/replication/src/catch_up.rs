@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use crypto::Certificate;
 use kv::TxId;
 use ledger::LedgerError;
 use tokio::{task::JoinHandle, time::timeout};
@@ -41,16 +42,23 @@ pub(crate) struct CatchUp {
     machine: StateMachine,
     shared: Arc<ReplicaState>,
     transport: Arc<dyn Transport>,
+    required_signer: Option<Certificate>,
     /// The current or most recent transfer task.
     running: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl CatchUp {
-    pub(crate) fn new(machine: StateMachine, shared: Arc<ReplicaState>, transport: Arc<dyn Transport>) -> Self {
+    pub(crate) fn new(
+        machine: StateMachine,
+        shared: Arc<ReplicaState>,
+        transport: Arc<dyn Transport>,
+        required_signer: Option<Certificate>,
+    ) -> Self {
         Self {
             machine,
             shared,
             transport,
+            required_signer,
             running: Mutex::default(),
         }
     }
@@ -104,6 +112,7 @@ impl CatchUp {
             return;
         }
         let machine = self.machine.clone();
+        let signer = self.required_signer.clone();
         let mut source = FileSource::new(self.transport.clone(), nodes);
         *running = Some(tokio::spawn(async move {
             tracing::info!(
@@ -111,7 +120,7 @@ impl CatchUp {
                 "this node has fallen behind; fetching chunk files from another node"
             );
             for _ in 0..source.len() {
-                let Err(why) = fetch(&machine, &mut source, wanted).await else {
+                let Err(why) = fetch(&machine, &mut source, wanted, signer.as_ref()).await else {
                     return tracing::info!(wanted, "finished fetching chunk files");
                 };
                 if let ReplicationError::Transfer(_) = why {
@@ -136,7 +145,7 @@ impl Drop for CatchUp {
 }
 
 /// Fetches and applies transactions up to seqno `wanted`, which must be the end of a chunk.
-async fn fetch(machine: &StateMachine, source: &mut FileSource, wanted: u64) -> Result {
+async fn fetch(machine: &StateMachine, source: &mut FileSource, wanted: u64, signer: Option<&Certificate>) -> Result {
     let (mut position, mut next) = machine.lock().await.next_position();
     let invalid = |start: u64, why| ReplicationError::ledger("chunk file from another node", start, why);
     let mut batches = SignedBatches::default();
@@ -146,7 +155,7 @@ async fn fetch(machine: &StateMachine, source: &mut FileSource, wanted: u64) -> 
         batches.0.push(&piece.entries).map_err(|why| invalid(next, why))?;
         while let Some(batch) = batches.next().map_err(|why| invalid(next, why))? {
             let mut applier = machine.lock().await;
-            if !applier.append_fetched(next, &batch)? {
+            if !applier.append_fetched(next, &batch, signer)? {
                 // Stop fetching. This batch has already arrived through the Raft log, which may deliver the remaining
                 // batches too.
                 return Ok(());

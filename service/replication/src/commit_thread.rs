@@ -84,6 +84,7 @@ pub(crate) async fn start(components: Components) -> Result<Replica> {
         bootstraps,
         runtime,
         secret_opener,
+        required_signer,
         restart_recorder,
         max_log_bytes,
     } = member;
@@ -120,7 +121,7 @@ pub(crate) async fn start(components: Components) -> Result<Replica> {
         links.clone(),
         copies,
     );
-    let catch_up = CatchUp::new(machine.clone(), shared.clone(), links.transport());
+    let catch_up = CatchUp::new(machine.clone(), shared.clone(), links.transport(), required_signer);
     let cleanup = Cleanup {
         shared: shared.clone(),
         snapshot_thread: snapshot_thread.flatten(),

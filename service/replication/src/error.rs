@@ -238,6 +238,9 @@ pub enum SubmitError {
     /// The transaction reads or writes private tables that disaster recovery has not restored yet.
     #[error("the private tables have not been recovered yet")]
     PrivateMissing,
+    /// The service has ordered its final transaction. This transaction had no effect.
+    #[error("the service is handing over to its successor")]
+    HandedOver,
     /// The commit queue has reached its count or memory limit. The transaction had no effect.
     #[error("the commit queue is full ({waiting} transactions are waiting to be written)")]
     Busy {

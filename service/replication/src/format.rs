@@ -22,7 +22,7 @@ use crate::{
 /// | Level | Formats |
 /// |---|---|
 /// | 1 | Version 1 of batches, messages and the Raft log; ledger and snapshots as in CCF |
-/// | 2, 3 | The same formats, with the additional records and rules below |
+/// | 2 to 4 | The same formats, with the additional records and rules below |
 ///
 /// At level 2, token subjects that start with `urn:cgs:` are reserved for owner tokens and trusted hosts. Budgets can
 /// have a unit, analyses can use `title`, `tables` and the language `people_2`, ballots on user documents can be
@@ -30,7 +30,9 @@ use crate::{
 ///
 /// At level 3, nodes keep the [custody chain](protocol::custody), rekey whenever the share holders change, withhold the
 /// data of members that have left, and enforce signed consent and the conditions of deposits.
-pub const FORMAT_LEVEL: u64 = protocol::custody::LEVEL;
+///
+/// At level 4, nodes keep a bound key within its program, and stop after a [handover](protocol::handover).
+pub const FORMAT_LEVEL: u64 = protocol::handover::LEVEL;
 
 /// Returns the format level in use. An unreadable level counts as newer than any version supports, so the node stops
 /// instead of dropping the rules of later levels.

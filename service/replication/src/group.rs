@@ -52,6 +52,7 @@ pub(crate) struct Member {
     pub(crate) bootstraps: bool,
     pub(crate) runtime: Option<Handle>,
     pub(crate) secret_opener: Option<Arc<dyn SecretOpener>>,
+    pub(crate) required_signer: Option<crypto::Certificate>,
     pub(crate) restart_recorder: Option<Arc<dyn RestartRecorder>>,
     pub(crate) max_log_bytes: u64,
 }
@@ -65,6 +66,7 @@ impl GroupNode {
         let Self {
             runtime,
             secret_opener,
+            required_signer,
             restart_recorder,
             max_log_bytes,
             ..
@@ -74,6 +76,7 @@ impl GroupNode {
             bootstraps,
             runtime,
             secret_opener,
+            required_signer,
             restart_recorder,
             max_log_bytes,
         })

@@ -370,6 +370,9 @@ impl OpenedLedger {
         if node.participation == Participation::Leads {
             self.check_fresh(&secrets)?;
         }
+        if let Some(signer) = &node.required_signer {
+            service::check_signed_by(self.state(), signer)?;
+        }
         let member = node.member(&self.effective)?;
         let Self {
             options,

@@ -181,6 +181,10 @@ impl<'a> Sequencer<'a> {
             // The client has disconnected or timed out, so the transaction can be dropped.
             return;
         }
+        if protocol::handover::has_handed_over(&self.head) && !transaction.ends_handover() {
+            let _ = answer.send(Err(SubmitError::HandedOver));
+            return;
+        }
         if let Err(why) = transaction.reads.check(&self.head) {
             self.shared.stats.record_conflict();
             // Ignore a failure to report the conflict, because the client may have disconnected.

@@ -88,6 +88,16 @@ pub(crate) fn check_identity(state: &State, expected: &Certificate) -> Result {
     check_signatures(state, last).map_err(failed)
 }
 
+/// Like [`check_identity`], but accepts no transactions without a service record.
+pub(crate) fn check_signed_by(state: &State, expected: &Certificate) -> Result {
+    let last = state.tx_id().seqno;
+    if last > 0 && state.get(tables::SERVICE_INFO, &UNIT_KEY).is_none() {
+        let why = malformed(tables::SERVICE_INFO, "there is no service");
+        return Err(ReplicationError::ledger("chunk files", last, why));
+    }
+    check_identity(state, expected)
+}
+
 /// Verifies the service signature and the node signature in transaction `signed`, which must be the last signature
 /// transaction in `state`. The node's certificate must be in `state`. The caller must already have checked the signed
 /// Merkle root.

@@ -141,6 +141,11 @@ impl PendingTransaction {
         self
     }
 
+    /// Returns whether this is the first transaction under a new key after a handover's final transaction.
+    pub(crate) fn ends_handover(&self) -> bool {
+        matches!(self.writes.get(protocol::tables::HANDOVER, &kv::UNIT_KEY), Some(None))
+    }
+
     /// Returns whether the transaction reads or writes a private map.
     pub(crate) fn uses_private(&self) -> bool {
         let mut written = self.writes.maps().map(|(name, _)| name);

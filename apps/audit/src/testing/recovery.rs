@@ -61,6 +61,7 @@ impl TestConsortium {
         begin(
             &mut tx,
             &BeginInput {
+                origin: None,
                 node,
                 service_certificate,
                 service_data: None,

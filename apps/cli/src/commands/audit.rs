@@ -297,7 +297,10 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
     );
     table.pair("protection", describe_protection(&report.protection, verbose));
     table.pair("can decrypt", describe_epochs(&report.custody));
-    table.pair("scope", CustodySummary::SCOPE);
+    for key in report.custody.describe_keys() {
+        table.pair("service key", key);
+    }
+    table.pair("scope", report.custody.scope());
     if let Some(changes) = report.consent_changes.describe() {
         table.pair("consent changes", changes);
     }

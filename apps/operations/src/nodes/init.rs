@@ -114,9 +114,18 @@ impl NewNode<'_> {
         )
     }
 
-    /// Writes the files for a node that joins the service at `target` (`HOST:PORT`), and returns their names.
-    pub fn write_joining(&self, target: &str, service_certificate: &str) -> Result<Vec<&'static str>> {
-        let text = self.render(joining_configuration(self.address, self.published_address, target));
+    /// Writes the files for a node that joins or takes over the service at `target` (`HOST:PORT`), and returns their names.
+    pub fn write_joining(
+        &self,
+        target: &str,
+        service_certificate: &str,
+        is_successor: bool,
+    ) -> Result<Vec<&'static str>> {
+        let mut configuration = joining_configuration(self.address, self.published_address, target);
+        if let Some(Value::Object(join)) = configuration.pointer_mut("/command/join").filter(|_| is_successor) {
+            join.insert("successor".into(), true.into());
+        }
+        let text = self.render(configuration);
         let readme = JOINING_README.replace("TARGET", target);
         let files = [
             (CONFIG_FILE, text.as_str()),

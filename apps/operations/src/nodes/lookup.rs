@@ -83,8 +83,12 @@ fn with_id(mut arguments: Vec<String>, address: &str, id: &str) -> Vec<String> {
 
 /// Returns whether `who` is one of the node's published addresses or host names.
 fn matches_address(node: &NodeRecord, who: &str) -> bool {
-    let is_meant = |address: &str| address == who || address.rsplit_once(':').is_some_and(|(host, _)| host == who);
-    addresses(node).into_iter().any(is_meant)
+    addresses(node).into_iter().any(|address| is_address(address, who))
+}
+
+/// Returns whether `who` is this `HOST:PORT` address or its host name.
+pub(super) fn is_address(address: &str, who: &str) -> bool {
+    address == who || address.rsplit_once(':').is_some_and(|(host, _)| host == who)
 }
 
 #[cfg(test)]

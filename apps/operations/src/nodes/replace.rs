@@ -9,8 +9,9 @@ use attestation::{Trail, snp::Report};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{
     API_VERSION, Action, Ballot, ClientError, Connection, Identity, NODES_INTERVAL, NodeRecord, Proposal, Service,
+    Witnesses,
 };
-use protocol::nodes::NodeStatus;
+use protocol::{handover::WaitingSuccessor, nodes::NodeStatus};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use toolkit::{
@@ -19,6 +20,7 @@ use toolkit::{
 };
 
 use super::{
+    handover,
     lookup::{self, LIST_COMMAND, addresses},
     node_changes::NodeChange,
     validity::ValidityArgs,
@@ -40,6 +42,15 @@ pub struct ReplacementRequest<'a> {
     pub measurement: Option<&'a str>,
 }
 
+/// The node that replaces the old one.
+#[derive(Debug)]
+pub enum Newcomer {
+    /// A node with this ID has joined. `None` if a previous run already retired the old node and `--with` was not given.
+    Joined(Option<String>),
+    /// A successor is waiting. Continue with [`handover::approve_and_follow`] instead of [`Replacement::remove`].
+    Successor(Box<WaitingSuccessor>),
+}
+
 /// The two steps of a replacement: [`Self::add`] and then [`Self::remove`]. Each step can be repeated after an
 /// interruption. Use a new connection for the second step, so that it knows the new node's address.
 pub struct Replacement<'a, D> {
@@ -58,11 +69,16 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         }
     }
 
-    /// Adds the new node, and returns the old node's record and the new node's ID. The ID is `None` if a previous run
-    /// already retired the old node and `--with` was not given.
-    pub async fn add(&self, request: ReplacementRequest<'_>) -> Result<(NodeRecord, Option<String>)> {
+    /// Adds the new node unless it is a successor, and returns it with the old node's record.
+    pub async fn add(&self, request: ReplacementRequest<'_>) -> Result<(NodeRecord, Newcomer)> {
         let before = self.service.nodes().await?;
         let old = lookup::find_leaving(&before, request.old, self.profile.reporter.follow_up())?;
+        if let Some(who) = request.new
+            && self.find_replacement(&before, &old.id, who).is_err()
+            && let Some(successor) = self.find_successor(Some(who)).await?
+        {
+            return Ok((old.clone(), successor));
+        }
         let new = request
             .new
             .map(|who| self.find_replacement(&before, &old.id, who))
@@ -71,9 +87,15 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
             bail!("a node cannot replace itself. Specify a different node with --with");
         }
         if old.status == "Retired" {
-            return Ok((old.clone(), new));
+            return Ok((old.clone(), Newcomer::Joined(new)));
         }
-        if let Some(measurement) = request.measurement {
+        // Every voting member runs the same command for a handover, so the vote may be over.
+        if let Some(measurement) = request.measurement
+            && !SnpJoinPolicy::fetch(self.service)
+                .await?
+                .measurements
+                .contains(measurement)
+        {
             self.require_accepted(Action::new(
                 "add_snp_measurement",
                 json!({ "measurement": measurement }),
@@ -82,11 +104,24 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         }
         let new = match new {
             Some(new) => new,
-            None => self.wait_for_new_node(&before).await?,
+            None => match self.wait_for_new_node(&before).await? {
+                Newcomer::Joined(Some(new)) => new,
+                successor => return Ok((old.clone(), successor)),
+            },
         };
         self.trust(&new).await?;
         NodeChange::Join(&new).wait(self.service, self.profile.reporter).await?;
-        Ok((old.clone(), Some(new)))
+        Ok((old.clone(), Newcomer::Joined(Some(new))))
+    }
+
+    /// Returns the successor that `who` specifies, or else the only one.
+    async fn find_successor(&self, who: Option<&str>) -> Result<Option<Newcomer>> {
+        let mut waiting = self.service.successors().await?;
+        waiting.retain(|successor| who.is_none_or(|who| handover::is_meant(&successor.offer, who)));
+        if waiting.len() > 1 {
+            bail!("several successors are waiting. Choose one with --with ID (see `{LIST_COMMAND}`)");
+        }
+        Ok(waiting.pop().map(|successor| Newcomer::Successor(Box::new(successor))))
     }
 
     /// Finds the new node specified by `--with`, which may have the same address as the old node.
@@ -185,20 +220,28 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         Ok(())
     }
 
-    /// Returns the ID of the only pending node, or waits for a new node to appear.
-    async fn wait_for_new_node(&self, before: &[NodeRecord]) -> Result<String> {
+    /// Returns the only pending node, or waits for a new node to appear. A successor counts only if the key is bound,
+    /// because any other service becomes strict in a handover, which members must ask for with `--with`.
+    async fn wait_for_new_node(&self, before: &[NodeRecord]) -> Result<Newcomer> {
         let mut pending = before.iter().filter(|node| node.status == "Pending");
         match (pending.next(), pending.next()) {
-            (Some(node), None) => return Ok(node.id.clone()),
+            (Some(node), None) => return Ok(Newcomer::Joined(Some(node.id.clone()))),
             (Some(_), Some(_)) => {
                 bail!("several nodes are waiting to join. Choose one with --with (see `{LIST_COMMAND}`)");
             }
             (None, _) => {}
         }
+        let is_bound = Witnesses::of(self.service).await?.binding.is_some();
         self.poll_until(&waiting_message(before), async || {
+            if is_bound && let Some(successor) = self.find_successor(None).await? {
+                return Ok(Some(successor));
+            }
             let nodes = self.service.nodes().await?;
             let is_new = |node: &NodeRecord| before.iter().all(|known| known.id != node.id);
-            Ok(nodes.into_iter().find(is_new).map(|node| node.id))
+            Ok(nodes
+                .into_iter()
+                .find(is_new)
+                .map(|node| Newcomer::Joined(Some(node.id))))
         })
         .await
     }

@@ -1,4 +1,4 @@
-//! A member's part in a disaster recovery: its vote, its recovery share and its acknowledgement.
+//! A member's part in a disaster recovery: its approval of the key, its vote, its recovery share and its acknowledgement.
 
 use std::path::Path;
 
@@ -40,6 +40,7 @@ pub async fn contribute(request: ContributionRequest<'_>, profile: &ActiveProfil
     let recovery = Recovery::connect(profile.clone(), request.url).await?;
     let mut state = recovery.state().await?;
     if state.is_open() {
+        approve_key(&recovery, profile).await?;
         recovery.accept_loss(&state).await?;
         confirm(profile).await?;
         return Ok(Contribution {
@@ -50,6 +51,7 @@ pub async fn contribute(request: ContributionRequest<'_>, profile: &ActiveProfil
     }
     let pin = recovery.check_pin().await?;
     describe_recovery(&state, pin, &recovery, profile).await?;
+    approve_key(&recovery, profile).await?;
     if state.awaits_votes() {
         recovery.vote_to_open(&state).await?;
         recovery.accept_loss(&state).await?;
@@ -91,6 +93,17 @@ pub async fn contribute(request: ContributionRequest<'_>, profile: &ActiveProfil
         pin,
         is_share_submitted: gives || is_given,
     })
+}
+
+async fn approve_key(recovery: &Recovery<'_>, profile: &ActiveProfile<'_>) -> Result {
+    let approved = recovery.recovering.approve_key(profile.pin).await?;
+    if let Some(binding) = approved.and_then(|origin| origin.binding) {
+        profile.reporter.note(format!(
+            "you have approved the new service key, which is bound to {}",
+            binding.program
+        ));
+    }
+    Ok(())
 }
 
 /// Acknowledges the state of a service that the other members have already recovered and opened. If the member accepted

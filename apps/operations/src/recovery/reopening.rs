@@ -86,8 +86,9 @@ impl<'a> Recovery<'a> {
         Ok(one_line(people.name(member)).into_owned())
     }
 
-    /// Checks that the recovered ledger contains the profile's pinned transaction, and returns that transaction's ID.
+    /// Checks the new key, and that the recovered ledger contains the profile's pinned transaction, whose ID it returns.
     pub async fn check_pin(&self) -> Result<Option<TxId>> {
+        self.recovering.check_key().await?;
         if self.profile.pin == PinPolicy::Forget {
             self.profile
                 .reporter

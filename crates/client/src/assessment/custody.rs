@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::consent::DepositState;
+use protocol::{consent::DepositState, custody::Risk};
 
 use super::{
     finding::{CUSTODY, DEPOSITS, EARLIER_CONSTITUTIONS, Finding, Level, QUORUMS, RECOVERY_KEY, RISK, SERVICE_KEY},
@@ -11,16 +11,30 @@ use super::{
 use crate::{
     Names,
     custody::{
-        Concern, CustodyReport, DepositReaders, Means, Quorum, RecoveryKeyStatus, RiskFinding, TRANSFERABLE_KEY,
+        Concern, CustodyReport, DepositReaders, KeyCustody, KeyRecord, Means, Quorum, RecoveryKeyStatus, RiskFinding,
     },
 };
 
 /// The [`Power`] holder label for the members that held enough shares before the service kept a custody chain.
 pub const EARLIER_HOLDERS: &str = "earlier share holders such as the founder";
 
-/// Returns the findings about custody. Only a strict profile's wrong recovery key affects the verdict.
+/// Returns the findings about custody. An invalid origin affects the verdict, and so do a strict profile's wrong recovery
+/// key and unproven custody.
 pub(super) fn findings(report: &CustodyReport, names: &Names, is_strict: bool) -> Vec<Finding> {
-    let mut findings = vec![Finding::new(Level::Warning, SERVICE_KEY, TRANSFERABLE_KEY)];
+    let is_refused = |risk: &RiskFinding| risk.risk == Some(Risk::UnprovenCustody) && risk.is_blocking();
+    // Without an attested program, the caller has not asked for proof.
+    let is_attested = report
+        .risks
+        .iter()
+        .all(|risk| risk.concern != Concern::UnattestedProgram);
+    let needs_proof = is_strict && is_attested && report.risks.iter().any(is_refused);
+    let mut findings: Vec<Finding> = report
+        .custody
+        .keys
+        .keys()
+        .iter()
+        .map(|key| describe_key(key, needs_proof))
+        .collect();
     findings.extend(report.risks.iter().filter_map(|risk| describe_risk(risk, is_strict)));
     if report.custody.recovery_key == RecoveryKeyStatus::Confirmed {
         let text = "you hold the recovery key that is registered for you";
@@ -89,12 +103,24 @@ pub(super) fn powers(report: &CustodyReport, names: &Names) -> Vec<Power> {
     powers
 }
 
+fn describe_key(key: &KeyRecord, needs_proof: bool) -> Finding {
+    let level = match key.custody {
+        KeyCustody::Bound => Level::Good,
+        KeyCustody::Invalid => Level::Failure,
+        _ if needs_proof => Level::NotVerifiable,
+        _ => Level::Warning,
+    };
+    Finding::new(level, SERVICE_KEY, &key.text)
+}
+
 fn describe_risk(risk: &RiskFinding, is_strict: bool) -> Option<Finding> {
     let (level, what) = match risk.concern {
         // Other findings report these.
         Concern::VirtualPlatform
         | Concern::UnattestedProgram
         | Concern::TransferableKey
+        | Concern::UnprovenKey
+        | Concern::InvalidOrigin
         | Concern::UnwitnessedRestarts => return None,
         Concern::WrongRecoveryKey if is_strict => (Level::Failure, RECOVERY_KEY),
         Concern::WrongRecoveryKey | Concern::UnconfirmedRecoveryKey => (Level::Warning, RECOVERY_KEY),

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     API_VERSION, Action, AppVersion, Result, Service,
     concurrent::join_all,
+    custody::KeyCustody,
     protection::{AdmittedNodes, NodeProtection, Protection, ProtectionLimit, ServiceProtection, TrustedPrograms},
 };
 
@@ -109,6 +110,7 @@ pub(super) fn findings(
     protection: &ServiceProtection,
     facts: &ServiceFacts,
     trusted: &TrustedPrograms,
+    keys: KeyCustody,
 ) -> Vec<Finding> {
     if facts.quote.is_virtual() {
         return Vec::new();
@@ -129,7 +131,7 @@ pub(super) fn findings(
             findings.push(acpi);
         }
     }
-    if protection.level == Protection::ProgramAttested {
+    if protection.level == Protection::ProgramAttested && keys >= KeyCustody::Transferable {
         let text = "this check cannot detect a founder that created the service on an unprotected node, kept the keys \
                     and removed that node's records. To check every node that this ledger records, run `cgs audit \
                     report` with the same --image or --expect-host-data. An audit does not cover a node that the \

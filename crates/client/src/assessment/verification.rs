@@ -1,11 +1,13 @@
 //! Records the result of a verification in the profile, where activation and the deposit gate find it.
 
 use super::{
-    Assessment, EVIDENCE, Finding, Judged, Level, PROGRAM_NOT_ATTESTED, Verdict, findings::VIRTUAL_EVIDENCE_FORMAT,
+    Assessment, EVIDENCE, Finding, Judged, Level, PROGRAM_NOT_ATTESTED, SERVICE_KEY, Verdict,
+    findings::VIRTUAL_EVIDENCE_FORMAT,
 };
 use crate::{
     Invitation, Result, Service,
     custody::{Acceptance, Concern, CustodyReport, Refusal, Risk, Verification},
+    protection::Protection,
 };
 
 /// The file in a profile that stores the assessed state.
@@ -27,6 +29,8 @@ impl Assessment {
     fn unproven_risk(&self) -> Option<Risk> {
         let (risk, covered) = if self.judged.platform == VIRTUAL_EVIDENCE_FORMAT {
             (Risk::VirtualPlatform, &[EVIDENCE][..])
+        } else if self.protection() == Protection::ProgramAttested {
+            (Risk::UnprovenCustody, &[SERVICE_KEY][..])
         } else {
             (Risk::UnattestedProgram, &[EVIDENCE, PROGRAM_NOT_ATTESTED][..])
         };
@@ -41,9 +45,9 @@ impl Refusal {
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         match self.findings.first().map(|finding| finding.concern) {
-            Some(Concern::VirtualPlatform | Concern::UnattestedProgram | Concern::TransferableKey) => {
-                Verdict::NotVerifiable
-            }
+            Some(
+                Concern::VirtualPlatform | Concern::UnattestedProgram | Concern::TransferableKey | Concern::UnprovenKey,
+            ) => Verdict::NotVerifiable,
             _ => Verdict::NotAsExpected,
         }
     }

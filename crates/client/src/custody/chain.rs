@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use protocol::custody::{CustodyChain, CustodyHead, CustodyPage, MemberConfirmation};
+use protocol::custody::{CustodyChain, CustodyHead, CustodyPage, MemberConfirmation, PageEntry};
 
-use super::consortium::registered_key;
-use crate::{ClientError, Member, Result, Service, pin::Fork};
+use super::{consortium::registered_key, state::CHAIN_FILE};
+use crate::{ClientError, Member, Profiles, Result, Service, pin::Fork};
 
 const WHAT: &str = "the custody chain";
 
@@ -43,9 +43,45 @@ impl Custody {
     }
 }
 
+impl Profiles {
+    /// Returns the cached chain that ends at the verified `head`, or an empty chain if the cache does not contain it.
+    fn cached_chain(&self, name: &str, head: &CustodyHead) -> CustodyChain {
+        let mut chain = CustodyChain::default();
+        for entry in self.cached_entries(name) {
+            if chain.head().length == head.length || chain.push(&entry).is_err() {
+                break;
+            }
+        }
+        if chain.head() == *head {
+            chain
+        } else {
+            CustodyChain::default()
+        }
+    }
+
+    /// Returns the chain that a profile last verified, as far as it is cached.
+    pub(crate) fn verified_chain(&self, name: &str) -> Result<CustodyChain> {
+        Ok(self.cached_chain(name, &self.custody_head(name)?))
+    }
+
+    fn cached_entries(&self, name: &str) -> Vec<PageEntry> {
+        self.recall(name, CHAIN_FILE).ok().flatten().unwrap_or_default()
+    }
+
+    /// Replaces the cached entries from the number `from` onwards. A failure only means that they are fetched again.
+    fn cache_entries(&self, name: &str, from: usize, new: Vec<PageEntry>) {
+        let mut entries = self.cached_entries(name);
+        entries.truncate(from);
+        entries.extend(new);
+        if let Err(why) = self.remember(name, CHAIN_FILE, &entries) {
+            tracing::debug!(%why, "failed to cache the custody chain");
+        }
+    }
+}
+
 impl Service {
     /// Returns the custody chain (`GET /node/custody`), after checking that it extends every chain that the profile has
-    /// seen since it last accepted a rollback. Entries that this client has already verified are not fetched again.
+    /// seen since it last accepted a rollback. Entries that the profile has already verified are not fetched again.
     ///
     /// # Errors
     /// [`ClientError::Forked`] if the service has an older or a different chain, or [`ClientError::Malformed`] if the
@@ -53,13 +89,17 @@ impl Service {
     pub async fn custody(&self) -> Result<Custody> {
         let stored = self.gate_profile().map(|(profiles, name)| profiles.custody_head(name));
         let stored = stored.transpose()?.unwrap_or_default();
-        let known = self.gate_cache().chain.clone();
+        let mut known = self.gate_cache().chain.clone();
+        if let Some((profiles, name)) = self.gate_profile().filter(|_| known.entries().is_empty()) {
+            known = profiles.cached_chain(name, &stored);
+        }
         let seen = std::cmp::max_by_key(stored, known.head(), |head| head.length);
         let mut lag = self.lag();
-        let custody = loop {
-            let (custody, reported) = self.extend_chain(known.clone()).await?;
+        let (custody, fetched) = loop {
+            let mut fetched = Vec::new();
+            let (custody, reported) = self.extend_chain(known.clone(), &mut fetched).await?;
             if custody.chain.head() == reported && custody.chain.up_to(&stored).is_some() {
-                break custody;
+                break (custody, fetched);
             }
             if seen.length == 0 {
                 return Err(ClientError::malformed(WHAT, "its entries do not lead to its head"));
@@ -73,6 +113,9 @@ impl Service {
         if let Some((profiles, name)) = self.gate_profile().filter(|_| head != stored) {
             profiles.advance_custody_head(name, head)?;
         }
+        if let Some((profiles, name)) = self.gate_profile().filter(|_| !fetched.is_empty()) {
+            profiles.cache_entries(name, known.entries().len(), fetched);
+        }
         let mut cache = self.gate_cache();
         if cache.chain.head().length < head.length {
             cache.chain = custody.chain.clone();
@@ -80,8 +123,8 @@ impl Service {
         Ok(custody)
     }
 
-    /// Appends the service's further entries to `chain`. Also returns the head that the service reports.
-    async fn extend_chain(&self, chain: CustodyChain) -> Result<(Custody, CustodyHead)> {
+    /// Appends the service's further entries to `chain` and `fetched`. Also returns the head that the service reports.
+    async fn extend_chain(&self, chain: CustodyChain, fetched: &mut Vec<PageEntry>) -> Result<(Custody, CustodyHead)> {
         let mut custody = Custody {
             chain,
             ..Custody::default()
@@ -95,7 +138,9 @@ impl Service {
             for entry in &page.entries {
                 (custody.chain.push(entry)).map_err(|why| ClientError::malformed(WHAT, why))?;
             }
-            if page.entries.is_empty() || custody.chain.head().length >= page.head.length {
+            let is_last = page.entries.is_empty();
+            fetched.extend(page.entries);
+            if is_last || custody.chain.head().length >= page.head.length {
                 custody.confirmations = page.confirmations;
                 custody.threshold_follows = page.threshold_follows;
                 custody.earlier_proposals = page.earlier_proposals;

@@ -16,6 +16,8 @@ pub enum Concern {
     WrongRecoveryKey,
     /// The member is about to become active, but the profile has no passed verification.
     NotVerified,
+    /// The origin of a service key is forged or missing.
+    InvalidOrigin,
     /// The service does not enforce the custody rules, because it has not reached their format level.
     OldService,
     /// The member requires every recovery share, but the service would not record that choice.
@@ -26,8 +28,10 @@ pub enum Concern {
     VirtualPlatform,
     /// The nodes' evidence does not identify a trusted program.
     UnattestedProgram,
-    /// The service key may have reached another program. This is only a warning.
+    /// The service's first key was not bound, so it may have reached any program.
     TransferableKey,
+    /// A key may have reached a program or firmware that the owner does not trust.
+    UnprovenKey,
     /// One other member can decrypt a deposit.
     SoleDecryptor,
     /// A group that is no longer a quorum could read a key that the service still uses.
@@ -53,13 +57,14 @@ impl Concern {
         match self {
             Self::VirtualPlatform => Some(Risk::VirtualPlatform),
             Self::UnattestedProgram => Some(Risk::UnattestedProgram),
-            Self::TransferableKey => Some(Risk::UnprovenCustody),
+            Self::TransferableKey | Self::UnprovenKey => Some(Risk::UnprovenCustody),
             Self::SoleDecryptor | Self::StaleKey => Some(Risk::SoleDecryptor),
             Self::CustomConstitution | Self::AutomaticApproval | Self::UnwitnessedRestarts => Some(Risk::CustomRules),
             Self::ExistingContract => Some(Risk::ExistingContract),
             Self::FailedVerification
             | Self::WrongRecoveryKey
             | Self::NotVerified
+            | Self::InvalidOrigin
             | Self::OldService
             | Self::CannotRequireAllShares
             | Self::Unchecked
@@ -73,7 +78,7 @@ impl Concern {
     pub fn is_covered_by(self, risk: Risk) -> bool {
         let follows_from_virtual = matches!(
             self,
-            Self::UnattestedProgram | Self::TransferableKey | Self::UnwitnessedRestarts
+            Self::UnattestedProgram | Self::TransferableKey | Self::UnprovenKey | Self::UnwitnessedRestarts
         );
         self.risk() == Some(risk) || (risk == Risk::VirtualPlatform && follows_from_virtual)
     }
@@ -94,6 +99,9 @@ pub struct RiskFinding {
     /// Whether the owner has accepted all the causes.
     #[serde(rename = "accepted")]
     pub is_accepted: bool,
+    /// Whether the finding is only a warning, because the profile used the service before cgs refused it.
+    #[serde(skip)]
+    pub(crate) is_tolerated: bool,
 }
 
 impl RiskFinding {
@@ -116,17 +124,15 @@ impl RiskFinding {
             text: text.into(),
             causes: causes.into_iter().collect(),
             is_accepted: false,
+            is_tolerated: false,
         }
     }
 
     /// Returns whether the finding stops a strict profile's deposit.
     #[must_use]
     pub fn is_blocking(&self) -> bool {
-        let is_advice = matches!(
-            self.concern,
-            Concern::TransferableKey | Concern::NoSay | Concern::UnconfirmedRecoveryKey
-        );
-        !is_advice && !self.is_accepted
+        let is_advice = matches!(self.concern, Concern::NoSay | Concern::UnconfirmedRecoveryKey);
+        !is_advice && !self.is_tolerated && !self.is_accepted
     }
 }
 

@@ -14,6 +14,7 @@ use super::{
     consortium::{PendingChange, SoleDecryptor},
     constitutions::is_released_constitution,
     finding::{Concern, RiskFinding},
+    keys::{KeyCustody, KeyHistory},
     recovery_key::RecoveryKeyStatus,
     risks::check_recovery_key,
     survey::{Refusals, Survey},
@@ -45,23 +46,16 @@ pub struct CustodySummary {
     /// Whether the chain covers the service's whole history.
     #[serde(rename = "complete")]
     pub is_complete: bool,
-    /// Which programs can have received the service key.
+    /// Which programs can have received the least protected of the service's keys.
     pub service_key: KeyCustody,
+    /// Every key that the service has had.
+    pub keys: KeyHistory,
     /// Every known constitution. Those in the chain come last, in the order in which they took effect.
     pub constitutions: Vec<ConstitutionRecord>,
     /// The keys that a group which is no longer a quorum could read.
     pub stale_keys: Vec<StaleKey>,
     /// How the caller's registered recovery key compares with its own.
     pub recovery_key: RecoveryKeyStatus,
-}
-
-/// Which programs can have received a service key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum KeyCustody {
-    /// Any program that the members of any copy of the service have admitted.
-    Transferable,
 }
 
 /// A constitution that is or was in force.
@@ -248,7 +242,8 @@ fn summarise(survey: Survey, recovery_key: RecoveryKeyStatus) -> CustodySummary 
         head: survey.custody.head(),
         is_strict: chain.is_strict(),
         is_complete: chain.is_complete(),
-        service_key: KeyCustody::Transferable,
+        service_key: survey.keys.custody(),
+        keys: survey.keys,
         constitutions: unrecorded.chain(recorded).collect(),
         stale_keys: survey.stale_keys,
         recovery_key,

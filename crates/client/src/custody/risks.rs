@@ -14,11 +14,6 @@ use super::{
 };
 use crate::{Names, REMOVAL_DAYS, profile::abbreviate_id};
 
-/// The standing warning about every service key.
-pub(crate) const TRANSFERABLE_KEY: &str = "the service key is transferable: a founder that kept an old disk could \
-    have given it to another program, which could then impersonate the service. An audit does not cover this, because \
-    it would have happened in another copy of the ledger";
-
 /// The cause of the keys that become stale when the caller receives its first share. An invited member can accept it
 /// before the service reports these keys.
 pub(super) const KEYS_BEFORE_JOINING: &str = "stale-key:before-joining";
@@ -73,10 +68,12 @@ impl Survey {
         };
         let mut findings = preconditions(&self.state, has_level);
         findings.extend(self.setup.iter().cloned());
-        // Without a TEE, the host has the service key anyway.
-        if !findings.iter().any(|found| found.concern == Concern::VirtualPlatform) {
-            findings.push(RiskFinding::new(Concern::TransferableKey, TRANSFERABLE_KEY));
-        }
+        let mut concerns = findings.iter().map(|found| found.concern);
+        let nodes = concerns.find(|concern| matches!(concern, Concern::VirtualPlatform | Concern::UnattestedProgram));
+        findings.extend(self.keys.findings(nodes).into_iter().map(|finding| RiskFinding {
+            is_tolerated: finding.concern == Concern::TransferableKey && self.state.tolerates_transferable_key,
+            ..finding
+        }));
         if self.custody.head().is_some() {
             findings.extend(self.check_decryptors());
         }

@@ -13,6 +13,8 @@ const STRICT_FILE: &str = "strict.json";
 
 const STATE_FILE: &str = "gate.json";
 
+/// The file that caches the custody chain's entries, so that a later command fetches only new ones.
+pub(super) const CHAIN_FILE: &str = "chain.json";
 /// The file that caches what accepted proposals have decided.
 pub(super) const DECISIONS_FILE: &str = "decisions.json";
 
@@ -25,6 +27,13 @@ pub(crate) struct GateState {
     pub(super) accepted: Option<AcceptedRisks>,
     /// The cause that identifies the version last shown, for each contract and each policy.
     pub(super) shown: BTreeMap<String, String>,
+    /// Whether the profile used its service before keys could be bound, in which case the field is absent.
+    #[serde(default = "absent")]
+    pub(super) tolerates_transferable_key: bool,
+}
+
+fn absent() -> bool {
+    true
 }
 
 /// The result of a profile's last verification.
@@ -66,6 +75,9 @@ impl Profiles {
     /// See [`Self::load`] and [`Self::remember`].
     pub fn make_strict(&self, name: &str) -> Result<()> {
         self.load(name)?;
+        if !self.is_strict(name).unwrap_or(false) {
+            self.update_gate_state(name, |state| state.tolerates_transferable_key = false)?;
+        }
         self.remember(name, STRICT_FILE, &true)
     }
 
@@ -107,6 +119,7 @@ impl Profiles {
     /// Discards what a profile has verified and accepted, because it now refers to another service.
     pub(crate) fn forget_gate_state(&self, name: &str) -> Result<()> {
         self.forget(name, DECISIONS_FILE)?;
+        self.forget(name, CHAIN_FILE)?;
         self.forget(name, STATE_FILE)
     }
 

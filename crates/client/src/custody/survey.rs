@@ -7,6 +7,7 @@ use super::{
     chain::Custody,
     consortium::{Consortium, SoleDecryptor},
     finding::{Concern, RiskFinding},
+    keys::KeyHistory,
     recovery_key::RecoveryKeyStatus,
     state::GateState,
     votes::{AUTOMATIC_CONSTITUTION, Outlook},
@@ -15,6 +16,7 @@ use crate::{
     ClientError, Member, Proposal, Result, Service, Switch,
     protection::{Protection, TrustedPrograms},
     same_copy,
+    witnesses::key_id,
 };
 
 /// The options under which an operator's proposal needs no vote.
@@ -30,6 +32,7 @@ const AUTOMATIC_APPROVALS: [&str; 4] = [
 pub(super) struct Survey {
     pub(super) state: GateState,
     pub(super) custody: Custody,
+    pub(super) keys: KeyHistory,
     pub(super) is_open: bool,
     pub(super) members: Vec<Member>,
     /// The caller, unless it is a user or anonymous.
@@ -132,8 +135,9 @@ impl Service {
             .filter(|proposal| proposal.state == "Accepted")
             .collect();
         let is_open = info.status == "Open";
+        let trusted = self.gate_programs()?.union(programs);
         let mut setup = self
-            .check_setup(&custody, accepted.len(), is_open, refusals, programs)
+            .check_setup(&custody, accepted.len(), is_open, refusals, &trusted)
             .await?;
 
         let is_authenticated = self.calling_member().is_some() || self.connection().has_token();
@@ -171,6 +175,7 @@ impl Service {
         }
         Ok(Survey {
             state,
+            keys: KeyHistory::verify(&custody.chain, &key_id(self.connection().service())?, &trusted),
             is_open,
             caller: caller.cloned(),
             consortium,
@@ -183,6 +188,12 @@ impl Service {
         })
     }
 
+    /// Returns the programs that the gate's profile trusts.
+    pub(crate) fn gate_programs(&self) -> Result<TrustedPrograms> {
+        let trusted = (self.gate_profile()).map(|(profiles, name)| profiles.trusted_programs(name));
+        Ok(trusted.transpose()?.unwrap_or_default())
+    }
+
     /// Checks the nodes, the resume mode and the automatic approvals.
     async fn check_setup(
         &self,
@@ -190,10 +201,8 @@ impl Service {
         accepted_proposals: usize,
         is_open: bool,
         refusals: Refusals,
-        programs: &TrustedPrograms,
+        trusted: &TrustedPrograms,
     ) -> Result<Vec<RiskFinding>> {
-        let trusted = (self.gate_profile()).map(|(profiles, name)| profiles.trusted_programs(name));
-        let trusted = trusted.transpose()?.unwrap_or_default().union(programs);
         let version = SetupVersion {
             head: custody.chain.head(),
             accepted_proposals,
@@ -204,7 +213,7 @@ impl Service {
             return Ok(findings.clone());
         }
         let (protection, node, approvals) = tokio::join!(
-            self.protection_trusting(&trusted),
+            self.protection_trusting(trusted),
             self.node_state(),
             self.automatic_approvals(is_open)
         );

@@ -179,6 +179,8 @@ impl MemberHistory {
             service_key: key_id(service)?,
             recovery_threshold: configuration.recovery_threshold,
             members,
+            binding: None,
+            custody: None,
         })
     }
 }

@@ -2,11 +2,13 @@ use base64::prelude::*;
 use crypto::{Certificate, Zeroizing};
 use kv::TxId;
 use ledger::continuity::Continuity;
+use protocol::{custody::Origin, handover::KeyApproval};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Predecessor, Recoveries, RollbackReport,
-    successor::{CandidateService, fetch_recoveries},
+    new_key::KeyRequirements,
+    successor::{CandidateService, fetch_recoveries, link_recoveries},
 };
 use crate::{
     API_VERSION, Body, ClientError, PinPolicy, Profile, Profiles, Result, Service,
@@ -14,6 +16,7 @@ use crate::{
     error::NodeFailures,
     pin::{Fork, Pin, PinFile},
     rollback_file::RollbackFile,
+    witnesses::key_id,
 };
 
 /// A member's connection to a service that is being recovered.
@@ -190,6 +193,84 @@ impl Recovering {
         Ok(Some(tx_id))
     }
 
+    /// Checks that only programs which the profile trusts hold the new key, if that key or the profile's key is bound.
+    /// Returns the new key's origin, if it has one. Accepting a rollback does not skip this check.
+    ///
+    /// # Errors
+    /// [`ClientError::NotProven`]
+    pub async fn check_key(&self) -> Result<Option<Origin>> {
+        let connection = self.service.connection();
+        let refusal = |why: String| ClientError::NotProven {
+            url: connection.url().to_owned(),
+            why,
+        };
+        let profile = self.profiles.load(&self.name)?;
+        let known = self.profiles.known_service(&self.name, &profile)?;
+        let chain = self.profiles.verified_chain(&self.name)?;
+        let verified = chain
+            .origins()
+            .find(|(_, origin)| origin.service_key == known.service_key);
+        let pinned = known
+            .witnesses
+            .as_ref()
+            .and_then(|witnesses| witnesses.binding.as_ref());
+        let requirements = KeyRequirements {
+            pinned: pinned.or(verified.and_then(|(_, origin)| origin.binding.as_ref())),
+            trusted: &self.profiles.trusted_programs(&self.name)?,
+            policy: profile.nodes.as_ref(),
+        };
+        let recoveries = self.recoveries().await?;
+        let last = recoveries.recoveries.last().cloned();
+        if requirements.pinned.is_some() {
+            for recovery in link_recoveries(recoveries, &known.service_key, connection.service()).map_err(refusal)? {
+                recovery
+                    .linked_key()
+                    .and_then(|key| requirements.check(key))
+                    .map_err(refusal)?;
+            }
+        }
+        let Some(key) = last
+            .as_ref()
+            .map_or(Ok(None), |last| last.linked_key())
+            .map_err(refusal)?
+        else {
+            return Ok(None);
+        };
+        if key.origin.service_key != key_id(connection.service())? {
+            return Err(refusal("the origin of its last recovery describes another key".into()));
+        }
+        requirements.check(Some(key)).map_err(refusal)?;
+        Ok(Some(key.origin.clone()))
+    }
+
+    /// Approves the recovered service's key, if it has an origin and the caller is a voting member. Clients follow the
+    /// recovery of a bound key only once a majority has done so. Returns the approved origin.
+    ///
+    /// # Errors
+    /// See [`Self::check_key`] and, with [`PinPolicy::Enforce`], [`Self::check_pin`].
+    pub async fn approve_key(&self, policy: PinPolicy) -> Result<Option<Origin>> {
+        let Some(origin) = self.check_key().await?.filter(|origin| !origin.is_handover()) else {
+            return Ok(None);
+        };
+        let me = self.service.connection().identity()?.id();
+        if !self
+            .service
+            .members()
+            .await?
+            .iter()
+            .any(|member| member.id == me && member.decides())
+        {
+            return Ok(None);
+        }
+        self.service.check_predecessor().await?;
+        if policy == PinPolicy::Enforce {
+            self.check_pin().await?;
+        }
+        let approval = KeyApproval { origin, custody: None };
+        self.service.send_approval(&approval).await?;
+        Ok(Some(approval.origin))
+    }
+
     /// Reports to the service that the caller accepts the loss of transactions. Call this before voting to open the
     /// service without [checking the pinned receipt](Self::check_pin).
     ///
@@ -230,10 +311,12 @@ impl Recovering {
     /// ledger, including an older one.
     ///
     /// # Errors
-    /// See [`Self::check_pin`]. Returns [`ClientError::ServiceLives`] if the original service is responding again, or
+    /// See [`Self::check_key`] and [`Self::check_pin`].
+    /// Returns [`ClientError::ServiceLives`] if the original service is responding again, or
     /// [`ClientError::Refused`] if the share is wrong or the service is not waiting for shares.
     pub async fn submit_share(&self, share: &[u8], policy: PinPolicy) -> Result<ShareReceipt> {
         self.service.check_predecessor().await?;
+        self.check_key().await?;
         if policy == PinPolicy::Enforce {
             self.check_pin().await?;
             self.service.report_rollback().await?;

@@ -20,6 +20,9 @@ use crate::{
 const NO_WITNESSES_MESSAGE: &str = "the service has a new key, and this client cannot verify a recovery because it has not stored \
      the members' certificates";
 
+/// Maximum number of consecutive handovers whose referrals are followed.
+const MAX_REFERRALS: usize = 8;
+
 const OPEN_SERVICE_ACTION: &str = "transition_service_to_open";
 
 /// A recovered service whose new identity the previous service's members have vouched for with their signatures.
@@ -32,6 +35,8 @@ pub struct Successor {
     pub recoveries: Vec<Recovered>,
     /// The members of the previous service, as stored by the client, now associated with the recovered service's key.
     pub witnesses: Witnesses,
+    /// The URL to which a node that has handed over referred the client, if any.
+    pub moved_to: Option<String>,
 }
 
 /// A service whose identity has not been verified yet.
@@ -40,11 +45,30 @@ pub(super) struct CandidateService {
     pub(super) url: String,
     pub(super) certificate: Certificate,
     network: Network,
+    /// Whether `url` came from a node that has handed over.
+    has_moved: bool,
 }
 
 impl CandidateService {
-    /// Fetches the certificate of the service at `url`. If `policy` is set, the node is attested first.
+    /// Fetches the certificate of the service at `url`, or of its successor. If `policy` is set, the node is attested first.
     pub(super) async fn fetch(url: &str, policy: Option<&NodePolicy>) -> Result<Self> {
+        let mut found = Self::fetch_at(url, policy).await;
+        for _ in 0..MAX_REFERRALS {
+            let Err(ClientError::ServiceChanged { url, .. }) = &found else {
+                break;
+            };
+            let Some(next) = Endpoint::for_unknown_service(url, None)?.successor_url().await else {
+                break;
+            };
+            found = Self::fetch_at(&next, policy).await.map(|found| Self {
+                has_moved: true,
+                ..found
+            });
+        }
+        found
+    }
+
+    async fn fetch_at(url: &str, policy: Option<&NodePolicy>) -> Result<Self> {
         let mut endpoint = Endpoint::for_unknown_service(url, None)?;
         if let Some(policy) = policy {
             let gate = AttestationGate::new(endpoint, policy.clone());
@@ -63,6 +87,7 @@ impl CandidateService {
             url,
             certificate,
             network,
+            has_moved: false,
         })
     }
 
@@ -102,9 +127,12 @@ impl CandidateService {
     async fn verify_succession(self, policy: Option<&NodePolicy>, witnesses: Option<&Witnesses>) -> Result<Successor> {
         let chain = self.recovery_chain(policy, witnesses).await?;
         let witnesses = witnesses.ok_or_else(|| service_changed_error(&self.url, NO_WITNESSES_MESSAGE))?;
-        let recoveries = chain.iter().map(|recovery| self.verify_recovery(recovery, witnesses));
+        let mut witnesses = witnesses.clone();
+        let recoveries = chain
+            .iter()
+            .map(|recovery| self.verify_recovery(recovery, &mut witnesses));
         let recoveries = recoveries.collect::<Result<_>>()?;
-        self.into_successor(recoveries, witnesses.clone())
+        self.into_successor(recoveries, witnesses)
     }
 
     /// Like [`Self::verify_succession`], but if the stored members do not prove a recovery, uses the members that the
@@ -124,7 +152,7 @@ impl CandidateService {
             // This is either the profile's own identity, or the identity that the previous iteration verified.
             trusted.push(Certificate::from_pem(&recovery.previous_service_identity)?);
             if let Err(why) = verify_openers(recovery, &witnesses)
-                && !recovery.requests.is_empty()
+                && !(recovery.requests.is_empty() && recovery.approvals.is_empty())
             {
                 let as_member = Profile {
                     url: self.url.clone(),
@@ -132,6 +160,7 @@ impl CandidateService {
                     ..profile.clone()
                 };
                 let read = history.read_until(&as_member.connection()?, recovery, &trusted).await;
+                let binding = witnesses.binding.take();
                 (history, witnesses) = read.map_err(|ledger| {
                     let why = format!(
                         "the service was recovered, but {why}. Its ledger does not prove that the members have changed \
@@ -139,16 +168,20 @@ impl CandidateService {
                     );
                     service_changed_error(&self.url, &why)
                 })?;
+                witnesses.binding = binding;
             }
-            recoveries.push(self.verify_recovery(recovery, &witnesses)?);
+            recoveries.push(self.verify_recovery(recovery, &mut witnesses)?);
         }
         self.into_successor(recoveries, witnesses)
     }
 
-    fn verify_recovery(&self, recovery: &Recovery, witnesses: &Witnesses) -> Result<Recovered> {
+    /// Verifies a recovery, and advances `witnesses` to the binding of its key.
+    fn verify_recovery(&self, recovery: &Recovery, witnesses: &mut Witnesses) -> Result<Recovered> {
         let openers = verify_openers(recovery, witnesses)
             .map_err(|why| service_changed_error(&self.url, &format!("the service was recovered, but {why}")))?;
-        Ok(Recovered::new(recovery, &openers))
+        let recovered = Recovered::new(recovery, &openers);
+        witnesses.binding = recovery.binding().cloned();
+        Ok(recovered)
     }
 
     fn into_successor(self, recoveries: Vec<Recovered>, witnesses: Witnesses) -> Result<Successor> {
@@ -156,6 +189,7 @@ impl CandidateService {
             witnesses: witnesses.for_successor(&self.certificate)?,
             certificate: self.certificate,
             recoveries,
+            moved_to: self.has_moved.then_some(self.url),
         })
     }
 }
@@ -222,7 +256,11 @@ pub(super) async fn fetch_recoveries(connection: &Connection) -> Result<Recoveri
 ///
 /// # Errors
 /// A description of the missing link.
-fn link_recoveries(recoveries: Recoveries, known: &str, current: &Certificate) -> Result<Vec<Recovery>, String> {
+pub(super) fn link_recoveries(
+    recoveries: Recoveries,
+    known: &str,
+    current: &Certificate,
+) -> Result<Vec<Recovery>, String> {
     let current = key_id(current).map_err(|why| why.to_string())?;
     let mut key = known.to_owned();
     let mut followed = Vec::new();
@@ -260,6 +298,7 @@ impl Recovered {
         Self {
             recovery: recovery.recovery,
             last_transaction_id: recovery.last_transaction_id.clone(),
+            is_handover: recovery.key.as_ref().is_some_and(|key| key.origin.is_handover()),
             opened_by: openers.iter().map(|witness| witness.label().to_owned()).collect(),
         }
     }
@@ -268,11 +307,14 @@ impl Recovered {
 // Verifying the signatures of the members that opened the recovered service.
 
 /// Returns the known members that opened a recovered service. They must include an operator, as many other members as
-/// the recovery threshold, or all voting members.
+/// the recovery threshold, or all voting members. A key with an origin needs a majority of the voters instead.
 ///
 /// # Errors
 /// A description of the missing part of the proof.
 fn verify_openers<'a>(recovery: &Recovery, witnesses: &'a Witnesses) -> Result<Vec<&'a Witness>, String> {
+    if witnesses.binding.is_some() || recovery.key.is_some() {
+        return recovery.verify_approvals(witnesses);
+    }
     let mut why = "it did not provide a member's signed proposal to open it".to_owned();
     let of_kind = |kind: &'static str| recovery.requests.iter().filter(move |request| request.kind == kind);
     // Verify each signature only once, however many requests the service returns.

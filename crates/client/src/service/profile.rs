@@ -239,6 +239,7 @@ async fn follow_recovery(
         found => found?,
     };
     let moved = Profile {
+        url: found.moved_to.unwrap_or_else(|| profile.url.clone()),
         service_certificate: found.certificate.to_pem(),
         ..profile.clone()
     };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{CustodyEvent, CustodyHead, CustodyRecord, Epoch, Holder, MemberConfirmation};
+use super::{CustodyEvent, CustodyHead, CustodyRecord, Epoch, Holder, MemberConfirmation, Origin};
 
 /// Why a custody chain cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -22,6 +22,9 @@ pub enum CustodyError {
     /// The record of the chain's end cannot be parsed.
     #[error("the record of the custody chain's end is invalid")]
     InvalidTip,
+    /// The record that locates an origin cannot be parsed.
+    #[error("the record that locates an origin in the custody chain is invalid")]
+    InvalidOriginIndex,
 }
 
 /// Consecutive entries of the custody chain.
@@ -170,10 +173,19 @@ impl CustodyChain {
         Some(Self { entries }).filter(|earlier| earlier.head() == *head)
     }
 
-    /// Returns whether the service was created as a strict service.
+    /// Returns whether the service was created as a strict service, or has become one in a handover.
     #[must_use]
     pub fn is_strict(&self) -> bool {
-        matches!(self.first_event(), Some(CustodyEvent::Start { strict: true, .. }))
+        matches!(self.first_event(), Some(CustodyEvent::Start { strict: true, .. })) || self.origins().next().is_some()
+    }
+
+    /// Returns each origin with the sequence number of the transaction that recorded it, oldest first. Their evidence has
+    /// not been verified.
+    pub fn origins(&self) -> impl DoubleEndedIterator<Item = (u64, &Origin)> {
+        self.entries.iter().filter_map(|entry| match &entry.event {
+            CustodyEvent::Origin(attested) => Some((entry.seqno, &attested.origin)),
+            _ => None,
+        })
     }
 
     /// Returns whether the chain covers the service's whole history.
@@ -223,6 +235,11 @@ impl CustodyChain {
         let Some((first, _)) = self.epochs().next() else {
             return false;
         };
+        // Until the service key was bound, any program can have read the ledger.
+        let bound = self.origins().find(|(_, origin)| origin.binding.is_some());
+        if bound.is_some_and(|(since, _)| seqno < since) {
+            return true;
+        }
         // A copy of a service that has not opened yet can be opened for other holders.
         let epochs = self.readers(seqno).epochs;
         let current = self.current_epoch();

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use kv::{Tx, TxId, UNIT_KEY};
 use serde::{Deserialize, Serialize};
 
-use super::{CustodyChain, CustodyError, CustodyEvent, CustodyHead, CustodyPage, CustodyRecord, LEVEL, PageEntry};
-use crate::tables::{CUSTODY, CUSTODY_TIP, DEPARTURES, FORMAT};
+use super::{
+    AttestedOrigin, CustodyChain, CustodyError, CustodyEvent, CustodyHead, CustodyPage, CustodyRecord, LEVEL, PageEntry,
+};
+use crate::tables::{CUSTODY, CUSTODY_TIP, DEPARTURES, FORMAT, ORIGINS};
 
 /// Maximum number of entries in a [`CustodyPage`].
 const PAGE_ENTRIES: usize = 256;
@@ -65,13 +67,31 @@ pub fn entry(tx: &mut Tx, number: u64) -> Result<CustodyEvent, CustodyError> {
     Ok(record.ok_or(CustodyError::InvalidEntry(number))?.event)
 }
 
-/// Returns whether the service was created as a strict service (D63).
+/// Returns whether the service is strict (D63). Only a strict service has origins, and a handover records one.
 ///
 /// # Errors
 /// Fails if a record of the chain is invalid.
 pub fn is_strict(tx: &mut Tx) -> Result<bool, CustodyError> {
+    if !tx.is_empty(ORIGINS) {
+        return Ok(true);
+    }
     // Reading the tip would make the transaction conflict with every new entry.
     Ok(tx.has(CUSTODY, b"0") && matches!(entry(tx, 0)?, CustodyEvent::Start { strict: true, .. }))
+}
+
+/// Returns the origin of the service key with the ID `key`, if it has one.
+///
+/// # Errors
+/// Fails if a record of the chain is invalid.
+pub fn origin_of(tx: &mut Tx, key: &str) -> Result<Option<AttestedOrigin>, CustodyError> {
+    let Some(number) = tx.get(ORIGINS, key.as_bytes()) else {
+        return Ok(None);
+    };
+    let number = serde_json::from_slice(&number).map_err(|_| CustodyError::InvalidOriginIndex)?;
+    match entry(tx, number)? {
+        CustodyEvent::Origin(origin) => Ok(Some(*origin)),
+        _ => Err(CustodyError::InvalidEntry(number)),
+    }
 }
 
 /// Returns the transaction in which a member was last removed or lost its vote, if that happened at format level 3.
@@ -91,6 +111,9 @@ pub fn append(tx: &mut Tx, record: &CustodyRecord) -> Result<(), CustodyError> {
     if matches!(record.event, CustodyEvent::Epoch(_)) {
         tip.epoch = Some(number);
         tip.rekey_due = false;
+    }
+    if let CustodyEvent::Origin(attested) = &record.event {
+        tx.put(ORIGINS, attested.origin.service_key.clone(), number.to_string());
     }
     tx.put(CUSTODY, number.to_string(), text);
     tip.put(tx);

@@ -22,12 +22,16 @@ pub(super) struct KnownIdentity {
     signed: Option<SignedWitnesses>,
     /// Whether the service has presented a different certificate since the last successful connection.
     is_outdated: bool,
+    /// The URL of the successor to which the service last handed over.
+    moved_to: Option<String>,
 }
 
 /// The service certificate to trust for the next connection.
 #[derive(Debug, Clone)]
 pub(super) struct TrustAnchor {
     pub(super) certificate: Certificate,
+    /// The successor's URL, if the service has just handed over.
+    pub(super) moved_to: Option<String>,
     /// The service's members, if known.
     witnesses: Option<Witnesses>,
 }
@@ -38,6 +42,11 @@ impl KnownIdentity {
         self.certificate = Some(anchor.certificate);
         self.witnesses = anchor.witnesses;
         self.is_outdated = false;
+        self.moved_to = anchor.moved_to.or(self.moved_to.take());
+    }
+
+    pub(super) fn moved_to(&self) -> Option<String> {
+        self.moved_to.clone()
     }
 }
 
@@ -91,7 +100,11 @@ impl PinnedSource {
         match &self.trust {
             Trust::Certificate(given) => {
                 let certificate = known.unwrap_or_else(|| given.clone());
-                let known = TrustAnchor { certificate, witnesses };
+                let known = TrustAnchor {
+                    certificate,
+                    moved_to: None,
+                    witnesses,
+                };
                 if is_outdated {
                     self.successor(known).await
                 } else {
@@ -102,11 +115,16 @@ impl PinnedSource {
                 let certificate = discovery.certificate().await?;
                 let is_other = |known: &Certificate| known.spki_der() != certificate.spki_der();
                 let Some(known) = known.filter(|known| witnesses.is_some() && is_other(known)) else {
-                    return Ok(TrustAnchor { certificate, witnesses });
+                    return Ok(TrustAnchor {
+                        certificate,
+                        moved_to: None,
+                        witnesses,
+                    });
                 };
                 let anchor = self
                     .successor(TrustAnchor {
                         certificate: known.clone(),
+                        moved_to: None,
                         witnesses,
                     })
                     .await?;
@@ -129,7 +147,8 @@ impl PinnedSource {
     /// second, competing service.
     async fn successor(&self, known: TrustAnchor) -> Result<TrustAnchor> {
         let configured = std::iter::once(&self.url).chain(&self.others);
-        let urls: Vec<String> = configured.chain(&self.state().addresses).cloned().collect();
+        let mut urls: Vec<String> = configured.chain(&self.state().addresses).cloned().collect();
+        urls.extend(self.state().identity.moved_to());
         let (ended, found) = tokio::join!(
             check_ended(&known.certificate, &urls),
             successor(&urls, self.nodes.as_ref(), known.witnesses.as_ref())
@@ -143,15 +162,29 @@ impl PinnedSource {
             return Ok(known);
         }
         let found = found?;
+        if known
+            .witnesses
+            .as_ref()
+            .is_some_and(|witnesses| !self.is_of_known_copy(witnesses))
+        {
+            let why = "the service has a new key, but this clean room's list of the members is out of date".into();
+            return Err(ClientError::ServiceChanged {
+                url: self.url.clone(),
+                why,
+            }
+            .into());
+        }
         for recovered in &found.recoveries {
             tracing::warn!(
                 last_transaction = recovered.last_transaction_id,
+                handover = recovered.is_handover,
                 opened_by = recovered.opened_by.join(", "),
                 "the service was recovered and has a new certificate"
             );
         }
         Ok(TrustAnchor {
             certificate: found.certificate,
+            moved_to: found.moved_to,
             witnesses: Some(found.witnesses),
         })
     }
@@ -162,6 +195,27 @@ impl PinnedSource {
         let mut state = self.state();
         state.identity.is_outdated = matches!(self.trust, Trust::Discovery(_)) || state.identity.witnesses.is_some();
         state.identity.is_outdated
+    }
+
+    /// Returns whether a bound service's members are those of the copy that this clean room has used. The host can supply
+    /// the list from an old disk, on which the founder alone approves a successor.
+    fn is_of_known_copy(&self, witnesses: &Witnesses) -> bool {
+        let head = self.chain.head();
+        witnesses.binding.is_none() || head.length == 0 || witnesses.custody == Some(head)
+    }
+
+    /// Refreshes the member list if the custody chain has moved past it.
+    pub(super) async fn keep_members_current(&self, service: &Service) {
+        let is_current = self
+            .state()
+            .identity
+            .witnesses
+            .as_ref()
+            .is_none_or(|witnesses| self.is_of_known_copy(witnesses));
+        if !is_current {
+            // After a failure, the next response causes another attempt.
+            let _ = tokio::time::timeout(super::MAX_LAG, self.renew_identity(service)).await;
+        }
     }
 
     /// Refreshes the service's member list and node URLs. On failure, the previous values are kept.
@@ -181,7 +235,7 @@ impl PinnedSource {
         let is_current = state.identity.certificate.as_ref() == Some(service.connection().service());
         if let Some(witnesses) = witnesses
             .ok()
-            .filter(|_| is_current && !service.connection().is_doubtful())
+            .filter(|witnesses| is_current && self.is_of_known_copy(witnesses) && !service.connection().is_doubtful())
         {
             state.identity.witnesses = Some(witnesses);
         }

@@ -68,6 +68,8 @@ json_record! {
         create_transaction_id: Option<&'a str> = "createTransactionId",
         /// The last transaction that was recovered.
         last_transaction_id: Option<&'a str> = "lastTransactionId",
+        /// Whether a successor continued the complete ledger.
+        is_handover: bool = "handover",
     }
 }
 

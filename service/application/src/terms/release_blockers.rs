@@ -191,7 +191,9 @@ impl Lineage {
         let mut missing = Vec::new();
         for member in effective_parties(tx, &self.in_force.terms)? {
             let confirmed = records::get(tx, CONFIRMATIONS, member.as_bytes())?.unwrap_or_default();
-            if RecoveryRecord::new(&confirmed).create_transaction_id != Some(created) {
+            // After a later handover, a confirmation specifies the handover's first transaction.
+            let confirmed = RecoveryRecord::new(&confirmed).create_transaction_id;
+            if confirmed.and_then(|id| id.parse::<TxId>().ok()) < Some(since) {
                 missing.push(member);
             }
         }
@@ -217,11 +219,18 @@ fn has_job_before(tx: &mut Tx, contract: &str, seqno: u64) -> Result<bool> {
     Ok(false)
 }
 
+/// Returns the last recovery that can have lost transactions, which a handover cannot.
 fn last_recovery(tx: &mut Tx) -> Result<Option<Value>> {
-    let recoveries = tx.entries(RECOVERIES);
-    let number = |key: &[u8]| records::lossy(key).parse::<u64>().unwrap_or_default();
-    let last = recoveries.iter().max_by_key(|(key, _)| number(key));
-    last.map(|(_, record)| records::parse(RECOVERIES, record)).transpose()
+    let mut recoveries = tx.entries(RECOVERIES);
+    // The keys are decimal numbers.
+    recoveries.sort_by_key(|(key, _)| (key.len(), key.clone()));
+    for (_, record) in recoveries.iter().rev() {
+        let record = records::parse(RECOVERIES, record)?;
+        if !RecoveryRecord::new(&record).is_handover {
+            return Ok(Some(record));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns whether the terms contain any key release limits or budgets.

@@ -128,12 +128,14 @@ pub(crate) fn check_distinct_keys(tx: &mut Tx) -> Result {
     if !custody::is_strict(tx)? {
         return Ok(());
     }
+    find_duplicate_key(tx).map_or(Ok(()), |member| Err(GovernanceError::DuplicateRecoveryKey { member }))
+}
+
+/// Returns a member that has the same recovery key as another member.
+pub(crate) fn find_duplicate_key(tx: &mut Tx) -> Option<String> {
     let mut digests = BTreeSet::new();
-    for (id, key) in tx.entries(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS) {
-        if recovery_key_digest(&stored::lossy(&key)).is_some_and(|digest| !digests.insert(digest)) {
-            let member = stored::lossy(&id);
-            return Err(GovernanceError::DuplicateRecoveryKey { member });
-        }
-    }
-    Ok(())
+    let mut keys = tx.entries(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS).into_iter();
+    let duplicate =
+        keys.find(|(_, key)| recovery_key_digest(&stored::lossy(key)).is_some_and(|digest| !digests.insert(digest)));
+    duplicate.map(|(id, _)| stored::lossy(&id))
 }

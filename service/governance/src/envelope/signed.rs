@@ -27,6 +27,8 @@ pub enum MessageType {
     RecoveryShare,
     /// Proves, in a recovery drill, that the member can decrypt its recovery share. The payload is `{"proof":"<hex>"}`.
     Rehearsal,
+    /// The payload is a [`KeyApproval`](protocol::handover::KeyApproval).
+    ServiceKey,
     /// The payload is a statement about a service restart.
     Resume,
     /// The payload is a new certificate, signed with that certificate's key ([`renew`](crate::member_keys::renew)).
@@ -47,6 +49,7 @@ impl MessageType {
             Self::Ack => "ack",
             Self::RecoveryShare => "recovery_share",
             Self::Rehearsal => "recovery_rehearsal",
+            Self::ServiceKey => protocol::handover::APPROVAL_TYPE,
             Self::Resume => "resume",
             Self::Certificate => "certificate",
             Self::SpareKey => "spare_key",
@@ -71,6 +74,7 @@ impl MessageType {
             | Self::Ack
             | Self::RecoveryShare
             | Self::Rehearsal
+            | Self::ServiceKey
             | Self::Resume
             | Self::SpareKey => 4 << 10,
         }

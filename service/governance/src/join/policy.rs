@@ -170,10 +170,7 @@ impl Claims {
                  set_snp_minimum_tcb_version_hex)."
             ));
         };
-        let bytes = |text: &str| hex::decode(text).ok().filter(|bytes| bytes.len() == 8);
-        let is_met = bytes(version)
-            .zip(bytes(minimum))
-            .is_some_and(|(found, least)| found.iter().zip(&least).all(|(found, least)| found >= least));
+        let is_met = protocol::custody::meets_tcb(version, minimum);
         let text = || {
             format!(
                 "The node's firmware has TCB version {version}, but the join policy requires at least {minimum} in \

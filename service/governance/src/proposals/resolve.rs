@@ -18,7 +18,7 @@ use super::{
     waits,
 };
 use crate::{
-    GovernanceError, NodeEffect, ServiceContext,
+    GovernanceError, NodeEffect, ServiceContext, binding,
     custody::{self, Membership},
     effects, members, nodes, proposals, recovery, recovery_shares,
     scripts::{self, ScriptFault, ScriptRequest, Scripts},
@@ -344,6 +344,7 @@ pub(super) fn carry_out(
     context: &ServiceContext<'_>,
 ) -> Result<Vec<NodeEffect>, ScriptFault> {
     let before = Membership::read(tx, context).map_err(as_exception)?;
+    binding::check_writes(tx, &outcome.writes).map_err(as_exception)?;
     let proposals = written_proposals(&outcome.writes);
     let records = written_by(&outcome.writes);
     scripts::put_writes(tx, outcome.writes)?;

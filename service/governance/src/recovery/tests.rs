@@ -109,6 +109,7 @@ fn begin_input(consortium: &Consortium, identity: &Identity) -> BeginInput {
     let last = consortium.state.tx_id();
     let node = genesis_input(1).0.node;
     BeginInput {
+        origin: None,
         node: crate::genesis::GenesisNode {
             id: format!("{:064x}", last.seqno),
             ..node

@@ -173,6 +173,7 @@ fn genesis_input() -> GenesisInput {
     let first = &people.machines["first"];
     let allowed = br#""AllowedToJoin""#.to_vec();
     GenesisInput {
+        origin: None,
         constitution: DEFAULT_CONSTITUTION.into(),
         members: people
             .members

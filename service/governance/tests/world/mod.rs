@@ -422,6 +422,7 @@ fn member(index: usize, encryption_key: &str) -> (Member, GenesisMember) {
 
 fn genesis_input(members: Vec<GenesisMember>, service_certificate: String) -> GenesisInput {
     GenesisInput {
+        origin: None,
         constitution: DEFAULT_CONSTITUTION.into(),
         members,
         node: GenesisNode {

@@ -11,7 +11,7 @@ use governance::{api_version, envelope, is_for_members_only, resume};
 use handler::{ApiError, Caller, Input, Output, Query, Result};
 use http::{HeaderMap, Method, Uri, header};
 use kv::{State, Tx, TxId};
-use protocol::codes;
+use protocol::{codes, handover::has_handed_over};
 use replication::CommittedState;
 use tokio::sync::{mpsc, watch};
 
@@ -25,7 +25,7 @@ use crate::{
     api::{
         authn::{self, AuthnPolicy, RequestCredentials},
         context::NodeContext,
-        node::{self, FileEndpoint},
+        node::{self, FileEndpoint, JoinEndpoint},
         openapi,
         routes::{
             self, AnonymousAccess, ApiRoute, AttestedHandler, OperatorAccess, RouteMatch, RouteMethod, RouteTable,
@@ -34,7 +34,7 @@ use crate::{
     },
     clock::{now, now_millis},
     cluster::forward::{self, ForwardOutcome, Forwarder},
-    execute::{admission, counters::RefusalReason, signed},
+    execute::{admission, counters::RefusalReason, handover, signed},
     server::http::{
         ErrorForm, HttpHandler, HttpInterface, HttpRequest, HttpResponse, error_response, respond, respond_within,
         stream,
@@ -118,6 +118,10 @@ impl Dispatcher {
     /// Dispatches a request on a node that is part of a cluster. Requests that need the primary are sent to the current
     /// primary, even if the primary changes in the meantime.
     async fn dispatch_in_cluster(&self, forwarder: &Forwarder, request: HttpRequest) -> Result<DispatchOutcome> {
+        if has_handed_over(&self.context.service.committed().state) {
+            // The state is final, so no primary is needed.
+            return self.dispatch(request).await;
+        }
         let (actor, path) = Actor::split_path(request.uri.path());
         let found = self.table.find(actor, RouteMethod::from_http(&request.method), path);
         let route = match found {
@@ -147,6 +151,9 @@ impl Dispatcher {
         let (actor, path) = Actor::split_path(request.uri.path());
         let committed = self.context.service.committed();
         let found = self.table.find(actor, RouteMethod::from_http(&request.method), path);
+        if has_handed_over(&committed.state) && !is_for_successor(&found) {
+            return Err(handover::handed_over(&committed.state));
+        }
         let served = matches!(&found, RouteMatch::Route(route, _) if route.served_while_closed);
         if actor == Actor::App && !served && !self.context.is_open(&committed.state) {
             return Err(ApiError::not_found(codes::FRONTEND_NOT_OPEN, "Frontend is not open."));
@@ -430,6 +437,17 @@ impl Dispatcher {
         let answer = self.context.service.govern(request).await?;
         Ok(answer.into())
     }
+}
+
+/// Returns whether a route is one that a node still serves after it has handed over.
+fn is_for_successor(found: &RouteMatch<'_>) -> bool {
+    let RouteMatch::Route(route, _) = found else {
+        return false;
+    };
+    matches!(
+        route.handler,
+        routes::RouteHandler::Join(JoinEndpoint::Offer | JoinEndpoint::Ledger)
+    )
 }
 
 fn route_table() -> RouteTable {

@@ -3,6 +3,7 @@
 
 pub(crate) mod custody;
 mod files;
+pub(crate) mod handover;
 mod ledger;
 mod network;
 mod process;

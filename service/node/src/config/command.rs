@@ -124,6 +124,9 @@ impl Default for CoseSignatures {
 pub struct Join {
     /// The `host:port` of an existing node in the service.
     pub target_rpc_address: String,
+    /// Whether the node offers to take over the service with a new key, even if it could receive the current key.
+    #[serde(default)]
+    pub successor: bool,
     /// File with a signed statement about this node's host data, including the service's receipt for it.
     #[serde(
         default,

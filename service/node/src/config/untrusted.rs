@@ -88,7 +88,7 @@ const ALLOWED: &[(&str, Rule, &str)] = &[
         "command.join",
         Rule::Any,
         "target_rpc_address retry_timeout follow_redirect fetch_recent_snapshot fetch_snapshot_max_attempts \
-         fetch_snapshot_retry_interval fetch_snapshot_max_size",
+         fetch_snapshot_retry_interval fetch_snapshot_max_size successor",
     ),
     (
         "command.join",
@@ -107,6 +107,8 @@ const ALLOWED: &[(&str, Rule, &str)] = &[
         "subject_name subject_alt_names curve_id initial_validity_days",
     ),
     ("attestation", Rule::Except("false"), "require_tee"),
+    // The key's origin states these versions, and members check them.
+    ("attestation", Rule::Any, "snp_other_processors"),
     // Certificates and collateral are verified against built-in roots, wherever they come from.
     ("attestation", Rule::Path, "snp_endorsements_file"),
     ("attestation", Rule::Literal, "tdx_collateral_url"),

@@ -116,3 +116,23 @@ where
 
     value.deserialize_map(OrderedEntriesVisitor(PhantomData))
 }
+
+/// Parses an object that maps processor models to TCB versions.
+pub(super) fn tcb_versions<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<(String, String)>, D::Error> {
+    const MAX_MODELS: usize = 16;
+    let versions = std::collections::BTreeMap::<String, String>::deserialize(input)?;
+    let is_hex = |text: &str, digits| text.len() == digits && hex::decode(text).is_ok();
+    if versions.len() > MAX_MODELS
+        || !versions
+            .iter()
+            .all(|(model, version)| is_hex(model, 8) && is_hex(version, 16))
+    {
+        return Err(serde::de::Error::custom(format!(
+            "must map at most {MAX_MODELS} CPUIDs of 8 hexadecimal digits to TCB versions of 16 digits"
+        )));
+    }
+    Ok(versions
+        .iter()
+        .map(|(model, version)| (model.to_ascii_lowercase(), version.to_ascii_lowercase()))
+        .collect())
+}

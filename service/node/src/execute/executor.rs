@@ -311,6 +311,10 @@ impl From<CommitFailure> for ApiError {
                 format!("Nothing was written because {error}. Try again when the service is open."),
                 "10",
             ),
+            CommitFailure::Other(error @ SubmitError::HandedOver) => {
+                let text = format!("Nothing was written because {error}. Try again later.");
+                Self::new(503, codes::SERVICE_HANDED_OVER, text).with_header("retry-after", "1")
+            }
             CommitFailure::Late => unavailable(
                 format!(
                     "The transaction was not committed within {} seconds, but may still be committed. Check the \

@@ -7,7 +7,10 @@ use governance::join::{self, Claims, JoinResponder, Platform};
 use handler::{ApiError, Result};
 use kv::{State, Tx, TxId};
 use ledger::{secrets::Secret, tables};
-use protocol::{codes, nodes::NodeStatus};
+use protocol::{
+    codes,
+    nodes::{NodeRecord, NodeStatus},
+};
 use serde_json::{Value, json};
 
 use crate::{
@@ -30,16 +33,13 @@ impl NodeService {
     /// authenticated.
     ///
     /// # Errors
-    /// Returns 401 `InvalidQuote` for invalid evidence, or any error from [`join::join`].
+    /// Returns 401 `InvalidQuote` for invalid evidence, 409 `OtherProgram`, or any error from [`join::join`].
     pub(crate) async fn register_node(&self, key: &PublicKey, request: JoinRequest) -> Result {
-        let used = replication::format_level(&self.committed().state);
-        if request.format_level < used {
-            let why = format!("format_level: the service uses level {used}. Install a newer cgs version on the node");
-            return Err(invalid(why));
-        }
-        let mut claims = self.verify_node_evidence(key, &request).await?;
-        if let (Some(statement), Platform::Snp) = (request.host_data_statement()?, claims.platform) {
-            self.add_host_data_statement(&mut claims, &statement).await?;
+        let claims = self.verify_applicant(key, &request).await?;
+        if let Err(why) = self.check_binding(key.id(), request.quote_info.clone()).await {
+            // Only a node that meets the join policy can go on to offer itself as a successor.
+            self.check_join_policy(&claims)?;
+            return Err(why);
         }
         let own = self.node().clone();
         let pair = tokio::task::spawn_blocking(move || own.encryption_key.pair()).await;
@@ -72,6 +72,39 @@ impl NodeService {
         Ok(())
     }
 
+    /// Checks the format level and the evidence of a node that wants to join or take over, and returns its claims.
+    pub(super) async fn verify_applicant(&self, key: &PublicKey, request: &JoinRequest) -> Result<Claims> {
+        let used = replication::format_level(&self.committed().state);
+        if request.format_level < used {
+            let why = format!("format_level: the service uses level {used}. Install a newer cgs version on the node");
+            return Err(invalid(why));
+        }
+        let mut claims = self.verify_node_evidence(key, request).await?;
+        if let (Some(statement), Platform::Snp) = (request.host_data_statement()?, claims.platform) {
+            self.add_host_data_statement(&mut claims, &statement).await?;
+        }
+        Ok(claims)
+    }
+
+    pub(super) fn check_join_policy(&self, claims: &Claims) -> Result {
+        let checked = claims.check(&mut Tx::new(self.state()));
+        checked.map_err(|why| ApiError::new(401, codes::INVALID_QUOTE, why))
+    }
+
+    /// Checks a node's evidence against the origin that is sealed with the service key, and not against the ledger, which
+    /// the host can roll back.
+    async fn check_binding(&self, node: String, evidence: QuoteInfo) -> Result {
+        let Some(binding) = self.identity().binding().cloned() else {
+            return Ok(());
+        };
+        let checked =
+            tokio::task::spawn_blocking(move || key_origin::check_node(&binding, &node, &evidence.into())).await;
+        checked.map_err(ApiError::internal)?.map_err(|why| {
+            let text = format!("This node cannot receive the service key, because {why}. It can only be a successor.");
+            ApiError::new(409, codes::OTHER_PROGRAM, text)
+        })
+    }
+
     /// Returns a joining node's status, together with the service keys if the node is trusted. The read is
     /// linearisable, so a node that has been removed receives nothing.
     ///
@@ -99,7 +132,15 @@ impl NodeService {
             }
             Some(NodeStatus::Retired | NodeStatus::Left) => return Err(join::retired(&id)),
             Some(NodeStatus::Pending) => None,
-            Some(NodeStatus::Trusted) => Some(self.network_info(state, &id)?),
+            Some(NodeStatus::Trusted) => {
+                if self.identity().binding().is_some() {
+                    let record = directory::record(state, &id).unwrap_or_default();
+                    let evidence = serde_json::from_value(NodeRecord::new(&record).quote_info.clone());
+                    self.check_binding(id.clone(), evidence.map_err(ApiError::internal)?)
+                        .await?;
+                }
+                Some(self.network_info(state, &id)?)
+            }
         };
         let node_status = status.map(NodeStatus::name).unwrap_or_default().to_owned();
         Ok((
@@ -138,6 +179,7 @@ impl NodeService {
             identity: ServiceIdentity {
                 cert: service.to_pem(),
                 priv_key: key.to_string(),
+                origin: self.identity().origin.clone(),
             },
             ledger_secrets: secrets.iter().map(secret).collect(),
             nodes: peers(state, id),

@@ -20,6 +20,7 @@ use crate::{
         endorsements::Endorsements,
         executor::{DecisionBase, DecisionResult, Executor, Retries, StateDecision, TransactionOutput},
         jwks_refresh_requests::IssuerKeyFetches,
+        offers::Offers,
         rates::CallerRateLimiter,
         signed::{self, Governance, ReadProgress},
     },
@@ -61,6 +62,7 @@ struct Inner {
     ledger_queries: LedgerQueries,
     endorsements: Endorsements,
     publishers: CallerRateLimiter,
+    offers: Offers,
 }
 
 impl NodeService {
@@ -77,6 +79,7 @@ impl NodeService {
             wanted_keys,
             ledger_queries,
             endorsements,
+            offers: Offers::default(),
             publishers: CallerRateLimiter::new(STATEMENTS_PER_SECOND, STATEMENT_BURST),
         };
         Self { inner: Arc::new(inner) }
@@ -213,11 +216,18 @@ impl NodeService {
     /// Starts a background task that reads the private tables and opens the recovered service. `ledger_secret` is the
     /// last ledger secret from before the recovery.
     fn finish_recovery(self, ledger_secret: AesKey) {
-        tokio::spawn(async move {
-            let read = || self.inner.governance.private_tables().run(ledger_secret.clone());
-            supervisor::restart_on_panic("recovery of the private tables", read).await;
-            self.resolve_open_again().await;
-        });
+        tokio::spawn(async move { self.open_with(ledger_secret).await });
+    }
+
+    /// Reads the private tables with the previous service's last ledger secret, and opens the service.
+    pub(crate) async fn open_with(&self, ledger_secret: AesKey) {
+        let read = || self.inner.governance.private_tables().run(ledger_secret.clone());
+        supervisor::restart_on_panic("recovery of the private tables", read).await;
+        self.resolve_open_again().await;
+    }
+
+    pub(super) fn offers(&self) -> &Offers {
+        &self.inner.offers
     }
 
     /// Starts the custody chain and rekeys the ledger, if that is due. Returns whether it was due.

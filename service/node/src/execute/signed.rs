@@ -281,6 +281,8 @@ pub enum Kind {
     RecoveryShare,
     /// `POST /gov/recovery/members/{memberId}:rehearse`
     Rehearsal,
+    /// `POST /gov/recovery/members/{memberId}:approve`
+    ApproveKey,
     /// `POST /gov/resume/members/{memberId}:witness`
     Witness,
     /// `POST /gov/members/keys/{memberId}:renew`
@@ -301,6 +303,7 @@ impl Kind {
             Self::StateDigestAck => (Policy::ANY, MessageType::Ack),
             Self::RecoveryShare => (Policy::ACTIVE, MessageType::RecoveryShare),
             Self::Rehearsal => (Policy::ACTIVE, MessageType::Rehearsal),
+            Self::ApproveKey => (Policy::ACTIVE, MessageType::ServiceKey),
             Self::Witness => (Policy::ACTIVE, MessageType::Resume),
             Self::RenewCertificate => (Policy::ANY, MessageType::Certificate),
             Self::NameSpareKey => (Policy::ANY, MessageType::SpareKey),

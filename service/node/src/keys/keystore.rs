@@ -11,6 +11,7 @@ use crypto::{AesKey, Certificate, SigningKey, Zeroizing};
 use disk::Disk;
 use evidence::KeyInputs;
 use ledger::{LedgerError, secrets::LedgerSecrets};
+use protocol::custody::{AttestedOrigin, Binding};
 use replication::ReplicationError;
 use serde::{Deserialize, Serialize};
 
@@ -107,6 +108,23 @@ pub(crate) struct Identity {
     pub(crate) self_signed: Certificate,
     /// Key for the MACs that protect the Raft log and its metadata.
     pub(crate) mac_key: [u8; 32],
+    /// The service key's origin. It is sealed in one record with the key, so the host cannot remove it.
+    pub(crate) origin: Option<AttestedOrigin>,
+}
+
+impl Identity {
+    /// Returns the nodes that may receive the service key, if it is bound.
+    pub(crate) fn binding(&self) -> Option<&Binding> {
+        self.origin.as_ref()?.origin.binding.as_ref()
+    }
+
+    /// Returns whether `key` is the service key, or the key from which this node took over. A successor's configuration
+    /// can still contain the previous certificate.
+    pub(crate) fn belongs_to(&self, key: &crypto::PublicKey) -> bool {
+        let origin = self.origin.as_ref().map(|attested| &attested.origin);
+        let own = origin.filter(|origin| origin.is_handover() && origin.node == self.node_key.public().id());
+        self.service_key.public() == key || own.is_some_and(|origin| origin.previous_key == Some(key.id()))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -118,6 +136,8 @@ struct StoredIdentity {
     node_certificate: String,
     self_signed: String,
     mac_key: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    origin: Option<AttestedOrigin>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -285,6 +305,7 @@ impl Keystore {
             node_key: SigningKey::from_pem(&stored.node_key)?,
             node_certificate: Certificate::from_pem(&stored.node_certificate)?,
             self_signed: Certificate::from_pem(&stored.self_signed)?,
+            origin: stored.origin,
             mac_key: mac_key
                 .ok_or_else(|| self.content_error(IDENTITY, "mac_key is not a hex-encoded 32-byte value"))?,
         })
@@ -301,6 +322,7 @@ impl Keystore {
                 node_certificate: identity.node_certificate.to_pem(),
                 self_signed: identity.self_signed.to_pem(),
                 mac_key: hex::encode(identity.mac_key),
+                origin: identity.origin.clone(),
             },
         )
     }
@@ -455,6 +477,7 @@ mod tests {
         let service_certificate = issue::service_certificate(&service_key, "CCF Service", validity).unwrap();
         let self_signed = issue::self_signed(&node_key, "CCF Node", &[], validity).unwrap();
         Identity {
+            origin: None,
             node_certificate: self_signed.clone(),
             service_key,
             service_certificate,

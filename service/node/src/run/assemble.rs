@@ -70,7 +70,14 @@ pub(crate) async fn prepare(config: Arc<Config>, program: PathBuf, links: Links)
     );
     let check = |constitution: &str| check::check_new_constitution(&*engine, constitution, Budget::new(SCRIPT_BUDGET));
     match startup::start(Machine::real(&config)?, &config, &check, digest, links, now).await {
-        Ok(started) => connect(started, engine, &config, now),
+        Ok(mut started) => {
+            let inherited = started.inherited_secret.take();
+            let ready = connect(started, engine, &config, now)?;
+            if let Some(secret) = inherited {
+                ready.service.open_with(secret).await;
+            }
+            Ok(ready)
+        }
         Err(why) => Err(startup::recover::suggest_rejoin_on_loss(why, &config).await),
     }
 }
@@ -92,6 +99,7 @@ fn connect(started: StartedNode, engine: Arc<dyn Engine>, config: &Config, now: 
         signing_certificate,
         secrets,
         lock,
+        inherited_secret: _,
     } = started;
     let identity_endorsement = endorsement(&replica, &identity, now)?;
     let counters = Arc::new(RequestCounters::default());

@@ -11,11 +11,13 @@ use attestation::{
     Caci, Document, Proven, Trail, Verifier, simulated,
     snp::{self, ChipKey, Tcb},
 };
+use base64::prelude::*;
 use crypto::{PublicKey, SigningKey};
 use disk::Disk;
 use evidence::{EvidenceError, GuestDevice, KeyInputs};
 use governance::join::{Claims, Platform, UvmClaims};
 use ledger::tables;
+use protocol::custody::{Binding, Origin, SnpEvidence};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -27,6 +29,8 @@ use crate::{
 pub(crate) use guest::{Guest, certificates, collateral};
 use guest::{missing_device, security_policy, uvm_endorsements};
 
+const NO_REPORT: &str = "the evidence must be an attestation report with its certificate chain";
+
 /// An SEV-SNP node's key, together with the evidence that attests it.
 pub(crate) struct AttestedNodeKey {
     node_key: SigningKey,
@@ -36,6 +40,8 @@ pub(crate) struct AttestedNodeKey {
     pub(crate) nonce: Option<[u8; 32]>,
     /// A join policy that accepts exactly this node's claims.
     pub(crate) join_policy: JoinPolicy,
+    /// This node's program and firmware.
+    pub(crate) binding: Option<Binding>,
     /// The CPU-derived key that encrypts the keystore's sealing key on disk. If `None`, the sealing key exists only in
     /// memory, so only this process can use the keystore.
     pub(crate) wrapping_key: Option<WrappingKey>,
@@ -148,9 +154,7 @@ impl Guest {
             found => (found, nonce),
         };
         let Document::Caci(mut evidence) = document.map_err(NodeError::evidence)? else {
-            return Err(NodeError::evidence(
-                "the evidence must be an attestation report with its certificate chain",
-            ));
+            return Err(NodeError::evidence(NO_REPORT));
         };
         // A configured endorsement replaces the security context's, but not the one that an agent provides.
         if evidence.uvm_endorsements.is_none() || self.processor.is_some() {
@@ -172,8 +176,22 @@ impl Guest {
             node_key,
             quote,
             nonce: nonce.copied(),
+            binding: key_origin::describe_node(&proven),
             join_policy,
             wrapping_key,
+        })
+    }
+
+    /// Obtains the evidence for an origin, with the same utility VM endorsement as the node's evidence.
+    pub(super) async fn attest_origin(&self, origin: &Origin, node: &AttestedNodeKey) -> Result<SnpEvidence> {
+        let document = self.source.evidence(&origin.attested_bytes(), None).await;
+        let Document::Caci(evidence) = document.map_err(NodeError::evidence)? else {
+            return Err(NodeError::evidence(NO_REPORT));
+        };
+        Ok(SnpEvidence {
+            quote: BASE64_STANDARD.encode(evidence.report),
+            endorsements: BASE64_STANDARD.encode(evidence.chain),
+            uvm_endorsements: node.quote.record().uvm_endorsements,
         })
     }
 

@@ -126,6 +126,7 @@ pub(crate) fn check(
                 check_constitution,
                 guest: None,
                 attested: None,
+                founding_key: None,
                 links: Links::default(),
                 names,
                 now,

@@ -3,7 +3,7 @@
 use std::{fs::File, io::Read, path::Path};
 
 use crypto::{
-    Certificate, Curve, ExposedKey, KeyFile, KeyFileError, SigningKey, Zeroizing,
+    Certificate, ExposedKey, KeyFile, KeyFileError, SigningKey, Zeroizing,
     issue::{self, Validity},
     shell_path,
 };
@@ -15,6 +15,7 @@ use serde_json::Value;
 use super::{
     attestation::JoinPolicy,
     files::{absolute, check_public, file_error, lossless_json, text},
+    new_key::NewKey,
     node_record,
     plan::{Plan, PreparedStartup},
 };
@@ -83,35 +84,39 @@ fn resume_mode(plan: &Plan<'_>, command: &Start) -> ResumeMode {
 
 /// Generates the keys for a new service, and checks that the service can be created.
 pub(crate) fn new_service(plan: &Plan<'_>, command: &Start) -> Result<(Identity, Genesis)> {
-    let identity = identity(plan.config, command, plan.node_key()?, &plan.names, plan.now)?;
+    let key = plan
+        .founding_key
+        .as_ref()
+        .map_or_else(NewKey::generate, NewKey::try_clone)?;
+    let identity = identity(plan.config, command, key, plan.node_key()?, &plan.names, plan.now)?;
     let node = plan.describe(&identity, resume_mode(plan, command), String::new(), TxId::default());
     let genesis = Genesis::read(plan.config, command, &identity, &node, &plan.names, plan.join_policy())?;
     (plan.check_constitution)(genesis.constitution())?;
     Ok((identity, genesis))
 }
 
-/// Generates a new service's key and certificate, and issues certificates for its first node, which uses `node_key`.
+/// Issues the certificates of a new service and of its first node, which uses `node_key`.
 /// `names` lists the node's subject alternative names.
 pub(crate) fn identity(
     config: &Config,
     command: &Start,
+    service_key: NewKey,
     node_key: SigningKey,
     names: &[String],
     now: i64,
 ) -> Result<Identity> {
-    let service_key = SigningKey::generate(Curve::P384)?;
     let validity = Validity {
         from: certificates::valid_from(now),
         days: command.initial_service_certificate_validity_days,
     };
-    let service_certificate = issue::service_certificate(&service_key, &command.service_subject_name, validity)?;
+    let service_certificate = issue::service_certificate(service_key.key(), &command.service_subject_name, validity)?;
     certify_node(config, (service_key, service_certificate), node_key, names, now)
 }
 
 /// Issues the certificates for a service's first node, using the given service key and certificate.
 pub(crate) fn certify_node(
     config: &Config,
-    (service_key, service_certificate): (SigningKey, Certificate),
+    (service_key, service_certificate): (NewKey, Certificate),
     node_key: SigningKey,
     names: &[String],
     now: i64,
@@ -120,6 +125,7 @@ pub(crate) fn certify_node(
         from: certificates::valid_from(now),
         days: config.node_certificate.initial_validity_days,
     };
+    let (service_key, origin) = service_key.into_parts();
     let subject = &config.node_certificate.subject_name;
     let node_certificate = issue::node_certificate(
         node_key.public(),
@@ -137,6 +143,7 @@ pub(crate) fn certify_node(
         node_certificate,
         self_signed,
         mac_key: crypto::random_bytes()?,
+        origin,
     })
 }
 
@@ -178,6 +185,7 @@ impl Genesis {
             resume: node.resume,
             is_for_members_only: command.members_only_governance,
             is_strict: command.strict,
+            origin: identity.origin.clone(),
             application: Application {
                 name: APPLICATION_NAME.into(),
                 version: env!("CARGO_PKG_VERSION").into(),

@@ -17,7 +17,9 @@ use crate::{
     },
     startup::{
         attestation::{self, AttestedNodeKey, Guest, JoinPolicy},
-        directories, existing, node_record,
+        directories, existing,
+        new_key::{Attester, NewKey},
+        node_record,
     },
 };
 
@@ -61,6 +63,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) guest: Option<Guest>,
     /// The SEV-SNP node's key and evidence, set by [`Self::attest`].
     pub(crate) attested: Option<AttestedNodeKey>,
+    /// The bound key of a service that is about to be created.
+    pub(crate) founding_key: Option<NewKey>,
     pub(crate) links: Links,
     /// The node's subject alternative names.
     pub(crate) names: Vec<String>,
@@ -104,6 +108,7 @@ impl<'a> Plan<'a> {
             check_constitution,
             guest,
             attested: None,
+            founding_key: None,
             links,
             names,
             now,
@@ -117,6 +122,15 @@ impl<'a> Plan<'a> {
             self.attested = Some(guest.attest(self.config, stored, None).await?);
         }
         Ok(())
+    }
+
+    /// Returns the TEE that can attest an origin, once [`Self::attest`] has run. Recorded evidence cannot.
+    pub(crate) fn attester(&self) -> Option<Attester<'_>> {
+        Some(Attester {
+            guest: self.guest.as_ref().filter(|guest| !guest.is_canned())?,
+            node: self.attested.as_ref()?,
+            config: self.config,
+        })
     }
 
     pub(crate) fn open_keystore(&self, disk: &Arc<dyn Disk>) -> Result<Keystore, KeystoreError> {

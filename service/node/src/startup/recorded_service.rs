@@ -28,6 +28,12 @@ pub(crate) fn is_recovering(state: &State) -> Result<bool> {
     ))
 }
 
+/// Checks that the ledger does not end with a handover, after which the old nodes stay stopped.
+pub(crate) fn check_not_handed_over(state: &State) -> Result {
+    let offer = governance::handover::accepted_offer(&mut Tx::new(state.clone()))?;
+    offer.map_or(Ok(()), |offer| Err(NodeError::HandedOver { url: offer.url }))
+}
+
 /// Reads the service's resume mode from the ledger.
 pub(crate) fn mode(state: &State) -> Result<ResumeMode> {
     let stored = state.get(RESUME_MODE, &UNIT_KEY);

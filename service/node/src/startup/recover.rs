@@ -15,7 +15,7 @@ mod stored_keys;
 use std::{path::Path, sync::Arc};
 
 use crypto::{
-    AesKey, Certificate, Curve, PublicKey, SigningKey,
+    AesKey, Certificate, PublicKey, SigningKey,
     issue::{self, Validity},
     shell_path,
 };
@@ -42,7 +42,9 @@ use super::{
     ReadLedger, StartedNode, create,
     directories::{self, has_ledger},
     files::{self, absolute},
-    join, node_record,
+    join,
+    new_key::{NewKey, Predecessor},
+    node_record,
     plan::{Machine, Plan, PreparedStartup},
     recorded_service::{self, service_certificate},
     restart, write,
@@ -92,12 +94,20 @@ pub(crate) async fn start(
     };
     plan.attest(None).await?;
     let earlier = previous_identity(command)?;
-    let (ledger, new_keys) = read_ledger(&plan, command, machine)?;
+    let mut new_keys = NewKeys::new(NewKey::generate()?, plan.node_key()?)?;
+    let ledger = read_ledger(&plan, machine, &new_keys)?;
     let before = ledger.committed();
     let has_files = Keystore::exists(&*disk, state)?;
     check_not_already_recovered(config, earlier.as_ref(), &before.state, has_files)?;
     check_no_node_is_running(config, &before.state).await?;
     keys.check_abandoned(&before.state, command, state)?;
+    if governance::binding::is_bound(&mut Tx::new(before.state.clone()))? {
+        let previous = Some(predecessor(&before.state)?);
+        new_keys.service = new_keys
+            .service
+            .with_origin(plan.attester(), new_keys.node.public(), previous)
+            .await?;
+    }
 
     let build_digest = build_digest.await.unwrap_or_default();
     let prepared = prepare(&plan, command, &ledger, new_keys, build_digest)?;
@@ -137,27 +147,48 @@ fn validity(plan: &Plan<'_>, command: &Recover) -> Validity {
     }
 }
 
-/// The keys of the recovered service that are needed to read the ledger.
-struct NewKeys {
+/// The keys of the recovered service and its first node.
+pub(super) struct NewKeys {
     mac_key: [u8; 32],
-    service_key: SigningKey,
+    service: NewKey,
+    node: SigningKey,
+}
+
+impl NewKeys {
+    pub(super) fn new(service: NewKey, node: SigningKey) -> Result<Self> {
+        Ok(Self {
+            mac_key: crypto::random_bytes()?,
+            service,
+            node,
+        })
+    }
+}
+
+/// Describes a ledger whose last signature has been verified.
+fn predecessor(state: &State) -> Result<Predecessor> {
+    Ok(Predecessor {
+        key: service_certificate(state)?.public_key()?.id(),
+        root: Some(recovery::last_signed_root(&mut Tx::new(state.clone()))?),
+    })
 }
 
 /// Reads and verifies the ledger, the Raft log and the snapshot names. Changes nothing.
-fn read_ledger(plan: &Plan<'_>, command: &Recover, machine: Machine) -> Result<(RecoveredLedger, NewKeys)> {
+pub(super) fn read_ledger(plan: &Plan<'_>, machine: Machine, keys: &NewKeys) -> Result<RecoveredLedger> {
     let disk = machine.disk.clone();
-    let mac_key = crypto::random_bytes()?;
-    let service_key = SigningKey::generate(Curve::P384)?;
     // Read the ledger with a provisional service certificate, because the subject name for the real certificate is
     // known only once the ledger has been read.
-    let provisional = issue::service_certificate(&service_key, "CN=CCF Service", validity(plan, command))?;
-    let ledger = match replication::recover(plan.options(machine, mac_key, provisional), None) {
+    let provisional = issue::service_certificate(
+        keys.service.key(),
+        "CN=CCF Service",
+        validity(plan, &Recover::default()),
+    )?;
+    let ledger = match replication::recover(plan.options(machine, keys.mac_key, provisional), None) {
         // A valid CCF ledger can fail the checks that are specific to cgs, and must not be reported as damaged (D60).
         Err(_) if is_from_ccf(&*disk, &plan.config.ledger.directory) => return Err(NodeError::NoResumeMode),
         read => read?,
     };
     recorded_service::mode(&ledger.committed().state)?;
-    Ok((ledger, NewKeys { mac_key, service_key }))
+    Ok(ledger)
 }
 
 /// Returns whether the ledger's first transaction is readable and writes none of the tables that cgs adds to CCF's.
@@ -178,19 +209,18 @@ fn is_from_ccf(disk: &dyn Disk, directory: &Path) -> bool {
 }
 
 /// Prepares the recovered service's identity and first transaction. Changes nothing.
-fn prepare(
+pub(super) fn prepare(
     plan: &Plan<'_>,
     command: &Recover,
     ledger: &RecoveredLedger,
-    NewKeys { mac_key, service_key }: NewKeys,
+    NewKeys { mac_key, service, node }: NewKeys,
     build_digest: String,
 ) -> Result<PreparedStartup> {
     let config = plan.config;
     let state = &ledger.committed().state;
     let certificate =
-        issue::successor_certificate(&service_key, &service_certificate(state)?, validity(plan, command))?;
-    let service = (service_key, certificate);
-    let identity = create::certify_node(config, service, plan.node_key()?, &plan.names, plan.now)?;
+        issue::successor_certificate(service.key(), &service_certificate(state)?, validity(plan, command))?;
+    let identity = create::certify_node(config, (service, certificate), node, &plan.names, plan.now)?;
     let identity = Identity { mac_key, ..identity };
     let first = TxId::new(ledger.last_view() + 2, state.tx_id().seqno + 1);
     let node = plan.describe(&identity, recorded_service::mode(state)?, build_digest, state.tx_id());
@@ -206,6 +236,7 @@ fn prepare(
         service_certificate: identity.service_certificate.to_pem(),
         service_data: create::service_data(config)?,
         tx_id: first,
+        origin: identity.origin.clone(),
     };
     // Do a dry run, so that a service that cannot be recovered is rejected before anything is written.
     recovery::begin(&mut Tx::new(state.clone()), &input)?;

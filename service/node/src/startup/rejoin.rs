@@ -69,7 +69,7 @@ pub(super) fn find(plan: &Plan<'_>, machine: &Machine, service: Option<&PublicKe
     }
     let keystore = plan.open_keystore(&machine.disk).ok()?;
     let identity = keystore.identity().ok()?;
-    if service.is_some_and(|service| service != identity.service_key.public()) {
+    if service.is_some_and(|service| !identity.belongs_to(service)) {
         return None;
     }
     let options = plan.options(machine.clone(), identity.mac_key, identity.service_certificate.clone());
@@ -108,6 +108,7 @@ pub(super) async fn start(
         tokio::task::spawn_blocking(move || open_member(options, &secrets, next.as_slice(), Some(opener))).await;
     let opened = opened.map_err(|why| NodeError::Runtime(std::io::Error::other(why)))?;
     let opened = opened.map_err(|why| explain_ledger_error(why, &keystore, config))?;
+    recorded_service::check_not_handed_over(opened.state())?;
     let expected = opened.expected_state().clone();
     let mode = recorded_service::mode(&expected)?;
     adopt_ledger_certificates(&mut identity, &expected);

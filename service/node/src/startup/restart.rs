@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 use super::{
     ReadLedger, StartedNode,
     files::{self, absolute},
-    recorded_service::{check_identity, is_recovering, mode},
+    recorded_service::{check_identity, check_not_handed_over, is_recovering, mode},
     recover::IntactServiceState,
     write,
 };
@@ -92,12 +92,17 @@ fn prepare(
     if is_recovering(state)? {
         return Err(NodeError::UnfinishedRecovery);
     }
+    check_not_handed_over(state)?;
     let mode = check_mode(state)?;
     // Take the service certificate from the ledger. The members may have renewed it since the keys were stored, or the
     // host may have restored an older keystore.
     identity.service_certificate = check_identity(state, &identity, &config.state_directory)?;
     renew_certificate(&mut identity, config, state, &plan.names, plan.now)?;
     let node = plan.describe(&identity, mode, build_digest, last);
+    if identity.binding().is_some() && directory::records(state).nth(1).is_some() {
+        // A bound service carries no secret in its restart records, so the node's record must keep an encryption key.
+        node.encryption_key.pair()?;
+    }
     let tx = transaction(before, config, &identity, &node, &plan.names, secrets)?;
     tracing::info!(node = node.node_id, after = %last, "resuming the service");
     Ok(PreparedStartup {

@@ -55,6 +55,9 @@ pub struct GroupNode {
     pub runtime: Option<Handle>,
     /// Decrypts the new ledger secret when another node performs a rekey. Required once the group has other nodes.
     pub secret_opener: Option<Arc<dyn SecretOpener>>,
+    /// The service that must have signed everything that this node reads from chunk files. Encryption alone does not
+    /// authenticate them against a host that once held enough recovery shares.
+    pub required_signer: Option<crypto::Certificate>,
     /// Records a service restart when the group resumes from its nodes' disks. If `None`, a restarted node waits until
     /// a majority of the other nodes has a leader.
     pub restart_recorder: Option<Arc<dyn RestartRecorder>>,
@@ -106,6 +109,7 @@ impl GroupNode {
             participation,
             runtime: None,
             secret_opener: None,
+            required_signer: None,
             restart_recorder: None,
             max_log_bytes: MAX_LOG_BYTES,
         }

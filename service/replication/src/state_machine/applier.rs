@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use crypto::Digest;
+use crypto::{Certificate, Digest};
 use kv::{TxId, UNIT_KEY};
 use ledger::{entry, secrets::Secret, tables};
 use openraft::{BasicNode, LogId, SnapshotMeta, StoredMembership};
@@ -100,7 +100,7 @@ impl Applier {
     fn apply_replicated(&mut self, log_id: LogId<u64>, entries: &[u8]) -> Result {
         // Another node sealed this batch, so discard any uncommitted transactions from this node's own time as leader.
         self.shared.discard_uncommitted();
-        let batch = self.decode_batch(entries)?;
+        let batch = self.decode_batch(entries, None)?;
         let first = batch.first.seqno;
         let end = batch.entries.last().map(|last| last.1).filter(|_| batch.ends_chunk);
         self.append_and_publish(Some(log_id), entries, batch)?;
@@ -141,13 +141,13 @@ impl Applier {
     /// # Errors
     /// Fails if the batch is invalid, in which case another copy of the file is needed. Also fails if this node cannot
     /// write, after which all calls to [`Self::apply`] and [`Self::install`] fail too.
-    pub(crate) fn append_fetched(&mut self, first: u64, entries: &[u8]) -> Result<bool> {
+    pub(crate) fn append_fetched(&mut self, first: u64, entries: &[u8], signer: Option<&Certificate>) -> Result<bool> {
         self.check_usable()?;
         if self.shared.committed().state.tx_id().seqno + 1 != first {
             return Ok(false);
         }
         self.shared.discard_uncommitted();
-        let batch = catch_panic(ReplicationError::Panicked, || self.decode_batch(entries))?;
+        let batch = catch_panic(ReplicationError::Panicked, || self.decode_batch(entries, signer))?;
         let appended = catch_panic(ReplicationError::Panicked, || {
             self.append_and_publish(None, entries, batch)
         });
@@ -194,8 +194,8 @@ impl Applier {
             .write(Checkpoint::new(end, meta.last_log_id, membership))
     }
 
-    /// Decodes a batch's entries, the last of which must be a signature transaction.
-    fn decode_batch(&self, entries: &[u8]) -> Result<InFlightBatch> {
+    /// Decodes a batch's entries, the last of which must be a signature transaction, by `signer` if one is given.
+    fn decode_batch(&self, entries: &[u8], signer: Option<&Certificate>) -> Result<InFlightBatch> {
         let mut state = self.shared.committed().state.clone();
         let mut tree = self.shared.history().tree().clone();
         let mut keys = self.shared.keys();
@@ -227,6 +227,9 @@ impl Applier {
                 "the entries after seqno {last} do not end with a signature"
             )));
         };
+        if let Some(signer) = signer {
+            service::check_signed_by(&state, signer)?;
+        }
         check_format(&state)?;
         let rekeys = keys.secrets.latest().map(Secret::version) != known;
         if rekeys && !failpoints::active(Failpoint::ReplicatedRekeyIgnored) {

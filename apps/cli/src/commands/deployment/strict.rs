@@ -9,7 +9,7 @@ use toolkit::{
     files,
 };
 
-use crate::{commands::node::init::TRANSFERABLE_KEY_WARNING, context::Context};
+use crate::{commands::node::init::BOUND_KEY_NOTE, context::Context};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct StrictArgs {
@@ -51,7 +51,7 @@ impl StrictArgs {
                  with `cgs node init --strict`, or pass it with --node-config",
             );
         }
-        context.note(TRANSFERABLE_KEY_WARNING);
+        context.note(BOUND_KEY_NOTE);
         Ok(())
     }
 }

@@ -19,7 +19,11 @@ use crate::context::Context;
 /// If not, the service was recovered from an outdated backup. The command then reports the missing
 /// transaction and exits with code 11, again without voting or submitting your share.
 ///
-/// If both checks pass, the command shows the last recovered transaction, votes to open the service if
+/// If the service key was bound to its program, the new key must be bound to a program that your profile
+/// trusts, even with --accept-rollback. The command then signs the new key, and otherwise exits with
+/// code 13. Clients follow the recovery once a majority of the voting members have signed.
+///
+/// If these checks pass, the command shows the last recovered transaction, votes to open the service if
 /// the vote is still pending, and then decrypts and submits your share. Neither the share nor its key
 /// leaves this machine unencrypted.
 ///

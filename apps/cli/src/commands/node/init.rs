@@ -22,13 +22,12 @@ use crate::context::Context;
 /// Maximum length of a founding member's name read from the terminal, in bytes.
 const MAX_NAME_BYTES: u64 = 256;
 
-pub(crate) const TRANSFERABLE_KEY_WARNING: &str = "warning: the service key is transferable, even on a strict service. \
-    A founder that keeps a disk from before the others joined can give the key to another program, and no audit can \
-    detect this";
+pub(crate) const BOUND_KEY_NOTE: &str = "note: on SEV-SNP, the service key will be bound to the first node's program. \
+     All nodes must run that program, and an upgrade needs every voting member's approval";
 
 /// Create a configuration for a new service, or for a node that joins an existing service
 ///
-/// Pass --strict for every new service, because it cannot be set later. A strict service hides its
+/// Pass --strict for every new service. A strict service binds its key to its program on SEV-SNP, hides its
 /// governance from unauthenticated callers, replaces keys that too few members could read, and removes
 /// a member without its vote only if the others can already decrypt the ledger.
 ///
@@ -67,6 +66,9 @@ pub(crate) struct NodeInitArgs {
     /// The certificate of the service to join [default: the certificate in your profile]
     #[arg(long, value_name = "FILE", requires = "join")]
     service_cert: Option<PathBuf>,
+    /// Take over the service with a new key instead of joining it, which makes the service strict
+    #[arg(long, requires = "join")]
+    successor: bool,
     /// Make the node refuse to start outside an SEV-SNP guest
     #[arg(long)]
     require_tee: bool,
@@ -81,7 +83,7 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
     };
     node.check_unconfigured()?;
     match &args.join {
-        Some(target) => join(&node, target, args.service_cert.as_deref(), context),
+        Some(target) => join(&node, target, args, context),
         None => found(&node, args, context),
     }
 }
@@ -110,9 +112,9 @@ fn found(node: &NewNode<'_>, args: &NodeInitArgs, context: &Context) -> Result {
         )
     })?;
     context.note(if args.strict {
-        TRANSFERABLE_KEY_WARNING
+        BOUND_KEY_NOTE
     } else {
-        "note: this service will not be strict, which cannot be changed after its first start. To create a strict \
+        "note: this service will not be strict, so members cannot prove who has held its key. To create a strict \
          service, pass --strict"
     });
     for warning in written.unverifiable_addresses {
@@ -136,9 +138,13 @@ fn prompt_for_founder(context: &Context) -> Result<FounderName> {
     FounderName::parse(name).map_err(CliError::usage)
 }
 
-fn join(node: &NewNode<'_>, target: &str, service_cert: Option<&Path>, context: &Context) -> Result {
+fn join(node: &NewNode<'_>, target: &str, args: &NodeInitArgs, context: &Context) -> Result {
     let target = target_address(target)?;
-    let files = node.write_joining(&target, &certificate(service_cert, context)?)?;
+    let files = node.write_joining(
+        &target,
+        &certificate(args.service_cert.as_deref(), context)?,
+        args.successor,
+    )?;
     let directory = node.directory;
     let value = json!({ "directory": directory, "files": files, "joins": target });
     context.show(&value, || {

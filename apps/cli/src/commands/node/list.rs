@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::{NodeRecord, NodeRole};
-use operations::nodes::{health::ClusterStatus, lookup::addresses};
+use operations::nodes::{handover, health::ClusterStatus, lookup::addresses};
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
@@ -13,6 +13,7 @@ use toolkit::{
 
 use crate::context::Context;
 
+const SUCCESSORS_TIMEOUT: Duration = Duration::from_secs(1);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// List the service's nodes with their roles and replication status
@@ -31,6 +32,12 @@ pub(super) async fn run(_: &NodeListArgs, context: &Context) -> Result {
             group.faults().iter().for_each(|fault| context.remark(fault));
             if !context.output.is_json() {
                 group.waiting().for_each(|why| context.note(one_line(why)));
+                // Only the primary knows the successors, and the list must also work without one.
+                let successors = tokio::time::timeout(SUCCESSORS_TIMEOUT, session.successors()).await;
+                for successor in successors.into_iter().flatten().flatten() {
+                    let node = handover::describe(&successor.offer);
+                    context.note(format!("{node} waits as a successor (see `cgs node replace --help`)"));
+                }
             }
             Ok(())
         })

@@ -1,7 +1,10 @@
 //! `cgs node replace`.
 
 use client::Proposal;
-use operations::nodes::replace::{Replacement, ReplacementRequest};
+use operations::nodes::{
+    handover,
+    replace::{Newcomer, Replacement, ReplacementRequest},
+};
 use serde_json::json;
 use toolkit::{error::Result, output::short};
 
@@ -10,7 +13,7 @@ use crate::{
     support::voting::ProposalOutcome,
 };
 
-/// Replace a node without interrupting the service
+/// Replace a node, or hand the service over to a new program
 ///
 /// Start the new node on any machine, with the cgs version you want and its own join configuration.
 /// This command proposes trusting the new node, waits for it to replicate the ledger, proposes removing
@@ -24,6 +27,10 @@ use crate::{
 /// On SEV-SNP, the members must approve a new launch measurement before the new node can join. Use
 /// --measurement to propose it. If no trusted node still uses the old node's measurement or host data,
 /// the final step removes those values from the join policy.
+///
+/// A strict service's key never leaves its program, so a node with another program waits as a successor.
+/// Every voting member then runs this command, which checks the successor against the profile and signs
+/// its new key. The successor replaces all nodes after a short outage, and has a new service certificate.
 ///
 ///   cgs node replace 9b1c04                         # use the pending node, or wait for one
 ///   cgs node replace 9b1c04 --with 77aa01
@@ -50,6 +57,22 @@ pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
     let (old, new) = context
         .online(async |session| replacement(session, context)?.add(request).await)
         .await?;
+    let new = match new {
+        Newcomer::Joined(new) => new,
+        Newcomer::Successor(successor) => {
+            handover::approve_and_follow(&successor, &context.active_profile()?).await?;
+            let node = &successor.offer.key.origin.node;
+            let value = json!({ "replaced": old.id, "by": node, "handover": true });
+            return context.show(&value, || {
+                format!(
+                    "node {} has taken over the service, and your profile trusts its new certificate. Keep an old node \
+                     running until all clients have followed\nnext: {}",
+                    short(node),
+                    context.command("ledger backup DIRECTORY")
+                )
+            });
+        }
+    };
     // Open a new connection before removing the old node. The profile now includes the new node's address, which is
     // needed if the old node was the only one.
     context

@@ -3,8 +3,8 @@ use std::path::PathBuf;
 use client::{
     Invitation,
     assessment::{
-        Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, RECOVERY_DRILLS, Verdict,
-        assess_with_custody,
+        Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, RECOVERY_DRILLS,
+        SERVICE_KEY, Verdict, assess_with_custody,
     },
     custody::{Concern, CustodyReport, Risk},
     protection::{Protection, ServiceProtection},
@@ -34,9 +34,9 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 /// the service with the invitation that you logged in with. Use --verbose to see every check that passed.
 ///
 /// The report lists the groups of members that can decrypt the ledger now and after your activation, the
-/// groups that can decrypt each of your deposits, earlier constitutions and stale keys. The service key
-/// is transferable: a founder that kept an old disk could have given it to another program. Neither this
-/// command nor an audit can detect that.
+/// groups that can decrypt each of your deposits, earlier constitutions and stale keys. It also checks
+/// the origin of every key that the service has had. If each is bound to a program that you trust, no other
+/// program has held a key in any copy of the service, and `custody.serviceKey` is `bound` in the JSON output.
 ///
 /// The verified state is saved to your profile, and `cgs member activate` acknowledges exactly that
 /// state. A strict profile refuses deposits after a mismatch, and while the report lists a risk that you
@@ -66,7 +66,8 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 ///
 /// Exit codes:
 ///    0  The service was verified
-///   12  No evidence proves which software is running, as is always the case without a TEE
+///   12  No evidence proves which software is running, as is always the case without a TEE, or a strict
+///       profile cannot prove the custody of the service's keys
 ///   13  The service does not match the expected values
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
@@ -183,7 +184,14 @@ pub(crate) fn verdict(verdict: Verdict) -> &'static str {
 /// Whether a finding is shown only with `--verbose`. This applies to passed checks that do not identify the service or
 /// its software, and to the recovery drill count.
 fn is_detail(finding: &Finding) -> bool {
-    const IDENTIFYING: [&str; 5] = ["service", EVIDENCE, PROGRAM_ATTESTED, "constitution", "application"];
+    const IDENTIFYING: [&str; 6] = [
+        "service",
+        SERVICE_KEY,
+        EVIDENCE,
+        PROGRAM_ATTESTED,
+        "constitution",
+        "application",
+    ];
     match finding.level {
         Level::Good => !IDENTIFYING.contains(&finding.what),
         Level::Note => finding.what == RECOVERY_DRILLS,
@@ -222,6 +230,14 @@ fn headline(assessment: &Assessment, concerns: &[Concern], has_passed: bool) -> 
         (Verdict::NotVerifiable, _) if has_passed && is_virtual => {
             "accepted. The node runs without a TEE, so its host can read your data and change everything".into()
         }
+        (Verdict::NotVerifiable, _) if protection == Protection::ProgramAttested => match has_passed {
+            true => "accepted, although other programs may have held the service's keys".into(),
+            false => {
+                "NOT verifiable, because other programs may have held the service's keys. To trust the founder and \
+                      the hosts, pass --accept unproven-custody"
+                    .into()
+            }
+        },
         (Verdict::NotVerifiable, _) if has_passed => "accepted, although the software cannot be verified".into(),
         (Verdict::NotVerifiable, _) if is_virtual => {
             "NOT verifiable, because the node runs without a TEE. To trust its host, pass --accept virtual-platform"
@@ -243,7 +259,8 @@ fn headline(assessment: &Assessment, concerns: &[Concern], has_passed: bool) -> 
 /// Describes the most serious of the concerns that are not about the nodes' protection. Accepting a risk does not remove
 /// it, so accepted concerns count too.
 fn weakest_custody(concerns: &[Concern]) -> Option<&'static str> {
-    const BY_SEVERITY: [(Concern, &str); 9] = [
+    const BY_SEVERITY: [(Concern, &str); 11] = [
+        (Concern::InvalidOrigin, "the origin of a service key is invalid"),
         (
             Concern::WrongRecoveryKey,
             "the recovery key registered for you is not your own",
@@ -264,7 +281,11 @@ fn weakest_custody(concerns: &[Concern]) -> Option<&'static str> {
             Concern::UnwitnessedRestarts,
             "the host can restart the service without the members",
         ),
-        (Concern::TransferableKey, "the service key is transferable"),
+        (Concern::TransferableKey, "the service's first key was transferable"),
+        (
+            Concern::UnprovenKey,
+            "a service key may have reached software that you do not trust",
+        ),
     ];
     let weakest = BY_SEVERITY.iter().find(|(concern, _)| concerns.contains(concern));
     weakest.map(|(_, summary)| *summary)

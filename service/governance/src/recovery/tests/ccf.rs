@@ -96,6 +96,7 @@ fn first_recovery_transaction_matches_ccf() {
     let (mut tx, recorded) = before(&ledger, 29);
     let certificate = record(&mut Tx::new(before(&ledger, 30).0.base().clone()), tables::SERVICE_INFO)["cert"].clone();
     let input = BeginInput {
+        origin: None,
         node: genesis_input(1).0.node,
         service_certificate: certificate.as_str().unwrap().to_owned(),
         service_data: None,

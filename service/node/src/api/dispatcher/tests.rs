@@ -188,6 +188,7 @@ async fn world_with(engine: Arc<dyn Engine>) -> World {
         create::identity(
             &config,
             start,
+            crate::startup::new_key::NewKey::generate().unwrap(),
             SigningKey::generate(Curve::P384).unwrap(),
             &names,
             now(),

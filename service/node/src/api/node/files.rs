@@ -287,7 +287,7 @@ fn unreadable(path: &Path, why: &dyn std::fmt::Display) -> ApiError {
     ApiError::internal("The node cannot read its own files. See the node's log for details.")
 }
 
-fn number_param(input: &Input, name: &str) -> Result<Option<u64>> {
+pub(super) fn number_param(input: &Input, name: &str) -> Result<Option<u64>> {
     let parse = |text: &str| text.parse().map_err(|_| parse_error(text, name));
     input.query.get(name).map(parse).transpose()
 }

@@ -290,9 +290,13 @@ pub enum JoinEndpoint {
     Request,
     /// `GET`: returns the joining node's status and, once the node is trusted, the service keys.
     Status,
+    /// `POST /node/handover`: offers to take over the service.
+    Offer,
+    /// `GET /node/handover/ledger`: returns part of the ledger to the approved successor.
+    Ledger,
 }
 
-/// Handles a `/node/join` request from a joining node.
+/// Handles a request from a joining node or a successor.
 pub(crate) async fn join(
     context: &NodeContext,
     endpoint: JoinEndpoint,
@@ -300,12 +304,17 @@ pub(crate) async fn join(
     input: &Input,
 ) -> HandlerResult {
     let key = caller_public_key(certificate)?;
-    if endpoint == JoinEndpoint::Request {
-        admission::check_public(&input.body)?;
-        context
-            .service
-            .register_node(&key, JoinRequest::parse(&input.body)?)
-            .await?;
+    match endpoint {
+        JoinEndpoint::Offer => return super::handover::offer(context, &key, input).await,
+        JoinEndpoint::Ledger => return super::handover::ledger_part(context, &key, input).await,
+        JoinEndpoint::Request => {
+            admission::check_public(&input.body)?;
+            context
+                .service
+                .register_node(&key, JoinRequest::parse(&input.body)?)
+                .await?;
+        }
+        JoinEndpoint::Status => {}
     }
     let (response, tx_id) = context.service.admission(&key).await?;
     Ok(ApiReply {

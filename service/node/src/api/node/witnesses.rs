@@ -24,6 +24,7 @@ pub(crate) struct Witnesses {
     /// The node's PEM-encoded certificate.
     certificate: String,
     /// A base64-encoded COSE_Sign1 message. Its JSON payload contains `serviceKey`, `recoveryThreshold` and `members`.
+    /// For a bound key, it also contains `binding` and `custody`.
     #[schemars(extend("format" = "byte"))]
     message: String,
 }
@@ -44,11 +45,16 @@ fn sign_witnesses(context: &NodeContext, with_names: bool) -> HandlerResult<Witn
     let mut tx = context.committed_tx();
     let node = context.service.node();
     let certificates = node.certificates.current();
-    let list = json!({
+    let mut list = json!({
         "serviceKey": certificates.service.public_key().map_err(ApiError::internal)?.id(),
         "recoveryThreshold": service::configuration(&mut tx)?.recovery_threshold,
         "members": active_members(&mut tx, with_names)?,
     });
+    if let (Some(binding), Some(list)) = (context.service.identity().binding(), list.as_object_mut()) {
+        let custody = protocol::custody::tip(&mut tx).map_err(ApiError::internal)?.head;
+        list.insert("binding".into(), json!(binding));
+        list.insert("custody".into(), json!(custody));
+    }
     let key = &context.service.identity().node_key;
     let signed = sign_governance(
         key,

@@ -166,6 +166,10 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
                 "Proves, without revealing the share, that a member can decrypt its recovery share. The service \
                  issues new shares after each proof. The signed message type is `recovery_rehearsal`.",
             ),
+        signed("/recovery/members/{memberId}:approve", Kind::ApproveKey)
+            .no_content()
+            .errors(&[409])
+            .summary("Approves the key of a successor or of a recovery. The signed message type is `service_key`."),
         signed("/resume/members/{memberId}:witness", Kind::Witness)
             .responds::<Confirmations>()
             .summary(
@@ -355,12 +359,30 @@ pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .json()
             .request("JoinRequest")
             .response("JoinResponse")
-            .errors(&[401, 403])
+            .errors(&[401, 403, 409])
             .with_proof()
             .summary(
                 "Submits a node's request to join the service. The request must include attestation evidence for the \
                  node's TLS key.",
             ),
+        json("/handover", node::handover::successors)
+            .on_primary()
+            .response("Object")
+            .summary("Lists the nodes that offer to take over the service, and the members that have yet to approve."),
+        ApiRoute::new(NODE, Post, "/handover", RouteHandler::Join(JoinEndpoint::Offer))
+            .json()
+            .request("Object")
+            .response("Object")
+            .errors(&[401, 409, 410])
+            .with_proof()
+            .summary("Submits a successor's offer. Once every voting member has approved it, hands the service over."),
+        ApiRoute::new(NODE, Get, "/handover/ledger", RouteHandler::Join(JoinEndpoint::Ledger))
+            .json()
+            .query(&["chunk_start", "chunk_offset"])
+            .response("Object")
+            .errors(&[401, 409])
+            .with_proof()
+            .summary("Returns part of a ledger chunk to the approved successor."),
         json("/join/nonce", node::nonce).on_primary().public().summary(
             "Returns a base64-encoded 32-byte nonce for a joining node's evidence. The nonce can be used once \
              and expires after five minutes.",
@@ -433,7 +455,7 @@ pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .summary(
                 "Returns a page of the custody chain, which records the holders of the recovery shares, the \
                  constitutions, the restarts and the recoveries. Under members-only governance, unauthenticated callers \
-                 receive only the entries' digests.",
+                 receive only the keys' origins and the other entries' digests.",
             ),
         json("/service/recoveries", node::recoveries)
             .response("Recoveries")

@@ -12,7 +12,7 @@ use crypto::{
 use governance::{
     Issuer, NodeEffect, PlaceholderIssuer, Scripts, ServiceContext, custody,
     envelope::SignedRequest,
-    features, join, member_keys,
+    features, handover, join, member_keys,
     proposals::{self, DecidedRequest, ValidatedProposal, Viewer},
     recovery::{self, CompleteInput},
     resume, script_budget,
@@ -197,6 +197,7 @@ impl Decider {
                 )
             }
             Kind::Rehearsal => (quiet(recovery::rehearse(tx, signed, member, context)?), None),
+            Kind::ApproveKey => (quiet(handover::approve(tx, signed, member)?), None),
             Kind::Witness => {
                 let witnessed = resume::witness(tx, signed, member)?;
                 (
@@ -399,6 +400,7 @@ pub(super) fn select_queue(request: &VerifiedGovernanceRequest, state: State, no
         // replay it from there.
         Kind::RecoveryShare => false,
         Kind::Rehearsal => recovery::is_known_rehearsal(&mut tx, signed)?,
+        Kind::ApproveKey => handover::approve(&mut tx, signed, &signed.member_id).is_err() || tx.is_read_only(),
         Kind::Witness => resume::is_known(&mut tx, signed)?,
         Kind::RenewCertificate | Kind::NameSpareKey => member_keys::is_known(&mut tx, signed)?,
     };

@@ -82,10 +82,7 @@ impl PrivateTablesReader {
         };
         let done = Arc::new(AtomicU64::new(0));
         self.set_progress(Some((last, done.clone())));
-        tracing::info!(
-            last,
-            "reconstructed the ledger secret from the recovery shares; reading the private tables"
-        );
+        tracing::info!(last, "obtained the previous ledger secret; reading the private tables");
         let mut is_adopted = false;
         while let Err(why) = self.attempt(&ledger_secret, (last, &done), &mut is_adopted).await {
             tracing::error!(

@@ -138,7 +138,7 @@ impl Guest {
     }
 
     /// Returns whether this guest uses recorded evidence, whose private key is published.
-    pub(super) fn is_canned(&self) -> bool {
+    pub(crate) fn is_canned(&self) -> bool {
         self.given.is_some()
     }
 

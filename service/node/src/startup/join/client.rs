@@ -92,8 +92,11 @@ impl Client {
         let service = service.clone();
         let is_issued = move |server: &PresentedServer<'_>| {
             Certificate::from_der(server.certificate)
-                .and_then(|node| node.verify_issued_by(&service))
-                .map_err(|_| CertificateError::UnknownIssuer.into())
+                .ok()
+                // The service also certifies its previous keys, but as authorities.
+                .filter(|node| !node.may_sign_certificates())
+                .and_then(|node| node.verify_issued_by(&service).ok())
+                .ok_or_else(|| CertificateError::UnknownIssuer.into())
         };
         let verifier = Arc::new(PeerVerifier::for_server_certs(&provider, is_issued));
         let builder = ClientConfig::builder_with_provider(provider)
@@ -127,9 +130,17 @@ impl Client {
     }
 
     /// Returns whether a TLS handshake succeeds with a node that has a certificate from the service, whether or not
-    /// that node is serving requests.
-    async fn is_reachable(&self) -> bool {
-        matches!(timeout(ATTEMPT_TIMEOUT, self.connect()).await, Ok(Ok(_)))
+    /// that node is serving requests. A node that has handed over does not count.
+    async fn is_reachable(&mut self) -> bool {
+        if !matches!(timeout(ATTEMPT_TIMEOUT, self.connect()).await, Ok(Ok(_))) {
+            return false;
+        }
+        let answer = timeout(
+            BROADCAST_TIMEOUT / 3,
+            self.send::<Value>(Method::GET, "/node/version", None),
+        )
+        .await;
+        !matches!(answer, Ok(Err(Failure::Refused { code, .. })) if code == protocol::codes::SERVICE_HANDED_OVER)
     }
 
     /// Sends a request and parses the JSON response. After a redirect to the primary, subsequent requests go there too.
@@ -263,7 +274,7 @@ fn authority(location: &str, path: &str) -> Option<String> {
     let uri: http::Uri = location.parse().ok()?;
     let authority = uri
         .authority()
-        .filter(|_| uri.scheme_str() == Some("https") && uri.path() == path)?;
+        .filter(|_| uri.scheme_str() == Some("https") && Some(uri.path()) == path.split('?').next())?;
     Some(format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(443)))
 }
 
@@ -321,7 +332,7 @@ pub(crate) async fn find_running_node(
 ) -> Result<Option<String>, NodeError> {
     let mut questions = JoinSet::new();
     for address in addresses_of_others(config, state) {
-        let client = Client::new(&address, false, service, None)?;
+        let mut client = Client::new(&address, false, service, None)?;
         questions.spawn(async move { client.is_reachable().await.then_some(address) });
     }
     let living = first_accepted_result(questions, BROADCAST_TIMEOUT, |address| address);

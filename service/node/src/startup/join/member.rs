@@ -219,7 +219,7 @@ pub(super) fn has_previous_node(
     let service = service.public_key()?;
     if Keystore::exists(&**disk, state)? {
         match attestation::open_keystore(guest, disk, state).and_then(|keystore| keystore.identity()) {
-            Ok(earlier) if *earlier.service_key.public() == service => return Ok(true),
+            Ok(earlier) if earlier.belongs_to(&service) => return Ok(true),
             Ok(_) => {}
             // These keys may be intact, so the operator must not be told to discard them.
             Err(why @ (KeystoreError::OtherGuest { .. } | KeystoreError::Processor(_))) => return Err(why.into()),

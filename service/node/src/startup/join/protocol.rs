@@ -6,7 +6,10 @@ use base64::prelude::*;
 use crypto::wrap::check_encryption_key;
 use governance::genesis::ResumeMode;
 use handler::{ApiError, Result, from_storable_json};
-use protocol::codes;
+use protocol::{
+    codes,
+    custody::{AttestedOrigin, SnpEvidence},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -106,6 +109,16 @@ pub(crate) struct QuoteInfo {
     pub(crate) uvm_endorsements: Option<String>,
 }
 
+impl From<QuoteInfo> for SnpEvidence {
+    fn from(info: QuoteInfo) -> Self {
+        Self {
+            quote: info.quote,
+            endorsements: info.endorsements,
+            uvm_endorsements: info.uvm_endorsements,
+        }
+    }
+}
+
 /// The response to `POST` and `GET /node/join`. It does not implement `Debug`, because it contains the service key.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct JoinResponse {
@@ -134,11 +147,13 @@ pub(crate) struct NetworkInfo {
     pub(crate) transaction_id: String,
 }
 
-/// The service's certificate and private key, in PEM format.
+/// The service's certificate and private key, in PEM format, with the key's origin.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ServiceIdentity {
     pub(crate) cert: String,
     pub(crate) priv_key: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<AttestedOrigin>,
 }
 
 /// The CWT claims in the ledger's COSE signatures.

@@ -9,6 +9,7 @@ use super::{
     Admission, Applicant, Keys, LOG_INTERVAL, ProgressLog, ServiceSettings,
     client::{addresses_of_others, find_running_node},
     member::{self, PreviousNodeRole},
+    successor,
 };
 use crate::{
     NodeError, Result,
@@ -55,7 +56,15 @@ pub(crate) async fn start(
         }
         replaced = Some(held);
     }
-    let Admission { attested, keys } = applicant.join(living).await?;
+    // A node that has already taken over, and has since lost its Raft log, joins like any other.
+    let admission = if command.successor && !applicant.is_replacement {
+        None
+    } else {
+        applicant.join(living).await?
+    };
+    let Some(Admission { attested, keys }) = admission else {
+        return Box::pin(successor::start(plan, &applicant, machine, build_digest)).await;
+    };
     if let Some(held) = replaced {
         member::set_aside(config, held)?;
     }

@@ -4,15 +4,17 @@ use std::{path::Path, sync::Arc};
 
 use crypto::Digest;
 use disk::RealDisk;
-use kv::State;
+use kv::{State, Tx};
+use protocol::custody::Origin;
 use replication::{Background, log::DEFAULT_SEGMENT_BYTES};
 
-use super::{prepare, read_ledger};
+use super::{NewKeys, predecessor, prepare, read_ledger};
 use crate::{
     NodeError, Result, clock,
     cluster::links::Links,
     config::{self, Config, Recover},
     startup::{
+        new_key::NewKey,
         node_record,
         plan::{Machine, Plan},
     },
@@ -62,6 +64,7 @@ pub fn dry_run_recovery(files: RecoveryFiles<'_>) -> Result<RecoveryDryRun> {
         check_constitution: &|_| Ok(()),
         guest: None,
         attested: None,
+        founding_key: None,
         links: Links::default(),
         names: node_record::names(&config),
         now: clock::now(),
@@ -73,9 +76,22 @@ pub fn dry_run_recovery(files: RecoveryFiles<'_>) -> Result<RecoveryDryRun> {
         guest: None,
     };
     let command = Recover::default();
-    let (ledger, new_keys) = read_ledger(&plan, &command, machine)?;
-    let refusal = prepare(&plan, &command, &ledger, new_keys, String::new()).err();
+    let mut new_keys = NewKeys::new(NewKey::generate()?, plan.node_key()?)?;
+    let ledger = read_ledger(&plan, machine, &new_keys)?;
     let committed = ledger.committed();
+    // A bound key is recovered in a TEE, which this machine need not have, so assume the previous key's program.
+    let previous = governance::binding::origin(&mut Tx::new(committed.state.clone()))?;
+    if let Some(mut assumed) = previous.filter(|previous| previous.origin.binding.is_some()) {
+        let unbound = new_keys
+            .service
+            .describe(new_keys.node.public(), Some(predecessor(&committed.state)?));
+        assumed.origin = Origin {
+            binding: assumed.origin.binding,
+            ..unbound
+        };
+        new_keys.service.origin = Some(assumed);
+    }
+    let refusal = prepare(&plan, &command, &ledger, new_keys, String::new()).err();
     Ok(RecoveryDryRun {
         state: committed.state,
         root: committed.root,

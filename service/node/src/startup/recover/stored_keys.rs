@@ -114,7 +114,9 @@ fn restart_obstacle(ledger: &OpenedLedger, identity: &Identity, directory: &Path
         return Ok(Some(why.to_string()));
     }
     let ledger = ledger.state();
-    if let Err(why) = recorded_service::check_identity(ledger, identity, directory) {
+    if let Err(why) = recorded_service::check_identity(ledger, identity, directory)
+        .and_then(|_| recorded_service::check_not_handed_over(ledger))
+    {
         return Ok(Some(why.to_string()));
     }
     if recorded_service::is_recovering(ledger)? {

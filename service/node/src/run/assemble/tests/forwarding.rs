@@ -67,6 +67,7 @@ async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Read
         days: 1,
     };
     let identity = Identity {
+        origin: None,
         service_key: SigningKey::from_pkcs8_der(&service.service_key.to_pkcs8_der().unwrap()).unwrap(),
         service_certificate: service.service_certificate.clone(),
         node_certificate: certificates::endorse(
@@ -89,6 +90,7 @@ async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Read
         check_constitution: &|_| Ok(()),
         guest: None,
         attested: None,
+        founding_key: None,
         links: links.clone(),
         names,
         now,
@@ -150,6 +152,7 @@ async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &Read
     let secrets = LedgerSecretStore::new(joined.clone(), stored);
     let names = plan.names;
     StartedNode {
+        inherited_secret: None,
         replica: joined,
         identity: Arc::new(identity),
         node,
@@ -166,6 +169,7 @@ fn copy(key: &SigningKey) -> SigningKey {
 
 fn copy_of(identity: &Identity) -> Identity {
     Identity {
+        origin: None,
         service_key: copy(&identity.service_key),
         service_certificate: identity.service_certificate.clone(),
         node_key: copy(&identity.node_key),

@@ -1,0 +1,179 @@
+//! Decides whether only programs that the caller trusts can have held a service's keys, in any copy of the service.
+
+use key_origin::ServiceKey;
+use protocol::custody::{Binding, CustodyChain, Program};
+use serde::Serialize;
+use text_diff::one_line;
+
+use super::finding::{Concern, RiskFinding};
+use crate::protection::{ALLOW_ALL_HOST_DATA, TrustedPrograms};
+
+const TRANSFERABLE: &str = "transferable: a founder that kept an old disk could have given it to another program, which \
+     could then impersonate the service. An audit does not cover this, because it would have happened in another copy \
+     of the ledger";
+
+/// Which programs can have received a service's keys. Later variants are worse.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum KeyCustody {
+    /// Only programs that the caller trusts, on sufficiently recent firmware.
+    Bound,
+    /// Only the programs that the origins state, but the caller does not trust one of them or its firmware.
+    Unproven,
+    /// Any program that the members of any copy of the service have admitted.
+    #[default]
+    Transferable,
+    /// Unknown, because an origin is forged or missing.
+    Invalid,
+}
+
+/// The custody of one service key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct KeyRecord {
+    /// The number of the custody entry that introduced the key.
+    pub entry: u64,
+    /// Which programs can have received the key.
+    pub custody: KeyCustody,
+    /// The program and firmware that the key never leaves.
+    pub binding: Option<Binding>,
+    /// The reason for `custody`, without a final full stop.
+    pub text: String,
+}
+
+/// The custody of every key that a service has had.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct KeyHistory(Vec<KeyRecord>);
+
+impl KeyHistory {
+    /// Verifies the origins in the chain of the service whose current key has the ID `current`.
+    #[must_use]
+    pub fn verify(chain: &CustodyChain, current: &str, trusted: &TrustedPrograms) -> Self {
+        let mut keys = match key_origin::trace(chain, current) {
+            Ok(keys) => keys,
+            Err(broken) => {
+                let text = one_line(&broken.to_string()).into_owned();
+                return Self(vec![KeyRecord {
+                    entry: broken.entry,
+                    custody: KeyCustody::Invalid,
+                    binding: None,
+                    text,
+                }]);
+            }
+        };
+        // A key that replaces a transferable key without being bound itself changes nothing.
+        keys.dedup_by(|later, earlier| binding_of(later).is_none() && binding_of(earlier).is_none());
+        if keys.iter().all(|key| binding_of(key).is_none()) {
+            let text = format!("the service key is {TRANSFERABLE}");
+            return Self(vec![KeyRecord {
+                entry: 0,
+                custody: KeyCustody::Transferable,
+                binding: None,
+                text,
+            }]);
+        }
+        Self(keys.iter().map(|key| assess(key, trusted)).collect())
+    }
+
+    /// Returns the custody of the least protected key.
+    #[must_use]
+    pub fn custody(&self) -> KeyCustody {
+        self.0.iter().map(|key| key.custody).max().unwrap_or_default()
+    }
+
+    /// Returns the keys, oldest first. Consecutive transferable keys are listed once.
+    #[must_use]
+    pub fn keys(&self) -> &[KeyRecord] {
+        &self.0
+    }
+
+    /// Returns the gate's findings. `nodes` is the concern about the current nodes, whose consequences are not repeated.
+    pub(super) fn findings(&self, nodes: Option<Concern>) -> Vec<RiskFinding> {
+        let current = self.0.last().and_then(|key| key.binding.as_ref());
+        let runs_current = |key: &KeyRecord| {
+            key.binding
+                .as_ref()
+                .zip(current)
+                .is_some_and(|(own, current)| own.program == current.program)
+        };
+        let describe = |key: &KeyRecord| match (key.custody, nodes) {
+            (KeyCustody::Invalid, _) => Some(RiskFinding::new(Concern::InvalidOrigin, &key.text)),
+            // Without a TEE, the host has the service key anyway.
+            (KeyCustody::Bound, _) | (_, Some(Concern::VirtualPlatform)) => None,
+            (_, Some(Concern::UnattestedProgram)) if runs_current(key) => None,
+            (KeyCustody::Transferable, _) if key.entry == 0 => {
+                Some(RiskFinding::new(Concern::TransferableKey, &key.text))
+            }
+            _ => Some(RiskFinding::caused_by(
+                Concern::UnprovenKey,
+                &key.text,
+                [format!("unproven-key:{}", key.entry)],
+            )),
+        };
+        self.0.iter().filter_map(describe).collect()
+    }
+}
+
+/// Returns whether the caller has identified `program` as one that it trusts.
+pub(crate) fn is_trusted(program: &Program, trusted: &TrustedPrograms) -> bool {
+    match program {
+        Program::Image { measurement, .. } => trusted.image(measurement).is_some(),
+        Program::Container { host_data, .. } => {
+            trusted.host_data.contains(host_data) && !ALLOW_ALL_HOST_DATA.contains(&host_data.as_str())
+        }
+    }
+}
+
+fn binding_of(key: &ServiceKey) -> Option<&Binding> {
+    key.origin.as_ref()?.binding.as_ref()
+}
+
+fn assess(key: &ServiceKey, trusted: &TrustedPrograms) -> KeyRecord {
+    let (custody, state) = match binding_of(key) {
+        Some(binding) => assess_binding(binding, trusted),
+        None => (KeyCustody::Transferable, format!("was {TRANSFERABLE}")),
+    };
+    let event = match &key.origin {
+        Some(origin) if origin.is_handover() => "a handover",
+        Some(origin) if origin.previous_key.is_none() => "the founding",
+        None if key.entry == 0 => "the start",
+        _ => "a recovery",
+    };
+    let text = format!("the key from {event} (custody entry {}) {state}", key.entry);
+    KeyRecord {
+        entry: key.entry,
+        custody,
+        binding: binding_of(key).cloned(),
+        text: one_line(&text).into_owned(),
+    }
+}
+
+fn assess_binding(Binding { program, minimum_tcb }: &Binding, trusted: &TrustedPrograms) -> (KeyCustody, String) {
+    if !is_trusted(program, trusted) {
+        let text = format!("is bound to {program}, which you did not supply with --image or --expect-host-data");
+        return (KeyCustody::Unproven, text);
+    }
+    if let Err(why) = minimum_tcb
+        .iter()
+        .try_for_each(|(model, version)| key_origin::check_firmware(model, version))
+    {
+        return (KeyCustody::Unproven, format!("can have reached {why}"));
+    }
+    let image = match program {
+        Program::Image { measurement, .. } => trusted.image(measurement),
+        Program::Container { .. } => None,
+    };
+    let name = image.map_or_else(|| program.to_string(), |image| format!("the image of {image}"));
+    let firmware: Vec<String> = minimum_tcb
+        .iter()
+        .map(|(model, version)| format!("{version} on {model}"))
+        .collect();
+    let firmware = firmware.join(", ");
+    (
+        KeyCustody::Bound,
+        format!("has never left {name}, with a TCB version of at least {firmware}"),
+    )
+}

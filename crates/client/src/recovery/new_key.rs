@@ -1,0 +1,150 @@
+//! Checks the origin of the key that a recovery or handover introduced, and the members' approvals of it (D82).
+
+use attestation::Proven;
+use base64::prelude::*;
+use crypto::{Certificate, cose::Sign1};
+use protocol::{
+    custody::{AttestedOrigin, Binding, Program, meets_tcb},
+    handover::{APPROVAL_TYPE, KeyApproval},
+};
+use text_diff::one_line;
+
+use super::Recovery;
+use crate::{
+    API_VERSION, Body, NodePolicy, Result, Service, Witness, Witnesses, custody::is_trusted,
+    protection::TrustedPrograms, witnesses::key_id,
+};
+
+const NOT_BOUND: &str = "its new key is not bound to a program, although the previous key was";
+
+/// What a member requires of a key before it approves the key or sends its recovery share.
+pub(crate) struct KeyRequirements<'a> {
+    /// The binding of the key that the member has used so far.
+    pub(crate) pinned: Option<&'a Binding>,
+    pub(crate) trusted: &'a TrustedPrograms,
+    pub(crate) policy: Option<&'a NodePolicy>,
+}
+
+impl KeyRequirements<'_> {
+    /// Checks a new key's evidence, program and firmware.
+    ///
+    /// # Errors
+    /// Describes the failed check, as a clause about the node.
+    pub(crate) fn check(&self, key: Option<&AttestedOrigin>) -> Result<(), String> {
+        let proven = key.map(verify_evidence).transpose()?.flatten();
+        let Some((binding, proven)) = key.and_then(|key| key.origin.binding.as_ref()).zip(proven) else {
+            return if self.pinned.is_some() {
+                Err(NOT_BOUND.into())
+            } else {
+                Ok(())
+            };
+        };
+        let program = &binding.program;
+        let meets_policy = self.policy.map(|policy| matches!(policy.check(&proven), Ok(Ok(()))));
+        let is_known = self.pinned.is_none_or(|pinned| {
+            // A member that has not identified the previous program relies on the values that it expects.
+            let is_expected = !is_trusted(&pinned.program, self.trusted) && meets_policy == Some(true);
+            is_trusted(program, self.trusted) || pinned.program.admits(program) || is_expected
+        });
+        if !is_known || meets_policy == Some(false) {
+            return Err(format!(
+                "its new key is bound to {program}, which your profile does not trust"
+            ));
+        }
+        let checked = self.pinned.map_or(Ok(()), |pinned| check_no_downgrade(pinned, binding));
+        checked.map_err(|why| format!("its new key can reach {}", one_line(&why)))
+    }
+}
+
+/// Keeps a host from moving the ledger to firmware that it can attack.
+fn check_no_downgrade(pinned: &Binding, new: &Binding) -> Result<(), String> {
+    if let (
+        Program::Container {
+            minimum_svn: before, ..
+        },
+        Program::Container { minimum_svn: after, .. },
+    ) = (&pinned.program, &new.program)
+        && after < before
+    {
+        return Err(format!("utility VM {after}, but the previous key required {before}"));
+    }
+    new.minimum_tcb
+        .iter()
+        .try_for_each(|(model, version)| match pinned.minimum_tcb.get(model) {
+            Some(before) if meets_tcb(version, before) => Ok(()),
+            Some(before) => Err(format!("TCB version {version}, but the previous key required {before}")),
+            None => key_origin::check_firmware(model, version),
+        })
+}
+
+fn verify_evidence(key: &AttestedOrigin) -> Result<Option<Proven>, String> {
+    key_origin::verify(key).map_err(|why| format!("the origin of its new key is invalid, because {}", one_line(&why)))
+}
+
+impl Recovery {
+    /// Returns the origin of the new key, if it has one, after checking that it specifies both identities.
+    pub(super) fn linked_key(&self) -> Result<Option<&AttestedOrigin>, String> {
+        let Some(key) = &self.key else { return Ok(None) };
+        let id = |pem: &str| key_id(&Certificate::from_pem(pem).ok()?).ok();
+        let is_linked = key.origin.previous_key.is_some()
+            && key.origin.previous_key == id(&self.previous_service_identity)
+            && Some(&key.origin.service_key) == id(&self.service_identity).as_ref();
+        if is_linked {
+            Ok(Some(key))
+        } else {
+            Err(format!("the origin in recovery {} describes other keys", self.recovery))
+        }
+    }
+
+    pub(super) fn binding(&self) -> Option<&Binding> {
+        self.key.as_ref()?.origin.binding.as_ref()
+    }
+
+    /// Returns the known voters that approved the new key, who must be a majority.
+    pub(super) fn verify_approvals<'a>(&self, witnesses: &'a Witnesses) -> Result<Vec<&'a Witness>, String> {
+        let key = self.linked_key()?.ok_or(NOT_BOUND)?;
+        if verify_evidence(key)?.is_none() && witnesses.binding.is_some() {
+            return Err(NOT_BOUND.into());
+        }
+        let has_approved = |voter: &&Witness| {
+            self.approval_of(voter)
+                .is_some_and(|approval| approval.origin == key.origin)
+        };
+        let (signers, others): (Vec<_>, Vec<_>) = witnesses
+            .members
+            .iter()
+            .filter(|member| member.is_counted)
+            .partition(has_approved);
+        if signers.len() > others.len() {
+            return Ok(signers);
+        }
+        let names: Vec<&str> = others.iter().map(|voter| voter.label()).collect();
+        Err(format!(
+            "only {} of the {} voting members have approved its new key, and a majority must do so with `cgs member \
+             recover`. Missing: {}",
+            signers.len(),
+            signers.len() + others.len(),
+            one_line(&names.join(", "))
+        ))
+    }
+
+    fn approval_of(&self, voter: &Witness) -> Option<KeyApproval> {
+        let message = Sign1::from_bytes(&BASE64_STANDARD.decode(self.approvals.get(&voter.id)?).ok()?).ok()?;
+        message
+            .verify(&Certificate::from_pem(&voter.certificate).ok()?.public_key().ok()?)
+            .ok()?;
+        (message.text_header("ccf.gov.msg.type") == Some(APPROVAL_TYPE)).then_some(())?;
+        serde_json::from_slice(message.payload()?).ok()
+    }
+}
+
+impl Service {
+    /// Signs and sends an approval, which the caller must have checked against the [`KeyRequirements`].
+    pub(super) async fn send_approval(&self, approval: &KeyApproval) -> Result<()> {
+        let identity = self.connection().identity()?;
+        let payload = serde_json::json!(approval).to_string();
+        let message = identity.sign_request(APPROVAL_TYPE, None, payload.as_bytes()).await?;
+        let path = format!("/gov/recovery/members/{}:approve?{API_VERSION}", identity.id());
+        self.connection().post(&path, Body::Cose(message)).await.map(drop)
+    }
+}

@@ -1,0 +1,82 @@
+//! Compares SEV-SNP evidence with a key's binding.
+
+use attestation::{Caci, Document, Proven, Trail, Verifier, uvm};
+use base64::prelude::*;
+use protocol::custody::{AttestedOrigin, Binding, Program, SnpEvidence};
+
+/// Stands for the processor model in reports before version 3, which do not state it.
+const UNKNOWN_MODEL: u32 = 0;
+
+/// Returns the binding that describes the node in verified evidence, or `None` without an SEV-SNP report.
+#[must_use]
+pub fn describe_node(proven: &Proven) -> Option<Binding> {
+    let snp = proven.snp.as_ref()?;
+    let host_data = hex::encode(snp.report.host_data());
+    // Anyone can sign an endorsement, so only Microsoft's can replace the measurement.
+    let endorsed =
+        (proven.uvm.as_ref()).filter(|found| found.did == uvm::AZURE_ISSUER && found.feed == uvm::AZURE_FEED);
+    let program = match endorsed.and_then(|endorsement| endorsement.svn.parse().ok()) {
+        Some(minimum_svn) => Program::Container { host_data, minimum_svn },
+        None => Program::Image {
+            measurement: hex::encode(snp.report.measurement()),
+            host_data,
+        },
+    };
+    let model = format!("{:08x}", snp.report.cpuid_eax().unwrap_or(UNKNOWN_MODEL));
+    Some(Binding {
+        program,
+        minimum_tcb: [(model, snp.tcb().to_hex())].into(),
+    })
+}
+
+/// Checks that the program to which a key is bound has attested the key's origin, and returns the verified evidence.
+/// Returns `None` for a key that is not bound.
+///
+/// # Errors
+/// Describes the failed check, as a clause about the origin.
+pub fn verify(attested: &AttestedOrigin) -> Result<Option<Proven>, String> {
+    let origin = &attested.origin;
+    let (binding, evidence) = match (&origin.binding, &attested.evidence) {
+        (None, None) => return Ok(None),
+        (Some(binding), Some(evidence)) => (binding, evidence),
+        _ => return Err("it must have both a program and evidence, or neither".into()),
+    };
+    let proven = verify_evidence(evidence)?;
+    let binds = proven.bound.check_key_and_nonce(&origin.attested_bytes(), None);
+    binds.map_err(|_| "its evidence was obtained for something other than this origin")?;
+    admits(binding, &proven).map_err(|why| format!("the node that attested it does not match it: {why}"))?;
+    Ok(Some(proven))
+}
+
+/// Checks that the recorded evidence of the node with the ID `node` entitles it to a bound key.
+///
+/// # Errors
+/// Describes the failed check, as a clause about the node.
+pub fn check_node(binding: &Binding, node: &str, evidence: &SnpEvidence) -> Result<(), String> {
+    let proven = verify_evidence(evidence)?;
+    let data = proven.snp.as_ref().map(|snp| hex::encode(snp.report.report_data()));
+    if data.as_ref().and_then(|data| data.get(..64)) != Some(node) {
+        return Err("its evidence does not bind its key".into());
+    }
+    admits(binding, &proven)
+}
+
+fn admits(binding: &Binding, proven: &Proven) -> Result<(), String> {
+    binding.admits(&describe_node(proven).ok_or("it has no SEV-SNP report")?)
+}
+
+fn verify_evidence(evidence: &SnpEvidence) -> Result<Proven, String> {
+    let decode = |text: &str| {
+        BASE64_STANDARD
+            .decode(text)
+            .map_err(|_| "its evidence is not valid base64")
+    };
+    let document = Document::Caci(Caci {
+        report: decode(&evidence.quote)?,
+        chain: String::from_utf8_lossy(&decode(&evidence.endorsements)?).into_owned(),
+        uvm_endorsements: evidence.uvm_endorsements.as_deref().map(decode).transpose()?,
+        endorsed_tcb: None,
+    });
+    let verified = Verifier::new(0).verify(&document, &mut Trail::new());
+    verified.map_err(|why| format!("its evidence is invalid: {why}"))
+}

@@ -1,0 +1,29 @@
+//! The oldest firmware under which a key counts as protected.
+
+use protocol::custody::meets_tcb;
+
+/// The TCB versions that fix AMD-SB-3019, by processor model. Under earlier versions, a host can load its own microcode.
+const MINIMUM_TCB: [(&str, &str); 6] = [
+    ("00a00f11", "db18000000000000"), // Milan
+    ("00a00f12", "4418000000000000"), // Milan-X
+    ("00a10f11", "5417000000000000"), // Genoa
+    ("00a10f12", "4f17000000000000"), // Genoa-X
+    ("00aa0f02", "1917000000000000"), // Bergamo and Siena
+    ("00b00f21", "4700000000000000"), // Turin
+];
+
+/// Checks a processor model's TCB version against the minimum of this cgs version.
+///
+/// # Errors
+/// Describes the firmware and the minimum, as a noun phrase.
+pub fn check_firmware(model: &str, version: &str) -> Result<(), String> {
+    match MINIMUM_TCB.iter().find(|(known, _)| *known == model) {
+        Some((_, minimum)) if meets_tcb(version, minimum) => Ok(()),
+        Some((_, minimum)) => Err(format!(
+            "TCB version {version} on processor model {model}, which is below the minimum of {minimum}"
+        )),
+        None => Err(format!(
+            "processor model {model}, for which this cgs version knows no minimum firmware"
+        )),
+    }
+}

@@ -1,0 +1,12 @@
+//! Verifies the [origins](protocol::custody::Origin) of service keys. Nodes, clients and the audit all use these checks.
+//!
+//! [`verify`] checks one origin's evidence, and [`trace`] follows every key of a custody chain. Whether a program is
+//! trustworthy is for the caller to decide.
+
+mod evidence;
+mod firmware;
+mod history;
+
+pub use evidence::{check_node, describe_node, verify};
+pub use firmware::check_firmware;
+pub use history::{BrokenChain, ServiceKey, trace};
