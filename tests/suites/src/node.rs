@@ -55,6 +55,22 @@ impl Node {
         self.launcher = launcher;
     }
 
+    #[must_use]
+    pub fn launcher(&self) -> Vec<OsString> {
+        self.launcher.clone()
+    }
+
+    /// Prepares a node in `directory` that contacts this node, either to join or as a successor.
+    ///
+    /// # Errors
+    /// If a file system operation fails.
+    pub fn prepare_newcomer(&self, directory: &Path, settings: Settings) -> Result<Self> {
+        let join = Some(self.url().replace("https://", ""));
+        let node = Self::prepare(directory, directory, Settings { join, ..settings })?;
+        std::fs::copy(self.service_certificate(), node.service_certificate())?;
+        Ok(node)
+    }
+
     /// Starts the node process without waiting for it to become ready.
     ///
     /// # Errors

@@ -33,6 +33,8 @@ pub struct Settings {
     pub join: Option<String>,
     /// `command.join.code_transparent_statement_path`, if the joining node presents a transparent statement.
     pub join_statement: Option<PathBuf>,
+    /// The `command.join.successor` setting.
+    pub successor: bool,
     /// Log filter (`CGS_LOG`), if not the default.
     pub log: Option<String>,
 }
@@ -57,6 +59,7 @@ impl Settings {
             recover: None,
             join: None,
             join_statement: None,
+            successor: false,
             log: None,
         })
     }
@@ -107,6 +110,9 @@ impl Settings {
                 "service_certificate_file": "service_cert.pem",
                 "join": {"target_rpc_address": target},
             });
+            if self.successor {
+                settings["command"]["join"]["successor"] = true.into();
+            }
             if let Some(statement) = &self.join_statement {
                 settings["command"]["join"]["code_transparent_statement_path"] = json!(statement);
             }

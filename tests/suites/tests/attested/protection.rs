@@ -18,74 +18,17 @@ use ledger::{
 };
 use serde_json::{Value, json};
 use suites::{
-    Consortium, KeyFolder, Node, Processor, ProgramOutput, Result, Settings, action, audit_report, cgs, cgs_binary,
-    chunks, copy_directory, recompute, repository, run, scratch,
+    Consortium, KeyFolder, Node, ProgramOutput, Result, Settings, action, audit_report, cgs, cgs_binary, chunks, recompute, run,
+    scratch,
 };
 
-use super::{NOT_AS_EXPECTED, NOT_VERIFIABLE};
+use super::{
+    NOT_AS_EXPECTED, NOT_VERIFIABLE,
+    image::{Image, copy_independent_audit},
+};
 
 const ATTESTED: &str = "program-attested";
 const ENCRYPTED: &str = "memory-encrypted";
-
-/// Digests of the public keys of AMD's root for Milan, and of the simulated processor's root.
-const MILAN_ROOT: &str = "9f056bee44377e29308cb5ffa895bdfb62d18881fa6bed8d6f075b0204089cb9";
-const SIMULATED_ROOT: &str = "3f5140c972bc2fca2ff1be122c8f8df4e28041ef5a623abd0ac700fd536e3082";
-
-/// A node image with a tiny firmware, launched with four vCPUs.
-struct Image {
-    manifest: String,
-    contents: Value,
-    /// The independent audit computes this value, so `cgs` accepts the node only if both implementations agree.
-    measurement: String,
-}
-
-impl Image {
-    fn create(directory: &Path, version: &str) -> Result<Self> {
-        let firmware = fs::read(repository().join("tests/data/deployment/launch/firmware.bin"))?;
-        let part = |name: &str, bytes: &[u8]| -> Result<Value> {
-            let file = format!("{name}-{version}");
-            fs::write(directory.join(&file), bytes)?;
-            Ok(json!({"file": file, "sha256": hex::encode(crypto::sha256(bytes))}))
-        };
-        let contents = json!({
-            "format": 1, "role": "node", "version": version, "commandLine": "console=ttyS0",
-            "firmware": part("firmware", &firmware)?, "kernel": part("kernel", b"kernel")?,
-            "initrd": part("initrd", version.as_bytes())?, "programs": {"cgs-node": "00".repeat(32)},
-        });
-        let manifest = directory
-            .join(format!("node-{version}.guest.json"))
-            .display()
-            .to_string();
-        fs::write(&manifest, contents.to_string())?;
-        let script = "import { readNodeImage } from './node-image.mjs'; \
-                      console.log(readNodeImage(process.argv[1], [4])[0].measurement)";
-        let mut node = Command::new("node");
-        node.args(["--input-type=module", "--eval", script, &manifest]);
-        let printed = run(node.current_dir(repository().join("tools/audit")))?.expect_success("node-image.mjs")?;
-        Ok(Self {
-            manifest,
-            contents,
-            measurement: printed.trim().to_owned(),
-        })
-    }
-
-    /// Returns the `attestation` settings of a node that has booted this image.
-    fn boot(&self) -> Result<Value> {
-        let measurement = hex::decode(&self.measurement)?.as_slice().try_into()?;
-        Ok(Processor::for_guest(measurement, [0; 32])?.settings())
-    }
-
-    /// Lists the binary that `node` runs in the manifest.
-    async fn list_binary_of(&mut self, node: &Node) -> Result<()> {
-        let version = node.api(None)?.get("/app/version").await?.json()?;
-        self.contents["programs"]["cgs-node"] = version["buildDigest"].clone();
-        Ok(fs::write(&self.manifest, self.contents.to_string())?)
-    }
-
-    fn options(&self) -> [&str; 4] {
-        ["--image", &self.manifest, "--processors", "4"]
-    }
-}
 
 struct Fixture {
     directory: PathBuf,
@@ -163,17 +106,6 @@ impl Fixture {
         Ok(())
     }
 
-    /// Copies the independent audit, and makes the copy trust the simulated processor.
-    fn copy_independent_audit(&self) -> Result<()> {
-        let copy = self.directory.join("audit");
-        copy_directory(&repository().join("tools/audit"), &copy)?;
-        let roots = copy.join("evidence-report.mjs");
-        Ok(fs::write(
-            &roots,
-            fs::read_to_string(&roots)?.replace(MILAN_ROOT, SIMULATED_ROOT),
-        )?)
-    }
-
     async fn change_join_policy(&self, name: &str, measurement: &str) -> Result<()> {
         let change = action(name, &json!({ "measurement": measurement }));
         self.consortium.pass(&self.node.api(None)?, &[change]).await.map(drop)
@@ -198,7 +130,7 @@ async fn program_is_attested_only_by_images_that_member_supplies() -> Result<()>
     };
     fixture.node.start().await?;
     fixture.consortium.activate_and_open(&fixture.node).await?;
-    fixture.copy_independent_audit()?;
+    copy_independent_audit(&fixture.directory.join("audit"))?;
     old.list_binary_of(&fixture.node).await?;
 
     wrong_images_are_explained(&fixture, &old, &new)?;

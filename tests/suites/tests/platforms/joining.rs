@@ -10,7 +10,7 @@ use super::host::{Host, Service, isolated};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 
-async fn wait_for<T>(node: &Node, find: impl AsyncFn() -> Option<T>) -> T {
+pub(super) async fn wait_for<T>(node: &Node, find: impl AsyncFn() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
         if let Some(found) = find().await {
@@ -23,12 +23,9 @@ async fn wait_for<T>(node: &Node, find: impl AsyncFn() -> Option<T>) -> T {
 
 /// Starts a second node in `guest`, and returns the node and its ID once it is pending.
 async fn request_to_join(host: &Host, service: &Service<'_>, guest: &str) -> Result<(Node, String)> {
-    let settings = Settings {
-        join: Some(service.node.url().replace("https://", "")),
-        ..Settings::on_free_port()?
-    };
-    let mut second = Node::prepare(&host.directory.join("second"), service.keys.path(), settings)?;
-    std::fs::copy(service.node.service_certificate(), second.service_certificate())?;
+    let mut second = service
+        .node
+        .prepare_newcomer(&host.directory.join("second"), Settings::on_free_port()?)?;
     second.set_launcher(host.launcher(guest));
     second.spawn()?;
 

@@ -1,6 +1,7 @@
 //! Unmodified nodes and sidecars in the simulated guest (`tests/simulated-guest`), on each SEV-SNP platform.
 
 mod azure_template;
+mod custody;
 mod first_start;
 mod hardware_check;
 mod host;

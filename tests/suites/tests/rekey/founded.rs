@@ -1,5 +1,6 @@
 //! A strict service that one founder creates and that other members join later.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -44,7 +45,11 @@ pub(crate) struct Founded {
 impl Founded {
     /// Starts the service and activates the founder, without opening the service.
     pub(crate) async fn start(name: &str, key: &RecoveryKey) -> Result<Self> {
-        let directory = scratch(name)?;
+        Self::start_in(scratch(name)?, key, Vec::new()).await
+    }
+
+    /// Like [`Self::start`], but runs every node through `launcher`, such as a simulated guest.
+    pub(crate) async fn start_in(directory: PathBuf, key: &RecoveryKey, launcher: Vec<OsString>) -> Result<Self> {
         let founder = Member::create(&directory, "founder")?;
         let key_file = directory.join("founder_enc_pubk.pem");
         std::fs::write(&key_file, &key.public)?;
@@ -59,6 +64,7 @@ impl Founded {
         config["command"]["start"]["members"] =
             json!([{"certificate_file": founder.certificate_file, "encryption_public_key_file": key_file}]);
         std::fs::write(&file, config.to_string())?;
+        node.set_launcher(launcher);
         node.start().await?;
         let consortium = Consortium { members: vec![founder] };
         let service = Self {
@@ -179,7 +185,9 @@ impl Founded {
         self.node.run_while_suspended(copy)?;
         let settings = Settings::on_free_port()?;
         move_port(&directory.join("node.json"), self.node.port(), settings.port)?;
-        Ok(Node::from_directory(&directory, settings))
+        let mut copy = Node::from_directory(&directory, settings);
+        copy.set_launcher(self.node.launcher());
+        Ok(copy)
     }
 
     /// Stops the node, and starts to recover the service on a new node. Returns the lost node.
@@ -189,6 +197,7 @@ impl Founded {
         let earlier = self.node.identity()?;
         let settings = Settings::on_free_port()?;
         let mut node = Node::for_recovery(&self.directory.join(name), &self.node.ledger(), &earlier, settings)?;
+        node.set_launcher(self.node.launcher());
         node.start().await?;
         self.consortium.approve_recovery(&node, &earlier).await?;
         Ok(std::mem::replace(&mut self.node, node))
@@ -240,4 +249,31 @@ fn move_port(config: &Path, from: u16, to: u16) -> Result<()> {
         config,
         text.replace(&format!(":{from}\""), &format!(":{to}\"")),
     )?)
+}
+
+/// A guest that runs another program than the service's nodes.
+pub(crate) struct OtherProgram {
+    pub(crate) measurement: String,
+    pub(crate) launcher: Vec<OsString>,
+}
+
+impl OtherProgram {
+    /// Votes to admit the program. If the vote passes, asserts that its node is neither recorded nor given any file.
+    /// Returns whether the vote passed.
+    pub(crate) async fn try_to_join(&self, node: &Node, voters: &Consortium) -> Result<bool> {
+        let api = node.api(Some(voters.first()))?;
+        let admit = action("add_snp_measurement", &json!({"measurement": self.measurement}));
+        if voters.pass(&api, &[admit]).await.is_err() {
+            return Ok(false);
+        }
+        let mut other = node.prepare_newcomer(&node.directory().join("other"), Settings::on_free_port()?)?;
+        other.set_launcher(self.launcher.clone());
+        other.spawn()?;
+        other.wait_for_log("waits as a successor")?;
+        let pending = api.get("/node/network/nodes?status=Pending").await?.json()?;
+        assert_eq!(pending["nodes"], json!([]));
+        assert!(!other.directory().join("ledger.state/identity.sealed").exists());
+        assert_eq!(ledger::files::names(&other.ledger())?, [""; 0]);
+        Ok(true)
+    }
 }

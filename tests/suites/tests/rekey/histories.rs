@@ -2,14 +2,15 @@
 //! and then decrypts the ledgers of all copies with every subset of the recovery keys.
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 use suites::chunks::{self, Entry};
-use suites::{Consortium, Member, Node, Result, SeededRng, action};
+use suites::{Consortium, Member, Node, Result, SeededRng, action, scratch};
 
 use super::decryption::{Decryption, KeySet};
-use super::founded::{Founded, RecoveryKey};
+use super::founded::{Founded, OtherProgram, RecoveryKey};
 
 const RECOVERY_KEYS: usize = 8;
 const MAX_MEMBERS: usize = 4;
@@ -66,17 +67,26 @@ struct History<'a> {
     /// Disks that have not been started yet, each with the founder's identity at the time.
     old_disks: Vec<(Node, Member)>,
     stopped: Vec<Node>,
+    /// The program that the founder tries to admit to each old disk.
+    other: Option<&'a OtherProgram>,
 }
 
 #[tokio::test]
 async fn d64_only_accepted_quorums_decrypt_deposits_in_any_copy() -> Result<()> {
+    run_histories("custody", &[], None).await
+}
+
+/// Runs random histories on nodes that start through `launcher`.
+pub(crate) async fn run_histories(name: &str, launcher: &[OsString], other: Option<&OtherProgram>) -> Result<()> {
     let histories = std::env::var("CGS_HISTORIES").map_or(Ok(2), |count| count.parse())?;
     let mut random = SeededRng::roll()?;
     let keys: Vec<RecoveryKey> = (0..RECOVERY_KEYS)
         .map(|_| RecoveryKey::generate())
         .collect::<Result<_>>()?;
     for number in 0..histories {
-        let mut history = History::found(&format!("custody-{number}"), &keys, number % 2 == 1).await?;
+        let service = Founded::start_in(scratch(&format!("{name}-{number}"))?, &keys[0], launcher.to_vec()).await?;
+        let mut history = History::found(service, &keys, number % 2 == 1).await?;
+        history.other = other;
         let mut steps: Vec<Step> = STEPS.iter().flat_map(|(step, count)| vec![*step; *count]).collect();
         while !steps.is_empty() {
             let step = steps.swap_remove(index(&mut random, steps.len()));
@@ -98,9 +108,10 @@ fn index(random: &mut SeededRng, length: usize) -> usize {
 impl<'a> History<'a> {
     /// Founds a service whose token key exists before a second member deposits. That member joins either before or
     /// after the service opens, and the founder keeps a disk from before it joined.
-    async fn found(name: &str, keys: &'a [RecoveryKey], joins_before_opening: bool) -> Result<Self> {
+    async fn found(service: Founded, keys: &'a [RecoveryKey], joins_before_opening: bool) -> Result<Self> {
         let mut history = Self {
-            service: Founded::start(name, &keys[0]).await?,
+            service,
+            other: None,
             keys,
             held: vec![0],
             keys_used: 1,
@@ -238,6 +249,9 @@ impl<'a> History<'a> {
         for attempt in attempts {
             // An attempt succeeds only on a disk from before the other members joined.
             let _ = alone.pass(&api, &[attempt]).await;
+        }
+        if let Some(other) = self.other {
+            other.try_to_join(&node, &alone).await?;
         }
         node.stop().await?;
         self.stopped.push(node);

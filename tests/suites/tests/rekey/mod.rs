@@ -2,8 +2,8 @@
 
 mod circle;
 mod decryption;
-mod founded;
-mod histories;
+pub(crate) mod founded;
+pub(crate) mod histories;
 mod strict;
 
 use std::collections::BTreeSet;

@@ -1,0 +1,8 @@
+//! Bound service keys, handovers and signed recoveries (D80 to D82).
+
+mod bound_key;
+mod forgeries;
+mod handover;
+mod interruption;
+mod recovery;
+mod strict_service;
