@@ -1,5 +1,6 @@
 // Goes through a ledger, transaction by transaction.
 
+import { checkBoundNodes } from "./binding.mjs";
 import { Charges } from "./charges.mjs";
 import { isDecidedAgain } from "./repeated-decisions.mjs";
 import { checkConsent, checkVotelessWithdrawals } from "./consent.mjs";
@@ -8,8 +9,10 @@ import { checkCustody, checkFirstCustody } from "./custody-writes.mjs";
 import { recompute } from "./decisions.mjs";
 import { checkDocumentBallots } from "./document-ballots.mjs";
 import { flagEarlierRules } from "./earlier-rules.mjs";
+import { checkFrozenLedger } from "./handovers.mjs";
 import { Jobs } from "./jobs.mjs";
 import { checkKeyChange, isKeyChange } from "./key-changes.mjs";
+import { KeyHistory } from "./key-history.mjs";
 import { readLedger } from "./ledger.mjs";
 import { Tree } from "./merkle.mjs";
 import { checkOwnerAccess } from "./owner-access.mjs";
@@ -21,6 +24,7 @@ import { checkRemovals } from "./removals.mjs";
 import { checkQuestions } from "./questions.mjs";
 import { Report } from "./report.mjs";
 import { checkResults } from "./results.mjs";
+import { isServiceKeyStep } from "./service-key-steps.mjs";
 import { SignedConsent } from "./signed-consent.mjs";
 import { checkSoftware } from "./software.mjs";
 import { checkStatements } from "./statements.mjs";
@@ -32,6 +36,7 @@ export class Audit {
   #outside = new Outside();
   #charges = new Charges();
   #custody = new CustodyHistory();
+  #keys = new KeyHistory();
   #signedConsent = new SignedConsent();
   #jobs = new Jobs();
   #trustedHosts = new TrustedHosts();
@@ -53,7 +58,7 @@ export class Audit {
       await this.#take(entry);
     }
     this.#report.budgets = this.#charges.budgets(this.#state);
-    this.#report.custody = this.#custody.summary(this.#state);
+    this.#report.custody = { ...this.#custody.summary(this.#state), ...this.#keys.summary(this.#protection) };
     this.#report.jobs = this.#jobs.summary(this.#state);
     this.#report.trustedHosts = this.#trustedHosts.summary();
     this.#report.evidence = this.#evidence?.summary();
@@ -79,7 +84,7 @@ export class Audit {
       checkRehearsal({ entry, state: this.#state, report: this.#report });
     } else if (this.#state.get(SERVICE_INFO, ONLY) !== undefined) {
       const given = { entry, state: this.#state, report: this.#report, last: this.#last };
-      if (!isRecoveryStep(given)) {
+      if (!isRecoveryStep(given) && !isServiceKeyStep(given)) {
         this.#checkUndecided(entry);
       }
     } else {
@@ -89,6 +94,9 @@ export class Audit {
     this.#runCheck(checkDocumentBallots, entry);
     this.#runCheck((...given) => this.#jobs.check(...given), entry);
     this.#runCheck((...given) => this.#custody.check(...given), entry);
+    this.#runCheck((...given) => this.#keys.check(...given), entry);
+    this.#runCheck(checkBoundNodes, entry);
+    this.#runCheck(checkFrozenLedger, entry);
     this.#last = { seqno: entry.seqno, id: idOf(entry) };
     this.#state.apply(entry.seqno, entry.tables);
     this.#tree?.append(entry.leaf());

@@ -181,16 +181,18 @@ function isRegistered([id, , kind], state) {
 // ---- After a recovery ----
 
 // What was counted or withdrawn after the end of the recovered files is lost. So a contract that depends on it waits for all who
-// decide on it; a member for whom it waits, or undefined.
+// decide on it; a member for whom it waits, or undefined. A handover loses nothing.
 function awaitedSinceRecovery(contract, terms, state) {
   const recoveries = state.entries(RECOVERIES).sort(([one], [other]) => Number(one) - Number(other));
-  const created = jsonOf(recoveries.at(-1)?.[1])?.createTransactionId;
+  const created = recoveries.map(([, record]) => jsonOf(record)).findLast(({ handover }) => handover !== true)?.createTransactionId;
   if (created === undefined) {
     return undefined;
   }
-  const hasSigned = (id) => recordOf(RECOVERY_CONFIRMATIONS, binaryOf(id), state).createTransactionId === created;
+  const seqnoOf = (transaction) => Number(transaction?.split(".")[1]);
+  // After a later handover, a confirmation specifies the handover's first transaction.
+  const hasSigned = (id) => seqnoOf(recordOf(RECOVERY_CONFIRMATIONS, binaryOf(id), state).createTransactionId) >= seqnoOf(created);
   const awaited = (terms.parties ?? membersWhoDecide(state)).find((id) => !hasSigned(id));
-  return awaited !== undefined && dependsOnEarlier(contract, terms, Number(created.split(".")[1]), state) ? awaited : undefined;
+  return awaited !== undefined && dependsOnEarlier(contract, terms, seqnoOf(created), state) ? awaited : undefined;
 }
 
 // Limits and jobs end with their contract; budgets and withdrawals go on under the contract that replaces it.

@@ -7,7 +7,7 @@
 
 import { sha256 } from "./ledger.mjs";
 import { ONLY, binaryOf, jsonOf } from "./state.mjs";
-import { CUSTODY, CUSTODY_TIP, FORMAT } from "./tables.mjs";
+import { CUSTODY, CUSTODY_TIP, FORMAT, ORIGINS } from "./tables.mjs";
 
 const LEVEL = 3;
 const LINK_LABEL = Buffer.from("cgs custody\0");
@@ -29,8 +29,9 @@ export function isStarted(view) {
   return eventAt(view, 0) !== undefined;
 }
 
+// Only a strict service has origins, and a handover records one.
 export function isStrict(view) {
-  return eventAt(view, 0)?.strict === true;
+  return eventAt(view, 0)?.strict === true || view.entries(ORIGINS).length > 0;
 }
 
 // The threshold, the holders, the voters and the unconfirmed keys of the latest epoch, or undefined before the first epoch.
@@ -48,6 +49,9 @@ export function append(draft, entry, event) {
   const linked = sha256(LINK_LABEL, Buffer.from(hash, "hex"), sha256(Buffer.from(record, "latin1")));
   const head = `${Number(length) + 1}.${linked.toString("hex")}`;
   draft.put(CUSTODY, length, record);
+  if (event.kind === "origin") {
+    draft.put(ORIGINS, binaryOf(event.origin.serviceKey), length);
+  }
   putTip(draft, event.kind === "epoch" ? { head, epoch: Number(length) } : { ...tip, head });
 }
 
@@ -57,7 +61,14 @@ export function isQuorum({ threshold, holders }, isIncluded) {
   return included.some(({ owner }) => owner) || included.length >= Math.max(threshold, 1);
 }
 
-function eventAt(view, number) {
+// The events that a transaction appends, in order, with the numbers of their entries.
+export function eventsIn(entry) {
+  const records = [...(entry.tables.get(CUSTODY) ?? [])];
+  const events = records.map(([key, record]) => ({ number: Number(key), event: jsonOf(record ?? undefined)?.event ?? {} }));
+  return events.sort((one, other) => one.number - other.number);
+}
+
+export function eventAt(view, number) {
   return jsonOf(view.get(CUSTODY, String(number)))?.event;
 }
 

@@ -3,10 +3,10 @@
 
 import { readFileSync } from "node:fs";
 
-import { hasCustodyLevel, isQuorum, tipOf } from "./custody-chain.mjs";
+import { eventsIn, hasCustodyLevel, isQuorum, tipOf } from "./custody-chain.mjs";
 import { sha256 } from "./ledger.mjs";
 import { ONLY, jsonOf, textOf } from "./state.mjs";
-import { CONSTITUTION, CUSTODY, FORMAT, SERVICE_INFO } from "./tables.mjs";
+import { CONSTITUTION, FORMAT, SERVICE_INFO } from "./tables.mjs";
 
 // The SHA-256 digests of the constitutions that this and earlier cgs versions shipped.
 const RELEASED = JSON.parse(readFileSync(new URL("released-constitutions.json", import.meta.url), "utf8"));
@@ -23,9 +23,8 @@ export class CustodyHistory {
     if (digest !== undefined && digest !== this.#summary.constitutions.at(-1)?.digest) {
       this.#summary.constitutions.push({ transaction, digest, released: RELEASED.includes(digest) });
     }
-    const records = [...(entry.tables.get(CUSTODY) ?? [])].sort(([one], [other]) => Number(one) - Number(other));
-    for (const [, record] of records) {
-      this.#take(transaction, jsonOf(record ?? undefined)?.event ?? {});
+    for (const { event } of eventsIn(entry)) {
+      this.#take(transaction, event);
     }
   }
 
@@ -37,6 +36,8 @@ export class CustodyHistory {
   #take(transaction, event) {
     if (event.kind === "start") {
       Object.assign(this.#summary, { strict: event.strict === true, complete: event.upgraded === false });
+    } else if (event.kind === "origin") {
+      this.#summary.strict = true;
     } else if (event.kind === "epoch") {
       const holders = event.holders.map(({ member, key, owner }) => ({
         member, key, owner, alone: isQuorum(event, (other) => other.key === key),

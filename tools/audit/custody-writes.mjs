@@ -1,21 +1,23 @@
-// Checks the custody records in transactions that are neither a decision, a key change, a drill nor a step of a recovery. Only
-// the first transaction, a restart, an acknowledgement and the primary's own rekey can write them (custody.mjs).
+// Checks the custody records in transactions that are neither a decision, a key change, a drill, an approval of a service key nor
+// a step of a recovery or handover. Only the first transaction, a restart, an acknowledgement and the primary's own rekey can write
+// them (custody.mjs).
 
-import { hasCustodyLevel } from "./custody-chain.mjs";
-import { recordEvent, settleEpoch, startNewService } from "./custody.mjs";
+import { hasCustodyLevel, isStrict } from "./custody-chain.mjs";
+import { recordEvent, recordOrigin, settleEpoch, startNewService } from "./custody.mjs";
 import { parseRequest } from "./cose.mjs";
 import { issueShares } from "./effects.mjs";
 import { compareWrites, take } from "./expected-writes.mjs";
 import { recordConfirmation } from "./member-confirmations.mjs";
+import { recordedOrigin } from "./origins.mjs";
 import { isAcknowledged } from "./recovery-confirmations.mjs";
 import { sharesOf, raiseThreshold } from "./share-holders.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import {
-  CUSTODY, CUSTODY_TIP, DEPARTURES, MEMBERS_ACKS, MEMBERS_INFO, MEMBER_CONFIRMATIONS, NODE_SECRETS, RECOVERY_SHARES, RESUMES,
-  SECRETS, SERVICE_CONFIG, SERVICE_INFO, THRESHOLD_FOLLOWS,
+  AWAITED_JOIN_POLICY, CUSTODY, CUSTODY_TIP, DEPARTURES, HANDOVER, KEY_APPROVALS, MEMBERS_ACKS, MEMBERS_INFO, MEMBER_CONFIRMATIONS,
+  NODE_SECRETS, ORIGINS, RECOVERY_SHARES, RESUMES, SECRETS, SERVICE_CONFIG, SERVICE_INFO, THRESHOLD_FOLLOWS,
 } from "./tables.mjs";
 
-const CUSTODY_TABLES = [CUSTODY, CUSTODY_TIP, DEPARTURES, MEMBER_CONFIRMATIONS];
+const CUSTODY_TABLES = [CUSTODY, CUSTODY_TIP, DEPARTURES, MEMBER_CONFIRMATIONS, ORIGINS, KEY_APPROVALS, HANDOVER, AWAITED_JOIN_POLICY];
 const REKEY_TABLES = [SECRETS, NODE_SECRETS, RECOVERY_SHARES];
 
 export function checkFirstCustody(entry, state, report) {
@@ -26,6 +28,10 @@ export function checkFirstCustody(entry, state, report) {
     }
   }
   startNewService(draft, entry, jsonOf(entry.tables.get(CUSTODY)?.get("0") ?? undefined)?.event?.strict === true);
+  const attested = recordedOrigin(entry);
+  if (attested !== undefined && isStrict(draft)) {
+    recordOrigin(draft, entry, attested);
+  }
   compareWrites(entry, draft, report, CUSTODY_TABLES);
 }
 

@@ -12,13 +12,16 @@ import { isDeepStrictEqual } from "node:util";
 import { append, hasCustodyLevel, isQuorum, isStarted, isStrict, latestEpoch, putTip, tipOf } from "./custody-chain.mjs";
 import { issueShares, rekey } from "./effects.mjs";
 import { sha256 } from "./ledger.mjs";
+import { hasOption } from "./records.mjs";
 import { decides, hasVote } from "./resumes.mjs";
 import { sharesOf, raiseThreshold, recoveryKeyDigest } from "./share-holders.mjs";
 import { ONLY, jsonOf, textOf } from "./state.mjs";
 import {
   CONSTITUTION, DEPARTURES, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CONFIRMATIONS, PROPOSALS, PROPOSALS_INFO, SECRETS,
-  SERVICE_INFO, SERVICE_OPTIONS, THRESHOLD_FOLLOWS,
+  SERVICE_INFO, THRESHOLD_FOLLOWS,
 } from "./tables.mjs";
+
+export const MEMBERS_ONLY = "members-only-governance";
 
 const CUSTODY_ACTIONS = [
   "remove_member", "set_cgs_runtime_options", "set_constitution", "set_member", "set_member_data", "set_recovery_threshold",
@@ -38,6 +41,13 @@ export function startNewService(draft, entry, strict) {
 export function recordEvent(draft, entry, kind) {
   if (startIfUpgraded(draft, entry)) {
     append(draft, entry, { kind });
+  }
+}
+
+// Records the origin of the key that the transaction introduces.
+export function recordOrigin(draft, entry, attested) {
+  if (hasCustodyLevel(draft)) {
+    append(draft, entry, { kind: "origin", ...attested });
   }
 }
 
@@ -142,14 +152,23 @@ export function mayRemoveAbsentMember(view, votes) {
 
 // Throws if two members of a strict service have the same recovery key.
 export function checkDistinctKeys(draft) {
+  const id = isStrict(draft) ? findDuplicateKey(draft) : undefined;
+  if (id !== undefined) {
+    throw new Error(`member m[${id}] would have the same recovery key as another member, which a strict service refuses`);
+  }
+}
+
+// The ID of a member that has the same recovery key as another member, or undefined.
+export function findDuplicateKey(view) {
   const digests = new Set();
-  for (const [id, key] of isStrict(draft) ? draft.entries(MEMBERS_KEYS) : []) {
+  for (const [id, key] of view.entries(MEMBERS_KEYS)) {
     const digest = recoveryKeyDigest(textOf(key));
     if (digest !== undefined && digests.has(digest)) {
-      throw new Error(`member m[${textOf(id)}] would have the same recovery key as another member, which a strict service refuses`);
+      return textOf(id);
     }
     digests.add(digest);
   }
+  return undefined;
 }
 
 // Throws if, on a strict service, one member and the unconfirmed keys are a quorum of `next` but were none of `latest`.
@@ -177,7 +196,7 @@ function hasSameMembers(epoch, other) {
 
 function checkStrictRules(draft) {
   checkDistinctKeys(draft);
-  if (isStrict(draft) && !hasOption(draft, "members-only-governance")) {
+  if (isStrict(draft) && !hasOption(draft, MEMBERS_ONLY)) {
     throw new Error("a strict service cannot disable members-only governance");
   }
 }
@@ -210,14 +229,6 @@ function currentEpoch(draft) {
   const epoch = { ...sharesOf(draft), voters: members.filter(([, info]) => decides(jsonOf(info))).map(([id]) => textOf(id)) };
   const unconfirmed = epoch.holders.filter((holder) => !isConfirmed(draft, holder)).map(({ key }) => key);
   return unconfirmed.length === 0 ? epoch : { ...epoch, unconfirmed };
-}
-
-function hasOption(draft, option) {
-  try {
-    return jsonOf(draft.get(SERVICE_OPTIONS, option)).status === "enabled";
-  } catch {
-    return false;
-  }
 }
 
 // If a participant has joined since the latest epoch and any participant requires all shares, the threshold follows their number.

@@ -96,10 +96,18 @@ function fieldsOf(bytes, family) {
     firmware: tcbPolicy(family.cpuid, Buffer.from(tcb).reverse().toString("hex")),
     // Since version 3.
     model: version >= 3 ? [bytes[0x188], bytes[0x189]] : undefined,
+    cpuid: version >= 3 ? cpuidOf(bytes.subarray(0x188, 0x18b)) : undefined,
     chipId: bytes.subarray(0x1a0, 0x1e0),
     // What the processor has signed, for the digest of the evidence.
     statement: sha256(bytes.subarray(0, SIGNED)),
   };
+}
+
+// CPUID stores the family as a four-bit base family and an extended family, which holds any amount above 15.
+function cpuidOf([family, model, stepping]) {
+  const base = Math.min(family, 0xf);
+  const eax = ((family - base) << 20) | ((model >> 4) << 16) | (base << 8) | ((model & 0xf) << 4) | (stepping & 0xf);
+  return eax.toString(16).padStart(8, "0");
 }
 
 function checkKey({ signingKey }, chain, { name }) {

@@ -6,6 +6,8 @@
 
 import { X509Certificate, randomUUID } from "node:crypto";
 
+import { checkCertifiedKey } from "./binding.mjs";
+import { sha256 } from "./ledger.mjs";
 import { SERVICE_CONFIG, SERVICE_INFO } from "./tables.mjs";
 import { ONLY, jsonOf, textOf } from "./state.mjs";
 
@@ -19,6 +21,9 @@ export const UNRECORDED = `a certificate that is not in the ledger: ${randomUUID
 // The certificate, PEM; throws where the service refuses one. If the ledger has none, UNRECORDED.
 export function certificateFor(draft, entry, wanted) {
   const isForNode = wanted.request !== undefined;
+  if (isForNode) {
+    checkCertifiedKey(draft, requestedKeyId(wanted.request));
+  }
   const settings = jsonOf(draft.get(SERVICE_CONFIG, ONLY)) ?? {};
   const setting = `maximum_${isForNode ? "node" : "service"}_certificate_validity_days`;
   const most = settings[setting] ?? DEFAULT_MOST_DAYS;
@@ -75,6 +80,14 @@ function startOf(text) {
     throw new Error(`Failed to make a certificate: ${text} is no start of a validity`);
   }
   return time;
+}
+
+function requestedKeyId(pem) {
+  try {
+    return sha256(keyOfRequest(pem)).toString("hex");
+  } catch {
+    return undefined;
+  }
 }
 
 // The SubjectPublicKeyInfo of a signing request (PKCS#10): the third member of the first member.

@@ -4,11 +4,11 @@
 import { sha256 } from "./ledger.mjs";
 import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
 import { NODES_CLAIMS, NODES_INFO, SERVICE_INFO } from "./tables.mjs";
+import { meetsTcb } from "./tcb.mjs";
 
 const POLICY = "public:ccf.gov.nodes.snp.";
 const JOIN_PROGRAM = "public:ccf.gov.nodes.node_join_policy";
 const ALLOWED = '"AllowedToJoin"';
-const VERSION = /^[0-9a-f]{16}$/i;
 
 export function checkTrustedNodes(entry, state, report) {
   for (const [id, record] of entry.tables.get(NODES_INFO) ?? []) {
@@ -35,7 +35,7 @@ function isAllowed(claims, state) {
   const isMeasured = rule("measurements", measurement) === ALLOWED || isEndorsed(utility, rule);
   const least = jsonOf(rule("tcb_versions", cpuid))?.hexstring;
   const isKnown = rule("host_data", hostData) !== undefined || isVouchedFor(claims.host_data_statement, state);
-  return isMeasured && isKnown && isRecent(version, least);
+  return isMeasured && isKnown && meetsTcb(version, least);
 }
 
 // The program of the members that stands has accepted a signed statement about the host data.
@@ -47,13 +47,4 @@ function isVouchedFor(statement, state) {
 function isEndorsed(utility, rule) {
   const least = jsonOf(rule("uvm_endorsements", utility?.did))?.[utility?.feed]?.svn;
   return least !== undefined && Number(utility.svn) >= Number(least);
-}
-
-// Each component of the firmware has a byte of its own.
-function isRecent(version, least) {
-  if (!VERSION.test(version) || !VERSION.test(least)) {
-    return false;
-  }
-  const minimum = Buffer.from(least, "hex");
-  return Buffer.from(version, "hex").every((component, at) => component >= minimum[at]);
 }

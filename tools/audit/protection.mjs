@@ -113,6 +113,14 @@ export class Protection {
       : result(ENCRYPTED, `its container policy ${hostData} ${fault}`);
   }
 
+  trustedImage(measurement) {
+    return this.#images.get(measurement);
+  }
+
+  trustsContainer(hostData) {
+    return this.#containerPolicyFault(hostData) === undefined;
+  }
+
   #containerPolicyFault(hostData) {
     if (ALLOW_ALL.includes(hostData)) {
       return "allows any program";

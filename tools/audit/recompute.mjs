@@ -17,6 +17,7 @@
 // steps of a recovery, resumes.mjs the members' confirmations of restarts, key-changes.mjs the keys that members replace
 // themselves, evidence.mjs the attestation evidence of clean rooms, protection.mjs the protection levels of nodes,
 // custody.mjs the rekeys and epochs, departures.mjs and signed-consent.mjs the later rules of consent,
+// key-history.mjs and binding.mjs the origins and limits of service keys, handovers.mjs and recovered-keys.mjs their replacement,
 // jobs.mjs the approvals and runs of jobs, messages.mjs equivalent error texts.
 
 import { statSync } from "node:fs";

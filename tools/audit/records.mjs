@@ -6,7 +6,7 @@ import { UNRECORDED } from "./issued-certificates.mjs";
 import { checkHolders } from "./share-holders.mjs";
 import {
   CONSTITUTION, MEMBERS_INFO, MEMBERS_KEYS, NODES_CERTIFICATES, NODES_INFO, OPEN_PROPOSALS, PROPOSALS_INFO,
-  SERVICE_CONFIG, SERVICE_INFO,
+  SERVICE_CONFIG, SERVICE_INFO, SERVICE_OPTIONS,
 } from "./tables.mjs";
 import { ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 
@@ -59,6 +59,11 @@ export function checkNeeded(draft, touched) {
   if (isAboutShares && parsed(SERVICE_INFO, draft.get(SERVICE_INFO, ONLY), isServiceInfo).status !== "Opening") {
     checkHolders(draft);
   }
+}
+
+// Whether a service option is enabled. An unreadable option throws, so that it does not count as disabled.
+export function hasOption(view, option) {
+  return parsedIfAny(SERVICE_OPTIONS, view.get(SERVICE_OPTIONS, option), (record) => isText(record?.status))?.status === "enabled";
 }
 
 const ABOUT_SHARES = [MEMBERS_INFO, MEMBERS_KEYS, SERVICE_CONFIG, SERVICE_INFO];

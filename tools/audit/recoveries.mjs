@@ -7,20 +7,21 @@
 // The vote between begin and share is recomputed as any other decision. Here the writes that follow from the state before
 // are computed, and compared with all that the transaction has. Random, encrypted and signed values are taken from the
 // ledger, see effects.mjs.
+//
+// After a handover, the successor writes only begin and end. recovered-keys.mjs has the rules for a new key with an origin.
 
 import { X509Certificate } from "node:crypto";
 
 import { noteCompletedRecovery, recordEvent } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
+import { currentOrigin, isHandover, recordedOrigin } from "./origins.mjs";
+import { checkNewKey, recordNewKey } from "./recovered-keys.mjs";
 import { endAbsence } from "./rollbacks.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import {
   ENDORSEMENT, MEMBERS_INFO, NODES_CERTIFICATES, NODES_INFO, PREVIOUS_IDENTITY, PREVIOUS_ROOT, RECOVERIES,
   RECOVERY_SHARES, RESUME_WITNESSES, SECRETS, SERVICE_CONFIG, SERVICE_INFO, SIGNATURES, SUBMITTED_SHARES,
 } from "./tables.mjs";
-
-// Tables in which the recovering node allows its own claims, where members have no rule for them.
-const JOIN_POLICY = /^public:ccf\.gov\.nodes\.(?:snp|virtual)\.(?:host_data|measurements|tcb_versions|uvm_endorsements)$/;
 
 // Views between the last one of a service and the first one after its recovery.
 const VIEWS = 2;
@@ -63,10 +64,14 @@ function begin(step, last) {
   step.expect(isSigned, "last transaction of the earlier service", "a signature", last.id);
   const isNew = !isSameKey(earlier.cert, recorded.cert);
   step.expect(isNew, "service key", "a new one", "that of the earlier service");
+  const attested = recordedOrigin(entry);
+  checkNewKey(draft, entry, attested?.origin);
+  const handover = isHandover(attested?.origin) || undefined;
   const recovery = (earlier.recovery_count ?? 0) + 1;
   draft.put(RECOVERIES, String(recovery), binaryOf(sortedJson({
     createTransactionId: created,
     firstTransactionId: earlier.current_service_create_txid ?? null,
+    handover,
     lastTransactionId: last.id,
     previousServiceIdentity: earlier.cert,
     serviceIdentity: recorded.cert,
@@ -79,12 +84,13 @@ function begin(step, last) {
     previous_service_identity_version: draft.written(SERVICE_INFO, ONLY),
     recovery_count: recovery,
     service_data: recorded.service_data,
-    status: "Recovering",
+    status: handover ? "WaitingForRecoveryShares" : "Recovering",
   })));
   replaceNodes(step);
   draft.entries(RESUME_WITNESSES).forEach(([id]) => draft.remove(RESUME_WITNESSES, id));
   recordEvent(draft, entry, "recovery");
-  report.recovered(created, last.id);
+  recordNewKey(draft, entry, attested);
+  report.recovered(created, last.id, handover);
 }
 
 // One node, with a certificate of the new service, takes the place of all earlier ones.
@@ -103,13 +109,6 @@ function replaceNodes(step) {
     step.expect(isRight, `node ${textOf(id)}`, "trusted, with a certificate of the new service for its key", status);
     draft.put(NODES_INFO, id, value);
     draft.put(NODES_CERTIFICATES, id, step.recorded(NODES_CERTIFICATES, id));
-  }
-  for (const [table, writes] of entry.tables) {
-    for (const [key, value] of JOIN_POLICY.test(table) ? writes : []) {
-      if (value !== null && !draft.has(table, key)) {
-        draft.put(table, key, value);
-      }
-    }
   }
 }
 
@@ -138,7 +137,7 @@ function end(step) {
   const submitted = draft.entries(SUBMITTED_SHARES).map(([id]) => id);
   const needed = Math.max(1, jsonOf(draft.get(SERVICE_CONFIG, ONLY)).recovery_threshold);
   const isOwner = (id) => jsonOf(draft.get(MEMBERS_INFO, id))?.recovery_role === "Owner";
-  const isEnough = submitted.some(isOwner) || submitted.length >= needed;
+  const isEnough = isHandover(currentOrigin(draft)) || submitted.some(isOwner) || submitted.length >= needed;
   step.expect(isEnough, "number of submitted recovery shares", `at least ${needed}`, submitted.length);
   submitted.forEach((id) => endAbsence(draft, id));
   clearShares(draft);

@@ -4,10 +4,12 @@
 //   cgs.recovery_rehearsals     the last rehearsal of each member, with the request and the digest of its recovery key
 
 import { isSignedBy, parseRequest } from "./cose.mjs";
+import { isQuorum } from "./custody-chain.mjs";
 import { issueShares } from "./effects.mjs";
 import { check, compareWrites, take } from "./expected-writes.mjs";
 import { sha256 } from "./ledger.mjs";
 import { memberNamed } from "./requests.mjs";
+import { sharesOf } from "./share-holders.mjs";
 import { noteRequest } from "./signed-time.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
 import { MEMBERS_CERTS, MEMBERS_KEYS, RECOVERY_SHARES, REHEARSALS, SERVICE_INFO, SHARE_PROOFS } from "./tables.mjs";
@@ -30,6 +32,18 @@ export function checkRehearsal({ entry, state, report }) {
   compareWrites(entry, draft, report);
 }
 
+// Whether enough holders to recover the service have run a drill with their current keys since a time, in Unix seconds.
+export function hasQuorumRehearsed(view, since) {
+  return isQuorum(sharesOf(view), ({ member }) => {
+    const { at, key, onlyRenewed } = jsonOf(view.get(REHEARSALS, member)) ?? {};
+    return at >= since && key === keyDigestOf(view, member) && !onlyRenewed;
+  });
+}
+
+function keyDigestOf(view, member) {
+  return sha256(Buffer.from(view.get(MEMBERS_KEYS, member) ?? "", "latin1")).toString("hex");
+}
+
 function repeat(entry, state, draft) {
   const changed = [...entry.tables.get(REHEARSALS)];
   check(changed.length === 1 && changed[0][1] !== null, "other records than that of one member");
@@ -47,8 +61,7 @@ function repeat(entry, state, draft) {
   const proof = Buffer.from(JSON.parse(request.payload).proof, "hex");
   const isProven = sha256(Buffer.concat([Buffer.from(EXPECTED), proof])).toString("hex") === expected?.[textOf(member)];
   check(isProven || expected === undefined, "a proof that does not belong to the share of the member");
-  const key = sha256(Buffer.from(state.get(MEMBERS_KEYS, member) ?? "", "latin1")).toString("hex");
-  const record = { at: Number(request.createdAt), key, request: message };
+  const record = { at: Number(request.createdAt), key: keyDigestOf(state, member), request: message };
   draft.put(REHEARSALS, member, binaryOf(JSON.stringify(isProven ? record : { ...record, onlyRenewed: true })));
   noteRequest(draft, { ...request, memberId: textOf(member) });
   issueShares(draft, (...wanted) => take(entry, draft, ...wanted));

@@ -5,6 +5,9 @@ import { LABELS } from "./protection.mjs";
 const SCOPE =
   "This audit covers only this copy of the ledger. It cannot show what a founder or host did with another copy, such as an old " +
   "disk, on which it may have decided alone and obtained the service key.";
+const BOUND_SCOPE =
+  "This audit covers only this copy of the ledger. However, the service's keys have never left the programs that you trust, in " +
+  "any copy.";
 
 export class Report {
   transactions = 0;
@@ -20,7 +23,7 @@ export class Report {
   documentBallots = { signed: 0, unsigned: 0 };
   // The number of consent changes, with and without a member's signature.
   consentChanges = { signed: 0, unsigned: 0 };
-  // The epochs and the constitutions.
+  // The service keys, the epochs and the constitutions.
   custody;
   jobs = [];
   trustedHosts = [];
@@ -45,8 +48,8 @@ export class Report {
   }
 
   // The service went on at a transaction with a new identity, after the last one of the earlier service.
-  recovered(transaction, last) {
-    this.recoveries.push({ transaction, last });
+  recovered(transaction, last, handover) {
+    this.recoveries.push({ transaction, last, handover });
   }
 
   limited({ view, seqno }, proposal, what) {
@@ -131,7 +134,8 @@ export class Report {
       `members have signed transactions 1 to ${this.signedByMembers}; only the service vouches for the rest`,
       ...describeProtection(this.protection, this.caveats),
       ...describeCustody(this.custody),
-      SCOPE,
+      ...describeKeys(this.custody.keys),
+      this.custody.serviceKey === "bound" ? BOUND_SCOPE : SCOPE,
       ...this.trustedHosts.map(describeTrustedHost),
       ...describeDocumentBallots(this.documentBallots),
       ...describeConsentChanges(this.consentChanges),
@@ -139,7 +143,7 @@ export class Report {
       ...this.jobs.flatMap(describeJob),
       ...this.ownerAccess().map(describeAccess),
       ...(this.evidence === undefined ? [] : describeEvidence(this.evidence)),
-      ...this.recoveries.map(({ transaction, last }) => `  recovered with a new identity at ${transaction}, after ${last}`),
+      ...this.recoveries.map(describeRecovery),
       ...this.limits.map(({ transaction, proposal, what }) => `  a limit at ${transaction}, ${proposal}: ${what}`),
       ...this.remarks().map(({ transaction, text }) => `  remark, first at ${transaction}: ${text}`),
       ...this.differences.map(describe),
@@ -174,6 +178,15 @@ function describeCustody({ complete, rekeyDue, epochs, constitutions }) {
   ];
 }
 
+// If no key was ever bound, the statement of the audit's scope already explains the risk.
+function describeKeys(keys) {
+  return keys.every(({ custody }) => custody === "transferable") ? [] : keys.map(({ text }) => `service key: ${escaped(text)}`);
+}
+
+function describeRecovery({ transaction, last, handover }) {
+  return `  ${handover ? "handed over to a successor" : "recovered"} with a new identity at ${transaction}, after ${last}`;
+}
+
 function describeEpoch({ threshold, holders, voters }) {
   const name = ({ member }) => quoted(String(member).slice(0, 12));
   const participants = `${Number(threshold)} of ${holders.filter(({ owner }) => !owner).map(name).join(", ")}`;
@@ -194,7 +207,11 @@ function describeTrustedHost({ contract, operator, records }) {
 
 // Members write these names, so invisible characters and changes of direction are shown as escapes.
 function quoted(text) {
-  return JSON.stringify(text).replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (hidden) => `\\u{${hidden.codePointAt(0).toString(16)}}`);
+  return escaped(JSON.stringify(text));
+}
+
+function escaped(text) {
+  return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (hidden) => `\\u{${hidden.codePointAt(0).toString(16)}}`);
 }
 
 function describeDocumentBallots({ signed, unsigned }) {

@@ -7,8 +7,10 @@
 // - A ballot that hit a limit of time or memory is marked in the record (`limited_ballots`) and never runs again.
 // - `resolve` is given the counted votes. `apply` sees the record as accepted, with votes and failures.
 // - An `apply` that fails leaves nothing but the record, in state Failed.
-// - From format level 3, the rules of custody.mjs follow `apply`, and can also make the proposal fail.
+// - From format level 3, the rules of custody.mjs follow `apply`, and can also make the proposal fail. So can the rules of
+//   binding.mjs, if the service key is bound.
 
+import { checkBoundWrites } from "./binding.mjs";
 import { concludeProposal, mayRemoveAbsentMember, readMembership } from "./custody.mjs";
 import { carryOut } from "./effects.mjs";
 import { CONSTITUTION, MEMBERS_INFO, PROPOSALS_INFO } from "./tables.mjs";
@@ -159,6 +161,7 @@ async function tryApply({ script, entry, proposal, taken }) {
   }
   try {
     const membership = readMembership(draft, entry);
+    checkBoundWrites(draft, outcome.writes);
     for (const [table, key, value] of outcome.writes) {
       draft.put(table, key, value);
     }

@@ -86,7 +86,7 @@ function isHeldBack(state) {
 }
 
 // The members who have not confirmed the last restart.
-function awaited(state) {
+export function awaited(state) {
   const unsigned = state.entries(RESUME_WITNESSES).filter(([, row]) => jsonOf(row).request === undefined);
   return unsigned.map(([id]) => id).filter((id) => decides(jsonOf(state.get(MEMBERS_INFO, id))));
 }

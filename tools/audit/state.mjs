@@ -95,6 +95,11 @@ export class Draft {
   }
 }
 
+// The state after a transaction, for reading only.
+export function viewAfter(state, entry) {
+  return Object.assign(new Draft(state), { writes: entry.tables });
+}
+
 export function byKey([one], [other]) {
   return one < other ? -1 : Number(one > other);
 }

@@ -51,6 +51,7 @@ export const APPLICATION = "public:cgs.application";
 export const RESUME_MODE = "public:cgs.resume_mode";
 
 // Written by the service only.
+export const AWAITED_JOIN_POLICY = "public:cgs.awaited_join_policy";
 export const BUDGETS = "public:cgs.budgets";
 export const CHARGES = "public:cgs.charges";
 export const CURRENT_SOFTWARE = "public:cgs.current_software";
@@ -58,6 +59,8 @@ export const CUSTODY = "public:cgs.custody";
 export const CUSTODY_TIP = "public:cgs.custody_tip";
 export const DEPARTURES = "public:cgs.departures";
 export const ENDORSEMENT = "public:ccf.internal.previous_service_identity_endorsement";
+export const HANDOVER = "public:cgs.handover";
+export const KEY_APPROVALS = "public:cgs.key_approvals";
 export const NODE_SECRETS = "public:ccf.internal.encrypted_ledger_secrets";
 export const MEMBER_CERTIFICATES = "public:cgs.member_certificates";
 export const MEMBER_CONFIRMATIONS = "public:cgs.member_confirmations";
@@ -65,6 +68,7 @@ export const MEMBER_KEYS = "public:cgs.member_keys";
 export const OPEN_PROPOSALS = "public:ccf.internal.cgs_open_proposals";
 // It exists for scripts of a service only, which answers them from the open proposals.
 export const OPEN_SUBJECTS = "public:ccf.internal.cgs_open_subjects";
+export const ORIGINS = "public:cgs.origins";
 export const POLICY_VOTES = "public:cgs.policy_votes-";
 export const QUESTIONS = "public:cgs.questions-";
 export const RECENT_PROPOSERS = "public:ccf.internal.cgs_recent_proposers";
@@ -83,6 +87,7 @@ export const STATEMENTS = "public:cgs.statements";
 export const WAITS = "public:cgs.waiting_decisions";
 export const SIGNATURES = "public:ccf.internal.signatures";
 export const COSE_SIGNATURES = "public:ccf.internal.cose_signatures";
+export const TREE = "public:ccf.internal.tree";
 export const LAST_RECOVERY_TYPE = "public:ccf.internal.last_recovery_type";
 export const PREVIOUS_ROOT = "public:ccf.internal.previous_service_last_signed_root";
 export const SUBMITTED_SHARES = "public:ccf.internal.encrypted_submitted_shares";

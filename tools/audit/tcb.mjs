@@ -1,8 +1,9 @@
-// `ccf.tcbHexToPolicy`: the versions of the trusted computing base of SEV-SNP, decoded (AMD, TCB_VERSION).
+// Decodes and compares the versions of the trusted computing base of SEV-SNP (AMD, TCB_VERSION).
 
 const [MILAN_AND_GENOA, TURIN] = [0x19, 0x1a];
+const VERSION = /^[0-9a-f]{16}$/i;
 
-// The object for the script, its members in the order in which the service has them.
+// The result of `ccf.tcbHexToPolicy`, its members in the order in which the service has them.
 export function tcbPolicy(cpuidText, version) {
   const bytes = digits("TCB version", version, 16);
   const cpuid = digits("CPUID", cpuidText, 8).readUInt32BE();
@@ -15,6 +16,15 @@ export function tcbPolicy(cpuidText, version) {
     return { boot_loader: bytes[6], fmc: bytes[7], hexstring, microcode: bytes[0], snp: bytes[4], tee: bytes[5] };
   }
   throw new Error(`CPUID ${cpuidText} is of family ${family.toString(16)}; known are 19 (Milan, Genoa) and 1a (Turin)`);
+}
+
+// Each component of the firmware has a byte of its own. A malformed version meets no minimum.
+export function meetsTcb(version, least) {
+  if (!VERSION.test(version) || !VERSION.test(least)) {
+    return false;
+  }
+  const minimum = Buffer.from(least, "hex");
+  return Buffer.from(version, "hex").every((component, at) => component >= minimum[at]);
 }
 
 function digits(what, text, count) {

@@ -14,7 +14,8 @@
 // Everything else below public:ccf.gov. is written by decisions, by the first transaction of a service, and by the steps of
 // a recovery (recoveries.mjs); and so are the lists that the service keeps for decisions. Members replace their own keys by
 // transactions of another kind (key-changes.mjs). A few settings never change after the first transaction. The custody
-// chain, departures and confirmations are guarded by custody-writes.mjs, as is the threshold from format level 3.
+// chain, departures, confirmations and the records about service keys are guarded by custody-writes.mjs, as is the threshold from
+// format level 3.
 
 import { isDeepStrictEqual } from "node:util";
 

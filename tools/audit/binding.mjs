@@ -1,0 +1,59 @@
+// The rules that keep a bound service key within its program. Keys and ledger secrets follow the node records, so every record
+// must match the key's origin, and a constitution can neither add a record nor change the keys in one.
+
+import { isDeepStrictEqual } from "node:util";
+
+import { check } from "./expected-writes.mjs";
+import { verifyNode } from "./origin-evidence.mjs";
+import { currentOrigin, isBound } from "./origins.mjs";
+import { jsonOf, textOf, viewAfter } from "./state.mjs";
+import { NODES_INFO, PREVIOUS_IDENTITY, SERVICE_INFO } from "./tables.mjs";
+import { parseUniqueJson } from "./unique-json.mjs";
+
+const REFUSAL = "the service key is bound to its program, so a proposal cannot";
+// The fields that the members decide. records.mjs checks that the service certificate keeps its key.
+const DECIDED_NODE_FIELDS = ["status", "node_data", "ledger_secret_seqno"];
+const DECIDED_SERVICE_FIELDS = ["cert", "service_data"];
+
+// Takes a transaction of any kind.
+export function checkBoundNodes(entry, state, report) {
+  const records = [...(entry.tables.get(NODES_INFO) ?? [])].filter(([, record]) => record !== null);
+  const binding = records.length === 0 ? undefined : currentOrigin(viewAfter(state, entry))?.binding;
+  for (const [id, record] of binding ? records : []) {
+    try {
+      verifyNode(binding, textOf(id), jsonOf(record).quote_info);
+    } catch (error) {
+      report.difference(entry, undefined, `node ${textOf(id)}`, "a node that the service key's origin admits", error.message);
+    }
+  }
+}
+
+// Checks the writes of `apply` before they are added to the draft; throws with the text that the proposal fails with.
+export function checkBoundWrites(draft, writes) {
+  if (!isBound(draft)) {
+    return;
+  }
+  // The service goes through the tables in the order of their names, so it reports a node first.
+  for (const [, id, record] of writes.filter(([table, , value]) => table === NODES_INFO && value !== null)) {
+    const isKept = differsOnlyIn(DECIDED_NODE_FIELDS, draft.get(NODES_INFO, id), record);
+    check(isKept, `${REFUSAL} add a node or change its keys, addresses or evidence`);
+  }
+  for (const [table, key, value] of writes) {
+    const isKept = table !== SERVICE_INFO || differsOnlyIn(DECIDED_SERVICE_FIELDS, draft.get(table, key), value);
+    check(isKept && table !== PREVIOUS_IDENTITY, `${REFUSAL} rewrite the history of the service's identity`);
+  }
+}
+
+// Throws unless a constitution can have the key with this ID certified. An unreadable signing request has no ID.
+export function checkCertifiedKey(draft, id) {
+  check(!isBound(draft) || draft.has(NODES_INFO, id), `${REFUSAL} certify a key that no attested node holds`);
+}
+
+function differsOnlyIn(fields, before, after) {
+  const rest = (binary) => Object.fromEntries(Object.entries(parseUniqueJson(textOf(binary))).filter(([name]) => !fields.includes(name)));
+  try {
+    return isDeepStrictEqual(rest(before), rest(after));
+  } catch {
+    return false;
+  }
+}

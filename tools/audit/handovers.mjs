@@ -1,0 +1,66 @@
+// The handover of a service to a successor with a new key. Every voting member approves the successor's origin, and the service
+// commits a final transaction. The successor then continues as a recovery does (recoveries.mjs), without a vote or shares.
+//
+//   cgs.handover   the accepted offer, {key: {origin, evidence}, url}, until the first transaction under a new key removes it
+
+import { append, tipOf } from "./custody-chain.mjs";
+import { findDuplicateKey } from "./custody.mjs";
+import { check } from "./expected-writes.mjs";
+import { countApprovals, recoveryCount, storeApproval } from "./key-approvals.mjs";
+import { verifyOrigin } from "./origin-evidence.mjs";
+import { isBound, isHandover, parseAttestedOrigin } from "./origins.mjs";
+import { hasQuorumRehearsed } from "./rehearsals.mjs";
+import { awaited } from "./resumes.mjs";
+import { serviceKeyOf } from "./signed-payloads.mjs";
+import { ONLY, binaryOf, jsonOf, sortedJson } from "./state.mjs";
+import { COSE_SIGNATURES, FORMAT, HANDOVER, OPEN_PROPOSALS, SERVICE_INFO, SIGNATURES, TREE } from "./tables.mjs";
+
+const LEVEL = 4;
+const DRILL_VALIDITY_SECONDS = 400 * 86_400;
+const SIGNATURE_TABLES = [SIGNATURES, COSE_SIGNATURES, TREE];
+
+// Repeats a member's approval of a successor; throws if the service must refuse it.
+export function approveSuccessor(draft, signed) {
+  checkReadiness(draft, signed.approval.origin);
+  check(signed.approval.custody === tipOf(draft).head, "an approval for another state of the custody chain");
+  // If the successor fails after the final transaction, only the shares can restore the service.
+  check(hasQuorumRehearsed(draft, signed.createdAt - DRILL_VALIDITY_SECONDS), "too few members have recently run a recovery drill");
+  storeApproval(draft, recoveryCount(draft) + 1, signed);
+}
+
+// Repeats the final transaction; throws if the service must refuse it.
+export function concludeHandover(draft, entry) {
+  const offer = jsonOf(entry.tables.get(HANDOVER).get(ONLY) ?? undefined);
+  check(typeof offer?.url === "string" && Boolean(offer.key), "writes other than a successor's offer");
+  check(!draft.has(HANDOVER, ONLY), "the service had already handed over");
+  const key = parseAttestedOrigin(offer.key);
+  checkReadiness(draft, key.origin);
+  const { voters, approvers } = countApprovals(draft, recoveryCount(draft) + 1, { origin: key.origin, custody: tipOf(draft).head });
+  check(voters > 0 && approvers === voters, "not every voting member has approved the successor");
+  verifyOrigin(key);
+  draft.put(HANDOVER, ONLY, binaryOf(sortedJson({ key, url: offer.url })));
+  append(draft, entry, { kind: "handover", successor: key.origin.serviceKey });
+}
+
+// Takes a transaction of any kind. After the final transaction, the previous key can only sign the ledger.
+export function checkFrozenLedger(entry, state, report) {
+  if (state.get(HANDOVER, ONLY) === undefined || entry.tables.get(HANDOVER)?.get(ONLY) === null) {
+    return;
+  }
+  if (!entry.tables.has(SIGNATURES) || ![...entry.tables.keys()].every((table) => SIGNATURE_TABLES.includes(table))) {
+    report.difference(entry, undefined, "transaction after a handover", "the first transaction under a new key", "another transaction");
+  }
+}
+
+function checkReadiness(view, successor) {
+  const { epoch, rekeyDue } = tipOf(view);
+  const isOpen = jsonOf(view.get(SERVICE_INFO, ONLY)).status === "Open";
+  check(isHandover(successor) && successor.previousKey === serviceKeyOf(view), "the successor's key was not generated for this service");
+  check(!isBound(view) || successor.binding !== null, "the service key is bound to its program, but the successor has no TEE");
+  check(jsonOf(view.get(FORMAT, ONLY)) >= LEVEL, `the service has not reached format level ${LEVEL}`);
+  check(isOpen && epoch !== undefined && !rekeyDue, "the service is not open, or is replacing its ledger secret");
+  check(awaited(view).length === 0, "a member has not confirmed the last restart");
+  check(findDuplicateKey(view) === undefined, "two members have the same recovery key");
+  // Another program may have held a transferable key, and may have forged the ballots.
+  check(isBound(view) || view.entries(OPEN_PROPOSALS).length === 0, "proposals are still open");
+}

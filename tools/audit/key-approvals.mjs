@@ -1,0 +1,74 @@
+// The members' signatures for a new service key, in a handover or a recovery.
+//
+//   cgs.key_approvals   by RECOVERY.MEMBER: the signed message in base64. A handover has a number like a recovery.
+
+import { isDeepStrictEqual } from "node:util";
+
+import { parseRequest } from "./cose.mjs";
+import { check } from "./expected-writes.mjs";
+import { parseOrigin } from "./origins.mjs";
+import { readRequest } from "./requests.mjs";
+import { decides } from "./resumes.mjs";
+import { ONLY, jsonOf, textOf } from "./state.mjs";
+import { KEY_APPROVALS, MEMBERS_INFO, SERVICE_INFO } from "./tables.mjs";
+import { parseUniqueJson } from "./unique-json.mjs";
+
+/**
+ * For a handover, `custody` is the head of the custody chain of the copy that is to hand over.
+ * @typedef {{ origin: import("./origins.mjs").Origin, custody: ?string }} KeyApproval
+ * @typedef {{ member: string, message: string, createdAt: number, approval: KeyApproval }} SignedApproval
+ */
+
+/** @returns {SignedApproval} The approval that a transaction records. Throws unless a voting member has signed it. */
+export function verifyApproval(entry, state) {
+  const records = [...entry.tables.get(KEY_APPROVALS)];
+  check(records.length === 1 && records[0][1] !== null, "writes other than a single member's approval");
+  const [[key, message]] = records;
+  const member = key.split(".").at(-1);
+  const { request, fault } = readRequest(JSON.stringify(message), textOf(member), state);
+  check(fault === undefined, fault);
+  check(request.type === "service_key", `a request of type ${request.type}`);
+  check(decides(jsonOf(state.get(MEMBERS_INFO, member))), "an approval by a member without a vote");
+  return { member, message, ...parseApproval(request) };
+}
+
+/**
+ * Anyone who can read the ledger can replay an approval, so an approval never replaces a later one.
+ * @param {import("./state.mjs").Draft} draft
+ * @param {number} recovery
+ * @param {SignedApproval} signed
+ */
+export function storeApproval(draft, recovery, { member, message, createdAt, approval }) {
+  const stored = storedApproval(draft, recovery, member);
+  check(!isDeepStrictEqual(stored?.approval, approval), "an approval that the member had already given");
+  const isSuperseded = stored?.approval.custody === approval.custody && stored.createdAt > createdAt;
+  check(!isSuperseded, "the member has since approved another service key");
+  draft.put(KEY_APPROVALS, `${recovery}.${member}`, message);
+}
+
+// The number of voting members, and how many of them have given exactly this approval.
+export function countApprovals(view, recovery, approval) {
+  const voters = view.entries(MEMBERS_INFO).filter(([, info]) => decides(jsonOf(info)));
+  const approvers = voters.filter(([id]) => isDeepStrictEqual(storedApproval(view, recovery, id)?.approval, approval));
+  return { voters: voters.length, approvers: approvers.length };
+}
+
+// The number of the latest recovery or handover, or 0.
+export function recoveryCount(view) {
+  return jsonOf(view.get(SERVICE_INFO, ONLY)).recovery_count ?? 0;
+}
+
+// The signature was verified with the transaction that stored the approval.
+function storedApproval(view, recovery, member) {
+  const message = view.get(KEY_APPROVALS, `${recovery}.${member}`);
+  return message === undefined ? undefined : parseApproval(parseRequest(Buffer.from(message, "base64")));
+}
+
+function parseApproval({ payload, createdAt }) {
+  const { origin, custody = null, ...unknown } = parseUniqueJson(payload.toString("utf8"));
+  check(Object.keys(unknown).length === 0, "an approval with an unknown field");
+  check(Number.isInteger(Number(createdAt)), "an approval without a signing time");
+  // The service also reads a head with a padded length or an upper-case hash.
+  const head = custody?.replace(/^\+?0*(?=\d)/, "").toLowerCase() ?? null;
+  return { createdAt: Number(createdAt), approval: { origin: parseOrigin(origin), custody: head } };
+}

@@ -1,0 +1,75 @@
+// Follows the service keys through the custody chain, and verifies each origin's evidence and its link to the previous key.
+
+import { eventsIn } from "./custody-chain.mjs";
+import { check } from "./expected-writes.mjs";
+import { assessKeys } from "./key-custody.mjs";
+import { verifyOrigin } from "./origin-evidence.mjs";
+import { parseAttestedOrigin } from "./origins.mjs";
+import { serviceKeyOf } from "./signed-payloads.mjs";
+import { viewAfter } from "./state.mjs";
+import { SERVICE_INFO } from "./tables.mjs";
+
+/**
+ * `entry` is the number of the custody entry that holds the origin, or else of the start or recovery that introduced the key.
+ * @typedef {{ entry: number, seqno: number, origin?: import("./origins.mjs").Origin }} ServiceKey
+ */
+
+export class KeyHistory {
+  /** @type {ServiceKey[]} */
+  #keys = [];
+  #isComplete = false;
+  // The report's record of the first invalid origin. No later key can be traced to the founding.
+  #invalid;
+
+  // Takes a transaction of any kind.
+  check(entry, state, report) {
+    const attempt = (number, verify) => {
+      try {
+        verify();
+      } catch (error) {
+        const text = `the origin in entry ${number} of the custody chain is invalid, because ${error.message}`;
+        this.#invalid ??= { entry: number, custody: "invalid", binding: null, text };
+        report.difference(entry, undefined, "origin of the service key", "a valid origin", text);
+      }
+    };
+    for (const { number, event } of eventsIn(entry)) {
+      attempt(number, () => this.#take({ entry: number, seqno: entry.seqno }, event));
+    }
+    const current = this.#keys.at(-1);
+    if (current?.origin !== undefined && (current.seqno === entry.seqno || entry.tables.has(SERVICE_INFO))) {
+      const isCurrent = () => current.origin.serviceKey === serviceKeyOf(viewAfter(state, entry));
+      attempt(current.entry, () => check(isCurrent(), "it describes another key than the service's"));
+    }
+  }
+
+  // The fields `serviceKey` and `keys` of the report. `protection` knows the programs that the auditor trusts.
+  summary(protection) {
+    return this.#invalid === undefined ? assessKeys(this.#keys, protection) : { serviceKey: "invalid", keys: [this.#invalid] };
+  }
+
+  #take(place, event) {
+    if (place.entry === 0) {
+      this.#isComplete = event.kind === "start" && event.upgraded === false;
+    }
+    if (["start", "recovery"].includes(event.kind)) {
+      this.#keys.push(place);
+    } else if (event.kind === "origin") {
+      const key = this.#keys.at(-1);
+      check(key?.seqno === place.seqno && key.origin === undefined, "its transaction introduced no key");
+      const attested = parseAttestedOrigin(event);
+      verifyOrigin(attested);
+      this.#checkLink(attested.origin, this.#keys.at(-2));
+      Object.assign(key, place, { origin: attested.origin });
+    }
+  }
+
+  #checkLink({ previousKey }, previous) {
+    if (previousKey === null) {
+      check(previous === undefined && this.#isComplete, "it describes a new service, but the service existed before");
+    } else {
+      // The chain does not identify a key without an origin. recovered-keys.mjs compares that key with the ledger.
+      const isLinked = previous !== undefined && (previous.origin === undefined || previous.origin.serviceKey === previousKey);
+      check(isLinked, "the key that it continues is missing from the chain");
+    }
+  }
+}

@@ -1,0 +1,85 @@
+// Compares SEV-SNP evidence with a key's binding. The checks throw with a clause about the origin or the node.
+
+import { isDeepStrictEqual } from "node:util";
+
+import { verifyEndorsement } from "./evidence-endorsement.mjs";
+import { verifyReport } from "./evidence-report.mjs";
+import { check } from "./expected-writes.mjs";
+import { sha256 } from "./ledger.mjs";
+import { AZURE_FEED, AZURE_ISSUER } from "./policies.mjs";
+import { meetsTcb } from "./tcb.mjs";
+
+// No public key starts like this, so a node's ordinary evidence cannot pass as an origin.
+const ORIGIN_LABEL = "cgs origin\0";
+// Reports before version 3 do not state the processor model.
+const UNKNOWN_MODEL = "00000000";
+
+/** @typedef {{ reportData: string, program: import("./origins.mjs").Program, model: string, tcb: string }} AttestedGuest */
+
+/**
+ * Checks that the program to which a key is bound has attested the key's origin.
+ * @param {import("./origins.mjs").AttestedOrigin} attested
+ * @param {typeof verifyGuest} verify Replaced in tests, which cannot obtain a signature from AMD.
+ */
+export function verifyOrigin({ origin, evidence }, verify = verifyGuest) {
+  check((origin.binding === null) === (evidence === null), "it must have both a program and evidence, or neither");
+  if (evidence === null) {
+    return;
+  }
+  const guest = verify(evidence);
+  const expected = sha256(ORIGIN_LABEL, JSON.stringify(origin)).toString("hex").padEnd(128, "0");
+  check(guest.reportData === expected, "its evidence was obtained for something other than this origin");
+  const mismatch = findMismatch(origin.binding, guest);
+  check(mismatch === undefined, `the node that attested it does not match it: ${mismatch}`);
+}
+
+/**
+ * Checks that a node's recorded evidence entitles it to a bound key.
+ * @param {import("./origins.mjs").Binding} binding
+ * @param {string} id
+ * @param {import("./origins.mjs").SnpEvidence} evidence
+ */
+export function verifyNode(binding, id, evidence) {
+  const guest = verifyGuest(evidence);
+  check(guest.reportData.slice(0, 64) === id, "its evidence does not bind its key");
+  const mismatch = findMismatch(binding, guest);
+  check(mismatch === undefined, mismatch);
+}
+
+/** @param {import("./origins.mjs").Program} program */
+export function describeProgram(program) {
+  if (program.kind === "container") {
+    return `container policy ${program.hostData} on utility VM ${program.minimumSvn} or later`;
+  }
+  return `launch measurement ${program.measurement}${/^0*$/.test(program.hostData) ? "" : ` with host data ${program.hostData}`}`;
+}
+
+/** @returns {AttestedGuest} */
+function verifyGuest(evidence) {
+  try {
+    const bytes = (name) => Buffer.from(evidence[name], "base64");
+    const { reportData, measurement, hostData, cpuid, firmware } = verifyReport(bytes("quote"), bytes("endorsements").toString("utf8"));
+    const endorsed = typeof evidence.uvm_endorsements === "string" ? verifyEndorsement(bytes("uvm_endorsements"), measurement) : {};
+    // Anyone can sign an endorsement, so only Microsoft's can replace the measurement.
+    const isContainer = endorsed.did === AZURE_ISSUER && endorsed.feed === AZURE_FEED && /^\d+$/.test(endorsed.svn);
+    const program = isContainer
+      ? { kind: "container", hostData, minimumSvn: Number(endorsed.svn) }
+      : { kind: "image", measurement, hostData };
+    return { reportData, program, model: cpuid ?? UNKNOWN_MODEL, tcb: firmware.hexstring };
+  } catch (error) {
+    throw new Error(`its evidence is invalid: ${error.message}`);
+  }
+}
+
+function findMismatch({ program: bound, minimumTcb }, { program, model, tcb }) {
+  const isAdmitted = [bound, program].every(({ kind }) => kind === "container")
+    ? program.hostData === bound.hostData && program.minimumSvn >= bound.minimumSvn
+    : isDeepStrictEqual(program, bound);
+  if (!isAdmitted) {
+    return `it runs ${describeProgram(program)}, but the key is bound to ${describeProgram(bound)}`;
+  }
+  if (!Object.hasOwn(minimumTcb, model)) {
+    return `the key is not bound to its processor model, ${model}`;
+  }
+  return meetsTcb(tcb, minimumTcb[model]) ? undefined : `its firmware has TCB version ${tcb}, but the key requires ${minimumTcb[model]}`;
+}
