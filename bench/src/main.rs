@@ -1,6 +1,7 @@
 //! Benchmarks a release build against a baseline server measured in the same run. Start it with `cargo xtask bench`,
 //! which builds the binaries and passes their paths in `CGS_BIN` and `CGS_LOADGEN`.
 
+mod custody;
 mod decisions;
 mod evidence;
 mod floor;
@@ -56,6 +57,9 @@ async fn main() -> Result<()> {
     }
     if options.wants("recovery") {
         figures.recoveries = recovery::measure(&directory, &keys, options.transactions).await?;
+    }
+    if options.wants("custody") {
+        figures.custody = Some(custody::measure(&options, &directory, &keys).await?);
     }
     if options.wants("nodes") {
         figures.nodes = Some(nodes::measure(&options, &directory, &keys).await?);

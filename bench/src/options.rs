@@ -3,13 +3,14 @@
 use suites::Result;
 
 /// All benchmark steps, in execution order.
-const STEPS: [&str; 15] = [
+const STEPS: [&str; 16] = [
     "load",
     "rooms",
     "lives",
     "memory",
     "restart",
     "recovery",
+    "custody",
     "nodes",
     "cuts",
     "decisions",
@@ -22,7 +23,7 @@ const STEPS: [&str; 15] = [
 ];
 /// The sustained-load step. It takes an hour, so it runs only when selected explicitly.
 pub const STEADY: &str = "steady";
-const USAGE: &str = "--rounds N, --seconds S, --transactions N, --minutes N, --quick, --only load,rooms,lives,memory,restart,recovery,nodes,cuts,decisions,pages,questions,storage,proofs,evidence,steady, --write";
+const USAGE: &str = "--rounds N, --seconds S, --transactions N, --minutes N, --quick, --only load,rooms,lives,memory,restart,recovery,custody,nodes,cuts,decisions,pages,questions,storage,proofs,evidence,steady, --write";
 
 /// Selects which benchmarks run, and for how long.
 pub struct Options {

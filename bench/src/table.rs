@@ -2,6 +2,7 @@
 
 use suites::{Result, repository};
 
+use crate::custody::{CustodyResults, STATE_MEBIBYTES};
 use crate::decisions::DecisionResults;
 use crate::evidence::EvidenceThroughput;
 use crate::lives::StartupTimes;
@@ -63,6 +64,7 @@ pub struct BenchmarkResults {
     /// Restart time with a long history.
     pub restart: Option<RestartResults>,
     pub recoveries: Vec<RecoveryResults>,
+    pub custody: Option<CustodyResults>,
     pub nodes: Option<ClusterResults>,
     /// Time for a three-node cluster to resume after a power cut.
     pub power_cuts: Option<Outages>,
@@ -121,6 +123,7 @@ impl BenchmarkResults {
                 &RECOVERIES,
                 self.recoveries.iter().map(recovery_row),
             ),
+            table("Custody", &RESULTS, self.custody.iter().flat_map(custody_rows)),
             table("Ledger verification", &PROOFS, self.proofs.iter().map(proof_row)),
             table(
                 "Evidence verification",
@@ -352,6 +355,25 @@ fn figure_row(figure: &CaseResults) -> String {
         figure.median(|round| round.0.p50),
         figure.median(|round| round.0.p99),
     )
+}
+
+fn custody_rows(custody: &CustodyResults) -> [String; 4] {
+    let [short, long] = custody.verification;
+    let verification = |(length, seconds)| {
+        row(
+            &format!("First verification with {length} custody entries (s)"),
+            seconds,
+            2,
+            "",
+        )
+    };
+    let outage = format!("Outage of a handover with {STATE_MEBIBYTES} MiB of state (s)");
+    [
+        row_with_limit(&outage, custody.outage, 2, 5.0),
+        verification(short),
+        verification(long),
+        row_with_limit("Ratio of the two verifications", long.1 / short.1, 1, 12.0),
+    ]
 }
 
 fn recovery_row(recovery: &RecoveryResults) -> String {

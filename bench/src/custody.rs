@@ -1,0 +1,144 @@
+//! Measures a handover's outage, and the verification of long custody chains.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use suites::{Api, Consortium, KeyFolder, Node, Result, Settings, action, cgs};
+
+use crate::{load::median, options::Options, recovery::fill_state};
+
+pub const STATE_MEBIBYTES: u32 = 20;
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub struct CustodyResults {
+    /// Seconds from the old node's last acknowledged write to the successor's first.
+    pub outage: f64,
+    /// Two chain lengths, each with the seconds that a new profile needs to verify the service.
+    pub verification: [(u64, f64); 2],
+}
+
+/// A service in which only the first member remains, so that each decision needs one vote.
+struct Service {
+    directory: PathBuf,
+    node: Node,
+    consortium: Consortium,
+}
+
+pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<CustodyResults> {
+    let mut service = Service::open(directory.join("handover"), keys).await?;
+    fill_state(&service.node, &service.consortium, STATE_MEBIBYTES << 10).await?;
+    let mut outages = Vec::new();
+    for round in 0..options.rounds {
+        outages.push(service.hand_over(round).await?);
+    }
+    println!("the handovers interrupted writes for {outages:.2?} s");
+    drop(service);
+
+    let service = Service::open(directory.join("chain"), keys).await?;
+    let mut verification = if options.is_quick { [100, 1000] } else { [1000, 10_000] }.map(|length| (length, 0.0));
+    for (length, seconds) in &mut verification {
+        service.extend_chain(*length).await?;
+        let rounds = (0..options.rounds).map(|round| service.verify(&format!("{length}-{round}")));
+        *seconds = median(rounds.collect::<Result<_>>()?);
+    }
+    Ok(CustodyResults {
+        outage: median(outages),
+        verification,
+    })
+}
+
+impl Service {
+    async fn open(directory: PathBuf, keys: &KeyFolder) -> Result<Self> {
+        let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
+        let mut consortium = Consortium::from_keys(keys)?;
+        node.start().await?;
+        consortium.activate_and_open(&node).await?;
+        let removals = [1, 2].map(|index| action("remove_member", &json!({"member_id": consortium.members[index].id})));
+        consortium.pass(&node.api(None)?, &removals).await?;
+        consortium.members.truncate(1);
+        Ok(Self {
+            directory,
+            node,
+            consortium,
+        })
+    }
+
+    /// Returns the directory of a new profile.
+    fn log_in(&self, name: &str) -> Result<PathBuf> {
+        let profiles = self.directory.join(format!("profile-{name}"));
+        self.node
+            .log_in(&profiles, "member", self.consortium.first(), &[])?
+            .expect_success("cgs login")?;
+        Ok(profiles)
+    }
+
+    async fn hand_over(&mut self, round: usize) -> Result<f64> {
+        let profiles = self.log_in(&round.to_string())?;
+        cgs(&profiles, &["member", "rehearse"])?.expect_success("cgs member rehearse")?;
+        let settings = Settings {
+            successor: true,
+            ..Settings::on_free_port()?
+        };
+        let mut successor = self
+            .node
+            .prepare_newcomer(&self.directory.join(format!("successor-{round}")), settings)?;
+        successor.spawn()?;
+        successor.wait_for_log("waits as a successor")?;
+        let [old, new] = [&self.node, &successor].map(|node| node.url().replace("https://", ""));
+        let approving = tokio::task::spawn_blocking(move || cgs(&profiles, &["node", "replace", &old, "--with", &new]));
+
+        let member = Some(self.consortium.first());
+        let (api, mut acknowledged) = (self.node.api(member)?, Instant::now());
+        while !approving.is_finished() && write(&api).await {
+            acknowledged = Instant::now();
+        }
+        while !write(&successor.api(member)?).await {
+            if acknowledged.elapsed() > HANDOVER_TIMEOUT {
+                return Err(format!("the successor did not open:\n{}", successor.log_tail()).into());
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let outage = acknowledged.elapsed().as_secs_f64();
+        approving.await??.expect_success("cgs node replace")?;
+        self.node = successor;
+        Ok(outage)
+    }
+
+    /// Changes the member's record, which starts an epoch, until the chain has `length` entries.
+    async fn extend_chain(&self, length: u64) -> Result<()> {
+        let api = self.node.api(Some(self.consortium.first()))?;
+        let current = async || -> Result<u64> {
+            let page = api.get("/node/custody").await?.json()?;
+            let head = page["head"].as_str().and_then(|head| head.split('.').next());
+            Ok(head.ok_or("the response has no head")?.parse()?)
+        };
+        for number in current().await?..length {
+            let change = json!({"member_id": self.consortium.first().id, "member_data": {"number": number}});
+            self.consortium
+                .pass(&api, &[action("set_member_data", &change)])
+                .await?;
+        }
+        match current().await? {
+            reached if reached == length => Ok(()),
+            reached => Err(format!("the chain has {reached} entries instead of {length}").into()),
+        }
+    }
+
+    fn verify(&self, profile: &str) -> Result<f64> {
+        let started = Instant::now();
+        cgs(
+            &self.log_in(profile)?,
+            &["service", "verify", "--accept", "virtual-platform"],
+        )?
+        .expect_success("cgs service verify")?;
+        Ok(started.elapsed().as_secs_f64())
+    }
+}
+
+async fn write(api: &Api) -> bool {
+    let written = api
+        .put("/app/contracts/bench/secrets/probe", &json!({"value": "text"}))
+        .await;
+    written.is_ok_and(|response| response.status == 200)
+}
