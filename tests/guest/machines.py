@@ -20,6 +20,7 @@ NODE_URL = f"https://{HOST_ADDRESS}:8080"
 KDS_PORT = 8081
 # QEMU's user network leads from 10.0.2.2 to the host's loopback address.
 KDS_URL = f"http://10.0.2.2:{KDS_PORT}"
+MOCK_ENDORSEMENTS = {"snp_endorsements_servers": [{"type": "AMD", "url": KDS_URL}]}
 # Debug builds start slowly under emulation.
 SECONDS = 600
 
@@ -29,8 +30,17 @@ def manifest(role: str, images: Path = IMAGES) -> Path:
     return found
 
 
-def qemu_command(role: str, disk: Path, options: Sequence[str] = ()) -> list[str]:
-    return Launch.plan(BINARIES / "cgs", manifest(role), disk, options, str(EMULATOR)).command
+def qemu_command(role: str, disk: Path, options: Sequence[str] = (), images: Path = IMAGES) -> list[str]:
+    return Launch.plan(BINARIES / "cgs", manifest(role, images), disk, options, str(EMULATOR)).command
+
+
+def build_node_disk(directory: Path, attestation: dict[str, Any]) -> Path:
+    """Adds the `attestation` settings to a node's directory, and builds its data disk beside the directory."""
+    config = directory / "node.json"
+    config.write_text(json.dumps(json.loads(config.read_text()) | {"attestation": attestation}))
+    disk = directory.with_suffix(".img")
+    build_disk(directory, disk)
+    return disk
 
 
 class Guest:
@@ -42,8 +52,8 @@ class Guest:
         self._process = BackgroundProcess(command, log)
 
     @classmethod
-    def boot(cls, role: str, disk: Path, options: Sequence[str] = ()) -> "Guest":
-        return cls(qemu_command(role, disk, options), disk.with_suffix(".log"))
+    def boot(cls, role: str, disk: Path, options: Sequence[str] = (), images: Path = IMAGES) -> "Guest":
+        return cls(qemu_command(role, disk, options, images), disk.with_suffix(".log"))
 
     def console(self) -> str:
         return self._log.read_text(errors="replace")
@@ -66,10 +76,11 @@ class Guest:
 
 
 class Service:
-    """A service with one member, ada."""
+    """A strict service with one member, ada."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
+        self.url = NODE_URL
         self._disk = directory / "node.img"
         self._guest: Guest | None = None
 
@@ -96,20 +107,18 @@ class Service:
 
     def write_node_disk(self, attestation: dict[str, Any]) -> Path:
         """Builds the data disk of a new service with the given `attestation` settings."""
-        self.cgs(f"node init node --founder ada --address 0.0.0.0:8080 --published-address {HOST_ADDRESS}:8080")
+        init = "node init node --strict --founder ada --address 0.0.0.0:8080 --published-address"
+        self.cgs(init, f"{HOST_ADDRESS}:8080")
         self.cgs("member keygen ada --dir keys")
         for name in ("ada_cert.pem", "ada_enc_pubk.pem"):
             shutil.copy(self.directory / "keys" / name, self.directory / "node")
-        config = self.directory / "node/node.json"
-        config.write_text(json.dumps(json.loads(config.read_text()) | {"attestation": attestation}))
-        build_disk(config.parent, self._disk)
-        return self._disk
+        return build_node_disk(self.directory / "node", attestation)
 
     def found(self) -> None:
-        self.write_node_disk({"snp_endorsements_servers": [{"type": "AMD", "url": KDS_URL}]})
+        self.write_node_disk(MOCK_ENDORSEMENTS)
         login = f"login ada --url {NODE_URL} --member-cert keys/ada_cert.pem --member-key keys/ada_privk.pem --image"
         self.boot()
-        self.cgs(login, manifest("node"))
+        self.cgs(login, manifest("node"), "--strict")
         for command in ("service verify", "member activate", "service open"):
             self.cgs(command)
         (self.directory / "service_cert.pem").write_text(self.cgs("service certificate"))

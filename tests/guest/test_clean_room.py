@@ -1,64 +1,16 @@
 """The clean room image obtains keys from a node in the node image, and from no other service."""
 
-import json
-import shutil
 from pathlib import Path
 
 import pytest
 
-from guest_vm import build_disk
-from machines import KDS_URL, NODE_URL, Guest, Service, manifest
-
-PEOPLE = 600
-ANALYSIS = {
-    "language": "people_1",
-    "text": "people in patients\nby patients.ward",
-    "smallestGroup": 10,
-    "amounts": {"privacy of people": "4"},
-}
-
-
-def binding(service: Service) -> list[str]:
-    return ["--service-cert", str(service.directory / "service_cert.pem"), "--contract", "study"]
+from machines import Guest, Service
+from ward_study import assert_clean_room_answers, binding, set_up_study, write_disk
 
 
 @pytest.fixture(scope="module")
 def study(service: Service) -> Service:
-    """Sets up the contract `study` with a table, an analysis and the clean room image's policy."""
-    directory = service.directory
-    (directory / "study.json").write_text('{"purpose": "testing"}')
-    terms = ["--party", "ada", "--reviewer", "ada", "--recipient", "ada", "--budget", "privacy of people: 8"]
-    service.cgs("contract create study --file study.json", *terms)
-    service.cgs("contract propose study --vote")
-    service.cgs("deployment guest --policy policy.json", manifest("clean-room"), *binding(service))
-    service.cgs("policy propose study --file policy.json --vote")
-
-    rows = [f"p{number}@people.example,{'heart' if number % 3 else 'lungs'}\n" for number in range(PEOPLE)]
-    (directory / "patients.csv").write_text("".join(["email,ward\n", *rows]))
-    (directory / "patients.json").write_text(service.cgs("table describe patients.csv"))
-    (directory / "data").mkdir()
-    service.cgs("data keygen ada.key")
-    service.cgs("data encrypt patients.csv --table patients.json --key ada.key --to data/patients.age")
-    service.cgs("table publish study patients.json --key ada.key")
-
-    (directory / "wards.json").write_text(json.dumps({"analysis": ANALYSIS}))
-    service.cgs("user-document create study.wards --contract study --file wards.json")
-    service.cgs("user-document propose study.wards")
-    service.cgs("user-document show study.wards")
-    service.cgs("user-document vote study.wards --accept")
-    return service
-
-
-def write_disk(
-    service: Service, directory: Path, settings: dict[str, str] | None = None, certificate: str = "service_cert.pem"
-) -> Path:
-    files = directory / "room"
-    shutil.copytree(service.directory / "data", files / "data")
-    shutil.copy(service.directory / certificate, files / "service_cert.pem")
-    usual = {"endpoints": [NODE_URL], "contract": "study", "endorsements_servers": [f"AMD={KDS_URL}"]}
-    (files / "clean-room.json").write_text(json.dumps(usual | (settings or {})))
-    build_disk(files, directory / "room.img")
-    return directory / "room.img"
+    return set_up_study(service)
 
 
 def test_rebooted_node_releases_a_key_to_the_clean_room(study: Service, tmp_path: Path) -> None:
@@ -67,18 +19,7 @@ def test_rebooted_node_releases_a_key_to_the_clean_room(study: Service, tmp_path
     study.cgs("member confirm-restart")
     assert study.json("service verify")["protection"] == "program-attested"
 
-    study.cgs("ask study wards")
-    room = Guest.boot("clean-room", write_disk(study, tmp_path), binding(study))
-    try:
-        room.wait_until(lambda: bool(study.json("result list study")))
-    finally:
-        room.power_off()
-    assert "\x1b" not in room.console().partition("cgs-init: ")[2]
-    assert [release["kind"] for release in study.json("key-release list study")].count("secret") == 1
-    groups = study.json("ask study wards --wait")["answer"]["groups"]
-    counts = {group["group"][0]: group["people"] for group in groups if "people" in group}
-    # The margin of error is one person.
-    assert counts == pytest.approx({"heart": PEOPLE * 2 / 3, "lungs": PEOPLE / 3}, abs=15)
+    assert_clean_room_answers(study, tmp_path)
 
 
 def test_clean_room_refuses_another_service(study: Service, tmp_path: Path) -> None:
