@@ -8,7 +8,7 @@
 // are computed, and compared with all that the transaction has. Random, encrypted and signed values are taken from the
 // ledger, see effects.mjs.
 //
-// After a handover, the successor writes only begin and end. recovered-keys.mjs has the rules for a new key with an origin.
+// A successor skips the vote and the shares. recovered-keys.mjs has the rules for a new key with an origin.
 
 import { X509Certificate } from "node:crypto";
 
@@ -49,7 +49,7 @@ function stepOf(tables) {
     return begin;
   }
   if (tables.has(SERVICE_INFO)) {
-    return end;
+    return info && jsonOf(info).status === "WaitingForRecoveryShares" ? skipVote : end;
   }
   return tables.has(SUBMITTED_SHARES) ? share : undefined;
 }
@@ -84,7 +84,7 @@ function begin(step, last) {
     previous_service_identity_version: draft.written(SERVICE_INFO, ONLY),
     recovery_count: recovery,
     service_data: recorded.service_data,
-    status: handover ? "WaitingForRecoveryShares" : "Recovering",
+    status: "Recovering",
   })));
   replaceNodes(step);
   draft.entries(RESUME_WITNESSES).forEach(([id]) => draft.remove(RESUME_WITNESSES, id));
@@ -110,6 +110,17 @@ function replaceNodes(step) {
     draft.put(NODES_INFO, id, value);
     draft.put(NODES_CERTIFICATES, id, step.recorded(NODES_CERTIFICATES, id));
   }
+}
+
+function skipVote(step) {
+  const { draft } = step;
+  const info = jsonOf(draft.get(SERVICE_INFO, ONLY));
+  if (info.status !== "Recovering" || !isHandover(currentOrigin(draft))) {
+    throw new Error("only a successor continues without a vote");
+  }
+  const version = draft.written(SERVICE_INFO, ONLY);
+  const waiting = { ...info, status: "WaitingForRecoveryShares", previous_service_identity_version: version };
+  draft.put(SERVICE_INFO, ONLY, binaryOf(sortedJson(waiting)));
 }
 
 function share(step) {

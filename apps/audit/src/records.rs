@@ -20,7 +20,9 @@ use ledger::{entry::Entry, tables};
 pub(crate) use protocol::tables::{
     ACCEPTED_USER_DOCUMENTS as ANALYSES, DELEGATES, DOCUMENT_CONSENT, EVENTS, EXECUTION_CONSENT as EXECUTION,
 };
-use protocol::tables::{CUSTODY, CUSTODY_TIP, DEPARTURES, MEMBER_CONFIRMATIONS};
+use protocol::tables::{
+    AWAITED_JOIN_POLICY, CUSTODY, CUSTODY_TIP, DEPARTURES, HANDOVER, KEY_APPROVALS, MEMBER_CONFIRMATIONS, ORIGINS,
+};
 use serde_json::Value;
 
 /// The table of contract draft authors. Every transaction that writes a draft records its author here.
@@ -59,7 +61,11 @@ const MEMBER_KEY_TABLES: [&str; 2] = [MEMBER_CERTIFICATES, MEMBER_KEYS];
 const DECISION_INPUT_TABLES: [&str; 5] = [WAITS, RUNNING_TIME, DOCUMENT_CONSENT, REHEARSALS, SHARE_PROOFS];
 
 /// Tables on which the rules for rekeying and departures depend.
-const CUSTODY_TABLES: [&str; 5] = [
+const CUSTODY_TABLES: [&str; 9] = [
+    ORIGINS,
+    KEY_APPROVALS,
+    HANDOVER,
+    AWAITED_JOIN_POLICY,
     CUSTODY,
     CUSTODY_TIP,
     DEPARTURES,

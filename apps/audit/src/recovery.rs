@@ -32,6 +32,8 @@ const SUBMITTED: &str = tables::ENCRYPTED_SUBMITTED_SHARES;
 pub(crate) enum RecoveryStep {
     /// The first transaction of the recovery, which introduces a new service identity.
     Begin,
+    /// A successor continues without the vote that a recovery needs.
+    SkipVote,
     /// A member submits a recovery share, or all submitted shares are discarded because one is wrong.
     Share,
     /// The opening of the recovered service.
@@ -46,6 +48,8 @@ pub(crate) fn step(entry: &Entry<'_>) -> Option<RecoveryStep> {
         || info.is_some_and(|info| text(&json(info), "status") == "Recovering");
     if begins {
         Some(RecoveryStep::Begin)
+    } else if info.is_some_and(|info| text(&json(info), "status") == "WaitingForRecoveryShares") {
+        Some(RecoveryStep::SkipVote)
     } else if info.is_some() {
         Some(RecoveryStep::End)
     } else {
@@ -56,6 +60,11 @@ pub(crate) fn step(entry: &Entry<'_>) -> Option<RecoveryStep> {
 pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, step: RecoveryStep, members: &Members) -> Description {
     let mut description = match step {
         RecoveryStep::Begin => describe_begin(base, entry),
+        RecoveryStep::SkipVote => {
+            let mut description = Description::new(Kind::Recovery, "The successor began to read the private tables.");
+            description.differences = compare(base, entry, recovery::skip_vote);
+            description
+        }
         RecoveryStep::Share => describe_share(base, entry, members),
         RecoveryStep::End => describe_end(base, entry, members),
     };

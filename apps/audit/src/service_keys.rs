@@ -48,10 +48,9 @@ fn chain_and_key(state: &State) -> Option<(CustodyChain, String)> {
 pub(crate) fn check(before: &State, entry: &Entry<'_>) -> Vec<Difference> {
     let writes = |table| entry.public.map(table).is_some();
     let mut found = Vec::new();
-    if has_handed_over(before)
-        && !writes(tables::SIGNATURES)
-        && !matches!(entry.public.get(HANDOVER, &UNIT_KEY), Some(None))
-    {
+    let of_signature = [tables::SIGNATURES, tables::COSE_SIGNATURES, tables::TREE];
+    let is_signature = entry.private.is_empty() && entry.public.maps().all(|(table, _)| of_signature.contains(&table));
+    if has_handed_over(before) && !is_signature && !matches!(entry.public.get(HANDOVER, &UNIT_KEY), Some(None)) {
         found.push(Difference::new(
             "transaction after a handover",
             "the first transaction under a new key",

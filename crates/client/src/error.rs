@@ -504,6 +504,10 @@ impl NodeFailures {
 /// Combines the errors from two nodes. Keeps the more informative error, or merges both if neither node was reachable.
 fn combine(first: ClientError, second: ClientError) -> ClientError {
     match (first, second) {
+        // Nodes that have handed over all refer to the same successor.
+        (ClientError::Unreachable { url, why }, ClientError::Unreachable { url: other, .. }) if url == other => {
+            ClientError::Unreachable { url, why }
+        }
         (ClientError::Unreachable { url, why }, ClientError::Unreachable { url: other, why: also }) => {
             ClientError::Unreachable {
                 url,

@@ -40,6 +40,7 @@ use crate::{
     stored::{self, json_response, put_single, sorted_text},
 };
 pub(crate) use new_key::approve_key;
+pub use new_key::skip_vote;
 pub use protocol::tables::{RECOVERIES, RECOVERY_CONFIRMATIONS as CONFIRMATIONS, UNCONFIRMED_RECOVERY as UNCONFIRMED};
 pub use rehearsal::{
     REHEARSALS, RecoveryDrillResponse, Rehearsal, enough_rehearsed_since, is_known_rehearsal, rehearse,
@@ -109,7 +110,7 @@ pub struct BeginInput {
 ///
 /// As in CCF, the previous nodes and their certificates are removed, so none of them can rejoin. The new node's claims
 /// are added to the join policy wherever the policy has no rule for them. If the key has an origin, that waits for the
-/// members' approval. A successor needs neither a vote nor shares, so [`complete()`] can follow at once.
+/// members' approval. A successor needs neither a vote nor shares, so it continues with [`skip_vote`] and [`complete()`].
 ///
 /// # Errors
 /// Returns [`GovernanceError::Recovery`] if the service cannot be recovered from this state, or
@@ -143,11 +144,7 @@ pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
         previous_service_identity_version: service::record_seqno(tx),
         recovery_count: recovery,
         service_data: input.service_data.clone().unwrap_or(earlier.service_data),
-        status: if is_handover {
-            ServiceStatus::WaitingForRecoveryShares
-        } else {
-            ServiceStatus::Recovering
-        },
+        status: ServiceStatus::Recovering,
     };
     put_single(tx, tables::SERVICE_INFO, &info);
     replace_nodes(tx, &input.node);

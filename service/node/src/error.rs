@@ -306,6 +306,12 @@ pub enum NodeError {
          failed before it opened, recover the service from this node's directory (see `cgs service recover --help`)"
     )]
     HandedOver { url: String },
+    /// A successor stopped after the final transaction, but before it had opened the service.
+    #[error(
+        "this successor stopped before it opened the service, and cannot continue. No transaction is lost. Recover the \
+         service from an old node's directory (see `cgs service recover --help`)"
+    )]
+    SuccessorInterrupted,
     /// The stored keys cannot be read or written.
     #[error(transparent)]
     Keystore(#[from] KeystoreError),

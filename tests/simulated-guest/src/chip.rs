@@ -150,7 +150,7 @@ impl Chip {
         put(0x140, &crypto::random_bytes::<32>()?);
         put(0x160, &[0xff; 32]);
         put(0x180, &self.tcb);
-        put(0x188, &[0x19, 0x01]);
+        put(0x188, &[0x19, 0x01, 0x01]);
         put(0x1e0, &claims.committed);
         put(0x1f0, &claims.committed);
         match self.kind {

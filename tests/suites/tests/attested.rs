@@ -1,6 +1,7 @@
 //! Tests a node that presents SEV-SNP evidence to members that require it. The evidence is real and its private key is
 //! public, so the node can use it without SEV-SNP hardware.
 
+pub(crate) mod forged;
 pub(crate) mod image;
 mod protection;
 

@@ -198,8 +198,8 @@ impl CandidateService {
 ///
 /// For each recovery between the key in `witnesses` and the current service key, a proposal specifying both identities
 /// must have been signed by a known operator, by as many known members as the recovery threshold, or by all voting
-/// members. Check the pinned receipt before relying on the result, because the members do not vouch for how much of the
-/// ledger was recovered.
+/// members. A bound key or a handover instead needs the approval of a majority of the voting members. Check the pinned
+/// receipt before relying on the result, because the members do not vouch for how much of the ledger was recovered.
 ///
 /// # Errors
 /// [`ClientError::ServiceChanged`] describing the missing part of the proof, [`ClientError::Recovering`] if the service

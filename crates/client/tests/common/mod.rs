@@ -183,7 +183,9 @@ pub(crate) fn validity() -> Validity {
 }
 
 fn acceptor(keys: &Keys, member: Option<&Certificate>) -> TlsAcceptor {
-    let chain = vec![CertificateDer::from(keys.node.der().to_vec())];
+    let chain = [&keys.node, &keys.service]
+        .map(|certificate| CertificateDer::from(certificate.der().to_vec()))
+        .to_vec();
     let key = PrivateKeyDer::Pkcs8(keys.node_key.to_pkcs8_der().unwrap().to_vec().into());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ServerConfig::builder_with_provider(provider.clone())

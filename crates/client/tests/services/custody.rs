@@ -64,6 +64,10 @@ async fn chain_is_read_in_pages_and_only_once() {
     }
     let pages = [0, 1, 2].map(|from| format!("/node/custody?from={from}"));
     assert_eq!(server.take_requested_paths(), pages);
+
+    let (server, later) = open(&keys, directory.path(), chain(&["a", "b", "c"]), PinPolicy::Enforce).await;
+    assert_eq!(later.custody().await.unwrap().chain.entries().len(), 3);
+    assert_eq!(server.take_requested_paths(), ["/node/custody?from=2"]);
 }
 
 #[tokio::test]
@@ -143,4 +147,17 @@ async fn failed_check_stops_only_a_strict_profile() {
         .unwrap();
     let why = service.check_deposit("c").await.unwrap_err();
     assert!(matches!(why, ClientError::Refused { status: 500, .. }), "{why}");
+}
+
+/// Receipts contain the current key's endorsement of the previous key, which a founder may hold.
+#[tokio::test]
+async fn previous_service_key_cannot_impersonate_the_current_one() {
+    let (current, mut previous) = (Keys::generate(), Keys::generate());
+    let own = previous.service.clone();
+    previous.service = crypto::issue::endorse_earlier_service(&own, &current.service_key, &current.service).unwrap();
+    let server = MockServer::start(&previous, chain(&[])).await;
+    for (trusted, is_accepted) in [(own, true), (current.service, false)] {
+        let connection = client::Connection::new(&server.url, trusted, None).unwrap();
+        assert_eq!(connection.get("/node/custody?from=0").await.is_ok(), is_accepted);
+    }
 }

@@ -12,8 +12,11 @@ use serde_json::json;
 
 use super::BeginInput;
 use crate::{
-    GovernanceError, MEMBERS_ONLY, OPTIONS_OF_SERVICE, Result, binding, custody, envelope::SignedRequest,
-    key_approvals, service, stored,
+    GovernanceError, MEMBERS_ONLY, OPTIONS_OF_SERVICE, Result, binding, custody,
+    envelope::SignedRequest,
+    key_approvals,
+    service::{self, ServiceStatus},
+    stored,
 };
 
 /// Checks the new key's origin against the ledger, whose last signature covers `root`.
@@ -58,6 +61,25 @@ pub(super) fn record(tx: &mut Tx, input: &BeginInput, attested: &AttestedOrigin)
         stored::put_single(tx, AWAITED_JOIN_POLICY, &entries);
     }
     custody::record_origin(tx, attested)
+}
+
+/// Gives a successor the status that the members' vote gives a recovery. This needs its own transaction, because CCF's
+/// tools reject a ledger that omits a status.
+///
+/// # Errors
+/// [`GovernanceError::Recovery`] unless a successor has just continued the ledger.
+pub fn skip_vote(tx: &mut Tx) -> Result {
+    let mut info = service::record(tx)?;
+    let is_handover = binding::origin(tx)?.is_some_and(|attested| attested.origin.is_handover());
+    if !is_handover || info.status != ServiceStatus::Recovering {
+        return Err(GovernanceError::Recovery(
+            "only a successor continues without a vote".into(),
+        ));
+    }
+    info.status = ServiceStatus::WaitingForRecoveryShares;
+    info.previous_service_identity_version = service::record_seqno(tx);
+    stored::put_single(tx, ledger::tables::SERVICE_INFO, &info);
+    Ok(())
 }
 
 /// Records a member's approval of the recovered service's key. With the approval that completes a majority of the voters,

@@ -53,7 +53,7 @@ impl NodeService {
         let is_listed = self.offers().renew(&offer);
         if handover::approved(&mut tx)?.as_ref() != Some(&offer.key.origin) {
             return waiting(if is_listed {
-                "not every voting member has approved it with `cgs node replace`"
+                "not every voting member has approved it with `cgs node replace OLD --with NEW`"
             } else {
                 "too many other successors are waiting"
             });
@@ -199,5 +199,18 @@ impl StateDecision for FinalTransaction<'_> {
             ),
             Err(why) => DecisionResult::Refused(why, base.state.tx_id()),
         })
+    }
+}
+
+/// A successor's second transaction.
+pub(super) struct SkipVote;
+
+impl StateDecision for SkipVote {
+    type Value = ();
+
+    async fn decide(&mut self, base: &DecisionBase) -> Result<DecisionResult<()>> {
+        let mut tx = Tx::new(base.state.clone());
+        governance::recovery::skip_vote(&mut tx)?;
+        Ok(DecisionResult::Write(PendingTransaction::new(tx, [0; 32]), ()))
     }
 }

@@ -7,23 +7,15 @@ use std::{
     process::Command,
 };
 
-use base64::prelude::*;
-use crypto::{AesKey, Curve, SigningKey, cose::sign_ledger_root, issue};
-use kv::{TxId, UNIT_KEY, WriteSet};
-use ledger::{
-    entry::{EntryInput, decode, encode},
-    merkle::Tree,
-    secrets::LedgerSecrets,
-    tables,
-};
 use serde_json::{Value, json};
 use suites::{
-    Consortium, KeyFolder, Node, ProgramOutput, Result, Settings, action, audit_report, cgs, cgs_binary, chunks, recompute, run,
-    scratch,
+    Consortium, KeyFolder, Node, ProgramOutput, Result, Settings, action, audit_report, cgs, cgs_binary, recompute,
+    run, scratch,
 };
 
 use super::{
     NOT_AS_EXPECTED, NOT_VERIFIABLE,
+    forged::forge_genesis,
     image::{Image, copy_independent_audit},
 };
 
@@ -248,43 +240,8 @@ fn level_follows_expectation(fixture: &Fixture, image: &Image) -> Result<()> {
     Ok(())
 }
 
-/// Copies the first transaction into the ledger of a service whose key the test knows, and signs it with only that key.
 fn copied_node_record_attests_no_other_service(fixture: &Fixture, image: &Image) -> Result<()> {
-    const NOW: i64 = 1_796_000_000;
-    let key = SigningKey::generate(Curve::P384)?;
-    let certificate = issue::service_certificate(&key, "CCF Service", issue::Validity { from: NOW, days: 1 })?.to_pem();
-    let original = chunks::read(&fixture.node.ledger())?;
-    let mut genesis = decode(&original.first().ok_or("the ledger is empty")?.bytes)?.public;
-    let info = genesis.get(tables::SERVICE_INFO, &UNIT_KEY).flatten();
-    let info = String::from_utf8(info.ok_or("no service record")?.to_vec())?;
-    let genuine = serde_json::from_str::<Value>(&info)?["cert"].to_string();
-    let info = info.replace(&genuine, &json!(certificate).to_string());
-    genesis.put(tables::SERVICE_INFO, UNIT_KEY.as_slice(), info);
-
-    let secrets = LedgerSecrets::from_keys([(1, AesKey::from_bytes([7; 32])?)])?;
-    let seal = |seqno, writes: &WriteSet| {
-        encode(EntryInput {
-            tx_id: TxId::new(2, seqno),
-            flags: 0,
-            writes,
-            claims_digest: [0; 32],
-            secrets: &secrets,
-        })
-    };
-    let genesis = seal(1, &genesis)?;
-    let mut tree = Tree::new();
-    tree.append(genesis.leaf);
-    let cose = sign_ledger_root(&key, &tree.root(), "2.2", NOW, "service.example", "ledger.signature")?;
-    let cose = json!(BASE64_STANDARD.encode(cose)).to_string();
-    let mut signature = WriteSet::default();
-    signature.put(tables::COSE_SIGNATURES, UNIT_KEY.as_slice(), cose);
-    signature.put(tables::TREE, UNIT_KEY.as_slice(), tree.serialise(0, 2)?);
-
-    let [ledger, service] = ["forged", "forged.pem"].map(|name| fixture.directory.join(name));
-    fs::create_dir(&ledger)?;
-    let chunk = [vec![0; 8], genesis.bytes, seal(2, &signature)?.bytes].concat();
-    fs::write(ledger.join("ledger_1"), chunk)?;
-    fs::write(&service, certificate)?;
+    let [ledger, service] = forge_genesis(&fixture.node, &fixture.directory.join("forged"), |_, _| Ok(()))?;
     fixture.expect_audits_of([&ledger, &service], &image.options(), "none", &[ATTESTED])
 }
 

@@ -133,13 +133,13 @@ fn policy_weakening_actions(accomplice: &Member) -> Result<Vec<Value>> {
     let measurement = json!({"measurement": hex::encode(MEASUREMENT)});
     let host_data = json!({"host_data": hex::encode(HOST_DATA), "security_policy": ""});
     let endorsement = json!({"did": "did:x509:0:sha256:operator", "feed": "of-the-operator", "svn": "1"});
-    let tcb = json!({"cpuid": "00a00f10", "tcb_version": "0000000000000000"});
+    let tcb = json!({"cpuid": "00a00f11", "tcb_version": "0000000000000000"});
     Ok(vec![
         action("add_snp_measurement", &measurement),
         action("add_snp_host_data", &host_data),
         action("add_snp_uvm_endorsement", &endorsement),
         action("set_snp_minimum_tcb_version_hex", &tcb),
-        action("remove_snp_minimum_tcb_version", &json!({"cpuid": "00a00f10"})),
+        action("remove_snp_minimum_tcb_version", &json!({"cpuid": "00a00f11"})),
         action("set_member", &operator_arguments(accomplice)?),
         action("set_constitution", &json!({"constitution": ACCEPTS_EVERYTHING})),
     ])

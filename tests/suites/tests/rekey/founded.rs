@@ -45,16 +45,22 @@ pub(crate) struct Founded {
 impl Founded {
     /// Starts the service and activates the founder, without opening the service.
     pub(crate) async fn start(name: &str, key: &RecoveryKey) -> Result<Self> {
-        Self::start_in(scratch(name)?, key, Vec::new()).await
+        Self::start_in(scratch(name)?, key, Vec::new(), "auto").await
     }
 
     /// Like [`Self::start`], but runs every node through `launcher`, such as a simulated guest.
-    pub(crate) async fn start_in(directory: PathBuf, key: &RecoveryKey, launcher: Vec<OsString>) -> Result<Self> {
+    pub(crate) async fn start_in(
+        directory: PathBuf,
+        key: &RecoveryKey,
+        launcher: Vec<OsString>,
+        resume: &'static str,
+    ) -> Result<Self> {
         let founder = Member::create(&directory, "founder")?;
         let key_file = directory.join("founder_enc_pubk.pem");
         std::fs::write(&key_file, &key.public)?;
         let settings = Settings {
             recovery_threshold: 0,
+            resume: Some(resume),
             ..Settings::on_free_port()?
         };
         let mut node = Node::prepare(&directory.join("node"), &directory, settings)?;
@@ -273,7 +279,7 @@ impl OtherProgram {
         let pending = api.get("/node/network/nodes?status=Pending").await?.json()?;
         assert_eq!(pending["nodes"], json!([]));
         assert!(!other.directory().join("ledger.state/identity.sealed").exists());
-        assert_eq!(ledger::files::names(&other.ledger())?, [""; 0]);
+        assert_eq!(ledger::files::names(&other.ledger().join("handover.tmp"))?, [""; 0]);
         Ok(true)
     }
 }

@@ -84,7 +84,13 @@ pub(crate) async fn run_histories(name: &str, launcher: &[OsString], other: Opti
         .map(|_| RecoveryKey::generate())
         .collect::<Result<_>>()?;
     for number in 0..histories {
-        let service = Founded::start_in(scratch(&format!("{name}-{number}"))?, &keys[0], launcher.to_vec()).await?;
+        let service = Founded::start_in(
+            scratch(&format!("{name}-{number}"))?,
+            &keys[0],
+            launcher.to_vec(),
+            "auto",
+        )
+        .await?;
         let mut history = History::found(service, &keys, number % 2 == 1).await?;
         history.other = other;
         let mut steps: Vec<Step> = STEPS.iter().flat_map(|(step, count)| vec![*step; *count]).collect();

@@ -20,7 +20,10 @@ use super::{
     decider::Decider,
     decisions::{CompleteDecision, blocking},
 };
-use crate::execute::executor::{Executor, Retries};
+use crate::execute::{
+    executor::{Executor, Retries},
+    handover::SkipVote,
+};
 
 /// Delay before retrying after a failure to read the private tables.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -108,8 +111,15 @@ impl PrivateTablesReader {
         let replica = self.executor.replica();
         // The service may already be open, if a previous attempt to complete the recovery timed out but its transaction
         // was still committed.
-        if matches!(service::status(&mut Tx::new(replica.state())), Ok(ServiceStatus::Open)) {
+        let status = service::status(&mut Tx::new(replica.state()));
+        if status == Ok(ServiceStatus::Open) {
             return Ok(());
+        }
+        if status == Ok(ServiceStatus::Recovering) {
+            self.executor
+                .execute(Retries::HANDLER, SkipVote)
+                .await
+                .map_err(|why| why.message)?;
         }
         if !*is_adopted {
             let private = self.read(ledger_secret.clone(), progress).await?;

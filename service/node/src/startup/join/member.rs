@@ -248,6 +248,9 @@ pub(super) fn previous_node_role(plan: &Plan<'_>, machine: &Machine) -> Result<P
     let identity = keystore.identity()?;
     let StoredLedgerSecrets { secrets, next } = keystore.ledger_secrets()?;
     let options = plan.options(machine.clone(), identity.mac_key, identity.service_certificate.clone());
+    let origin = identity.origin.as_ref().map(|attested| &attested.origin);
+    let is_successor =
+        origin.is_some_and(|origin| origin.is_handover() && origin.node == identity.node_key.public().id());
     match replication::open(options, &secrets, next.as_slice()) {
         Ok(ledger) if ledger.is_only_voter(&identity.node_key.public().id()) => {
             Ok(PreviousNodeRole::Last(Box::new(IntactServiceState {
@@ -257,6 +260,7 @@ pub(super) fn previous_node_role(plan: &Plan<'_>, machine: &Machine) -> Result<P
             })))
         }
         Ok(_) => Ok(PreviousNodeRole::Replaceable),
+        Err(ReplicationError::RecoveryUnfinished { .. }) if is_successor => Err(NodeError::SuccessorInterrupted),
         Err(ReplicationError::Disk(why) | ReplicationError::Log(LogError::Disk(why))) => Err(why.into()),
         Err(why) => {
             let options = plan.options(machine.clone(), identity.mac_key, identity.service_certificate);

@@ -7,7 +7,7 @@ use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 use base64::prelude::*;
 use crypto::{AesKey, Zeroizing};
-use disk::Disk;
+use disk::{Disk, DiskError};
 use http::Method;
 use kv::Tx;
 use ledger::{chunk::ChunkName, secrets::LedgerSecrets};
@@ -287,8 +287,13 @@ impl LedgerCopy {
     /// shorter ledger from which somebody might recover.
     fn install(&self) -> Result {
         for name in self.names.iter().rev() {
-            self.disk
-                .rename(&self.staging().join(name), &self.directory.join(name))?;
+            // `Disk` renames only within a directory.
+            let path = self.staging().join(name);
+            fs::rename(&path, self.directory.join(name)).map_err(|source| DiskError::Io {
+                action: "move",
+                path,
+                source,
+            })?;
         }
         self.disk
             .sync_dir(&self.directory, "names of the copied ledger chunks")?;

@@ -17,9 +17,9 @@ const actions = {
   certify: ({ request }) => ccf.network.generateEndorsedCertificate(request, "20260101000000Z", 1),
   clear: ({ table }) => ccf.kv[table].clear(),
 };
-export function validate() { return { valid: true }; }
-export function resolve() { return "Accepted"; }
-export function apply(proposal) {
+export function validate(input) { return { valid: true }; }
+export function resolve(proposal, proposer, votes) { return "Accepted"; }
+export function apply(proposal, id) {
   for (const { name, args } of JSON.parse(proposal).actions) actions[name](args);
 }"#;
 
@@ -56,7 +56,7 @@ fn d80_old_disk_gives_another_program_neither_the_key_nor_the_later_members() ->
         // It can hand this copy over, even to a program that the invited member trusts, but nobody else follows.
         std::fs::remove_dir_all(strict.profiles("founder"))?;
         strict.log_in("founder", 0, &[OLD, NEW])?;
-        strict.everyone(&["member", "confirm-restart"])?;
+        strict.everyone(&["member", "confirm-restart", "--accept-rollback"])?;
         crate::platforms::joining::wait_for(&strict.service.node, async || {
             (strict.service.get("/node/handover").await.ok()?["successors"] == json!([])).then_some(())
         })

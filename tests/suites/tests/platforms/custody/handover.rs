@@ -1,7 +1,7 @@
 //! Handovers that run to completion, and the approvals that they need.
 
 use serde_json::json;
-use suites::{KeyFolder, Node, Result, Settings, action, cgs, read_ledger_with_ccf, trust_node_action};
+use suites::{KeyFolder, Node, Result, Settings, action, read_ledger_with_ccf, trust_node_action};
 
 use super::strict_service::{NEW, OLD, StrictService, UNTRUSTED};
 use crate::platforms::{
@@ -159,8 +159,18 @@ fn d81_handover_makes_a_service_strict_but_does_not_prove_its_past() -> Result<(
         for (index, member) in strict.service.consortium.members.iter().enumerate() {
             strict.log_in(&member.name, index, &[OLD])?;
         }
-        strict.everyone(&["member", "activate"])?;
         strict.assert_keys(&[OLD], &["transferable"])?;
+        strict
+            .service
+            .api()?
+            .put("/app/contracts/c", &json!({"data": "text"}))
+            .await?
+            .expect_status(200)?;
+        let refused = strict.cgs("member0", &["secret", "put", "c", "key", "--value", "secret"])?;
+        assert!(
+            refused.code != 0 && refused.stderr.contains("unproven-custody"),
+            "{refused:?}"
+        );
 
         let mut successor = strict.newcomer(OLD, true)?;
         successor.spawn()?;
@@ -175,14 +185,6 @@ fn d81_handover_makes_a_service_strict_but_does_not_prove_its_past() -> Result<(
             .get(&format!("/gov/service/members?{}", suites::API_VERSION))
             .await?
             .expect_status(401)?;
-        let refused = cgs(
-            &strict.profiles("member0"),
-            &["secret", "put", "c", "key", "--value", "secret"],
-        )?;
-        assert!(
-            refused.code != 0 && refused.stderr.contains("unproven-custody"),
-            "{refused:?}"
-        );
         Ok(())
     })
 }

@@ -89,7 +89,7 @@ async fn kill_at_each_step(host: &Host, victim: Victim) -> Result<()> {
         let stored = strict
             .service
             .api()?
-            .post("/app/contracts/c/secrets")
+            .get("/app/contracts/c/secrets")
             .await?
             .expect_status(200)?;
         let stored = String::from_utf8_lossy(&stored.body);
@@ -144,13 +144,12 @@ fn kill_at(step: &'static str, successor: &mut Node, process: u32) -> Result<one
 async fn write_secrets(api: &Api, round: usize, acknowledged: &mut Vec<String>) {
     for number in 0..u32::MAX {
         let name = format!("round-{round}-{number}-end");
-        match api
+        let written = api
             .put(&format!("/app/contracts/c/secrets/{name}"), &json!({"value": "text"}))
-            .await
-        {
-            Ok(response) if response.status == 200 => acknowledged.push(name),
-            _ => sleep(Duration::from_millis(10)).await,
-        }
+            .await;
+        acknowledged.extend(written.is_ok_and(|response| response.status == 200).then_some(name));
+        // Each write has its own signature, which the audits must verify.
+        sleep(Duration::from_millis(10)).await;
     }
 }
 

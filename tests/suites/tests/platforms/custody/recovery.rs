@@ -22,7 +22,7 @@ fn d82_members_follow_and_give_shares_only_to_a_program_that_they_trust() -> Res
             )])
             .await?;
         service.acknowledge(&operator, json!({})).await?.expect_status(204)?;
-        strict.everyone(&["member", "activate"])?;
+        strict.everyone(&["service", "verify"])?;
         strict.log_in("absent", 1, &[OLD, NEW])?;
         let earlier = strict.service.node.identity()?;
 

@@ -32,7 +32,8 @@ impl<'a> StrictService<'a> {
             .map(create)
             .collect::<Result<Vec<_>>>()?;
         let key = RecoveryKey::generate()?;
-        let service = Founded::start_in(host.directory.clone(), &key, launcher(host, &images[OLD])).await?;
+        let service =
+            Founded::start_in(host.directory.clone(), &key, launcher(host, &images[OLD]), "witnessed").await?;
         service.consortium.open(&service.node).await?;
         for image in &mut images {
             image.list_binary_of(&service.node).await?;
@@ -64,7 +65,11 @@ impl<'a> StrictService<'a> {
             .service
             .node
             .log_in(&self.profiles(profile), profile, member, &options)?;
-        login.expect_success("cgs login").map(drop)
+        login.expect_success("cgs login")?;
+        // A profile learns the members with its first request.
+        self.cgs(profile, &["member", "list"])?
+            .expect_success("cgs member list")
+            .map(drop)
     }
 
     pub fn profiles(&self, profile: &str) -> PathBuf {
