@@ -140,6 +140,7 @@ pub(crate) async fn start(components: Components) -> Result<Replica> {
             chunk_size,
             snapshots,
             restart,
+            has_fresh_secret: bootstraps,
         };
         let result = commit(log, machine.clone(), own_links, bootstraps, leadership, incoming, ready).await;
         machine.lock().await.stop();

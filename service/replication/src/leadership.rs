@@ -41,6 +41,8 @@ pub(crate) struct Leadership {
     /// Decides when snapshots are due. `None` disables snapshots.
     pub(crate) snapshots: Option<SnapshotSchedule>,
     pub(crate) restart: Restart,
+    /// Whether the next term begins with a secret that this process has generated, and that the ledger does not have yet.
+    pub(crate) has_fresh_secret: bool,
 }
 
 /// Records a group restart as a new leader's first transaction.
@@ -87,6 +89,9 @@ impl Leadership {
         let mut last_term = 0;
         while let Some(term) = self.wait_until_elected(last_term, requests).await? {
             last_term = term;
+            if !std::mem::take(&mut self.has_fresh_secret) {
+                self.shared.confirm_secrets().map_err(|why| why.to_string())?;
+            }
             let raft = self.raft.clone();
             let shared = self.shared.clone();
             let restart = self.restart.clone();

@@ -67,6 +67,7 @@ mod background;
 mod catch_up;
 mod checkpoint;
 mod commit_thread;
+mod current_secret;
 mod error;
 #[cfg(feature = "failpoints")]
 pub mod failpoints;
@@ -103,6 +104,7 @@ mod transfer;
 pub mod types;
 
 pub use background::Background;
+pub use current_secret::current_secret;
 pub use error::{ReplicationError, Result, SubmitError, TransferError};
 pub use format::{FORMAT, FORMAT_LEVEL, format_level, raise_format};
 pub use group::{

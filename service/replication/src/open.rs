@@ -95,13 +95,25 @@ pub fn open_member(
     opener: Option<Arc<dyn SecretOpener>>,
 ) -> Result<OpenedLedger> {
     let checkpoint = options.open_checkpoint()?;
-    let store = options.open_store(secrets)?;
-    let found = readable_snapshot(&options, secrets, candidates)?;
-    let mut loader = LedgerLoader::new(store, found, secrets, candidates)?.with_checkpoint(&checkpoint);
-    loader = loader.with_opener(opener);
-    loader.load_complete_chunks()?;
-    loader.check_checkpoint(&checkpoint, &options.ledger_directory)?;
+    let load = |snapshot| {
+        let loader = LedgerLoader::new(options.open_store(secrets)?, snapshot, secrets, candidates)?;
+        let mut loader = loader.with_checkpoint(&checkpoint).with_opener(opener.clone());
+        loader.load_complete_chunks()?;
+        loader
+            .check_checkpoint(&checkpoint, &options.ledger_directory)
+            .map(|()| loader)
+    };
+    let mut loader = load(readable_snapshot(&options, secrets, candidates)?)?;
     let log = read_log(&options, false)?;
+    if let Some(base) = loader
+        .base
+        .as_ref()
+        .filter(|base| !base.is_proven(loader.replay.last().seqno, &log))
+    {
+        tracing::warn!(snapshot = %base.name, "ignoring a snapshot for which the ledger has no evidence");
+        drop(loader);
+        loader = load(None)?;
+    }
     checkpoint.check(log.purged(), log.last_log_id())?;
     loader.replay.check_last_signature("chunk files")?;
     check_format(&loader.replay.state)?;
@@ -371,7 +383,7 @@ impl OpenedLedger {
             self.check_fresh(&secrets)?;
         }
         if let Some(signer) = &node.required_signer {
-            service::check_signed_by(self.state(), signer)?;
+            service::check_signed_by(self.state(), signer, &self.secrets())?;
         }
         let member = node.member(&self.effective)?;
         let Self {

@@ -11,12 +11,13 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use crypto::{AesKey, Digest};
 use kv::{TxId, WriteSet};
-use ledger::secrets::LedgerSecrets;
+use ledger::{LedgerError, secrets::LedgerSecrets};
 use tokio::sync::watch;
 
 use crate::{
     CommittedState, SecretOpener, SnapshotStatus, SubmitError,
     background::lock,
+    current_secret,
     failpoints::{self, Failpoint},
     history_index::{self, HistoryIndex, SigningTime},
     private_tables::MissingPrivate,
@@ -63,8 +64,8 @@ pub(crate) struct ReplicaState {
     pub(crate) index: OnceLock<Box<dyn ChunkListener>>,
     pub(crate) snapshots: Arc<SnapshotQueue>,
     secrets: ArcSwap<LedgerSecrets>,
-    /// The ledger secrets with which this node started.
-    given_secrets: LedgerSecrets,
+    /// The ledger secrets with which this node started, until it [confirms](Self::confirm_secrets) them.
+    given_secrets: Mutex<Option<LedgerSecrets>>,
     /// Candidate secrets that a previous process prepared for a rekey. The rekey itself may be in the Raft log.
     candidates: Vec<AesKey>,
     /// Obtains the secrets of rekeys performed by other nodes. Set before the first replicated batch is applied.
@@ -97,7 +98,7 @@ impl ReplicaState {
             stats: CommitCounters::default(),
             index: OnceLock::new(),
             snapshots: Arc::new(SnapshotQueue::new(snapshots)),
-            given_secrets: secrets.clone(),
+            given_secrets: Mutex::new(Some(secrets.clone())),
             secrets: ArcSwap::from_pointee(secrets),
             opener: OnceLock::new(),
             missing_private: ArcSwapOption::empty(),
@@ -117,7 +118,23 @@ impl ReplicaState {
         self.secrets.load_full()
     }
 
-    /// Replaces the ledger secrets after a rekey was ordered or applied.
+    /// Drops the secrets that the committed ledger has not introduced. A new leader has every committed rekey, so they belong
+    /// to a discarded transaction or to another copy of the service (D89).
+    pub(crate) fn confirm_secrets(&self) -> Result<(), LedgerError> {
+        let mut given = lock(&self.given_secrets);
+        let secrets = self.secrets();
+        self.set_secrets(secrets.up_to(current_secret(&self.committed().state, &secrets)?.version()));
+        *given = None;
+        Ok(())
+    }
+
+    /// Replaces the ledger secrets with those that decrypted another node's batch, which ends at seqno `last`.
+    pub(crate) fn set_replicated_secrets(&self, secrets: LedgerSecrets, last: u64) {
+        let given = lock(&self.given_secrets);
+        self.set_secrets(if given.is_some() { secrets } else { secrets.up_to(last) });
+    }
+
+    /// Replaces the ledger secrets after a rekey was ordered.
     pub(crate) fn set_secrets(&self, secrets: LedgerSecrets) {
         self.secrets.store(Arc::new(secrets));
     }
@@ -243,9 +260,14 @@ impl ReplicaState {
     /// Discards the secrets of uncommitted rekeys. Secrets that this node received when it joined are retained, because
     /// their rekeys are committed even if the local ledger has not reached them yet.
     fn discard_secrets(&self) {
+        let given = lock(&self.given_secrets);
         let next = self.committed().state.tx_id().seqno + 1;
         let mut kept = self.secrets().up_to(next);
-        for later in self.given_secrets.iter().filter(|secret| secret.version() > next) {
+        for later in given
+            .iter()
+            .flat_map(LedgerSecrets::iter)
+            .filter(|secret| secret.version() > next)
+        {
             // Adding the secret cannot fail, because the secrets' versions are ascending.
             let _ = kept.push(later.version(), later.key().clone());
         }

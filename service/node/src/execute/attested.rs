@@ -271,7 +271,7 @@ where
             let mut tx = Tx::new(state);
             let seen = tx.base().tx_id();
             let secrets = self.shared.executor.replica().secrets();
-            if let Some(current) = secrets.for_seqno(seen.seqno + 1) {
+            if let Ok(current) = replication::current_secret(tx.base(), &secrets) {
                 self.context.derive_session_key(current.key());
             }
             match (self.handler)(&mut tx, &mut self.context) {

@@ -110,9 +110,7 @@ impl NodeService {
             return Err(handed_over(tx.base()));
         };
         let secrets = self.replica().secrets();
-        let secret = secrets
-            .for_seqno(written.seqno)
-            .ok_or_else(|| ApiError::internal("the last ledger secret is missing"))?;
+        let secret = replication::current_secret(tx.base(), &secrets).map_err(ApiError::internal)?;
         Ok(OfferResponse::HandedOver {
             seqno: written.seqno,
             secret: hex::encode(secret.key().as_bytes()),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crypto::AesKey;
 use governance::resume;
-use kv::{TxId, WriteSet};
+use kv::{State, WriteSet};
 use ledger::{
     LedgerError,
     secrets::{HistoricalSecret, LedgerSecrets, Secret, encrypted_for_node},
@@ -123,17 +123,15 @@ impl LedgerSecretStore {
         Self { replica, stored }
     }
 
-    /// Returns the secrets for a decision on the state at `base`. The first call after each rekey writes to the
+    /// Returns the secrets for a decision on the state `base`. The first call after each rekey writes to the
     /// keystore.
     ///
     /// # Errors
     /// Fails if the next secret cannot be stored, or if there is no current secret.
-    pub(crate) fn for_decision(&self, base: TxId) -> Result<DecisionSecrets, KeystoreError> {
+    pub(crate) fn for_decision(&self, base: &State) -> Result<DecisionSecrets, KeystoreError> {
         let next = self.stored.next(|| (*self.replica.secrets()).clone())?;
         let known = self.replica.secrets();
-        let current = known
-            .for_seqno(base.seqno + 1)
-            .ok_or_else(|| self.stored.keystore.no_secret())?;
+        let current = replication::current_secret(base, &known).map_err(|_| self.stored.keystore.no_secret())?;
         Ok(DecisionSecrets {
             current: current.clone(),
             next,

@@ -265,7 +265,7 @@ impl GroupRestart {
 
     fn transaction(&self, before: &CommittedState, secrets: &LedgerSecrets) -> Result<PendingTransaction> {
         let seqno = before.state.tx_id().seqno + 1;
-        let current = secrets.for_seqno(seqno).ok_or(NodeError::NoSecret)?;
+        let current = replication::current_secret(&before.state, secrets)?;
         let next = self.stored.next(|| secrets.clone())?;
         let mut tx = Tx::new(before.state.clone());
         let carried = resume::encrypt_carried_secret(&mut tx, current, next.key())?;

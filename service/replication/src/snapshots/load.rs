@@ -7,10 +7,14 @@ use ledger::{
     LedgerError, entry,
     secrets::LedgerSecrets,
     snapshot::{self, Restored, SnapshotName},
+    tables,
 };
+use openraft::EntryPayload;
 
 use super::SnapshotOptions;
-use crate::{ReplicationError, Result, replay::SIGNATURE_ROOT_FIELD, store::FileCursor};
+use crate::{
+    ReplicationError, Result, log::ScannedLog, replay::SIGNATURE_ROOT_FIELD, sealer::BatchContent, store::FileCursor,
+};
 
 /// A snapshot that has been verified in isolation, but not yet against the ledger.
 pub(crate) struct LoadedSnapshot {
@@ -201,7 +205,9 @@ impl BaseSnapshot {
     fn check_evidence(&self, last: TxId, bytes: &[u8]) -> Result<(), LedgerError> {
         let entry = entry::decode(bytes)?;
         let expected = Some(self.digest);
-        let got = entry.claims_digest;
+        // Other transactions have claims digests too, so the evidence must also be in its table.
+        let is_evidence = entry.public.map(tables::SNAPSHOT_EVIDENCE).is_some();
+        let got = entry.claims_digest.filter(|_| is_evidence);
         if (last, got) == (self.evidence, expected) {
             return Ok(());
         }
@@ -214,9 +220,26 @@ impl BaseSnapshot {
         })
     }
 
+    /// Returns whether the evidence is in the chunk files, which end at seqno `last`, or in the Raft log. The snapshot's own
+    /// receipt is not enough, because it can be from any earlier identity that the snapshot claims.
+    pub(crate) fn is_proven(&self, last: u64, log: &ScannedLog) -> bool {
+        let has_evidence = |content: BatchContent| {
+            let found = content
+                .split()
+                .flatten()
+                .find(|(seqno, _)| *seqno == self.evidence.seqno);
+            found.is_some_and(|(seqno, bytes)| self.check_evidence(TxId::new(content.first.view, seqno), bytes).is_ok())
+        };
+        self.check_reached(last).is_ok()
+            || log.entries().any(|found| match &found.payload {
+                EntryPayload::Normal(batch) => BatchContent::read(batch).is_some_and(has_evidence),
+                _ => false,
+            })
+    }
+
     /// Checks that the ledger, which ends at seqno `last`, contains the snapshot's evidence.
     pub(crate) fn check_reached(&self, last: u64) -> Result {
-        if last > self.evidence.seqno {
+        if (self.name.seqno.saturating_add(1)..last).contains(&self.evidence.seqno) {
             return Ok(());
         }
         Err(ReplicationError::LedgerBehindSnapshot {

@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use crypto::{Certificate, Digest};
 use kv::{TxId, UNIT_KEY};
-use ledger::{entry, secrets::Secret, tables};
+use ledger::{entry, tables};
 use openraft::{BasicNode, LogId, SnapshotMeta, StoredMembership};
 
 use crate::{
@@ -199,7 +199,6 @@ impl Applier {
         let mut state = self.shared.committed().state.clone();
         let mut tree = self.shared.history().tree().clone();
         let mut keys = self.shared.keys();
-        let known = keys.secrets.latest().map(Secret::version);
         let mut found = Vec::new();
         let mut first = None;
         let mut is_signed = false;
@@ -228,12 +227,11 @@ impl Applier {
             )));
         };
         if let Some(signer) = signer {
-            service::check_signed_by(&state, signer)?;
+            service::check_signed_by(&state, signer, &keys.secrets)?;
         }
         check_format(&state)?;
-        let rekeys = keys.secrets.latest().map(Secret::version) != known;
-        if rekeys && !failpoints::active(Failpoint::ReplicatedRekeyIgnored) {
-            self.shared.set_secrets(keys.secrets);
+        if !failpoints::active(Failpoint::ReplicatedRekeyIgnored) {
+            self.shared.set_replicated_secrets(keys.secrets, state.tx_id().seqno);
         }
         let ends_chunk =
             last_flags & entry::FLAG_CHUNK_AFTER != 0 && !failpoints::active(Failpoint::ReplicatedChunkEndIgnored);

@@ -26,7 +26,7 @@ use replication::{
     Background, FetchProgress, GroupNode, OpenedLedger, Participation, PendingTransaction, RaftTiming, Replica,
     ReplicationError, ResponseFuture, SecretOpener, Transport, Unreachable,
     failpoints::{self, Failpoint},
-    fetch_ledger, format_level, open, open_fetched, raise_format,
+    fetch_ledger, format_level, open, open_fetched, open_member, raise_format,
 };
 use tokio::time::{sleep, timeout};
 
@@ -579,4 +579,67 @@ async fn trusted_node_follows_rekeys() {
         .unwrap()
         .unwrap_err();
     assert!(why.contains("ledger secret"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn d89_leader_drops_a_secret_from_another_copy() {
+    let service = Service::start_with(None).await;
+    let disk = new_disk();
+    service.fetch(&disk, &[1]).await.unwrap();
+    let (mut secrets, foreign) = (service.secrets(), AesKey::generate().unwrap());
+    secrets
+        .push(service.first.committed().state.tx_id().seqno + 1, foreign.clone())
+        .unwrap();
+    let opened = open_fetched(
+        service.options(&disk),
+        &secrets,
+        None,
+        service.keys.service_certificate(),
+    );
+    let joined = service.join(2, opened.unwrap(), None).await;
+    service
+        .first
+        .set_voters(&BTreeSet::from([name(1), name(2)]))
+        .await
+        .unwrap();
+    service.first.hand_over(&name(2)).await.unwrap();
+
+    let written = async {
+        while joined
+            .submit(write(joined.committed().state.clone(), "key", b"value"))
+            .await
+            .is_err()
+        {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(Duration::from_secs(30), written).await.unwrap();
+    assert!(!joined.secrets().contains(&foreign));
+    service.wait_for(&joined).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn d89_member_ignores_a_snapshot_without_evidence() {
+    let service = Service::start_with(Some(1_000_000)).await;
+    let last = write(service.first.committed().state.clone(), "key", b"value").with_snapshot();
+    service.first.submit(last).await.unwrap();
+    let taken = service.first.wait_for_snapshots().await.last.unwrap();
+    let disk = new_disk();
+    service.fetch(&disk, &[1]).await.unwrap();
+    drop(service.open(&disk).unwrap());
+    service.first.stop().await.unwrap();
+    if !disk.exists(Path::new(SNAPSHOTS)).unwrap() {
+        disk.create_dir(Path::new(SNAPSHOTS)).unwrap();
+    }
+    let (name, bytes) = files(&service.disk, SNAPSHOTS).pop_last().unwrap();
+    disk.create_new(&Path::new(SNAPSHOTS).join(name))
+        .unwrap()
+        .append(&bytes)
+        .unwrap();
+
+    // Both disks have the same complete chunks, but only the first node's Raft log has the evidence.
+    for (disk, expected) in [(&service.disk, Some(taken.seqno)), (&disk, None)] {
+        let opened = open_member(service.options(disk), &service.secrets(), &[], None).unwrap();
+        assert_eq!(opened.snapshot().map(|snapshot| snapshot.seqno), expected);
+    }
 }

@@ -145,7 +145,7 @@ impl Decider {
         decide: impl FnOnce(&mut Tx, &ServiceContext<'_>) -> Result<(Vec<NodeEffect>, T)>,
     ) -> Result<(Change, T)> {
         let seed = share_seed()?;
-        let secrets = self.secrets_after(state.tx_id())?;
+        let secrets = self.secrets_after(&state)?;
         let mut tx = Tx::new(state);
         let (effects, value) = decide(&mut tx, &self.context(&seed, &secrets))?;
         let change = Change {
@@ -301,9 +301,8 @@ impl Decider {
         }
     }
 
-    /// Returns the current and next ledger secrets, for evaluating a governance request against the state at
-    /// transaction `base`.
-    fn secrets_after(&self, base: TxId) -> Result<DecisionSecrets> {
+    /// Returns the current and next ledger secrets, for evaluating a governance request against `base`.
+    fn secrets_after(&self, base: &State) -> Result<DecisionSecrets> {
         self.secrets.for_decision(base).map_err(|why| {
             tracing::error!(
                 error = %why,

@@ -153,7 +153,7 @@ impl LedgerSecretStore {
     /// Commits a rekey and returns its transaction ID and the new secret, or `None` if the disk has failed.
     async fn rekey(&self) -> Option<(TxId, AesKey)> {
         let base = self.state();
-        let around = self.for_decision(base.tx_id()).ok()?;
+        let around = self.for_decision(&base).ok()?;
         let at = self.replica.submit(rekey_transaction(&around, base)).await.ok()?;
         Some((at, around.next.key().clone()))
     }
@@ -283,9 +283,9 @@ async fn rekey_attempts_share_one_prepared_secret() {
     let secrets = keys.start(&disk).await.unwrap();
     let before = disk.read(Path::new(FILE)).unwrap();
     let base = secrets.state();
-    let first = secrets.for_decision(base.tx_id()).unwrap();
+    let first = secrets.for_decision(&base).unwrap();
     for _ in 0..100 {
-        assert!(secrets.for_decision(base.tx_id()).unwrap().next.key() == first.next.key());
+        assert!(secrets.for_decision(&base).unwrap().next.key() == first.next.key());
     }
     assert_eq!(disk.read(Path::new(FILE)).unwrap(), before, "attempts write nothing");
 
@@ -297,9 +297,9 @@ async fn rekey_attempts_share_one_prepared_secret() {
         )
         .await,
     );
-    let at = secrets.write("k").await.unwrap();
-    let seen = secrets.for_decision(base.tx_id()).unwrap();
-    let later = secrets.for_decision(at).unwrap();
+    secrets.write("k").await.unwrap();
+    let seen = secrets.for_decision(&base).unwrap();
+    let later = secrets.for_decision(&secrets.state()).unwrap();
     let placed = secrets.replica.secrets().contains(first.next.key());
     assert_eq!(placed, later.next.key() != first.next.key());
     assert!(
@@ -321,7 +321,7 @@ async fn d64_ordered_secret_is_never_used_for_another_rekey() {
     let disk = new_disk();
     let secrets = Keys::new().start(&disk).await.unwrap();
     let base = secrets.state();
-    let discarded = secrets.for_decision(base.tx_id()).unwrap();
+    let discarded = secrets.for_decision(&base).unwrap();
     discarded.next.spend();
     let outcome = secrets
         .replica
@@ -329,7 +329,7 @@ async fn d64_ordered_secret_is_never_used_for_another_rekey() {
         .await;
     assert!(matches!(outcome, Err(SubmitError::InvalidRekey)), "{outcome:?}");
 
-    let fresh = secrets.for_decision(base.tx_id()).unwrap();
+    let fresh = secrets.for_decision(&base).unwrap();
     assert!(fresh.next.key() != discarded.next.key() && !fresh.next.is_spent());
     secrets.replica.submit(rekey_transaction(&fresh, base)).await.unwrap();
     assert!(fresh.next.is_spent(), "ordering a transaction spends its secret");
@@ -343,9 +343,9 @@ async fn secret_that_cannot_be_stored_is_not_used() {
     let keys = Keys::new();
     let secrets = keys.start(&disk).await.unwrap();
     let (_, used) = secrets.rekey().await.unwrap();
-    let base = secrets.state().tx_id();
+    let base = secrets.state();
     disk.fail_after(0);
-    assert!(secrets.for_decision(base).is_err());
+    assert!(secrets.for_decision(&base).is_err());
     secrets.end().await;
     let disk = disk.crash(3);
     let secrets = keys.start(&disk).await.unwrap();
