@@ -54,6 +54,18 @@ export function describeProgram(program) {
   return `launch measurement ${program.measurement}${/^0*$/.test(program.hostData) ? "" : ` with host data ${program.hostData}`}`;
 }
 
+/**
+ * Returns the lower of the reported and the launch version of each component, if the report states a launch version.
+ * @param {string} reported
+ * @param {Buffer} report
+ * @returns {string}
+ */
+function oldestTcb(reported, report) {
+  const launch = Buffer.from(report.subarray(0x1f0, 0x1f8)).reverse();
+  const oldest = Buffer.from(reported, "hex").map((version, index) => Math.min(version, launch[index]));
+  return launch.some(Boolean) ? Buffer.from(oldest).toString("hex") : reported;
+}
+
 /** @returns {AttestedGuest} */
 function verifyGuest(evidence) {
   try {
@@ -65,7 +77,7 @@ function verifyGuest(evidence) {
     const program = isContainer
       ? { kind: "container", hostData, minimumSvn: Number(endorsed.svn) }
       : { kind: "image", measurement, hostData };
-    return { reportData, program, model: cpuid ?? UNKNOWN_MODEL, tcb: firmware.hexstring };
+    return { reportData, program, model: cpuid ?? UNKNOWN_MODEL, tcb: oldestTcb(firmware.hexstring, bytes("quote")) };
   } catch (error) {
     throw new Error(`its evidence is invalid: ${error.message}`);
   }

@@ -25,8 +25,24 @@ pub fn describe_node(proven: &Proven) -> Option<Binding> {
     let model = format!("{:08x}", snp.report.cpuid_eax().unwrap_or(UNKNOWN_MODEL));
     Some(Binding {
         program,
-        minimum_tcb: [(model, snp.tcb().to_hex())].into(),
+        minimum_tcb: [(
+            model,
+            oldest_tcb(snp.tcb().to_bits(), snp.report.launch_tcb(snp.chain.family()).to_bits()),
+        )]
+        .into(),
     })
+}
+
+/// Returns the lower version of each component, because a guest that survives a firmware update was exposed to the firmware
+/// that launched it. No firmware has version zero, which therefore means that the report does not state it.
+fn oldest_tcb(reported: u64, launch: u64) -> String {
+    let launch = if launch == 0 { reported } else { launch };
+    let components = reported.to_be_bytes().into_iter().zip(launch.to_be_bytes());
+    hex::encode(
+        components
+            .map(|(reported, launch)| reported.min(launch))
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// Checks that the program to which a key is bound has attested the key's origin, and returns the verified evidence.
@@ -79,4 +95,18 @@ fn verify_evidence(evidence: &SnpEvidence) -> Result<Proven, String> {
     });
     let verified = Verifier::new(0).verify(&document, &mut Trail::new());
     verified.map_err(|why| format!("its evidence is invalid: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn d83_guest_counts_with_the_firmware_that_launched_it() {
+        assert_eq!(
+            oldest_tcb(0xdb18_0000_0000_0004, 0xd119_0000_0000_0004),
+            "d118000000000004"
+        );
+        assert_eq!(oldest_tcb(0xdb18_0000_0000_0004, 0), "db18000000000004");
+    }
 }

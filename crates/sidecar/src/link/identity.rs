@@ -165,9 +165,9 @@ impl PinnedSource {
         if known
             .witnesses
             .as_ref()
-            .is_some_and(|witnesses| !self.is_of_known_copy(witnesses))
+            .is_some_and(|witnesses| !self.may_follow(witnesses, &found.witnesses))
         {
-            let why = "the service has a new key, but this clean room's list of the members is out of date".into();
+            let why = "the service has a new key, but this clean room's list of the members may be out of date".into();
             return Err(ClientError::ServiceChanged {
                 url: self.url.clone(),
                 why,
@@ -195,6 +195,14 @@ impl PinnedSource {
         let mut state = self.state();
         state.identity.is_outdated = matches!(self.trust, Trust::Discovery(_)) || state.identity.witnesses.is_some();
         state.identity.is_outdated
+    }
+
+    /// Returns whether the members `known` can vouch for the key of `found`. Before its first response, a clean room cannot
+    /// tell how old the list is, so it follows only to the same program or to one that its node policy accepts.
+    fn may_follow(&self, known: &Witnesses, found: &Witnesses) -> bool {
+        let bindings = known.binding.as_ref().zip(found.binding.as_ref());
+        let is_same_program = bindings.is_none_or(|(known, found)| known.admits(found).is_ok());
+        self.is_of_known_copy(known) && (self.chain.head().length > 0 || self.nodes.is_some() || is_same_program)
     }
 
     /// Returns whether a bound service's members are those of the copy that this clean room has used. The host can supply

@@ -41,6 +41,13 @@ impl NodeService {
             self.check_join_policy(&claims)?;
             return Err(why);
         }
+        // A restarted node attests its stored key, which old firmware may have exposed. Only a new key is attested with a nonce.
+        let is_new = directory::record(&self.state(), &key.id()).is_none();
+        if is_new && self.identity().binding().is_some() && request.nonce.is_none() {
+            return Err(invalid_quote(
+                "a bound key needs evidence with the service's nonce, which an attestation agent cannot provide",
+            ));
+        }
         let own = self.node().clone();
         let pair = tokio::task::spawn_blocking(move || own.encryption_key.pair()).await;
         let pair = pair.map_err(ApiError::internal)?.map_err(ApiError::internal)?;
@@ -167,7 +174,12 @@ impl NodeService {
         let key = self.identity().service_key.to_pem().map_err(ApiError::internal)?;
         // Send only the ledger secrets that are in use as of this state. If a rekey is not committed yet, the joining
         // node receives its secret later through ledger replication.
-        let secrets = self.replica().secrets().up_to(state.tx_id().seqno + 1);
+        let secrets = self.replica().secrets();
+        let secrets = secrets.up_to(
+            replication::current_secret(state, &secrets)
+                .map_err(ApiError::internal)?
+                .version(),
+        );
         let secret = |secret: &Secret| LedgerSecret {
             version: secret.version(),
             key: hex::encode(secret.key().as_bytes()),

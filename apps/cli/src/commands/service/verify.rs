@@ -67,7 +67,7 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 /// Exit codes:
 ///    0  The service was verified
 ///   12  No evidence proves which software is running, as is always the case without a TEE, or a strict
-///       profile cannot prove the custody of the service's keys
+///       profile finds an attested program but cannot prove the custody of the service's keys
 ///   13  The service does not match the expected values
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]

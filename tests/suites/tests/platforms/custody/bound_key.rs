@@ -1,7 +1,7 @@
 //! A founder that decides alone tries to give a bound key to another program.
 
 use serde_json::{Value, json};
-use suites::{Consortium, KeyFolder, Result, action};
+use suites::{Consortium, KeyFolder, Result, Settings, action};
 
 use super::strict_service::{NEW, OLD, StrictService, UNTRUSTED};
 use crate::platforms::host::isolated;
@@ -163,5 +163,24 @@ fn d80_no_history_admits_another_program_or_quorum() -> Result<()> {
             measurement,
         };
         run_histories("bound-custody", &host.launcher(guest), Some(&other)).await
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d83_evidence_without_a_nonce_receives_no_bound_key() -> Result<()> {
+    isolated(async |host| {
+        let strict = StrictService::found(&host).await?;
+        let settings = Settings {
+            attestation: Some(strict.images[OLD].boot()?),
+            ..Settings::on_free_port()?
+        };
+        let mut node = strict
+            .service
+            .node
+            .prepare_newcomer(&host.directory.join("with-agent"), settings)?;
+        let refused = node.start().await.unwrap_err().to_string();
+        assert!(refused.contains("needs evidence with the service's nonce"), "{refused}");
+        Ok(())
     })
 }
