@@ -57,8 +57,7 @@ const NOT_ATTESTED_WARNING: &str = "The hardware encrypts the service’s memory
 
 /// Explains what attestation proves, and what it leaves open.
 const ATTESTED: &str = "The nodes run a program that you have verified, and their host cannot see inside them (remote \
-     attestation). This does not cover the founder: one that kept an old disk could have given the service key to \
-     another program, and no audit can detect that.";
+     attestation). The checks below also show whether any other program can have held the service’s keys.";
 
 /// Explains the risk of a protection level, or returns `None` if the program is attested.
 pub(crate) fn protection_warning(level: Protection) -> Option<&'static str> {
@@ -94,8 +93,9 @@ impl VerdictSummary {
     /// says who to contact in that case.
     fn new(assessment: &Assessment, [begin, refused, whom]: [&'static str; 3]) -> Self {
         let warning = protection_warning(assessment.protection());
-        let has_custody_warning = (assessment.findings.iter())
-            .any(|finding| finding.level >= Level::Warning && [RISK, DEPOSITS, CUSTODY].contains(&finding.what));
+        let has_custody_warning = (assessment.findings.iter()).any(|finding| {
+            finding.level >= Level::Warning && [RISK, DEPOSITS, CUSTODY, SERVICE_KEY].contains(&finding.what)
+        });
         let (begin, class, end, lead) = match (assessment.verdict(), warning) {
             (Verdict::NotAsExpected, _) => ("", "no", refused, whom),
             (_, None) if has_custody_warning => (begin, "unsure", "but others could obtain your keys.", ATTESTED),

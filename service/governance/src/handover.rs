@@ -46,8 +46,8 @@ pub fn approve(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<O
     // If the successor fails after the final transaction, only the shares can restore the service.
     if recovery::shares_rehearsed_since(tx)? < Some(signed.created_at - REHEARSAL_DAYS * 86_400) {
         return Err(refused(
-            "too few members have recently shown that they can decrypt their recovery shares. They must first run \
-             `cgs member rehearse`",
+            "too few members have recently shown that they can decrypt their recovery shares. Each share holder must \
+             first run `cgs member rehearse` in its own profile",
         ));
     }
     let number = service::record(tx)?.recovery_count + 1;

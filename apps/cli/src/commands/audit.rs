@@ -54,16 +54,15 @@ pub(crate) enum AuditCommand {
 /// the evidence itself against the attestation policy that applied at the time.
 ///
 /// The report lists who could decrypt the ledger in each period, and warns about every constitution that
-/// no cgs version shipped. It covers only this copy of the ledger, so it cannot show what a founder or
-/// host did with another copy, such as an old disk.
+/// no cgs version shipped.
 ///
 /// The report gives the protection level of every node that this ledger records (see
 /// `cgs service verify --help`). To establish that the nodes ran cgs, pass each node image that the
 /// service has used with --image, or each Azure container policy's digest with --expect-host-data. The
 /// level does not affect the exit code.
 ///
-/// An audit covers only the copy of the ledger that it reads. It does not cover the founder, who can
-/// restart a disk from before the others joined, and give the service key to another program there.
+/// An audit covers only the copy of the ledger that it reads. Unless it reports the service's keys as
+/// bound, the founder may have given them to another program in another copy.
 ///
 /// Use --for to start the report with a compliance checklist. For each requirement, the checklist
 /// states what the ledger shows, what it does not show, and what a person must confirm. The built-in

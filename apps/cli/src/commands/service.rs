@@ -212,8 +212,8 @@ async fn info(session: &Session, context: &Context) -> Result {
         table.pair("members", format!("{active} of {} active", people.iter().count()));
         let recoveries = match info.recovery_count {
             0 => String::new(),
-            1 => ", recovered once".to_owned(),
-            count => format!(", recovered {count} times"),
+            1 => ", recovered or handed over once".to_owned(),
+            count => format!(", recovered or handed over {count} times"),
         };
         table.pair(
             "recovery",

@@ -10,6 +10,7 @@ use toolkit::{
     output::{one_line, short},
 };
 
+use super::lookup;
 use crate::ActiveProfile;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -20,7 +21,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) fn is_meant(offer: &Offer, who: &str) -> bool {
     let address = offer.url.trim_start_matches("https://");
     let is_prefix = !who.is_empty() && offer.key.origin.node.starts_with(who);
-    is_prefix || super::lookup::is_address(address, who)
+    is_prefix || lookup::is_address(address, who)
 }
 
 /// Describes a successor and its program in one line.
@@ -44,11 +45,37 @@ pub async fn approve_and_follow(successor: &WaitingSuccessor, profile: &ActivePr
         let me = service.connection().identity()?.id();
         if successor.awaited.iter().any(|member| member == me) {
             service.approve_successor(offer).await?;
-            profile.reporter.note("you have approved the successor");
+            profile
+                .reporter
+                .note("you have approved the successor. The approval stays valid if you interrupt this command");
+        } else {
+            profile
+                .reporter
+                .note("nothing was signed, because you have already approved the successor or have no vote");
         }
         wait_for_final_transaction(&service, offer, &people, profile).await?;
     }
     follow(offer, profile).await
+}
+
+/// Returns the ID of the node `new` if it took over in the latest handover, and the node `old` is gone.
+pub async fn completed(service: &Service, old: &str, new: &str, profile: &ActiveProfile<'_>) -> Result<Option<String>> {
+    let (nodes, follow_up) = (service.nodes().await?, profile.reporter.follow_up());
+    let (Err(CliError::Usage(_)), Ok(new)) = (
+        lookup::find_leaving(&nodes, old, follow_up),
+        lookup::find(&nodes, new, follow_up),
+    ) else {
+        return Ok(None);
+    };
+    let key = service
+        .recoveries()
+        .await?
+        .recoveries
+        .pop()
+        .and_then(|recovery| recovery.key);
+    Ok(key
+        .filter(|key| key.origin.is_handover() && key.origin.node == new)
+        .map(|key| key.origin.node))
 }
 
 fn has_key_of(service: &Service, offer: &Offer) -> bool {
@@ -124,6 +151,7 @@ async fn follow(offer: &Offer, profile: &ActiveProfile<'_>) -> Result {
             }
             // A node that lags behind the final transaction still responds.
             Ok(_) | Err(ClientError::ServiceLives { .. }) => {}
+            Err(ClientError::ServiceChanged { why, .. }) => last = format!(" ({why})"),
             Err(why @ ClientError::Unreachable { .. }) => last = format!(" ({why})"),
             Err(why) => return Err(why.into()),
         }

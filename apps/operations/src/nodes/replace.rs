@@ -232,6 +232,9 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
             (None, _) => {}
         }
         let is_bound = Witnesses::of(self.service).await?.binding.is_some();
+        if !is_bound && !self.service.successors().await.unwrap_or_default().is_empty() {
+            self.profile.reporter.note(format!("a successor is waiting. To hand over to it, press Ctrl-C and select it with --with (see `{LIST_COMMAND}`)"));
+        }
         self.poll_until(&waiting_message(before), async || {
             if is_bound && let Some(successor) = self.find_successor(None).await? {
                 return Ok(Some(successor));

@@ -200,7 +200,8 @@ fn lock_stopped_node(node: &node::config::Config, reporter: &Reporter) -> Result
 pub fn missing_device_warning(state: &Path) -> String {
     format!(
         "warning: the keys in {} are sealed by an SEV-SNP processor, but /dev/sev-guest does not exist here. If this \
-         is the node's own machine, no recovery is needed: run `modprobe sev-guest` and start the node",
+         is the node's own machine and it has not handed over, no recovery is needed: run `modprobe sev-guest` and \
+         start the node",
         state.display()
     )
 }

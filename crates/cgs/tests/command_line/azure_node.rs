@@ -58,7 +58,7 @@ fn strict_option_changes_only_the_configuration_of_a_first_node() {
     let deploy = |options: &str| person.run_line(&format!("deployment node --release-images images.json {options}"));
     person.run_line("node init first").expect_exit(0);
     let strict = deploy("--strict --node-config first/node.json");
-    assert!(strict.err.contains("transferable"), "{strict:?}");
+    assert!(strict.err.contains("will be bound"), "{strict:?}");
     assert_eq!(strict.out, deploy("").out);
     let written: Value = serde_json::from_slice(&fs::read(person.directory.join("first/node.json")).unwrap()).unwrap();
     assert_eq!(written["command"]["start"]["strict"], true);

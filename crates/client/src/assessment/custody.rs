@@ -36,6 +36,9 @@ pub(super) fn findings(report: &CustodyReport, names: &Names, is_strict: bool) -
         .map(|key| describe_key(key, needs_proof))
         .collect();
     findings.extend(report.risks.iter().filter_map(|risk| describe_risk(risk, is_strict)));
+    if report.custody.is_strict {
+        findings.push(Finding::new(Level::Good, CUSTODY, "the service is strict"));
+    }
     if report.custody.recovery_key == RecoveryKeyStatus::Confirmed {
         let text = "you hold the recovery key that is registered for you";
         findings.push(Finding::new(Level::Good, RECOVERY_KEY, text));

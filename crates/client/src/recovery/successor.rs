@@ -60,10 +60,16 @@ impl CandidateService {
             let Some(next) = Endpoint::for_unknown_service(url, None)?.successor_url().await else {
                 break;
             };
-            found = Self::fetch_at(&next, policy).await.map(|found| Self {
-                has_moved: true,
-                ..found
-            });
+            found = match Self::fetch_at(&next, policy).await {
+                Err(ClientError::Unreachable { url, why }) => Err(ClientError::Unreachable {
+                    url,
+                    why: format!("the service has handed over to this successor, which does not respond: {why}"),
+                }),
+                found => found.map(|found| Self {
+                    has_moved: true,
+                    ..found
+                }),
+            };
         }
         found
     }

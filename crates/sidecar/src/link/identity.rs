@@ -179,7 +179,7 @@ impl PinnedSource {
                 last_transaction = recovered.last_transaction_id,
                 handover = recovered.is_handover,
                 opened_by = recovered.opened_by.join(", "),
-                "the service was recovered and has a new certificate"
+                "the service was recovered or handed over, and has a new certificate"
             );
         }
         Ok(TrustAnchor {

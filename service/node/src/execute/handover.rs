@@ -155,7 +155,10 @@ impl NodeService {
 pub(crate) fn handed_over(state: &State) -> ApiError {
     match handover::accepted_offer(&mut Tx::new(state.clone())) {
         Ok(Some(Offer { url, .. })) => {
-            let text = format!("The service has handed over to {url}, which has a new service certificate.");
+            let text = format!(
+                "The service has handed over to {url}, which has a new service certificate. If that node stopped before \
+                 it opened the service, see \"If a handover fails\" in the manual."
+            );
             ApiError::new(410, codes::SERVICE_HANDED_OVER, text).with_header(SUCCESSOR_HEADER, url)
         }
         Ok(None) => ApiError::internal("the service has not handed over"),

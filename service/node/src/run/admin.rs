@@ -71,6 +71,9 @@ impl Overview {
         if service.node().stop_notice.load(Relaxed) {
             return Some("is about to stop".into());
         }
+        if protocol::handover::has_handed_over(&service.state()) {
+            return Some("has handed over to its successor".into());
+        }
         (!primary::is_available(service)).then(|| "cannot reach a primary".into())
     }
 }

@@ -36,7 +36,10 @@ pub(super) async fn run(_: &NodeListArgs, context: &Context) -> Result {
                 let successors = tokio::time::timeout(SUCCESSORS_TIMEOUT, session.successors()).await;
                 for successor in successors.into_iter().flatten().flatten() {
                     let node = handover::describe(&successor.offer);
-                    context.note(format!("{node} waits as a successor (see `cgs node replace --help`)"));
+                    let missing = successor.awaited.len();
+                    context.note(format!(
+                        "{node} waits as a successor. Missing approvals: {missing} (see `cgs node replace --help`)"
+                    ));
                 }
             }
             Ok(())

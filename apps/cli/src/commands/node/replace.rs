@@ -31,6 +31,7 @@ use crate::{
 /// A strict service's key never leaves its program, so a node with another program waits as a successor.
 /// Every voting member then runs this command, which checks the successor against the profile and signs
 /// its new key. The successor replaces all nodes after a short outage, and has a new service certificate.
+/// A handover leaves the old values in the join policy.
 ///
 ///   cgs node replace 9b1c04                         # use the pending node, or wait for one
 ///   cgs node replace 9b1c04 --with 77aa01
@@ -54,6 +55,17 @@ pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
         new: args.with.as_deref(),
         measurement: args.measurement.as_deref(),
     };
+    if let Some(new) = request.new {
+        let profile = context.active_profile()?;
+        if let Some(node) = context
+            .online(async |session| handover::completed(session, request.old, new, &profile).await)
+            .await?
+        {
+            return context.show(&json!({ "replaced": null, "by": node, "handover": true }), || {
+                format!("node {} has already taken over the service", short(&node))
+            });
+        }
+    }
     let (old, new) = context
         .online(async |session| replacement(session, context)?.add(request).await)
         .await?;

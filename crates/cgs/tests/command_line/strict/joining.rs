@@ -14,7 +14,7 @@ fn status(person: &TestUser) -> Value {
 }
 
 #[test]
-fn node_init_sets_strictness_only_on_request_and_warns_of_the_transferable_key() {
+fn node_init_sets_strictness_only_on_request_and_explains_the_bound_key() {
     let scratch = tempfile::tempdir().unwrap();
     let person = TestUser::new(scratch.path(), "profiles");
     let init = |name: &str, option: &str| {
@@ -27,7 +27,7 @@ fn node_init_sets_strictness_only_on_request_and_warns_of_the_transferable_key()
     };
     let (start, said) = init("strict", "--strict");
     assert!(start["strict"] == true && start["members_only_governance"] == true);
-    assert!(said.contains("service key is transferable"), "{said}");
+    assert!(said.contains("service key will be bound"), "{said}");
     let (start, said) = init("plain", "");
     assert!(start.get("strict").is_none() && said.contains("--strict"), "{said}");
     person

@@ -10,7 +10,7 @@ use crypto::{
     issue::{self, Validity},
 };
 use disk::{Disk, SimDisk};
-use kv::{State, Tx, UNIT_KEY};
+use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::{
     secrets::{HistoricalSecret, PreviousSecret},
     tables,

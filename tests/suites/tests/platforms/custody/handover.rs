@@ -177,7 +177,10 @@ fn d81_handover_makes_a_service_strict_but_does_not_prove_its_past() -> Result<(
         successor.wait_for_log("waits as a successor")?;
         let address = successor.url().replace("https://", "");
         strict.everyone(&["member", "rehearse"])?;
-        strict.everyone(&["node", "replace", &strict.address(), "--with", &address])?;
+        // Repeating the command after an interruption succeeds too.
+        for _ in 0..2 {
+            strict.everyone(&["node", "replace", &strict.address(), "--with", &address])?;
+        }
         strict.service.node = successor;
         strict.assert_keys(&[OLD], &["transferable", "bound"])?;
         let anonymous = strict.service.node.api(None)?;
