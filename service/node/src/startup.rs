@@ -330,6 +330,10 @@ impl ReadyNode {
         if participation != Participation::Returns || node.resume != ResumeMode::Recovery {
             group.restart_recorder = Some(GroupRestart::new(&identity, &node, &stored));
         }
+        // Without a TEE, the host has the ledger secrets anyway.
+        if plan.guest.is_some() {
+            group.term_opener = Some(GroupRestart::new(&identity, &node, &stored));
+        }
         plan.cache_certificate_chain();
         let replica = self.ledger.start(group, self.secrets, self.signer).await?;
         plan.links.attach(&replica);

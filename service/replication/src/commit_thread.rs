@@ -86,6 +86,7 @@ pub(crate) async fn start(components: Components) -> Result<Replica> {
         secret_opener,
         required_signer,
         restart_recorder,
+        term_opener,
         max_log_bytes,
     } = member;
     if store.chunk_bytes() == 0 {
@@ -130,6 +131,7 @@ pub(crate) async fn start(components: Components) -> Result<Replica> {
     let restart = Restart {
         links: links.clone(),
         recorder: restart_recorder,
+        term_opener,
     };
     let commit = async move {
         let leadership = |raft: Raft<TypeConfig>| Leadership {

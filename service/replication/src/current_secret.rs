@@ -11,7 +11,10 @@ use ledger::{
     tables,
 };
 
-use crate::service::recovery_start_seqno;
+use crate::{
+    ReplicationError,
+    service::{check_signed_by, recovery_start_seqno},
+};
 
 /// Returns the secret that encrypts the transaction after `state`.
 ///
@@ -35,9 +38,15 @@ pub fn current_secret<'a>(state: &State, secrets: &'a LedgerSecrets) -> Result<&
         .ok_or(LedgerError::UnknownSecret { version })
 }
 
+/// Checks a state that was read from chunk files, which the host may have written with an earlier ledger secret.
+pub(crate) fn check_genuine(state: &State, signer: &crypto::Certificate, secrets: &LedgerSecrets) -> crate::Result {
+    check_signed_by(state, signer)?;
+    check_last_secret(state, secrets).map_err(|why| ReplicationError::ledger("chunk files", state.tx_id().seqno, why))
+}
+
 /// Checks that the last transaction of `state` was encrypted with the current secret. That transaction is a signature,
 /// which does not cover itself, so the host can encrypt it with any secret that it knows.
-pub(crate) fn check_last_secret(state: &State, secrets: &LedgerSecrets) -> Result<(), LedgerError> {
+fn check_last_secret(state: &State, secrets: &LedgerSecrets) -> Result<(), LedgerError> {
     let Some(used) = secrets.for_seqno(state.tx_id().seqno) else {
         return Ok(());
     };

@@ -33,7 +33,7 @@ use tokio::{runtime::Handle, sync::watch};
 pub use links::{NodeAhead, RejoinStatus};
 pub use members::GroupError;
 pub(crate) use members::{VoterSetGuard, demote_removed_voters};
-pub use node::{GroupNode, Participation, RaftTiming, RestartRecorder, SecretOpener, raft_id};
+pub use node::{GroupNode, Participation, RaftTiming, RestartRecorder, SecretOpener, TermOpener, raft_id};
 pub use status::{GroupMember, GroupRole, GroupStatus, GroupView};
 pub use voters::{EligibleMember, MemberHealth, choose_voters};
 
@@ -54,6 +54,7 @@ pub(crate) struct Member {
     pub(crate) secret_opener: Option<Arc<dyn SecretOpener>>,
     pub(crate) required_signer: Option<crypto::Certificate>,
     pub(crate) restart_recorder: Option<Arc<dyn RestartRecorder>>,
+    pub(crate) term_opener: Option<Arc<dyn TermOpener>>,
     pub(crate) max_log_bytes: u64,
 }
 
@@ -68,6 +69,7 @@ impl GroupNode {
             secret_opener,
             required_signer,
             restart_recorder,
+            term_opener,
             max_log_bytes,
             ..
         } = self;
@@ -78,6 +80,7 @@ impl GroupNode {
             secret_opener,
             required_signer,
             restart_recorder,
+            term_opener,
             max_log_bytes,
         })
     }

@@ -15,7 +15,7 @@ use openraft::{BasicNode, Raft, RaftMetrics, ServerState};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use crate::{
-    RestartRecorder, Signer, SubmitError,
+    RestartRecorder, Signer, SubmitError, TermOpener,
     failpoints::{self, Failpoint},
     group::{Group, GroupLinks},
     retention::LogRetention,
@@ -45,24 +45,36 @@ pub(crate) struct Leadership {
     pub(crate) has_fresh_secret: bool,
 }
 
-/// Records a group restart as a new leader's first transaction.
+/// Writes a new leader's first transaction.
 #[derive(Clone)]
 pub(crate) struct Restart {
     pub(crate) links: GroupLinks,
     /// Creates the transaction that records a restart of the group. `None` if the group never resumes from its nodes'
     /// disks.
     pub(crate) recorder: Option<Arc<dyn RestartRecorder>>,
+    pub(crate) term_opener: Option<Arc<dyn TermOpener>>,
 }
 
 impl Restart {
-    /// Writes the restart record through `sequencer` if the group has resumed from disk.
-    async fn record(&self, sequencer: &mut Sequencer<'_>, shared: &ReplicaState) -> Result<(), TermEnd> {
-        let Some(recorder) = self.recorder.as_ref().filter(|_| self.links.is_in_doubt()) else {
-            return Ok(());
-        };
-        let transaction = recorder.record(&shared.committed(), &shared.secrets())?;
-        sequencer.write_first(transaction).await?;
-        self.links.set_in_doubt(false);
+    /// Introduces the term's ledger secret unless it already has one, and records a restart if the group has resumed from disk.
+    async fn record(
+        &self,
+        sequencer: &mut Sequencer<'_>,
+        shared: &ReplicaState,
+        has_fresh_secret: bool,
+    ) -> Result<(), TermEnd> {
+        let recorder = self.recorder.as_ref().filter(|_| self.links.is_in_doubt());
+        let (committed, secrets) = (shared.committed(), shared.secrets());
+        if let Some(opener) = self.term_opener.as_ref().filter(|_| !has_fresh_secret)
+            && let Some((transaction, secrets)) = opener.open(&committed, &secrets, recorder.is_some())?
+        {
+            sequencer.write_first_with(secrets, transaction).await?;
+        } else if let Some(recorder) = recorder {
+            sequencer.write_first(recorder.record(&committed, &secrets)?).await?;
+        }
+        if recorder.is_some() {
+            self.links.set_in_doubt(false);
+        }
         Ok(())
     }
 }
@@ -89,7 +101,8 @@ impl Leadership {
         let mut last_term = 0;
         while let Some(term) = self.wait_until_elected(last_term, requests).await? {
             last_term = term;
-            if !std::mem::take(&mut self.has_fresh_secret) {
+            let has_fresh_secret = std::mem::take(&mut self.has_fresh_secret);
+            if !has_fresh_secret {
                 self.shared.confirm_secrets().map_err(|why| why.to_string())?;
             }
             let raft = self.raft.clone();
@@ -99,7 +112,7 @@ impl Leadership {
             // Ignore a failure to signal the first term. The receiver is gone only if the node is already stopping.
             let _ = first_term.take().map(|first_term| first_term.send(()));
             let work = async {
-                restart.record(&mut sequencer, &shared).await?;
+                restart.record(&mut sequencer, &shared, has_fresh_secret).await?;
                 sequencer.run(requests).await
             };
             let ended = while_leading(&raft, term, work).await;

@@ -109,7 +109,7 @@ pub use error::{ReplicationError, Result, SubmitError, TransferError};
 pub use format::{FORMAT, FORMAT_LEVEL, format_level, raise_format};
 pub use group::{
     EligibleMember, GroupError, GroupMember, GroupNode, GroupRole, GroupStatus, GroupView, MemberHealth, NodeAhead,
-    Participation, RaftTiming, RejoinStatus, RestartRecorder, SecretOpener, choose_voters, raft_id,
+    Participation, RaftTiming, RejoinStatus, RestartRecorder, SecretOpener, TermOpener, choose_voters, raft_id,
 };
 pub use history_index::{HistoryRange, IndexProgress, IndexStatus, ScanOrder, TransactionQuery, is_watched};
 pub use history_queries::{HistoricalTransaction, HistoricalWrite, HistoryPage, QueryError, TransactionPage};

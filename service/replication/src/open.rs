@@ -11,6 +11,7 @@ use crate::{
     CommittedState, GroupNode, Options, Participation, Replica, ReplicationError, Result, SecretOpener, Signer,
     checkpoint::CheckpointFile,
     commit_thread::{self, Components},
+    current_secret::check_genuine,
     failpoints::{self, Failpoint},
     format::check_format,
     loader::{LedgerLoader, LogPosition},
@@ -376,14 +377,13 @@ impl OpenedLedger {
     /// # Errors
     /// Fails in the same cases as [`Self::start`], or with [`ReplicationError::OtherVoters`].
     pub async fn start_in_group(self, node: GroupNode, secrets: LedgerSecrets, signer: Signer) -> Result<Replica> {
-        // Only a node that starts as the leader needs a fresh ledger secret to avoid reusing IVs. A joining node shares
-        // the other nodes' secrets, and cannot reuse IVs because each leader has its own view. A restarted member
-        // obtains any secrets that it missed from the Raft log.
+        // Only a node that starts as the leader needs a fresh ledger secret to avoid reusing IVs. Any other node shares the
+        // other nodes' secrets, and has its own view and a `TermOpener` if it is elected later.
         if node.participation == Participation::Leads {
             self.check_fresh(&secrets)?;
         }
         if let Some(signer) = &node.required_signer {
-            service::check_signed_by(self.state(), signer, &self.secrets())?;
+            check_genuine(self.state(), signer, &self.secrets())?;
         }
         let member = node.member(&self.effective)?;
         let Self {

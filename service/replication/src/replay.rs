@@ -301,14 +301,14 @@ impl EntryKeys {
         if let Some(record) = other {
             let version = record.introduces(entry.tx_id.seqno);
             let is_of_another_node = record.previous_ledger_secret.is_some() && version == entry.tx_id.seqno;
-            if is_of_another_node && let Some(secret) = self.receive(version, &entry.public)? {
+            if is_of_another_node && let Some(secret) = self.receive(version, &record, &entry.public)? {
                 self.secrets.push(version, secret)?;
             }
             self.secrets.apply_record(entry.tx_id.seqno, &record, &[])?;
         }
         let writes = self.decrypt(entry)?;
         if let Some(record) = rekey {
-            let received = self.receive(record.introduces(entry.tx_id.seqno), &writes)?;
+            let received = self.receive(record.introduces(entry.tx_id.seqno), &record, &writes)?;
             let candidates = if received.is_some() {
                 received.as_slice()
             } else {
@@ -345,15 +345,28 @@ impl EntryKeys {
 
     /// Obtains the secret that applies from `version` onwards from the `writes` that introduce it. Returns `None` if
     /// the secret is already known or the writes contain no copy for this node.
-    fn receive(&self, version: u64, writes: &WriteSet) -> Result<Option<AesKey>, LedgerError> {
-        match self
-            .opener
-            .as_ref()
-            .filter(|_| self.secrets.of_version(version).is_none())
+    fn receive(
+        &mut self,
+        version: u64,
+        record: &HistoricalSecret,
+        writes: &WriteSet,
+    ) -> Result<Option<AesKey>, LedgerError> {
+        let (Some(opener), Some(previous)) = (&self.opener, &record.previous_ledger_secret) else {
+            return Ok(None);
+        };
+        if self
+            .secrets
+            .of_version(version)
+            .is_some_and(|known| previous.open(known.key()).is_ok())
         {
-            Some(opener) => opener.open(version, writes),
-            None => Ok(None),
+            return Ok(None);
         }
+        let received = opener.open(version, writes)?;
+        if received.is_some() {
+            // Any later secret belongs to a transaction that this node ordered, but that was never committed.
+            self.secrets = self.secrets.up_to(previous.version);
+        }
+        Ok(received)
     }
 }
 

@@ -4,7 +4,7 @@ use std::{mem, sync::Arc};
 
 use crypto::Digest;
 use kv::{State, TxId};
-use ledger::secrets::HistoricalSecret;
+use ledger::secrets::{HistoricalSecret, LedgerSecrets};
 use openraft::{Raft, error::RaftError};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -125,6 +125,17 @@ impl<'a> Sequencer<'a> {
             Ok(Err(why)) => Err(TermEnd::Failed(why.to_string())),
             Err(_) => Err(TermEnd::LeadershipLost),
         }
+    }
+
+    /// Like [`Self::write_first`], for a transaction that introduces the latest of `secrets` and is encrypted with it.
+    pub(crate) async fn write_first_with(
+        &mut self,
+        secrets: LedgerSecrets,
+        transaction: PendingTransaction,
+    ) -> Result<(), TermEnd> {
+        self.shared.set_secrets(secrets);
+        let _settled = self.take_votes_of_removed(true).await?;
+        self.write_first(transaction).await
     }
 
     /// Processes requests until a stop request arrives or a batch cannot be written.
@@ -297,7 +308,7 @@ impl<'a> Sequencer<'a> {
         // If the batch rekeys the ledger, demote the removed nodes, which do not receive the new secret, and freeze the
         // voter set until the batch is committed.
         let _settled = if rekeys && !failpoints::active(Failpoint::VotesOfRemovedKept) {
-            Some(self.take_votes_of_removed().await?)
+            Some(self.take_votes_of_removed(false).await?)
         } else {
             None
         };
@@ -320,8 +331,8 @@ impl<'a> Sequencer<'a> {
 
     /// Prepares the group for a new ledger secret. Removed nodes do not receive the secret, so they are demoted from
     /// voters to learners. The voter set stays frozen until the returned guard is dropped.
-    async fn take_votes_of_removed(&mut self) -> Result<VoterSetGuard, TermEnd> {
-        let taken = demote_removed_voters(&self.raft, &self.links, &self.head).await;
+    async fn take_votes_of_removed(&mut self, keeps_responsive: bool) -> Result<VoterSetGuard, TermEnd> {
+        let taken = demote_removed_voters(&self.raft, &self.links, &self.head, keeps_responsive).await;
         taken.map_err(|why| match why {
             GroupError::NotLeader => TermEnd::LeadershipLost,
             why => TermEnd::Failed(raft_error(&self.raft, why)),

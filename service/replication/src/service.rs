@@ -4,7 +4,6 @@ use crypto::Certificate;
 use kv::{State, TxId, UNIT_KEY, WriteSet};
 use ledger::{
     LedgerError,
-    secrets::LedgerSecrets,
     signature::{NodeSignature, cose_bytes, verify_cose},
     tables,
 };
@@ -12,7 +11,7 @@ use protocol::nodes::NodeRecord;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{ReplicationError, Result, current_secret::check_last_secret};
+use crate::{ReplicationError, Result};
 
 /// The fields of [`tables::SERVICE_INFO`] that the commit path needs.
 #[derive(Deserialize)]
@@ -89,15 +88,14 @@ pub(crate) fn check_identity(state: &State, expected: &Certificate) -> Result {
     check_signatures(state, last).map_err(failed)
 }
 
-/// Like [`check_identity`], but accepts no transactions without a service record, and checks the last transaction's secret.
-pub(crate) fn check_signed_by(state: &State, expected: &Certificate, secrets: &LedgerSecrets) -> Result {
+/// Like [`check_identity`], but accepts no transactions without a service record.
+pub(crate) fn check_signed_by(state: &State, expected: &Certificate) -> Result {
     let last = state.tx_id().seqno;
     if last > 0 && state.get(tables::SERVICE_INFO, &UNIT_KEY).is_none() {
         let why = malformed(tables::SERVICE_INFO, "there is no service");
         return Err(ReplicationError::ledger("chunk files", last, why));
     }
-    check_identity(state, expected)?;
-    check_last_secret(state, secrets).map_err(|why| ReplicationError::ledger("chunk files", last, why))
+    check_identity(state, expected)
 }
 
 /// Verifies the service signature and the node signature in transaction `signed`, which must be the last signature

@@ -202,16 +202,3 @@ impl StateDecision for FinalTransaction<'_> {
         })
     }
 }
-
-/// A successor's second transaction.
-pub(super) struct SkipVote;
-
-impl StateDecision for SkipVote {
-    type Value = ();
-
-    async fn decide(&mut self, base: &DecisionBase) -> Result<DecisionResult<()>> {
-        let mut tx = Tx::new(base.state.clone());
-        governance::recovery::skip_vote(&mut tx)?;
-        Ok(DecisionResult::Write(PendingTransaction::new(tx, [0; 32]), ()))
-    }
-}

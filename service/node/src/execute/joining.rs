@@ -228,10 +228,8 @@ impl NodeService {
                         .transpose()?,
                     endorsed_tcb: endorsed_tcb.clone(),
                 });
-                // The nonce is optional, because a container's attestation agent cannot bind one. This is safe: the
-                // report binds the key that the node has just proved in its TLS handshake, and software allowed by the
-                // join policy never lets that key leave its guest. An old report is therefore useful only to that same
-                // guest.
+                // Unless the service key is bound, the nonce is optional, because a container's attestation agent cannot
+                // bind one. The report binds the key that the node has just proved in its TLS handshake.
                 let proven = self.verify_evidence(document, key.spki_der(), request.nonce()?).await?;
                 claims(&proven).ok_or_else(|| invalid_quote("it does not contain a hardware attestation report"))
             }

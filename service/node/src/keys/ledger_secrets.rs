@@ -95,6 +95,26 @@ impl StoredSecrets {
         })
     }
 
+    /// Stores the secrets of a new term, which the replica does not know yet.
+    ///
+    /// # Errors
+    /// Fails if the keystore cannot be written.
+    pub(crate) fn store_for_term(&self, known: &LedgerSecrets) -> Result<(), KeystoreError> {
+        let mut content = self.content.lock();
+        // With a spent secret, a concurrent call of `next` would overwrite the file with the replica's secrets.
+        let prepared = if content.prepared.is_spent() {
+            AesKey::generate()?.into()
+        } else {
+            content.prepared.clone()
+        };
+        self.keystore.store_ledger_secrets(known, prepared.key())?;
+        *content = Content {
+            known: known.clone(),
+            prepared,
+        };
+        Ok(())
+    }
+
     /// Returns the secret for the next rekey, generating and storing a new secret if necessary.
     ///
     /// `known` returns the secrets in use, including secrets from transactions that are still being written. If such a

@@ -16,8 +16,8 @@ use ledger::{
     secrets::{HistoricalSecret, LedgerSecrets, PreviousSecret, Secret},
     tables,
 };
-use protocol::nodes::NodeRecord;
-use replication::{CommittedState, PendingTransaction, RestartRecorder};
+use protocol::{handover, nodes::NodeRecord};
+use replication::{CommittedState, PendingTransaction, RestartRecorder, TermOpener};
 use sandbox::Effect;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
@@ -99,8 +99,8 @@ fn prepare(
     identity.service_certificate = check_identity(state, &identity, &config.state_directory)?;
     renew_certificate(&mut identity, config, state, &plan.names, plan.now)?;
     let node = plan.describe(&identity, mode, build_digest, last);
-    if identity.binding().is_some() && directory::records(state).nth(1).is_some() {
-        // A bound service carries no secret in its restart records, so the node's record must keep an encryption key.
+    if plan.guest.is_some() && directory::records(state).nth(1).is_some() {
+        // Another primary sends its new secret only to the nodes whose records have an encryption key.
         node.encryption_key.pair()?;
     }
     let tx = transaction(before, config, &identity, &node, &plan.names, secrets)?;
@@ -181,7 +181,13 @@ pub(crate) fn transaction(
     if has_others {
         governance::send_to_nodes(&mut tx, latest.key())?;
     }
-    if service::status(&mut tx)? == ServiceStatus::Open {
+    issue_shares(&mut tx, latest, identity)?;
+    Ok(tx)
+}
+
+/// Issues the recovery shares of a secret that encrypts the transaction which introduces it.
+fn issue_shares(tx: &mut Tx, latest: &Secret, identity: &Identity) -> Result {
+    if service::status(tx)? == ServiceStatus::Open {
         let share_seed = crypto::random_bytes()?;
         // The context requires a `next_secret`, but the value is a placeholder because this transaction does not rekey
         // the ledger.
@@ -193,9 +199,9 @@ pub(crate) fn transaction(
             issuer: identity,
             now: clock::now(),
         };
-        effects::apply(&mut tx, Effect::RefreshRecoveryShares, &context)?;
+        effects::apply(tx, Effect::RefreshRecoveryShares, &context)?;
     }
-    Ok(tx)
+    Ok(())
 }
 
 /// Copies the node data from the ledger into `info`, because the configuration provides only the initial node data.
@@ -247,7 +253,7 @@ fn previous_of<'a>(secrets: &'a LedgerSecrets, next: &Secret) -> Result<&'a Secr
         .ok_or(NodeError::NoSecret)
 }
 
-/// Records in the ledger that a multi-node service has restarted from its nodes' disks.
+/// Builds a new primary's first transaction, which records a restart of all nodes, introduces a ledger secret, or both.
 pub(crate) struct GroupRestart {
     identity: Arc<Identity>,
     node: NodeInfo,
@@ -261,6 +267,26 @@ impl GroupRestart {
             node: node.clone(),
             stored: stored.clone(),
         })
+    }
+
+    fn open_term(
+        &self,
+        before: &CommittedState,
+        used: &LedgerSecrets,
+        is_restart: bool,
+    ) -> Result<(PendingTransaction, LedgerSecrets)> {
+        let secrets = secrets(used, before.state.tx_id().seqno + 1)?;
+        let latest = secrets.latest().ok_or(NodeError::NoSecret)?;
+        let mut tx = Tx::new(before.state.clone());
+        if is_restart {
+            put_record(&mut tx, before, &self.node, latest.version(), None)?;
+            tracing::info!(node = self.node.node_id, after = %before.state.tx_id(), "resuming the service");
+        }
+        put_chain(&mut tx, before, &secrets)?;
+        governance::send_to_nodes(&mut tx, latest.key())?;
+        issue_shares(&mut tx, latest, &self.identity)?;
+        self.stored.store_for_term(&secrets)?;
+        Ok((PendingTransaction::new(tx, [0; 32]), secrets))
     }
 
     fn transaction(&self, before: &CommittedState, secrets: &LedgerSecrets) -> Result<PendingTransaction> {
@@ -287,6 +313,23 @@ impl GroupRestart {
 impl RestartRecorder for GroupRestart {
     fn record(&self, before: &CommittedState, secrets: &LedgerSecrets) -> Result<PendingTransaction, String> {
         self.transaction(before, secrets).map_err(|why| why.to_string())
+    }
+}
+
+impl TermOpener for GroupRestart {
+    fn open(
+        &self,
+        before: &CommittedState,
+        secrets: &LedgerSecrets,
+        is_restart: bool,
+    ) -> Result<Option<(PendingTransaction, LedgerSecrets)>, String> {
+        // Older nodes may be unable to receive the secret.
+        if replication::format_level(&before.state) < handover::LEVEL || handover::has_handed_over(&before.state) {
+            return Ok(None);
+        }
+        self.open_term(before, secrets, is_restart)
+            .map(Some)
+            .map_err(|why| why.to_string())
     }
 }
 

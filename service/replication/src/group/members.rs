@@ -292,6 +292,7 @@ pub(crate) type VoterSetGuard = OwnedMutexGuard<()>;
 /// until the removal is committed.
 ///
 /// The voters are then chosen afresh, because the remaining voters may be even in number and one of them may be down.
+/// If `keeps_responsive` is set and all of them respond, they stay, so that replacing a leader never leaves only one voter.
 ///
 /// # Errors
 /// Returns [`GroupError::NotLeader`] or [`GroupError::Stopping`].
@@ -299,6 +300,7 @@ pub(crate) async fn demote_removed_voters(
     raft: &Raft<TypeConfig>,
     links: &GroupLinks,
     state: &State,
+    keeps_responsive: bool,
 ) -> Result<VoterSetGuard, GroupError> {
     let settled = links.voters_lock().lock_owned().await;
     let mut is_reported = false;
@@ -323,8 +325,9 @@ pub(crate) async fn demote_removed_voters(
                 MemberHealth::Silent
             },
         };
+        let keeps_all = keeps_responsive && left.is_subset(&answering);
         let eligible: Vec<_> = left.into_iter().map(eligible).collect();
-        let voters = if failpoints::active(Failpoint::RemainingVotesKept) {
+        let voters = if keeps_all || failpoints::active(Failpoint::RemainingVotesKept) {
             eligible.iter().map(|member| member.id).collect()
         } else {
             choose_voters(links.id(), &eligible)

@@ -61,6 +61,8 @@ pub struct GroupNode {
     /// Records a service restart when the group resumes from its nodes' disks. If `None`, a restarted node waits until
     /// a majority of the other nodes has a leader.
     pub restart_recorder: Option<Arc<dyn RestartRecorder>>,
+    /// Gives each of this node's terms as leader its own ledger secret.
+    pub term_opener: Option<Arc<dyn TermOpener>>,
     /// Maximum total size, in bytes, of the transactions that the leader retains in memory for lagging members. A
     /// member that falls further behind fetches chunk files instead.
     pub max_log_bytes: u64,
@@ -99,6 +101,25 @@ pub trait RestartRecorder: Send + Sync + 'static {
     fn record(&self, before: &CommittedState, secrets: &LedgerSecrets) -> Result<PendingTransaction, String>;
 }
 
+/// Introduces a new ledger secret with the first transaction of a term (D90).
+///
+/// A host that copies the nodes' disks can have two leaders elected in the same view. They would encrypt different data
+/// with the same IVs, so a leader must encrypt nothing with a secret that another process has.
+pub trait TermOpener: Send + Sync + 'static {
+    /// Returns the first transaction, and `secrets` extended by the durably stored secret that encrypts it. If `is_restart`
+    /// is set, the transaction must also do the work of the [`RestartRecorder`]. Returns `None` if the service cannot have
+    /// such a transaction.
+    ///
+    /// # Errors
+    /// Returns the reason why this node cannot lead. The node then stops.
+    fn open(
+        &self,
+        before: &CommittedState,
+        secrets: &LedgerSecrets,
+        is_restart: bool,
+    ) -> Result<Option<(PendingTransaction, LedgerSecrets)>, String>;
+}
+
 impl GroupNode {
     /// Creates a node configuration with the default timing.
     pub fn new(node_id: impl Into<String>, transport: Arc<dyn Transport>, participation: Participation) -> Self {
@@ -111,6 +132,7 @@ impl GroupNode {
             secret_opener: None,
             required_signer: None,
             restart_recorder: None,
+            term_opener: None,
             max_log_bytes: MAX_LOG_BYTES,
         }
     }

@@ -9,6 +9,7 @@ use crate::{
     CommittedState, ReplicationError, Result,
     background::catch_panic,
     checkpoint::{Checkpoint, CheckpointFile, ChunkEnd},
+    current_secret::check_genuine,
     failpoints::{self, Failpoint},
     format::check_format,
     history_index::{HistoryIndex, SigningTime},
@@ -227,7 +228,7 @@ impl Applier {
             )));
         };
         if let Some(signer) = signer {
-            service::check_signed_by(&state, signer, &keys.secrets)?;
+            check_genuine(&state, signer, &keys.secrets)?;
         }
         check_format(&state)?;
         if !failpoints::active(Failpoint::ReplicatedRekeyIgnored) {

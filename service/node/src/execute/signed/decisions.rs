@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use handler::{ApiError, Output, Result};
-use kv::TxId;
+use kv::{Tx, TxId};
 use ledger::secrets::LedgerSecrets;
 use replication::PendingTransaction;
 
@@ -116,4 +116,17 @@ fn write_or_read(transaction: Option<PendingTransaction>, seen: TxId) -> Decisio
 /// Runs `run` on a blocking thread, where it can wait for scripts.
 pub(super) async fn blocking<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(run).await.map_err(ApiError::internal)
+}
+
+/// A successor's second transaction.
+pub(super) struct SkipVote;
+
+impl StateDecision for SkipVote {
+    type Value = ();
+
+    async fn decide(&mut self, base: &DecisionBase) -> Result<DecisionResult<()>> {
+        let mut tx = Tx::new(base.state.clone());
+        governance::recovery::skip_vote(&mut tx)?;
+        Ok(DecisionResult::Write(PendingTransaction::new(tx, [0; 32]), ()))
+    }
 }

@@ -18,12 +18,9 @@ use tokio::{
 
 use super::{
     decider::Decider,
-    decisions::{CompleteDecision, blocking},
+    decisions::{CompleteDecision, SkipVote, blocking},
 };
-use crate::execute::{
-    executor::{Executor, Retries},
-    handover::SkipVote,
-};
+use crate::execute::executor::{Executor, Retries};
 
 /// Delay before retrying after a failure to read the private tables.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);

@@ -45,7 +45,7 @@ async fn clean_room_with_key(host: &Host, strict: &StrictService<'_>) -> Result<
     Ok((sidecar.ready()?, path))
 }
 
-async fn add_node(strict: &mut StrictService<'_>, image: usize) -> Result<Node> {
+pub async fn add_node(strict: &mut StrictService<'_>, image: usize) -> Result<Node> {
     let mut node = strict.newcomer(image, false)?;
     node.spawn()?;
     let pending = wait_for(&node, async || {
