@@ -216,7 +216,7 @@ function hasOtherRules(draft, { members, keys, constitution, thresholdFollows })
 }
 
 // The first epoch rekeys in any case.
-function requireRekey(draft) {
+export function requireRekey(draft) {
   const tip = tipOf(draft);
   if (tip.epoch !== undefined && !tip.rekeyDue) {
     putTip(draft, { ...tip, rekeyDue: true });

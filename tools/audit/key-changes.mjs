@@ -14,10 +14,11 @@ import { X509Certificate, createPublicKey } from "node:crypto";
 
 import { idOf } from "./certificates.mjs";
 import { isSignedBy, isSignedByKey, parseRequest } from "./cose.mjs";
-import { checkDistinctKeys, settleEpoch } from "./custody.mjs";
+import { checkDistinctKeys, requireRekey, settleEpoch } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
 import { check, compareWrites, take } from "./expected-writes.mjs";
 import { confirmRenewedKey } from "./member-confirmations.mjs";
+import { isBound } from "./origins.mjs";
 import { memberNamed } from "./requests.mjs";
 import { noteRequest } from "./signed-time.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
@@ -60,6 +61,9 @@ function repeat(entry, state, draft) {
   const isMeant = statement.memberId === textOf(member) && statement.change === next;
   check(isMeant && statement.service === serviceKeyOf(state), "a statement about another change, member or service");
   const record = { change: next, request: jsonOf(written).request, signedBy, spareKey: spare };
+  if (isBound(draft) && (request.type !== "spare_key" || signedBy === "spare")) {
+    requireRekey(draft);
+  }
   if (request.type === "spare_key") {
     const isSuccessor = spare !== undefined && signedBy !== "spare";
     check(!isSuccessor || statement.isLost === true, "a new spare key that the earlier one has not signed");

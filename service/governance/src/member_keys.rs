@@ -140,12 +140,22 @@ pub fn renew(
     if holds_share && service::status(tx)? == ServiceStatus::Open {
         recovery_shares::issue(tx, context)?;
     }
+    retire_key(tx)?;
     let effects = custody::settle(tx, context)?;
     note_request(tx, signed)?;
     Ok(DecidedRequest {
         output: json_response(&MemberKeys::from_last_change(member_id, Some(record))).untyped(),
         effects,
     })
+}
+
+/// Makes a bound service rekey. A replaced key still signs on an old disk, where it can register another recovery key and
+/// so obtain the member's share of that disk's ledger secret.
+fn retire_key(tx: &mut Tx) -> Result<()> {
+    if crate::binding::is_bound(tx)? {
+        custody::require_rekey(tx)?;
+    }
+    Ok(())
 }
 
 /// Handles `POST /gov/members/keys/{memberId}:spare`, in which a member registers a spare key. If the member already
@@ -177,6 +187,9 @@ pub fn set_spare_key(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Re
             "spareKey",
             "the spare key must be different from the member's signing key",
         ));
+    }
+    if signed.signed_by == SigningRole::Spare {
+        retire_key(tx)?;
     }
     let (spare_key, next_spare_key) = match present {
         Some(present) => {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use suites::{Consortium, KeyFolder, Result, Settings, action};
 
 use super::strict_service::{NEW, OLD, StrictService, UNTRUSTED};
-use crate::platforms::host::isolated;
+use crate::platforms::{host::isolated, joining::wait_for};
 use crate::rekey::{founded::OtherProgram, histories::run_histories};
 
 /// Accepts every proposal, and passes each action's arguments to the function that it specifies.
@@ -57,7 +57,7 @@ fn d80_old_disk_gives_another_program_neither_the_key_nor_the_later_members() ->
         std::fs::remove_dir_all(strict.profiles("founder"))?;
         strict.log_in("founder", 0, &[OLD, NEW])?;
         strict.everyone(&["member", "confirm-restart", "--accept-rollback"])?;
-        crate::platforms::joining::wait_for(&strict.service.node, async || {
+        wait_for(&strict.service.node, async || {
             (strict.service.get("/node/handover").await.ok()?["successors"] == json!([])).then_some(())
         })
         .await;
@@ -181,6 +181,38 @@ fn d83_evidence_without_a_nonce_receives_no_bound_key() -> Result<()> {
             .prepare_newcomer(&host.directory.join("with-agent"), settings)?;
         let refused = node.start().await.unwrap_err().to_string();
         assert!(refused.contains("needs evidence with the service's nonce"), "{refused}");
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn replacing_a_spare_key_replaces_the_ledger_secret() -> Result<()> {
+    isolated(async |host| {
+        let strict = StrictService::found(&host).await?;
+        let [first, second] = ["first", "second"].map(|name| host.directory.join(name).display().to_string());
+        strict.everyone(&["member", "spare-key", "--dir", &first])?;
+        let before = strict.service.events().await?.len();
+        let spare = std::fs::read_dir(&first)?
+            .next()
+            .ok_or("no spare key")??
+            .path()
+            .display()
+            .to_string();
+        strict.everyone(&["member", "spare-key", "--spare-key", &spare, "--dir", &second])?;
+        let event = wait_for(&strict.service.node, async || {
+            strict.service.events().await.ok()?.get(before).cloned()
+        })
+        .await;
+        assert_eq!(event["kind"], "epoch");
+        strict.everyone(&["member", "renew"])?;
+        for (code, report) in strict.audit(
+            &strict.service.node.ledger(),
+            &strict.service.node.service_certificate(),
+            &[OLD],
+        )? {
+            assert_eq!(code, 0, "{report}");
+        }
         Ok(())
     })
 }
