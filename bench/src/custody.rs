@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use suites::{Api, Consortium, KeyFolder, Node, Result, Settings, action, cgs};
 
-use crate::{load::median, options::Options, recovery::fill_state};
+use crate::{load::median, options::Options};
 
 pub const STATE_MEBIBYTES: u32 = 20;
+const SECRET_BYTES: u32 = 16 << 10;
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub struct CustodyResults {
@@ -27,7 +28,13 @@ struct Service {
 
 pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<CustodyResults> {
     let mut service = Service::open(directory.join("handover"), keys).await?;
-    fill_state(&service.node, &service.consortium, STATE_MEBIBYTES << 10).await?;
+    let api = service.node.api(Some(service.consortium.first()))?;
+    let secret = json!({"value": "x".repeat(SECRET_BYTES as usize)});
+    for number in 0..(STATE_MEBIBYTES << 20) / SECRET_BYTES {
+        api.put(&format!("/app/contracts/bench/secrets/key-{number}"), &secret)
+            .await?
+            .expect_status(200)?;
+    }
     let mut outages = Vec::new();
     for round in 0..options.rounds {
         outages.push(service.hand_over(round).await?);

@@ -82,6 +82,7 @@ impl Consortium {
                 "/node/network".into(),
                 ("200 OK", "x-ms-ccf-transaction-id: 2.5\r\n", network.to_string()),
             ),
+            ("/node/service/witnesses".into(), ("404 Not Found", "", String::new())),
             ("/node/network/nodes".into(), ok(json!({ "nodes": [] }))),
             (format!("/gov/service/members?{API}"), ok(self.members())),
             (format!("/gov/service/info?{API}"), ok(info)),

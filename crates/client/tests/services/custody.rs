@@ -37,7 +37,10 @@ fn chain(nonces: &[&str]) -> CannedResponses {
 
 /// Returns the responses of a node that has no custody route.
 fn old_service() -> CannedResponses {
-    CannedResponses::from([("/node/custody?from=0".into(), ("404 Not Found", "", String::new()))])
+    chain(&[])
+        .into_keys()
+        .map(|path| (path, ("404 Not Found", "", String::new())))
+        .collect()
 }
 
 async fn open(

@@ -162,6 +162,6 @@ fn pages_link_to_the_head_and_reject_altered_records() {
 
 #[test]
 fn events_of_later_versions_are_kept_as_unknown() {
-    let record: CustodyRecord = serde_json::from_str(r#"{"event":{"kind":"origin","a":1},"nonce":""}"#).unwrap();
+    let record: CustodyRecord = serde_json::from_str(r#"{"event":{"kind":"later","a":1},"nonce":""}"#).unwrap();
     assert_eq!(record.event, CustodyEvent::Unknown);
 }

@@ -26,7 +26,7 @@ use crate::api::{
 const COMPONENTS: &str = include_str!("openapi/components.json");
 
 /// Descriptions of error responses, by status code.
-const ERRORS: [(u16, &str); 13] = [
+const ERRORS: [(u16, &str); 14] = [
     (
         308,
         "Another node serves this request. Its address is in the `location` header.",
@@ -45,6 +45,7 @@ const ERRORS: [(u16, &str); 13] = [
     (406, "The `accept` header does not allow JSON."),
     (408, "The request body did not arrive in time."),
     (409, "The resource already exists or has already been decided."),
+    (410, "The service has handed over to a successor."),
     (
         412,
         "The resource has changed since the version specified in the request.",

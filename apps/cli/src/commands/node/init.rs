@@ -27,9 +27,9 @@ pub(crate) const BOUND_KEY_NOTE: &str = "note: on SEV-SNP, the service key will 
 
 /// Create a configuration for a new service, or for a node that joins an existing service
 ///
-/// Pass --strict for every new service. A strict service binds its key to its program on SEV-SNP, hides its
-/// governance from unauthenticated callers, replaces keys that too few members could read, and removes
-/// a member without its vote only if the others can already decrypt the ledger.
+/// Pass --strict for every new service. A strict service binds its key to its program on SEV-SNP, hides
+/// its governance from unauthenticated callers, replaces keys that too few members could read, and
+/// removes a member without its vote only if the others can already decrypt the ledger.
 ///
 /// In an interactive terminal, you are prompted for the founding member's name unless you pass
 /// --founder.

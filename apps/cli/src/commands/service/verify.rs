@@ -35,8 +35,9 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 ///
 /// The report lists the groups of members that can decrypt the ledger now and after your activation, the
 /// groups that can decrypt each of your deposits, earlier constitutions and stale keys. It also checks
-/// the origin of every key that the service has had. If each is bound to a program that you trust, no other
-/// program has held a key in any copy of the service, and `custody.serviceKey` is `bound` in the JSON output.
+/// the origin of every key that the service has had. If each is bound to a program that you trust, no
+/// other program has held a key in any copy of the service, and `custody.serviceKey` is `bound` in the
+/// JSON output.
 ///
 /// The verified state is saved to your profile, and `cgs member activate` acknowledges exactly that
 /// state. A strict profile refuses deposits after a mismatch, and while the report lists a risk that you
