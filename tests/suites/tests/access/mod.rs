@@ -237,6 +237,7 @@ fn message_type(template: &str) -> Option<&'static str> {
         (":update", "state_digest"),
         (":ack", "ack"),
         (":recover", "recovery_share"),
+        (":approve", "service_key"),
         (":rehearse", "recovery_rehearsal"),
         (":witness", "resume"),
         (":renew", "certificate"),
