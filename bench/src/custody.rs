@@ -96,7 +96,8 @@ impl Service {
         let approving = tokio::task::spawn_blocking(move || cgs(&profiles, &["node", "replace", &old, "--with", &new]));
 
         let member = Some(self.consortium.first());
-        let (api, mut acknowledged) = (self.node.api(member)?, Instant::now());
+        let api = self.node.api(member)?;
+        let mut acknowledged = Instant::now();
         while !approving.is_finished() && write(&api).await {
             acknowledged = Instant::now();
         }

@@ -586,7 +586,8 @@ async fn d89_leader_drops_a_secret_from_another_copy() {
     let service = Service::start_with(None).await;
     let disk = new_disk();
     service.fetch(&disk, &[1]).await.unwrap();
-    let (mut secrets, foreign) = (service.secrets(), AesKey::generate().unwrap());
+    let mut secrets = service.secrets();
+    let foreign = AesKey::generate().unwrap();
     secrets
         .push(service.first.committed().state.tx_id().seqno + 1, foreign.clone())
         .unwrap();

@@ -13,10 +13,8 @@ use super::{
 use crate::platforms::{host::isolated, joining::wait_for};
 
 async fn write(strict: &StrictService<'_>, node: &Node, name: &str) -> Result<()> {
-    let (api, path) = (
-        node.api(Some(strict.service.consortium.first()))?,
-        format!("/app/contracts/c/secrets/{name}"),
-    );
+    let api = node.api(Some(strict.service.consortium.first()))?;
+    let path = format!("/app/contracts/c/secrets/{name}");
     wait_for(node, async || {
         api.put(&path, &json!({"value": "text"}))
             .await

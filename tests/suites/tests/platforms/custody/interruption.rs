@@ -73,7 +73,8 @@ async fn kill_at_each_step(host: &Host, victim: Victim) -> Result<()> {
         })
         .await;
         let approval = start_approval(&strict, &successor)?;
-        let (api, before) = (strict.service.api()?, acknowledged.len());
+        let api = strict.service.api()?;
+        let before = acknowledged.len();
         tokio::select! {
             () = write_secrets(&api, round, &mut acknowledged) => {}
             killed = async {
