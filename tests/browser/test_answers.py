@@ -232,6 +232,8 @@ def test_two_parties_get_a_reviewed_answer(study: Study) -> None:
     ada.get_by_role("button", name="Sign: release the answer").click()
     expect(ada.get_by_role("button", name="Sign: release the answer")).to_be_hidden()
 
+    # The question's page moves to the answer by itself.
+    expect(birch.get_by_role("button", name="Open the answer")).to_be_visible()
     open_first(birch, f"An answer is ready: {TITLE}.")
     birch.get_by_role("button", name="Open the answer").click()
     answer = birch.get_by_role("table")

@@ -12,7 +12,10 @@ const CSS: &str = include_str!("../../static/style.css");
 
 const HTMX: &str = include_str!("../../static/htmx.min.js");
 
-const DROP_JS: &str = include_str!("../../static/drop.js");
+const DROP_JS: &str = concat!(
+    include_str!("../../static/drop.js"),
+    include_str!("../../static/polling.js")
+);
 
 const ICON_SVG: &str = include_str!("../../static/icon.svg");
 
@@ -22,7 +25,7 @@ pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/sta
 
 pub(crate) static SCRIPT: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/static/htmx.js", HTMX));
 
-/// URL of the script that handles drag-and-drop file uploads.
+/// URL of the script that handles file uploads and polls.
 pub(crate) static DROP_SCRIPT: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/static/drop.js", DROP_JS));
 
 pub(crate) static ICON: LazyLock<String> = LazyLock::new(|| hashed_url("/ui/static/icon.svg", ICON_SVG));
