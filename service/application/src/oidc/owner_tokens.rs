@@ -37,6 +37,9 @@ use crate::{
     terms, trusted_host,
 };
 
+/// How far a token's dates are set back, because MinIO refuses a token from a clock that is even slightly ahead.
+const BACKDATING_SECONDS: u64 = 60;
+
 /// The claim in which AWS STS expects session tags. See "Pass session tags in AWS STS" in the IAM User Guide.
 const AWS_TAGS: &str = "https://aws.amazon.com/tags";
 
@@ -295,8 +298,14 @@ impl TokenSigner {
             ("iss".to_owned(), self.issuer.as_str().into()),
             ("sub".to_owned(), self.subject.as_str().into()),
             ("aud".to_owned(), audience.into()),
-            ("iat".to_owned(), self.issued_at.into()),
-            ("nbf".to_owned(), self.issued_at.into()),
+            (
+                "iat".to_owned(),
+                self.issued_at.saturating_sub(BACKDATING_SECONDS).into(),
+            ),
+            (
+                "nbf".to_owned(),
+                self.issued_at.saturating_sub(BACKDATING_SECONDS).into(),
+            ),
             ("exp".to_owned(), self.expires_at.into()),
             ("jti".to_owned(), format!("{}-{field}", self.id).into()),
         ]);

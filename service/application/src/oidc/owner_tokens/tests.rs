@@ -93,7 +93,8 @@ fn the_service_sets_every_claim() {
     assert_eq!(key["iss"], "https://issuer.example.com");
     assert_eq!(key["sub"], "urn:cgs:owner:ada:c");
     assert_eq!(key["aud"], "https://vault.example");
-    assert_eq!((&key["iat"], &key["exp"]), (&json!(now), &json!(now + 300)));
+    assert_eq!((&key["iat"], &key["exp"]), (&json!(now - 60), &json!(now + 300)));
+    assert_eq!(key["nbf"], key["iat"]);
     assert_eq!(
         (&key["cgs_contract"], &key["cgs_platform"]),
         (&json!("c"), &json!("snp-caci"))
