@@ -1,9 +1,9 @@
 // Checks the custody records in transactions that are neither a decision, a key change, a drill, an approval of a service key nor
-// a step of a recovery or handover. Only the first transaction, a restart, an acknowledgement and the primary's own rekey can write
-// them (custody.mjs).
+// a step of a recovery or handover. Only the first transaction, a restart, a new primary, an acknowledgement and the primary's own
+// rekey can write them (custody.mjs). A new format level or the end of a waiting period can make that rekey due.
 
-import { hasCustodyLevel, isStrict } from "./custody-chain.mjs";
-import { recordEvent, recordOrigin, settleEpoch, startNewService } from "./custody.mjs";
+import { eventsIn, hasCustodyLevel, isStrict } from "./custody-chain.mjs";
+import { recordEvent, recordOrigin, requireRekey, settleEpoch, startNewService } from "./custody.mjs";
 import { parseRequest } from "./cose.mjs";
 import { issueShares } from "./effects.mjs";
 import { compareWrites, take } from "./expected-writes.mjs";
@@ -13,8 +13,9 @@ import { isAcknowledged } from "./recovery-confirmations.mjs";
 import { sharesOf, raiseThreshold } from "./share-holders.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import {
-  AWAITED_JOIN_POLICY, CUSTODY, CUSTODY_TIP, DEPARTURES, HANDOVER, KEY_APPROVALS, MEMBERS_ACKS, MEMBERS_INFO, MEMBER_CONFIRMATIONS,
-  NODE_SECRETS, ORIGINS, RECOVERY_SHARES, RESUMES, SECRETS, SERVICE_CONFIG, SERVICE_INFO, THRESHOLD_FOLLOWS,
+  AWAITED_JOIN_POLICY, CUSTODY, CUSTODY_TIP, DEPARTURES, FORMAT, HANDOVER, KEY_APPROVALS, MEMBERS_ACKS, MEMBERS_INFO,
+  MEMBER_CONFIRMATIONS, NODE_SECRETS, ORIGINS, RECOVERY_SHARES, RESUMES, RUNNING_TIME, SECRETS, SERVICE_CONFIG, SERVICE_INFO,
+  THRESHOLD_FOLLOWS,
 } from "./tables.mjs";
 
 const CUSTODY_TABLES = [CUSTODY, CUSTODY_TIP, DEPARTURES, MEMBER_CONFIRMATIONS, ORIGINS, KEY_APPROVALS, HANDOVER, AWAITED_JOIN_POLICY];
@@ -45,6 +46,10 @@ export function checkCustody(entry, state, report) {
   const acknowledgements = [...(entry.tables.get(MEMBERS_ACKS) ?? [])].filter((ack) => isAcknowledged(ack, state));
   if (entry.tables.has(RESUMES)) {
     recordEvent(draft, entry, "restart");
+  } else if (entry.tables.has(SECRETS) && eventsIn(entry).some(({ event }) => event.kind === "term")) {
+    recordEvent(draft, entry, "term");
+  } else if (entry.tables.has(CUSTODY_TIP) && (entry.tables.has(FORMAT) || entry.tables.has(RUNNING_TIME))) {
+    requireRekey(draft);
   } else if (entry.tables.has(CUSTODY) && acknowledgements.length === 0) {
     settleEpoch(draft, entry, taken);
     compareWrites(entry, draft, report);

@@ -12,6 +12,7 @@ import { isDeepStrictEqual } from "node:util";
 import { append, hasCustodyLevel, isQuorum, isStarted, isStrict, latestEpoch, putTip, tipOf } from "./custody-chain.mjs";
 import { issueShares, rekey } from "./effects.mjs";
 import { sha256 } from "./ledger.mjs";
+import { isBound } from "./origins.mjs";
 import { hasOption } from "./records.mjs";
 import { decides, hasVote } from "./resumes.mjs";
 import { sharesOf, raiseThreshold, recoveryKeyDigest } from "./share-holders.mjs";
@@ -37,7 +38,7 @@ export function startNewService(draft, entry, strict) {
   }
 }
 
-// Records an event of the kind `restart` or `recovery`.
+// Records an event of the kind `restart`, `term` or `recovery`.
 export function recordEvent(draft, entry, kind) {
   if (startIfUpgraded(draft, entry)) {
     append(draft, entry, { kind });
@@ -134,6 +135,7 @@ export function concludeProposal({ draft, entry, taken }, membership, votes) {
       draft.remove(MEMBER_CONFIRMATIONS, id);
     }
   }
+  checkThresholdWasVoted(draft, membership, votes);
   checkStrictRules(draft);
   if (draft.get(CONSTITUTION, ONLY) !== constitution) {
     recordConstitution(draft, entry);
@@ -142,6 +144,14 @@ export function concludeProposal({ draft, entry, taken }, membership, votes) {
     requireRekey(draft);
   }
   settleEpoch(draft, entry, taken);
+}
+
+function checkThresholdWasVoted(draft, { members, thresholdFollows }, votes) {
+  const voters = members.filter(([, info]) => decides(jsonOf(info)));
+  const lacksMajority = voters.length > 0 && voters.filter(([id]) => votes[id] === true).length * 2 <= voters.length;
+  if (thresholdFollows && !draft.has(THRESHOLD_FOLLOWS, ONLY) && lacksMajority && isBound(draft)) {
+    throw new Error("only a majority of the voting members can set a fixed recovery threshold, so one of them must propose it");
+  }
 }
 
 // On a strict service, those who remove a member without its vote must already be able to decrypt the ledger.

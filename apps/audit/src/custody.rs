@@ -6,6 +6,7 @@
 use client::custody::KeyHistory;
 use governance::{
     resume::RESUMES,
+    running_time::RUNNING_TIME,
     service::{self, ServiceStatus},
 };
 use kv::{State, Tx, UNIT_KEY};
@@ -90,9 +91,16 @@ impl CustodyHistory {
     }
 }
 
-/// Returns whether a transaction without a member's request extends the chain for a reason other than a restart.
+/// Returns whether a transaction without a member's request extends the chain for a reason other than a restart
+/// or a new primary.
 pub(crate) fn is_automatic_rekey(entry: &Entry<'_>) -> bool {
-    entry.public.map(CUSTODY).is_some() && entry.public.map(RESUMES).is_none()
+    entry.public.map(CUSTODY).is_some() && entry.public.map(RESUMES).is_none() && !records_term(entry)
+}
+
+fn records_term(entry: &Entry<'_>) -> bool {
+    let mut records =
+        table_writes(entry, CUSTODY).filter_map(|(_, text)| serde_json::from_slice::<CustodyRecord>(text?).ok());
+    records.any(|record| record.event == CustodyEvent::Term)
 }
 
 /// Describes and replays the transaction with which the primary starts the chain after an upgrade, or replaces the
@@ -117,12 +125,21 @@ pub(crate) fn describe_automatic_rekey(base: ReplayBase<'_>, entry: &Entry<'_>) 
     description
 }
 
-/// Checks that a transaction without a member's request extends the chain if, and only if, it records a restart.
+/// Checks that a transaction without a member's request extends the chain only to record a restart or a new primary. A
+/// new format level or the end of a waiting period can also make a rekey due.
 pub(crate) fn check_restart(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let mut tx = Tx::new(base.state.clone());
-    if entry.public.map(RESUMES).is_some()
-        && let Err(error) = governance::custody::record_restart(&mut tx, &[0; 32])
-    {
+    let writes = |table: &str| entry.public.map(table).is_some();
+    let replayed = if writes(RESUMES) {
+        governance::custody::record_restart(&mut tx, &[0; 32])
+    } else if records_term(entry) && writes(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET) {
+        governance::custody::record_term(&mut tx, &[0; 32])
+    } else if writes(CUSTODY_TIP) && (writes(FORMAT) || writes(RUNNING_TIME)) {
+        governance::custody::require_rekey(&mut tx)
+    } else {
+        Ok(())
+    };
+    if let Err(error) = replayed {
         return vec![refusal(&error.into())];
     }
     differences_in(&CHAIN_TABLES, tx.writes(), &entry.public)

@@ -188,7 +188,7 @@ impl Witnesses {
         // Only the signed list states that the key is bound, so a host must not be able to hide it by failing the request.
         let signed = match signed {
             Err(crate::ClientError::Refused { status: 404, .. }) => None,
-            signed => signed?.verify(service.connection().service()).ok(),
+            signed => Some(signed?.verify(service.connection().service())?),
         };
         if let Some(bound) = signed.filter(|signed| signed.binding.is_some()) {
             return Ok(bound);

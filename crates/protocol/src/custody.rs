@@ -55,6 +55,8 @@ pub enum CustodyEvent {
     Epoch(Epoch),
     /// The service restarted from a disk.
     Restart,
+    /// A node of a cluster in a TEE became the primary.
+    Term,
     /// A disaster recovery or a successor replaced the service key.
     Recovery,
     /// The origin of the key that the same transaction introduced.

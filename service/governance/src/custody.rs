@@ -86,6 +86,14 @@ pub fn record_restart(tx: &mut Tx, nonce: &Digest) -> Result {
     record(tx, CustodyEvent::Restart, nonce)
 }
 
+/// Records a new primary, so that two copies of a cluster have different chains (D90). `nonce` must be random.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn record_term(tx: &mut Tx, nonce: &Digest) -> Result {
+    record(tx, CustodyEvent::Term, nonce)
+}
+
 /// Records the beginning of a recovery, whose new service certificate makes the entry unique.
 pub(crate) fn record_recovery(tx: &mut Tx, service_certificate: &str) -> Result {
     record(tx, CustodyEvent::Recovery, &sha256(service_certificate.as_bytes()))
@@ -204,7 +212,10 @@ fn append(tx: &mut Tx, event: CustodyEvent, nonce: &Digest) -> Result {
 }
 
 /// Makes the next call of [`settle`] on an open service rekey. The first epoch always does.
-pub(crate) fn require_rekey(tx: &mut Tx) -> Result {
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn require_rekey(tx: &mut Tx) -> Result {
     let tip = custody::tip(tx)?;
     if tip.is_settled() {
         CustodyTip { rekey_due: true, ..tip }.put(tx);

@@ -98,6 +98,10 @@ pub enum GovernanceError {
     )]
     UnconfirmedRecoveryKey { member: String },
 
+    /// A bound service's threshold would stop following the majority without the members' vote (D91).
+    #[error("only a majority of the voting members can set a fixed recovery threshold, so one of them must propose it")]
+    ThresholdWithoutVote,
+
     /// A strict service would disable members-only governance.
     #[error("a strict service cannot disable members-only governance")]
     StrictMembersOnly,

@@ -151,7 +151,7 @@ pub fn renew(
 
 /// Makes a bound service rekey. A replaced key still signs on an old disk, where it can register another recovery key and
 /// so obtain the member's share of that disk's ledger secret.
-fn retire_key(tx: &mut Tx) -> Result<()> {
+pub(crate) fn retire_key(tx: &mut Tx) -> crate::Result {
     if crate::binding::is_bound(tx)? {
         custody::require_rekey(tx)?;
     }

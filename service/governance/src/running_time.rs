@@ -32,6 +32,9 @@ pub fn add(tx: &mut Tx, seconds: i64) -> Result {
             Some(needed) if ran < needed => {
                 let ran = ran.saturating_add(seconds.max(0));
                 tx.put(RUNNING_TIME, id, ran.to_string());
+                if decision.is_none() && ran >= needed {
+                    member_keys::retire_key(tx)?;
+                }
             }
             Some(_) => {}
         }

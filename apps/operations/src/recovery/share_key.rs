@@ -24,6 +24,7 @@ impl ShareKey {
             Some(file) => file.to_owned(),
             None => default_share_key_path(active)?,
         };
+        active.profiles.check_recovery_key_is_unshared(&active.name, &file)?;
         let pem = key_files::read_share_decryption_key(&file)?;
         Ok(Self { file, pem })
     }

@@ -161,6 +161,7 @@ impl Service {
             let mut survey = self.survey(self.custody().await?, Refusals::Report).await?;
             let is_joining = !survey.caller.as_ref().is_some_and(Member::is_active);
             if is_strict && is_joining {
+                self.check_recovery_key_is_unshared()?;
                 let verification = survey.state.verification;
                 block(check_verification(verification, is_verified, &options.acceptance).as_slice())?;
             }

@@ -14,6 +14,8 @@ pub enum Concern {
     FailedVerification,
     /// The member's registered recovery key is not the key that the member holds.
     WrongRecoveryKey,
+    /// A profile for another service has the same recovery key.
+    SharedRecoveryKey,
     /// The member is about to become active, but the profile has no passed verification.
     NotVerified,
     /// The origin of a service key is forged or missing.
@@ -63,6 +65,7 @@ impl Concern {
             Self::ExistingContract => Some(Risk::ExistingContract),
             Self::FailedVerification
             | Self::WrongRecoveryKey
+            | Self::SharedRecoveryKey
             | Self::NotVerified
             | Self::InvalidOrigin
             | Self::OldService

@@ -1,15 +1,21 @@
 //! Compares a member's registered recovery key with the private key that the member holds.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
-use crypto::{KeyFile, KeyFileError, Zeroizing};
+use crypto::{Certificate, KeyFile, KeyFileError, Zeroizing};
 use protocol::custody::{MemberConfirmation, recovery_key_digest};
 use serde::Serialize;
 use signer::KeyReference;
 
-use super::consortium::registered_key;
+use super::{
+    consortium::registered_key,
+    finding::{Concern, Refusal, RiskFinding},
+};
 use crate::{
-    ClientError, Member, Profile, Result, Service,
+    ClientError, Member, Profile, Profiles, Result, Service,
     identity::{passphrase_without_prompt, read_key_file},
     passphrase_for,
 };
@@ -85,7 +91,59 @@ impl Profile {
     }
 }
 
+impl Profiles {
+    /// Refuses the recovery key in `file` for the profile `name` if a strict profile uses it for another service. A share
+    /// does not identify its service, so one service could have the member decrypt the other's share (D92).
+    ///
+    /// # Errors
+    /// [`ClientError::Blocked`], or an error from reading a profile.
+    pub fn check_recovery_key_is_unshared(&self, name: &str, file: &Path) -> Result<()> {
+        let digest = |file: &Path| std::fs::read(file).ok().map(|key| crypto::sha256(&Zeroizing::new(key)));
+        let Some(key) = digest(file) else { return Ok(()) };
+        for other in self.names()? {
+            // An unreadable profile must not prevent another service's recovery.
+            let file = self.load(&other).ok().and_then(|profile| profile.recovery_key_file());
+            if file.and_then(|file| digest(&file)) == Some(key)
+                && self.is_strict(&other)?
+                && self.service_keys(name)?.is_disjoint(&self.service_keys(&other)?)
+            {
+                let text = format!(
+                    "the profile {other} uses the same recovery key for another service, whose recovery share this \
+                     service could then obtain. Use new keys for each service. If that service has ended, run `cgs \
+                     profile remove {other}`"
+                );
+                let findings = vec![RiskFinding::new(Concern::SharedRecoveryKey, text)];
+                return Err(ClientError::Blocked {
+                    refusal: Refusal { findings },
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the public keys of a profile's service, including those from before its recoveries.
+    fn service_keys(&self, name: &str) -> Result<BTreeSet<Vec<u8>>> {
+        let earlier = self
+            .earlier_services(name)?
+            .into_iter()
+            .map(|earlier| earlier.service_certificate);
+        earlier
+            .chain([self.load(name)?.service_certificate])
+            .map(|pem| Ok(Certificate::from_pem(&pem)?.spki_der().to_vec()))
+            .collect()
+    }
+}
+
 impl Service {
+    /// See [`Profiles::check_recovery_key_is_unshared`].
+    pub(super) fn check_recovery_key_is_unshared(&self) -> Result<()> {
+        let Some((profiles, name)) = self.gate_profile() else {
+            return Ok(());
+        };
+        let file = profiles.load(name)?.recovery_key_file();
+        file.map_or(Ok(()), |file| profiles.check_recovery_key_is_unshared(name, &file))
+    }
+
     /// Compares the member's registered key with `given`. Without `given`, an earlier confirmation is enough, and
     /// otherwise the profile's key file is read. Its passphrase is requested only if `can_prompt` is set.
     pub(super) fn recovery_key_status(

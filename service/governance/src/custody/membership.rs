@@ -82,6 +82,7 @@ impl Membership {
                 tx.remove(MEMBER_CONFIRMATIONS, id.clone());
             }
         }
+        self.check_threshold_was_voted(tx, votes)?;
         check_distinct_keys(tx)?;
         if custody::is_strict(tx)? && !service::has_option(tx, MEMBERS_ONLY)? {
             return Err(GovernanceError::StrictMembersOnly);
@@ -93,6 +94,18 @@ impl Membership {
             require_rekey(tx)?;
         }
         settle(tx, context)
+    }
+
+    /// Keeps an operator from fixing the threshold, which would then not rise when invited members become active (D91).
+    fn check_threshold_was_voted(&self, tx: &mut Tx, votes: &BTreeMap<String, bool>) -> Result {
+        let is_fixed = self.threshold_follows && !tx.has(service::THRESHOLD_FOLLOWS, &UNIT_KEY);
+        let voters = || self.members.iter().filter(|(_, info)| info.is_voting_member());
+        let agreed = voters().filter(|(id, _)| votes.get(id) == Some(&true)).count();
+        let count = voters().count();
+        if is_fixed && count > 0 && agreed * 2 <= count && crate::binding::is_bound(tx)? {
+            return Err(GovernanceError::ThresholdWithoutVote);
+        }
+        Ok(())
     }
 
     /// Returns whether a proposal has replaced anything that determines who could obtain shares later. A copy of the disk

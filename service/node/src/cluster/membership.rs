@@ -172,6 +172,8 @@ impl Membership {
         let raise = |tx: &mut Tx| {
             if replication::raise_format(tx) {
                 tracing::info!("switching to the next format level, which all nodes now support");
+                // A copy of the disk keeps the lower level's rules, so it must not have the secret of later deposits.
+                governance::custody::require_rekey(tx)?;
             }
             Ok(handler::Output::no_content())
         };

@@ -281,6 +281,8 @@ impl GroupRestart {
         if is_restart {
             put_record(&mut tx, before, &self.node, latest.version(), None)?;
             tracing::info!(node = self.node.node_id, after = %before.state.tx_id(), "resuming the service");
+        } else {
+            governance::custody::record_term(&mut tx, &crypto::random_bytes()?)?;
         }
         put_chain(&mut tx, before, &secrets)?;
         governance::send_to_nodes(&mut tx, latest.key())?;

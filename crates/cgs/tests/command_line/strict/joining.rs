@@ -216,3 +216,34 @@ fn spare_key_replaces_a_lost_signing_key_although_governance_is_members_only() {
         "{me}"
     );
 }
+
+#[test]
+fn d92_recovery_key_of_a_strict_profile_serves_no_second_service() {
+    let first = Consortium::found();
+    first.join("");
+    let birch = &first.birch;
+    let (_scratch, _node, other) = crate::support::open_service_by(crate::support::Node::start);
+    let home = birch.directory.display();
+    other.decide(&format!("member add birch --cert {home}/birch_cert.pem"));
+    succeed(&other, &[&format!("member invite birch --file {home}/second.json")]);
+    succeed(
+        birch,
+        &[
+            &format!("login second --strict --invitation second.json {BIRCH_KEYS}"),
+            VERIFY,
+        ],
+    );
+    let said = birch.run_line("member activate").expect_exit(13);
+    assert!(said.contains("the profile birch uses the same recovery key"), "{said}");
+
+    succeed(
+        birch,
+        &[
+            "profile remove second",
+            &format!("login plain --invitation second.json {BIRCH_KEYS}"),
+        ],
+    );
+    succeed(birch, &[VERIFY, "member activate"]);
+    birch.run_line("member rehearse").expect_exit(13);
+    succeed(birch, &["--profile birch member rehearse"]);
+}

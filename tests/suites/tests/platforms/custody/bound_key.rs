@@ -1,7 +1,7 @@
 //! A founder that decides alone tries to give a bound key to another program.
 
 use serde_json::{Value, json};
-use suites::{Consortium, KeyFolder, Result, Settings, action};
+use suites::{Consortium, KeyFolder, Member, Result, Settings, action};
 
 use super::strict_service::{NEW, OLD, StrictService, UNTRUSTED};
 use crate::platforms::{host::isolated, joining::wait_for};
@@ -211,6 +211,34 @@ fn replacing_a_spare_key_replaces_the_ledger_secret() -> Result<()> {
             &strict.service.node.service_certificate(),
             &[OLD],
         )? {
+            assert_eq!(code, 0, "{report}");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d91_operator_cannot_fix_the_threshold() -> Result<()> {
+    isolated(async |host| {
+        let strict = StrictService::found(&host).await?;
+        let service = &strict.service;
+        let operator = Member::create(&host.directory, "operator")?;
+        let certificate = std::fs::read_to_string(&operator.certificate_file)?;
+        let member = json!({"cert": certificate, "member_data": {"isOperator": true}});
+        service.pass(&[action("set_member", &member)]).await?;
+        service.acknowledge(&operator, json!({})).await?.expect_status(204)?;
+
+        let fix = [action("set_recovery_threshold", &json!({"recovery_threshold": 1}))];
+        let alone = Consortium {
+            members: vec![operator],
+        };
+        let refused = alone.pass(&service.api()?, &fix).await.unwrap_err().to_string();
+        assert!(refused.contains("only a majority"), "{refused}");
+        assert_eq!(service.get("/node/custody").await?["thresholdFollows"], true);
+        service.pass(&fix).await?;
+        assert_eq!(service.get("/node/custody").await?["thresholdFollows"], false);
+        for (code, report) in strict.audit(&service.node.ledger(), &service.node.service_certificate(), &[OLD])? {
             assert_eq!(code, 0, "{report}");
         }
         Ok(())

@@ -71,6 +71,11 @@ fn d90_every_primary_encrypts_with_its_own_secret() -> Result<()> {
             if views.insert(entry.tx_id.view) {
                 let record = HistoricalSecret::in_writes(&entry.public)?;
                 assert_eq!(record.and_then(|record| record.next_version), Some(entry.tx_id.seqno));
+                assert!(
+                    entry.public.map("public:cgs.custody").is_some(),
+                    "the chain does not record {}",
+                    entry.tx_id
+                );
             }
         }
         assert!(views.len() >= 3, "{views:?}");
