@@ -90,6 +90,14 @@ impl Identity {
         Self::from_secret(Zeroizing::new(random_bytes()?))
     }
 
+    /// Derives an identity from a random `salt` and a `context`. Only somebody who knows both can derive it again.
+    ///
+    /// # Errors
+    /// Fails if the crypto provider rejects the key.
+    pub fn derive(salt: &[u8; 32], context: &[u8]) -> Result<Self> {
+        Self::from_secret(Zeroizing::new(crate::hmac_sha256(salt, context)))
+    }
+
     /// Returns the corresponding public key.
     #[must_use]
     pub fn recipient(&self) -> Recipient {

@@ -13,6 +13,7 @@
 //! reuse a key and a table name across contracts.
 
 mod input;
+mod parts;
 mod version;
 
 use std::sync::Arc;
@@ -24,7 +25,8 @@ use crate::{
     age::{Identity, read_key_file},
 };
 pub use input::{InputVersion, format_of};
-pub use version::{DataVersion, ExchangedData, VersionHasher, VersionedFile};
+pub use parts::{FOLDER_MARKER, MAX_PARTS, Part, format_of_parts, read_index, write_index};
+pub use version::{ChunkCache, DataVersion, ExchangedData, VersionHasher, VersionedFile};
 
 /// The format of a table's file. A table is converted to tab-separated values before it is encrypted.
 pub const TABLE_FORMAT: &str = "tsv";
@@ -130,6 +132,8 @@ pub enum GrantedFiles {
     },
     /// Exactly one file, identified by its digests.
     Only(Arc<DataVersion>),
+    /// Exactly one index, and the [parts](Part) that it lists.
+    Parts(Arc<DataVersion>),
     /// The files of one table in one contract.
     Table(TableGrant),
 }
@@ -212,6 +216,8 @@ impl DataGrant {
                 format!("{mark}{GRANT_LINE_PREFIX}{}", json!({ "name": name, "since": number }))
             }
             GrantedFiles::Only(version) => format!("{GRANT_LINE_PREFIX}{}", version.to_json()),
+            // Older sidecars reject this line, and so never serve the index as if it were the data.
+            GrantedFiles::Parts(index) => format!("{GRANT_LINE_PREFIX}{}", json!({ "parts": index.to_json() })),
             // Older sidecars ignore the `contract` and `description` fields of a table grant, but still check its name
             // and version number.
             GrantedFiles::Table(table) => {
@@ -264,6 +270,9 @@ fn parse_granted_files(value: &str, is_asked: bool) -> Option<GrantedFiles> {
     let value: Value = serde_json::from_str(value).ok()?;
     if let Some(version) = DataVersion::from_json(&value) {
         return Some(GrantedFiles::Only(Arc::new(version)));
+    }
+    if let Some(index) = value.get("parts") {
+        return Some(GrantedFiles::Parts(Arc::new(DataVersion::from_json(index)?)));
     }
     let first = DataLabel::new(value.get("name")?.as_str()?, value.get("since")?.as_u64()?);
     if value.get("contract").is_none() {

@@ -35,7 +35,7 @@ impl InputVersion {
     pub fn to_json(&self, files: &GrantedFiles) -> Value {
         let mut value = match files {
             // Such a grant lists the chunk digests already, and a secret has no room for a second copy.
-            GrantedFiles::Only(version) => json!({ "length": version.length() }),
+            GrantedFiles::Only(version) | GrantedFiles::Parts(version) => json!({ "length": version.length() }),
             _ => self.version.to_json(),
         };
         if let Some(fields) = value.as_object_mut() {
@@ -50,7 +50,7 @@ impl InputVersion {
     #[must_use]
     pub fn from_json(value: &Value, files: &GrantedFiles) -> Option<Self> {
         let version = match files {
-            GrantedFiles::Only(version) => version.clone(),
+            GrantedFiles::Only(version) | GrantedFiles::Parts(version) => version.clone(),
             _ => Arc::new(DataVersion::from_json(value)?),
         };
         let format = value.get("format")?.as_str()?.to_owned();

@@ -92,6 +92,12 @@ impl DataVersion {
         self.length
     }
 
+    /// Returns the offset up to which the file must be read to verify its bytes before `end`.
+    #[must_use]
+    pub fn end_of_chunk(&self, end: u64) -> u64 {
+        end.next_multiple_of(self.piece).min(self.length)
+    }
+
     /// Returns a single digest that identifies this version of the file. It covers the file length, the chunk size and
     /// every chunk digest.
     #[must_use]
@@ -190,6 +196,15 @@ impl fmt::Debug for DataVersion {
     }
 }
 
+/// Keeps one file's verified chunks for its other readers.
+pub trait ChunkCache: fmt::Debug + Send + Sync {
+    /// Returns the chunk `number`, which has at most `size` bytes. Calls `load` unless the chunk is cached.
+    ///
+    /// # Errors
+    /// Returns the error of `load`.
+    fn get(&self, number: u64, size: u64, load: &mut dyn FnMut() -> io::Result<Vec<u8>>) -> io::Result<Arc<Vec<u8>>>;
+}
+
 /// A reader that verifies a file against a [`DataVersion`], holding one chunk in memory at a time.
 #[derive(Debug)]
 pub struct VersionedFile<R> {
@@ -198,7 +213,8 @@ pub struct VersionedFile<R> {
     position: u64,
     /// Index of the chunk that is currently in memory.
     present: Option<u64>,
-    piece: Vec<u8>,
+    piece: Arc<Vec<u8>>,
+    cache: Option<Arc<dyn ChunkCache>>,
 }
 
 impl<R: Read + Seek> VersionedFile<R> {
@@ -216,8 +232,18 @@ impl<R: Read + Seek> VersionedFile<R> {
             version,
             position: 0,
             present: None,
-            piece: Vec::new(),
+            piece: Arc::default(),
+            cache: None,
         })
+    }
+
+    /// Shares the verified chunks with the other readers of the same file.
+    #[must_use]
+    pub fn with_cache(self, cache: Arc<dyn ChunkCache>) -> Self {
+        Self {
+            cache: Some(cache),
+            ..self
+        }
     }
 
     /// Reads and verifies the chunk with index `number`, unless it is already in memory.
@@ -226,24 +252,34 @@ impl<R: Read + Seek> VersionedFile<R> {
             return Ok(());
         }
         self.present = None;
+        self.piece = Arc::default();
+        self.piece = match self.cache.clone() {
+            Some(cache) => cache.get(number, self.version.piece, &mut || self.read_verified(number))?,
+            None => Arc::new(self.read_verified(number)?),
+        };
+        self.present = Some(number);
+        Ok(())
+    }
+
+    fn read_verified(&mut self, number: u64) -> io::Result<Vec<u8>> {
         let start = number * self.version.piece;
         self.file.seek(SeekFrom::Start(start))?;
-        self.piece.clear();
+        let size = self.version.end_of_chunk(start + 1) - start;
+        let mut piece = Vec::with_capacity(usize::try_from(size).unwrap_or_default());
         let mut chunk = self.file.by_ref().take(self.version.piece);
         let mut hasher = Hasher::default();
         loop {
-            let hashed = self.piece.len();
-            if chunk.by_ref().take(HASH_STEP).read_to_end(&mut self.piece)? == 0 {
+            let hashed = piece.len();
+            if chunk.by_ref().take(HASH_STEP).read_to_end(&mut piece)? == 0 {
                 break;
             }
-            hasher.update(self.piece.get(hashed..).unwrap_or_default());
+            hasher.update(piece.get(hashed..).unwrap_or_default());
         }
         let expected = usize::try_from(number).ok().and_then(|at| self.version.digests.get(at));
         if expected != Some(&hasher.finish()) {
             return Err(ExchangedData::Piece(start).into());
         }
-        self.present = Some(number);
-        Ok(())
+        Ok(piece)
     }
 }
 
