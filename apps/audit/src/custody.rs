@@ -98,8 +98,8 @@ pub(crate) fn is_automatic_rekey(entry: &Entry<'_>) -> bool {
 }
 
 fn records_term(entry: &Entry<'_>) -> bool {
-    let mut records =
-        table_writes(entry, CUSTODY).filter_map(|(_, text)| serde_json::from_slice::<CustodyRecord>(text?).ok());
+    let mut records = table_writes(entry, CUSTODY)
+        .filter_map(|(_, text)| serde_json::from_slice::<CustodyRecord>(text.as_ref()?).ok());
     records.any(|record| record.event == CustodyEvent::Term)
 }
 

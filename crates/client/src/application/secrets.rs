@@ -16,7 +16,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::{deposit_request::DepositRequest, path};
-use crate::{Answer, ClientError, Member, Result, Service};
+use crate::{Answer, ClientError, Member, Result, Service, custody::DataKeys};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -126,6 +126,10 @@ impl Service {
     pub async fn send_secret(&self, contract: &str, name: &str, body: Map<String, Value>) -> Result<Answer> {
         let path = secret_path(contract, name)?;
         let precondition = self.precondition(contract).await?;
+        let value = ["value", "valueIfAbsent"]
+            .iter()
+            .find_map(|field| body.get(*field)?.as_str());
+        let keys = DataKeys::find(value.unwrap_or_default());
         let deposit = DepositRequest {
             contract,
             item: ConsentItem::Secret { name: name.to_owned() },
@@ -134,7 +138,15 @@ impl Service {
             read_at: precondition.transaction(),
         };
         // The gate's future is large, and would otherwise be part of every caller's future.
-        Box::pin(self.send_deposit(deposit)).await
+        let sent = Box::pin(self.send_deposit(deposit)).await;
+        let is_refusal = |answer: &Answer| (400..500).contains(&answer.status);
+        if sent
+            .as_ref()
+            .map_or_else(ClientError::is_outcome_unknown, |answer| !is_refusal(answer))
+        {
+            self.note_held_keys(&keys);
+        }
+        sent
     }
 
     /// Rejects a secret that is a member's private signing key or the key that decrypts its recovery share. Other
