@@ -1,10 +1,13 @@
 //! Decrypts data that its owner has encrypted with their own key (`cgs data`) and stored in any location.
 
 mod access;
+mod checked_file;
+mod chunk_cache;
 mod file;
 mod granted;
 mod open_files;
 mod output;
+mod part_set;
 mod remote;
 mod stored;
 mod url_folder;
@@ -19,8 +22,8 @@ use std::{
 use base64::prelude::*;
 use crypto::{
     Zeroizing,
-    age::{AgeError, Decryptor, Identity, Parts, is_key_file, read_key_file},
-    dataset::{DataGrant, DataVersion, ExchangedData, GrantedFiles, VersionedFile},
+    age::{AgeError, Identity, is_key_file, read_key_file},
+    dataset::{DataGrant, DataVersion, ExchangedData, GrantedFiles, read_index},
 };
 use owner_services::Grant;
 use protocol::owner_access::{KEY_LINE, code, grant_line};
@@ -28,10 +31,11 @@ use tokio::task::spawn_blocking;
 
 use crate::{CleanRoom, Result, SidecarError};
 pub(crate) use access::DataKeyRef;
+use checked_file::{CheckedFile, SeekableFile};
 pub use file::DataPlace;
-use file::ReadSeek;
 pub(crate) use file::{CandidateFiles, DataPlaces, EncryptedFile};
 pub(crate) use open_files::OpenFileCache;
+use part_set::{Archive, PartSet, Plaintext};
 use remote::FetchError;
 pub(crate) use url_folder::STORAGE_REQUEST_HEADER;
 pub(crate) use version::RequestedVersion;
@@ -60,7 +64,7 @@ fn parse_grant(secret: &str, requested: Option<&RequestedVersion>) -> Result<(Da
         Ok((grant, input))
     })?;
     let version = match (&grant.files, requested) {
-        (GrantedFiles::Only(version), _) => Some(version.clone()),
+        (GrantedFiles::Only(version) | GrantedFiles::Parts(version), _) => Some(version.clone()),
         (_, Some(_)) => input.map(|input| input.version),
         (_, None) => None,
     };
@@ -137,7 +141,7 @@ async fn open_version(secret: &str, found: CandidateFiles, requested: Option<&Re
 pub struct OpenData {
     /// The file's name, for error messages.
     name: String,
-    content: Decryptor<Box<dyn ReadSeek>>,
+    content: Box<dyn Plaintext>,
     length: Option<u64>,
     /// The version against which every chunk is verified, if any.
     version: Option<Arc<DataVersion>>,
@@ -147,10 +151,9 @@ pub struct OpenData {
 /// An encrypted file whose header has been decrypted, so that any range can be read without requesting the key from the
 /// service again.
 #[derive(Debug, Clone)]
-pub(crate) struct OpenedFile {
-    file: EncryptedFile,
-    parts: Parts,
-    version: Option<Arc<DataVersion>>,
+pub(crate) enum OpenedFile {
+    Single(SeekableFile),
+    Parts(Arc<PartSet>),
 }
 
 impl OpenData {
@@ -184,20 +187,20 @@ impl OpenData {
         let name = file.to_string();
         let fault = |why: io::Error| read_error(&name, &why);
         let length = file.length().map_err(fault)?;
-        let input = file.open(None).map_err(fault)?;
-        let input = with_version_check(input, length, version).map_err(fault)?;
-        let content = Decryptor::new(&grant.keys, input).map_err(|why| fault(why.into()))?;
+        let checked = CheckedFile::new(file.clone(), version.cloned());
+        let content = checked.decrypt(&grant.keys, None).map_err(fault)?;
         granted::check(&grant.files, content.label(), &file)?;
-        let opened = length.filter(|_| file.can_seek()).map(|length| {
-            // `parts` fails if no complete encrypted file could have this length, so report truncation.
-            let parts = content.parts(length).ok_or(AgeError::Truncated);
-            parts.map(|parts| OpenedFile {
-                file: file.clone(),
-                parts,
-                version: version.cloned(),
-            })
-        });
-        let opened = opened.transpose().map_err(|why| fault(why.into()))?;
+        let seekable = length
+            .filter(|_| file.can_seek())
+            .map(|length| checked.into_seekable(&content, length));
+        let seekable = seekable.transpose().map_err(fault)?;
+        if matches!(grant.files, GrantedFiles::Parts(_)) {
+            let index =
+                seekable.ok_or_else(|| io::Error::other("a data set with parts needs storage that supports ranges"));
+            let parts = index.and_then(|index| PartSet::new(index, read_index(content)?));
+            return OpenedFile::Parts(Arc::new(parts.map_err(fault)?)).read_from(0, None);
+        }
+        let opened = seekable.map(OpenedFile::Single);
         if let Some(opened) = &opened {
             // Check the end of the file now, so that truncation is detected before the workload receives any data.
             opened.read_from(opened.length(), None)?;
@@ -205,7 +208,7 @@ impl OpenData {
         Ok(Self {
             length: length.and_then(|length| content.content_length(length)),
             name: name.clone(),
-            content,
+            content: Box::new(content),
             version: version.cloned(),
             opened,
         })
@@ -250,48 +253,57 @@ impl io::Read for OpenData {
 impl OpenedFile {
     /// Returns the length of the decrypted data in bytes.
     pub(crate) fn length(&self) -> u64 {
-        self.parts.content_length()
+        match self {
+            Self::Single(file) => file.header.content_length(),
+            Self::Parts(parts) => parts.length,
+        }
+    }
+
+    /// Returns the data set's parts, unless it is a single file.
+    pub(crate) fn parts(&self) -> Option<&PartSet> {
+        match self {
+            Self::Single(_) => None,
+            Self::Parts(parts) => Some(parts),
+        }
+    }
+
+    /// Opens the part `number`. Blocks the current thread.
+    pub(crate) fn open_part(&self, number: usize) -> Result<Self> {
+        let part = self.parts().and_then(|parts| parts.open(number));
+        let part = part.ok_or_else(|| SidecarError::input(NOT_FOUND, format!("The data set has no part {number}.")))?;
+        let fault = |why| read_error(&format!("part {number} of {}", self.granted().checked.file), &why);
+        part.cloned().map(Self::Single).map_err(fault)
+    }
+
+    fn granted(&self) -> &SeekableFile {
+        match self {
+            Self::Single(file) => file,
+            Self::Parts(parts) => &parts.index,
+        }
     }
 
     /// Returns a tag that uniquely identifies this version of the data.
     pub(crate) fn tag(&self) -> String {
-        hex::encode(self.parts.id())
+        hex::encode(self.granted().header.id())
     }
 
     /// Returns a reader for the data from `offset` up to `end`, if given. Corruption at `offset` is reported
     /// immediately.
     pub(crate) fn read_from(&self, offset: u64, end: Option<u64>) -> Result<OpenData> {
-        let name = self.file.to_string();
-        let fault = |why: io::Error| read_error(&name, &why);
-        let length = self.file.length().map_err(fault)?;
-        // An exact version is verified against digests of whole chunks, so do not cut the fetched range short at `end`.
-        let is_versioned = self.version.is_some();
-        let end = end.filter(|_| !is_versioned).map(|end| self.parts.end_in_file(end));
-        let input = self.file.open(end).map_err(fault)?;
-        let input = with_version_check(input, length, self.version.as_ref()).map_err(fault)?;
-        let content = self.parts.read_from(offset, input).map_err(|why| fault(why.into()))?;
+        let CheckedFile { file, version, .. } = &self.granted().checked;
+        let name = file.to_string();
+        let content: Box<dyn Plaintext> = match self {
+            Self::Single(file) => Box::new(file.read_from(offset, end).map_err(|why| read_error(&name, &why))?),
+            Self::Parts(parts) => Box::new(Archive::new(parts.clone(), offset, end)),
+        };
         Ok(OpenData {
-            name: name.clone(),
+            name,
             content,
             length: Some(self.length()),
-            version: self.version.clone(),
+            version: version.clone(),
             opened: Some(self.clone()),
         })
     }
-}
-
-/// Wraps `input` so that every chunk is verified, if the file must have an exact version.
-fn with_version_check(
-    input: Box<dyn ReadSeek>,
-    length: Option<u64>,
-    version: Option<&Arc<DataVersion>>,
-) -> io::Result<Box<dyn ReadSeek>> {
-    let Some(version) = version else {
-        return Ok(input);
-    };
-    let length =
-        length.ok_or_else(|| io::Error::other("the file size is unknown, so its version cannot be checked"))?;
-    Ok(Box::new(VersionedFile::new(input, length, version.clone())?))
 }
 
 /// Converts an I/O error from reading `file` into a sidecar error with a machine-readable code.

@@ -79,6 +79,14 @@ impl EncryptedFile {
         })
     }
 
+    /// Returns the file at `path` within this file's folder, which should have `length` bytes.
+    pub(super) fn sibling(&self, path: &str, length: u64) -> Self {
+        match self {
+            Self::Local(file) => Self::Local(file.with_file_name(path)),
+            Self::Remote(file) => Self::Remote(file.sibling(path, length)),
+        }
+    }
+
     /// Returns the file name without its `.age` extension.
     pub(super) fn stem(&self) -> Option<&str> {
         let name = match self {

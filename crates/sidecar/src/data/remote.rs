@@ -11,7 +11,7 @@ use http::{
     HeaderMap, StatusCode,
     header::{CONTENT_RANGE, ETAG, HeaderValue, IF_MATCH, RANGE},
 };
-use owner_services::{Cause, OwnerError, Step, StoreClient, whole_length};
+use owner_services::{Cause, OwnerError, Step, StoreClient, file_url, whole_length};
 use reqwest::{Client, Response};
 use tokio::{runtime::Handle, sync::mpsc, task::JoinHandle};
 
@@ -27,7 +27,7 @@ const BATCH_LEN: usize = 256 << 10;
 
 /// The server that has a remote file.
 pub(super) enum Source {
-    /// The file's URL under the host's `--data-url`. It may contain an access token.
+    /// The host's `--data-url`. It may contain an access token.
     Url { client: Client, url: String },
     /// The storage that the grant of the member `owner` names.
     Store { client: StoreClient, owner: String },
@@ -110,6 +110,21 @@ impl RemoteFile {
         Ok(Some(file))
     }
 
+    /// Returns another file in the same folder, without a request. Each response must confirm the `length`.
+    pub(super) fn sibling(&self, path: &str, length: u64) -> Self {
+        let name = self
+            .name
+            .rsplit_once('/')
+            .map_or_else(|| path.to_owned(), |(folder, _)| format!("{folder}/{path}"));
+        Self {
+            source: self.source.clone(),
+            name,
+            length: Some(length),
+            has_ranges: self.has_ranges,
+            tag: None,
+        }
+    }
+
     pub(super) fn name(&self) -> &str {
         &self.name
     }
@@ -145,7 +160,7 @@ impl RemoteFile {
         headers.extend(self.tag.clone().map(|tag| (IF_MATCH, tag)));
         match &*self.source {
             Source::Url { client, url } => {
-                let response = client.get(url).headers(headers).send().await;
+                let response = client.get(file_url(url, &self.name)).headers(headers).send().await;
                 response.map_err(|why| FetchError::connection(&why))
             }
             Source::Store { client, owner } => {

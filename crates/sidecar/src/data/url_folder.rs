@@ -6,7 +6,7 @@ use http::{
     HeaderMap,
     header::{ACCEPT_ENCODING, HeaderName, HeaderValue},
 };
-use owner_services::{FILE_PLACEHOLDER, file_url};
+use owner_services::FILE_PLACEHOLDER;
 use reqwest::{Client, Url, redirect::Policy};
 use tokio::runtime::Handle;
 
@@ -54,7 +54,7 @@ impl RemoteFolder {
     pub(super) fn file(&self, path: &str) -> Result<Option<RemoteFile>> {
         let source = Source::Url {
             client: self.client.clone(),
-            url: file_url(&self.url, path),
+            url: self.url.clone(),
         };
         Handle::current().block_on(RemoteFile::find(source, path))
     }

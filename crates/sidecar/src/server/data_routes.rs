@@ -33,6 +33,9 @@ const MAX_HANDLE_LEN: usize = 64;
 /// no such header.
 const VERSION_HEADER: header::HeaderName = header::HeaderName::from_static("x-cgs-data-version");
 
+/// The response header with the number of files in the archive of a data set with parts.
+const PARTS_HEADER: header::HeaderName = header::HeaderName::from_static("x-cgs-data-parts");
+
 pub(super) fn router(places: DataPlaces) -> Router<CleanRoom> {
     let data = DataRoutesState {
         places: Arc::new(places),
@@ -60,6 +63,8 @@ struct DataQuery {
     open: Option<String>,
     /// The root digest of the exact file to open, or `granted`.
     version: Option<String>,
+    /// The number of one file in a data set with parts, or `list`.
+    part: Option<String>,
 }
 
 async fn get_member_data(
@@ -148,6 +153,7 @@ impl DataRoutesState {
         let asked = headers
             .get(header::RANGE)
             .and_then(|range| RequestedRange::parse(range.to_str().ok()?));
+        let part = query.part.as_deref().map(RequestedPart::parse).transpose()?;
         let mut whole = None;
         let opened = match query.open_id(room, &key)? {
             Some(id) => {
@@ -159,9 +165,12 @@ impl DataRoutesState {
             }
             None => whole.insert(self.open(room, &key, &query).await?).opened().cloned(),
         };
+        if let Some(part) = part {
+            return part.respond(opened, asked, permit).await;
+        }
         match (opened, whole) {
-            (Some(opened), None) => part_response(opened, asked, permit).await,
-            (Some(opened), Some(_)) if asked.is_some() => part_response(opened, asked, permit).await,
+            (Some(opened), None) => range_response(opened, asked, permit).await,
+            (Some(opened), Some(_)) if asked.is_some() => range_response(opened, asked, permit).await,
             (_, Some(data)) => stream_response(data, None, permit).await,
             // A file that is not seekable must be reopened for every request.
             (None, None) => stream_response(self.open(room, &key, &query).await?, None, permit).await,
@@ -179,6 +188,34 @@ impl DataRoutesState {
             self.kept.close(&id);
         }
         Ok(StatusCode::OK.into_response())
+    }
+}
+
+/// The value of the `part` parameter.
+enum RequestedPart {
+    List,
+    Number(usize),
+}
+
+impl RequestedPart {
+    fn parse(text: &str) -> Result<Self, SidecarError> {
+        if text == "list" {
+            return Ok(Self::List);
+        }
+        text.parse()
+            .map(Self::Number)
+            .map_err(|_| SidecarError::input("InvalidInput", "The part parameter must be `list` or a number."))
+    }
+
+    async fn respond(self, opened: Option<data::OpenedFile>, asked: Option<RequestedRange>, permit: Permit) -> Reply {
+        let single = || SidecarError::input(data::NOT_FOUND, "The data set is a single file, and has no parts.");
+        let opened = opened.ok_or_else(single)?;
+        let parts = opened.parts().ok_or_else(single)?;
+        let Self::Number(number) = self else {
+            return Ok(([(header::CONTENT_TYPE, "application/json")], parts.list().to_string()).into_response());
+        };
+        let part = spawn_blocking(move || opened.open_part(number)).await;
+        range_response(part.map_err(SidecarError::invalid_response)??, asked, permit).await
     }
 }
 
@@ -224,7 +261,7 @@ impl RequestedRange {
 }
 
 /// Responds with the requested range of an open file, or with the whole file.
-async fn part_response(opened: data::OpenedFile, asked: Option<RequestedRange>, permit: Permit) -> Reply {
+async fn range_response(opened: data::OpenedFile, asked: Option<RequestedRange>, permit: Permit) -> Reply {
     let length = opened.length();
     let part = match asked.map(|asked| asked.within(length)) {
         None => None,
@@ -254,6 +291,7 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
     let length = data.length();
     let tag = data.opened().map(data::OpenedFile::tag);
     let version = data.version();
+    let parts = data.opened().and_then(|opened| Some(opened.parts()?.count()));
     let name = data.name().to_owned();
     let mut left = part.map_or(u64::MAX, |(start, end)| end - start);
     let (sender, mut receiver) = mpsc::channel::<io::Result<Bytes>>(MAX_BUFFERED_CHUNKS);
@@ -290,6 +328,9 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
         .into_response();
     if let Some(version) = version {
         insert_header(&mut response, VERSION_HEADER, &version);
+    }
+    if let Some(parts) = parts {
+        insert_header(&mut response, PARTS_HEADER, &parts.to_string());
     }
     if let Some(tag) = tag {
         insert_header(&mut response, header::ACCEPT_RANGES, "bytes");
