@@ -2,7 +2,7 @@ use std::{fmt::Display, ops::Deref, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
 use client::{ContractState, LiveService, PinPolicy, ProfileSource, Profiles, Service, SpareKey, recovery::Recovered};
-use operations::{ActiveProfile, recovery::rollback_notice};
+use operations::{ActiveProfile, data::Owner, recovery::rollback_notice};
 use process::environment::{unless_empty, variable};
 use serde::Serialize;
 use toolkit::{
@@ -153,6 +153,15 @@ impl Context {
             profiles: self.profiles()?,
             name,
             pin: self.pin,
+            reporter: &self.reporter,
+        })
+    }
+
+    /// Returns the session's caller as an owner of data.
+    pub(crate) fn owner<'a>(&'a self, session: &'a Session) -> Result<Owner<'a>> {
+        Ok(Owner {
+            service: session,
+            profile: Some((self.profiles()?, &session.profile)),
             reporter: &self.reporter,
         })
     }

@@ -3,6 +3,7 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
+//! | [`data`] | Encrypts, uploads and grants an owner's data |
 //! | [`recovery`] | Disaster recovery and recovery drills |
 //! | [`nodes`] | Cluster health, node configuration and node replacement |
 //! | [`consortium`] | Parses, applies and exports `consortium.yaml` |
@@ -12,6 +13,7 @@
 
 mod active_profile;
 pub mod consortium;
+pub mod data;
 pub mod issuer_entry;
 pub mod key_set;
 pub mod local_api;

@@ -1,11 +1,20 @@
 //! Requests to the local API of a clean room's sidecar.
 
+use std::io::{self, Cursor, Read};
+
 pub use cgs_sidecar::PORT;
+use client::ClientError;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::{Method, Request, body::Bytes, client::conn::http1};
+use hyper::{
+    Method, Request, Response,
+    body::{Bytes, Incoming},
+    client::conn::http1,
+};
 use hyper_util::rt::TokioIo;
 use process::environment::variable;
 use serde_json::Value;
+use tokio::runtime::Handle;
+use toolkit::error::{CliError, usage};
 
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
@@ -22,6 +31,17 @@ pub struct SidecarResponse {
 }
 
 impl SidecarResponse {
+    /// Returns the error that an unsuccessful response describes.
+    pub fn to_error(&self) -> CliError {
+        let status = self.status;
+        let code = self.text("/error/code").to_owned();
+        let message = self.text("/error/message").to_owned();
+        if (400..500).contains(&status) {
+            return ClientError::Refused { status, code, message }.into();
+        }
+        usage!("{status} {code}: {message}")
+    }
+
     /// Returns the string at a JSON pointer in the body, or an empty string if there is none.
     pub fn text(&self, pointer: &str) -> &str {
         self.body.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
@@ -38,6 +58,54 @@ pub async fn send_request(
     path: &str,
     body: Option<&Value>,
 ) -> Result<SidecarResponse, String> {
+    read_response(request(address, method, path, body).await?).await
+}
+
+/// Requests `path`, and returns a reader for a response of any size. The reader blocks its thread.
+pub async fn download(address: &str, path: &str) -> Result<impl Read + Send + use<>, CliError> {
+    let failed = |why| usage!("the request to the sidecar at {address} failed: {why}. Is `cgs sidecar` running there?");
+    let response = request(address, Method::GET, path, None).await.map_err(failed)?;
+    if !response.status().is_success() {
+        return Err(read_response(response).await.map_err(failed)?.to_error());
+    }
+    Ok(Download {
+        body: response.into_body(),
+        frame: Cursor::default(),
+        runtime: Handle::current(),
+    })
+}
+
+struct Download {
+    body: Incoming,
+    frame: Cursor<Bytes>,
+    runtime: Handle,
+}
+
+impl Read for Download {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let count = self.frame.read(to)?;
+            if count > 0 || to.is_empty() {
+                return Ok(count);
+            }
+            let Some(frame) = self.runtime.block_on(self.body.frame()) else {
+                return Ok(0);
+            };
+            let frame =
+                frame.map_err(|_| io::Error::other("the transfer ended early. The sidecar's log has the reason"))?;
+            self.frame = Cursor::new(frame.into_data().unwrap_or_default());
+        }
+    }
+}
+
+async fn request(
+    address: &str,
+    method: Method,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<Response<Incoming>, String> {
+    // Accept an `http://` URL as well, because users copy the sidecar's location from their workload's configuration.
+    let address = address.strip_prefix("http://").unwrap_or(address).trim_end_matches('/');
     let stream = net::dial::connect(address).await.map_err(|why| why.to_string())?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
         .await
@@ -48,7 +116,10 @@ pub async fn send_request(
     let request = request
         .body(Full::new(Bytes::from(body)))
         .map_err(|why| why.to_string())?;
-    let response = sender.send_request(request).await.map_err(|why| why.to_string())?;
+    sender.send_request(request).await.map_err(|why| why.to_string())
+}
+
+async fn read_response(response: Response<Incoming>) -> Result<SidecarResponse, String> {
     let status = response.status().as_u16();
     let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES)
         .collect()

@@ -2,8 +2,9 @@
 //! the service withholds every key from it unless the key's owner has allowed it.
 
 use askama::filters::Safe;
-use attestation::TrustedOperator;
+
 use client::{PolicyStatus, Service};
+use operations::data::trusted_hosts::TrustedHosts;
 
 use crate::{
     form::seen,
@@ -30,16 +31,20 @@ impl HostPermission {
     /// # Errors
     /// Fails if the request to the service fails.
     pub(crate) async fn read(service: &Service, contract: &str) -> client::Result<Self> {
-        Ok(Self::from_policy(&service.policy_status(contract).await?))
+        TrustedHosts::read(service, contract).await.map(Self::new)
     }
 
     /// Lists the operators of the current policy and of a scheduled policy, because the permission applies to both.
     pub(crate) fn from_policy(policy: &PolicyStatus) -> Self {
-        let scheduled = policy.next.iter().map(|next| &next.claims);
-        let listed = scheduled
-            .chain([&policy.present.claims])
-            .flat_map(TrustedOperator::listed_in);
-        let mut operators: Vec<_> = listed.map(|operator| (operator.name, operator.key)).collect();
+        Self::new(TrustedHosts::from_policy(policy))
+    }
+
+    pub(crate) fn new(hosts: TrustedHosts) -> Self {
+        let mut operators: Vec<_> = hosts
+            .operators
+            .into_iter()
+            .map(|operator| (operator.name, operator.key))
+            .collect();
         operators.sort();
         operators.dedup();
         Self {

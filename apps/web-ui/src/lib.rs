@@ -30,6 +30,7 @@ mod documents;
 mod drafts;
 mod dry_run;
 mod error_page;
+mod file_download;
 mod findings;
 mod form;
 mod founder;
@@ -40,10 +41,12 @@ mod members;
 mod names;
 mod opened_answers;
 mod own_grant;
+mod owner;
 mod page;
 mod policy;
 mod polling;
 mod proposals;
+mod provide;
 mod questions;
 mod read_marks;
 mod restart;
@@ -64,6 +67,7 @@ mod terms;
 mod text;
 mod text_pages;
 mod tools;
+mod uploads;
 mod user;
 
 use std::sync::Arc;
@@ -181,6 +185,7 @@ fn routes() -> Routes {
         service::routes(),
         start::routes(),
         tables::routes(),
+        provide::routes(),
     ];
     areas.into_iter().fold(Routes::new(), Routes::merge)
 }

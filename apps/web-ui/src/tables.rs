@@ -15,48 +15,35 @@ mod store;
 mod structure;
 mod summary;
 mod update;
-mod uploads;
+
 mod usage;
 mod wider;
 mod wider_fields;
 
-use std::{
-    fs::File,
-    io::{self, Read as _},
-};
-
 use askama::{Template, filters::Safe};
-use axum::{
-    Extension,
-    body::{Body, Bytes},
-    extract::Path,
-};
+use axum::{Extension, extract::Path};
 use client::Precondition;
-use futures_util::stream;
+
 use http::StatusCode;
 use tabular::ConversionSummary;
-use tokio::sync::mpsc;
 
 use crate::{
     FormPermission,
     context::PageContext,
     error_page::{Refusal, Result},
-    page::{PageLayout, Section, download},
+    file_download::download_file,
+    page::{PageLayout, Section},
     questions::catalog::{self, DescribedTable},
     routes::Routes,
-    text::{attachment, segment},
+    text::segment,
     text_pages::TextPages as _,
+    uploads::{Attempt, MAX_UPLOAD_BYTES, PendingUploads},
     user::{ApprovalPage, FormAction, approval_page},
 };
 use delivery::{Delivery, Destination, FileStatus};
 use owner_view::{OwnerView, WaitingFile};
 use problem::Problem;
 pub(crate) use section::section;
-use uploads::{Attempt, MAX_UPLOAD_BYTES, PendingUploads, disk_refusal};
-
-/// Size of each chunk of a file download, in bytes. `QUEUE` is the number of chunks buffered for the browser.
-const CHUNK_BYTES: usize = 256 << 10;
-const QUEUE: usize = 4;
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
@@ -344,19 +331,5 @@ async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String
         let why = "The encrypted file for this table is not stored on this machine.";
         Refusal::new(StatusCode::NOT_FOUND, "File not found.", why)
     })?;
-    let mut file = File::open(delivery.files.path_of(&current)).map_err(|why| disk_refusal(&why))?;
-    let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(QUEUE);
-    tokio::task::spawn_blocking(move || {
-        loop {
-            let mut part = Vec::with_capacity(CHUNK_BYTES);
-            let read = file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut part);
-            // Stop at the end of the file, or when the browser has disconnected.
-            if matches!(read, Ok(0)) || sender.blocking_send(read.map(|_| part.into())).is_err() {
-                return;
-            }
-        }
-    });
-    let parts = stream::unfold(receiver, async |mut parts| Some((parts.recv().await?, parts)));
-    let name = attachment(&format!("{name}.age"));
-    Ok(download("application/octet-stream", name, Body::from_stream(parts)))
+    download_file(&delivery.files.path_of(&current), &format!("{name}.age"))
 }

@@ -1,4 +1,4 @@
-//! Uploaded files that have not become a table's data yet, because the description is unsigned or an attempt failed.
+//! Uploaded files that have not been granted yet, because a table's description is unsigned or an attempt failed.
 //! They are encrypted on disk, with keys that only this process holds.
 
 use std::{
@@ -31,13 +31,13 @@ use crate::{
     user::current_user,
 };
 
-pub(super) const MAX_FILE_BYTES: u64 = 256 << 20;
+pub(crate) const MAX_FILE_BYTES: u64 = 256 << 20;
 /// Maximum size of a request body that is read to the end, in bytes. Browsers do not display a response until they have
 /// sent the whole file.
-pub(super) const MAX_UPLOAD_BYTES: usize = 16 << 30;
+pub(crate) const MAX_UPLOAD_BYTES: usize = 16 << 30;
 
 /// Form field that requests omitting values that do not match the description.
-pub(super) const LEAVE_OUT: &str = "leave-out";
+pub(crate) const LEAVE_OUT: &str = "leave-out";
 /// Form field that confirms storing the new key in the service although the owner's key service holds the current key.
 const MOVE_KEY: &str = "move-key";
 /// Name of the form field that carries the ledger position at which a consent form was rendered. A withdrawal of
@@ -54,11 +54,11 @@ const QUEUE: usize = 4;
 
 /// Uploads that are waiting to be signed, oldest first.
 #[derive(Debug, Clone, Default)]
-pub(super) struct PendingUploads {
+pub(crate) struct PendingUploads {
     files: Arc<Mutex<VecDeque<Arc<PendingUpload>>>>,
     /// Lock held while a table is updated, from writing the new file until the previous file is deleted. It guards
     /// against duplicate form submissions.
-    pub(super) changing: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Cache key for the import report from a dry-run conversion of an upload: the table description's file schema and its
@@ -68,38 +68,42 @@ type DryRunKey = (String, u32);
 type InferredStructure = (Arc<Guess>, Option<ContractKey>);
 
 /// An uploaded file that is waiting to be signed, encrypted on disk.
-pub(super) struct PendingUpload {
+pub(crate) struct PendingUpload {
     /// Unguessable ID that identifies the upload in URLs.
-    pub(super) id: String,
+    pub(crate) id: String,
     /// Original file name on the user's machine.
-    pub(super) name: String,
-    pub(super) contract: String,
+    pub(crate) name: String,
+    pub(crate) contract: String,
     /// Name of the table whose data the file replaces, or `None` if the file is for a new table.
     replaces: Option<String>,
     /// ID of the user who uploaded the file. Empty in single-user mode.
     person: String,
     content: SealedFile,
     /// Whether to omit values that do not match the description.
-    pub(super) leaves_out: bool,
+    pub(crate) leaves_out: bool,
     /// The ledger position at which the upload form was rendered, if the form submitted one. It is the precondition for
     /// giving consent to the table.
-    pub(super) read_at: Option<Precondition>,
+    pub(crate) read_at: Option<Precondition>,
     /// The submitted value of the checkbox that allows trusted hosts, which is empty if the box was not ticked.
-    pub(super) host_choice: String,
+    pub(crate) host_choice: String,
     /// Whether the owner accepts that the service will hold a key that the owner's key service has held so far.
-    pub(super) moves_key: bool,
+    pub(crate) moves_key: bool,
+    /// The name that the owner has entered for a data set, or an empty string.
+    pub(crate) data_name: String,
+    /// Whether the data set replaces a secret that was stored in another way.
+    pub(crate) is_replacing: bool,
     attempt: Mutex<Attempt>,
     /// The file's inferred structure, computed with the most recently selected person column.
-    pub(super) guess: Mutex<Option<InferredStructure>>,
+    pub(crate) guess: Mutex<Option<InferredStructure>>,
     /// The import report from the last dry-run conversion.
-    pub(super) report: Mutex<Option<(DryRunKey, ConversionSummary)>>,
+    pub(crate) report: Mutex<Option<(DryRunKey, ConversionSummary)>>,
     used: Mutex<Instant>,
 }
 
 /// The state of the latest attempt to make an uploaded file a table's data. An attempt can outlast the browser's
 /// request, so later pages report it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) enum Attempt {
+pub(crate) enum Attempt {
     #[default]
     Idle,
     Running,
@@ -108,14 +112,14 @@ pub(super) enum Attempt {
 }
 
 /// Marks an attempt as running until it ends or is dropped.
-pub(super) struct RunningAttempt<'a> {
+pub(crate) struct RunningAttempt<'a> {
     file: &'a PendingUpload,
     failure: Option<String>,
 }
 
 impl RunningAttempt<'_> {
     /// Ends the attempt, with the reason for its failure if later pages should report it.
-    pub(super) fn end(mut self, failure: Option<String>) {
+    pub(crate) fn end(mut self, failure: Option<String>) {
         self.failure = failure;
     }
 }
@@ -130,6 +134,8 @@ impl Drop for RunningAttempt<'_> {
 /// The fields that precede the file in an upload form.
 #[derive(Default)]
 struct UploadFields {
+    data_name: String,
+    is_replacing: bool,
     leaves_out: bool,
     moves_key: bool,
     host_choice: String,
@@ -140,6 +146,8 @@ impl UploadFields {
     fn set(&mut self, name: &str, value: String) -> Result<()> {
         let invalid = || upload_refusal("The form data is invalid. Reload the page and choose the file again.");
         match name {
+            "name" => self.data_name = value,
+            "replace" => self.is_replacing = true,
             LEAVE_OUT => self.leaves_out = true,
             MOVE_KEY => self.moves_key = true,
             host_permission::FIELD => self.host_choice = value,
@@ -165,11 +173,11 @@ impl fmt::Debug for PendingUpload {
 }
 
 impl PendingUpload {
-    pub(super) fn attempt(&self) -> Attempt {
+    pub(crate) fn attempt(&self) -> Attempt {
         self.attempt.lock().clone()
     }
 
-    pub(super) fn begin_attempt(&self) -> RunningAttempt<'_> {
+    pub(crate) fn begin_attempt(&self) -> RunningAttempt<'_> {
         *self.attempt.lock() = Attempt::Running;
         RunningAttempt {
             file: self,
@@ -183,7 +191,7 @@ impl PendingUpload {
     }
 
     /// Returns a reader that decrypts the file's contents as they are read.
-    pub(super) fn open(&self) -> io::Result<Decryptor<fs::File>> {
+    pub(crate) fn open(&self) -> io::Result<Decryptor<fs::File>> {
         let file = fs::File::open(&self.content.path)?;
         Ok(Decryptor::new(std::slice::from_ref(&self.content.key), file)?)
     }
@@ -219,7 +227,7 @@ impl PendingUploads {
     ///
     /// # Errors
     /// Returns 404 if the upload has already been signed or discarded.
-    pub(super) fn get(&self, contract: &str, table: Option<&str>, id: &str) -> Result<Arc<PendingUpload>> {
+    pub(crate) fn get(&self, contract: &str, table: Option<&str>, id: &str) -> Result<Arc<PendingUpload>> {
         let all = self.files.lock();
         let found = all
             .iter()
@@ -234,7 +242,7 @@ impl PendingUploads {
     }
 
     /// Returns the current user's pending uploads for `table`, or for new tables, newest first.
-    pub(super) fn for_current_user(&self, contract: &str, table: Option<&str>) -> Vec<Arc<PendingUpload>> {
+    pub(crate) fn for_current_user(&self, contract: &str, table: Option<&str>) -> Vec<Arc<PendingUpload>> {
         let reader = current_user_id();
         let all = self.files.lock();
         let own = all.iter().rev();
@@ -244,12 +252,12 @@ impl PendingUploads {
         own.cloned().collect()
     }
 
-    pub(super) fn remove(&self, id: &str) {
+    pub(crate) fn remove(&self, id: &str) {
         self.files.lock().retain(|upload| upload.id != id);
     }
 
     /// Discards every user's pending replacement for a table, so that a retry cannot undo a later change.
-    pub(super) fn remove_replacements(&self, contract: &str, table: &str) {
+    pub(crate) fn remove_replacements(&self, contract: &str, table: &str) {
         self.files.lock().retain(|upload| !upload.is_for(contract, Some(table)));
     }
 
@@ -258,7 +266,7 @@ impl PendingUploads {
     ///
     /// # Errors
     /// Returns 400 if the form has no file and 413 if the file is too large. Also fails on disk I/O errors.
-    pub(super) async fn receive(
+    pub(crate) async fn receive(
         &self,
         site: &Site,
         contract: &str,
@@ -304,7 +312,7 @@ impl PendingUploads {
         if length > MAX_FILE_BYTES {
             let why = format!(
                 "The file is {} MB, but the upload limit is {} MB. For larger files, use the command line: cgs data \
-                 encrypt FILE --table TABLE.json",
+                 provide CONTRACT FILE, or for a table: cgs data encrypt FILE --table TABLE.json",
                 length.div_ceil(1 << 20),
                 MAX_FILE_BYTES >> 20
             );
@@ -312,7 +320,7 @@ impl PendingUploads {
         }
         if length == 0 {
             return Err(upload_refusal(
-                "The file is empty. Choose the file that contains your table.",
+                "The file is empty. Choose the file that contains your data.",
             ));
         }
         let content = written.map_err(|why| disk_refusal(&why))?;
@@ -328,6 +336,8 @@ impl PendingUploads {
             read_at: fields.read_at,
             host_choice: fields.host_choice,
             moves_key: fields.moves_key,
+            data_name: fields.data_name,
+            is_replacing: fields.is_replacing,
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),
@@ -378,7 +388,7 @@ fn upload_refusal(why: &str) -> Refusal {
 }
 
 /// Converts a local disk error into a user-facing error.
-pub(super) fn disk_refusal(why: &io::Error) -> Refusal {
+pub(crate) fn disk_refusal(why: &io::Error) -> Refusal {
     let words = match why.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
             "The disk on this machine is full. Free up some space, then upload the file again.".to_owned()
@@ -395,12 +405,12 @@ fn incomplete_upload(why: &MultipartError) -> Refusal {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use std::io::Read as _;
 
     use super::*;
 
-    pub(in crate::tables) fn pending_upload(directory: &Path, content: &'static str) -> PendingUpload {
+    pub(crate) fn pending_upload(directory: &Path, content: &'static str) -> PendingUpload {
         let (sender, receiver) = mpsc::channel(2);
         sender.try_send(Bytes::from_static(content.as_bytes())).unwrap();
         drop(sender);
@@ -415,6 +425,8 @@ pub(super) mod tests {
             replaces: None,
             host_choice: String::new(),
             moves_key: false,
+            data_name: String::new(),
+            is_replacing: false,
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),

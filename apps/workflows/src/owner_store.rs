@@ -90,6 +90,40 @@ impl ProfileStore {
         }
     }
 
+    /// Returns the size of the object `name`, or `None` if the store has no such object.
+    ///
+    /// # Errors
+    /// Fails if the storage refuses the request.
+    pub async fn size_of(&self, name: &str) -> Result<Option<u64>, OwnerError> {
+        match self {
+            Self::Remote(store) => store.size_of(name).await,
+            Self::Folder(folder) => Ok(folder.join(name).metadata().ok().map(|found| found.len())),
+        }
+    }
+
+    /// Deletes the object `name`, if it exists, and the subfolder that this leaves empty.
+    ///
+    /// # Errors
+    /// See [`UploadError`].
+    pub async fn delete(&self, name: &str) -> Result<(), UploadError> {
+        let folder = match self {
+            Self::Remote(store) => return Ok(store.delete(name).await?),
+            Self::Folder(folder) => folder,
+        };
+        check_object_name(name)?;
+        let path = folder.join(name);
+        if let Err(source) = std::fs::remove_file(&path)
+            && source.kind() != io::ErrorKind::NotFound
+        {
+            return Err(UploadError::File { path, source });
+        }
+        if let Some((subfolder, _)) = name.rsplit_once('/') {
+            // This fails unless the subfolder is empty.
+            let _ = std::fs::remove_dir(folder.join(subfolder));
+        }
+        Ok(())
+    }
+
     /// Uploads an encrypted file as the object `name`, which it replaces, and checks that the whole file arrived.
     /// Returns the size in bytes. `progress` receives the number of bytes sent so far.
     ///

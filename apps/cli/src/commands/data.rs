@@ -3,17 +3,14 @@
 //! Files use the age format, so other tools can read and write them. A folder is encrypted as a tar archive.
 
 mod catalog;
-mod copy;
 mod decrypt;
 mod encrypt;
-mod folder;
 mod grant;
-mod input_version;
 mod join_key;
 mod kek_options;
 mod key_option;
+mod provide;
 mod publish;
-mod record;
 mod services;
 mod setup;
 mod signed_table;
@@ -30,13 +27,33 @@ use toolkit::{
 };
 
 use crate::context::Context;
-use copy::{IoLocation, Progress};
-pub(crate) use input_version::grant_of_file;
 use key_option::DEFAULT_KEY_FILE;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum DataCommand {
+    /// Encrypt a file or directory, upload it and grant it to one contract
+    ///
+    /// Creates a key for this version, encrypts the data, checks that it arrives in your profile's store, and
+    /// grants the key to the contract's clean rooms. Without a store, the encrypted data is written to a
+    /// directory, and you send it to the clean room's operator. The key is not saved, so keep your original.
+    ///
+    /// Repeat the command to refresh the data, or to continue after an interruption. Only the changed files of
+    /// a directory are uploaded again. The key service from `cgs data setup` and your earlier choices apply
+    /// until you change them.
+    ///
+    ///   cgs data provide trial patients.csv
+    ///   cgs data provide trial exports/claims --allow-trusted-host --to /mnt/share
+    #[command(verbatim_doc_comment)]
+    Provide(Box<provide::ProvideArgs>),
+    /// Delete a data set's grant and the files that `cgs data provide` uploaded for it
+    ///
+    /// Clean rooms keep what they have already read. To undo the configuration of your key service and
+    /// storage as well, run `cgs data setup CONTRACT --remove`.
+    ///
+    ///   cgs data remove trial patients
+    #[command(verbatim_doc_comment)]
+    Remove(provide::RemoveArgs),
     /// Generate a key for encrypting your data
     ///
     /// Writes the key to a new file without encrypting anything. Keep the file private, because anyone who
@@ -91,7 +108,8 @@ pub(crate) enum DataCommand {
     Store(Box<store::StoreArgs>),
     /// Upload an encrypted file to your profile's store
     ///
-    /// Replaces any object with the same name, and checks that the whole file arrived. A file that is not
+    /// Replaces any object with the same name, and checks that the whole file arrived. If you have granted
+    /// that object with another key, or your profile is strict, the file gets a new name. A file that is not
     /// encrypted in the age format is refused. The command uses your own credentials: AWS_ACCESS_KEY_ID and
     /// AWS_SECRET_ACCESS_KEY or ~/.aws/credentials for S3, and your Azure sign-in for Azure Blob Storage.
     ///
@@ -143,9 +161,10 @@ pub(crate) enum DataCommand {
     ///
     /// Specify the data as OWNER/NAME, where OWNER is the member that granted access and NAME is the name
     /// passed to `cgs data grant`. The key is never written to disk. To keep the data off the disk as well,
-    /// write it to a tmpfs or to standard output. If the owner's key service holds the key, read the
-    /// sidecar's /data route instead.
+    /// write it to a tmpfs or to standard output. Without FILE, or if the owner's key service holds the key,
+    /// the sidecar finds the file in the owner's storage or in its own --data-dir.
     ///
+    ///   cgs data open hospital/patients --to /run/patients
     ///   cgs data open hospital/patients patients.tar.age --to /run/patients
     ///   curl -s "$URL" | cgs data open hospital/patients - --to - | /app/train
     #[command(verbatim_doc_comment)]
@@ -230,6 +249,12 @@ pub(crate) async fn run_table(verb: TableCommand, context: &Context) -> Result {
 
 pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
     match verb {
+        DataCommand::Provide(args) => provide::run(&args, context).await,
+        DataCommand::Remove(args) => {
+            context
+                .online(async |session| provide::remove(&args, session, context).await)
+                .await
+        }
         DataCommand::Keygen(args) => generate(&args, context),
         DataCommand::Encrypt(args) => encrypt::run(args, context).await,
         DataCommand::Describe(args) => run_table(TableCommand::Describe(args), context).await,

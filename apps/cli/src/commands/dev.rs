@@ -18,6 +18,7 @@ use ::agent::{Agent, Settings};
 use client::Profiles;
 use crypto::age::Identity;
 use futures_util::future::{join_all, select_all};
+use operations::data::input_version::grant_of_file;
 use operations::{
     local_api,
     local_service::{self, Founder, LocalNode, Sidecar, SidecarSetup, WorkingDirectory},
@@ -41,7 +42,6 @@ use web_ui::{AnalysisDryRun, SampleAnalysis, SimulatedParty, Simulation};
 use crate::{
     commands::{
         agent::{agent_directory, agent_error, serve_with_test_runs},
-        data::grant_of_file,
         member::generate_files,
     },
     context::Context,

@@ -6,13 +6,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use attestation::TrustedOperator;
 use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD},
 };
-use client::{ChangeKind, ClientError, SecretOptions};
+use client::{ChangeKind, SecretOptions};
 use crypto::Zeroizing;
+use operations::data::{
+    secret::store_with,
+    trusted_hosts::{TrustedHosts, warn_if_replaced},
+};
 use protocol::consent::DepositState;
 use serde_json::{Value, json};
 use toolkit::{
@@ -179,14 +182,14 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
     if args.allow_trusted_host {
         context.note(format!(
             "warning: no hardware protects the data on a trusted host. This secret can be read by {}",
-            describe_trusted_operators(contract, session).await?
+            TrustedHosts::read(session, contract).await?.describe()
         ));
     } else if allowed_before.contains(&id) {
         context.note(format!(
             "note: the trusted hosts of {contract} can no longer receive this secret, because --allow-trusted-host \
              was omitted"
         ));
-        warn_if_replaced(contract, session, context).await?;
+        warn_if_replaced(contract, session, context.reporter()).await?;
     }
     let was_there = before.contains(&id);
     let is_replaced = was_there && args.replace;
@@ -229,78 +232,11 @@ async fn first_stored(args: &PutArgs, session: &Session) -> Option<u64> {
     stored.map(|deposit| deposit.seqno)
 }
 
-/// Stores a secret with the given options and returns its ID.
-pub(crate) async fn store_with(
-    contract: &str,
-    name: &str,
-    value: &str,
-    options: SecretOptions,
-    session: &Session,
-) -> Result<String> {
-    let stored = session.put_secret_with(contract, name, value, options).await;
-    stored.map_err(|why| explain_conflict(contract, name, why))
-}
-
-/// Describes the operators that an owner trusts by allowing trusted hosts. The permission also applies to a scheduled
-/// policy and to later votes.
-pub(crate) async fn describe_trusted_operators(contract: &str, session: &Session) -> Result<String> {
-    let policy = session.policy_status(contract).await?;
-    let mut operators = TrustedOperator::listed_in(&policy.present.claims);
-    if let Some(next) = &policy.next {
-        let mut scheduled = TrustedOperator::listed_in(&next.claims);
-        scheduled.retain(|operator| !operators.contains(operator));
-        operators.extend(scheduled);
-    }
-    let names: Vec<String> = operators
-        .iter()
-        .map(|operator| format!("{:?}", operator.name))
-        .collect();
-    let names = match names.as_slice() {
-        [] => "none yet".to_owned(),
-        names => names.join(", "),
-    };
-    Ok(format!(
-        "the operator of every trusted host that the parties have admitted ({}), or admit later under this contract or \
-         its replacement",
-        one_line(&names)
-    ))
-}
-
-/// Warns an owner who withdraws the permission for trusted hosts under a replaced contract, because a secret that it
-/// stored under the replacement has its own permission.
-pub(crate) async fn warn_if_replaced(contract: &str, session: &Session, context: &Context) -> Result {
-    let replacement = match session.contract_terms(contract).await {
-        // A contract has no terms until it is accepted.
-        Err(ClientError::Refused { status: 404 | 405, .. }) => None,
-        terms => terms?.replaced_by,
-    };
-    if let Some(replacement) = replacement {
-        let replacement = one_line(&replacement);
-        context.note(format!(
-            "warning: {contract} has been replaced by {replacement}. If you also stored this secret there, trusted \
-             hosts may still receive it. To check, run: cgs secret list {replacement}"
-        ));
-    }
-    Ok(())
-}
-
 fn with_permission(mut secret: Value, allows_trusted_host: bool) -> Value {
     if allows_trusted_host {
         files::extend(&mut secret, "", json!({ "allowTrustedHost": true }));
     }
     secret
-}
-
-fn explain_conflict(contract: &str, name: &str, why: ClientError) -> CliError {
-    match why {
-        ClientError::Refused { code, .. } if code == "SecretExists" => CliError::Conflict(format!(
-            "nothing was stored, because your secret {} already exists in {contract} with a different value. Use \
-             --replace to overwrite it, or choose another name to keep both. If you overwrite it, clean rooms will \
-             no longer be able to decrypt data that needs the old value",
-            one_line(name)
-        )),
-        why => why.into(),
-    }
 }
 
 async fn delete(contract: &str, name: &str, session: &Session, context: &Context) -> Result {

@@ -17,14 +17,14 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 /// The source or destination of a copy: a file or a standard stream.
 #[derive(Debug, Clone)]
-pub(super) enum IoLocation {
+pub enum IoLocation {
     Stream(&'static str),
     File(PathBuf),
 }
 
 impl IoLocation {
     /// Interprets a path argument, where `-` means the standard stream called `stream`.
-    pub(super) fn from_path(path: &Path, stream: &'static str) -> Self {
+    pub fn from_path(path: &Path, stream: &'static str) -> Self {
         if path == Path::new("-") {
             Self::Stream(stream)
         } else {
@@ -33,7 +33,7 @@ impl IoLocation {
     }
 
     /// Returns a function that converts an I/O error at this location into a CLI error.
-    pub(super) fn error_mapper(&self) -> impl Fn(io::Error) -> CliError {
+    pub fn error_mapper(&self) -> impl Fn(io::Error) -> CliError {
         move |why| match self {
             // A broken pipe only means that the process reading the output has stopped. Keep it as a plain I/O error,
             // which the command does not report as a failure.
@@ -56,35 +56,36 @@ impl fmt::Display for IoLocation {
 }
 
 /// Tracks and displays how many of the expected bytes have been copied.
-pub(super) struct Progress<'a> {
-    pub(super) work: &'a InterruptibleWork,
+pub struct Progress<'a> {
+    pub work: &'a InterruptibleWork,
     total: u64,
     done: u64,
     line: ProgressLine,
+    buffer: Zeroizing<Vec<u8>>,
 }
 
 impl<'a> Progress<'a> {
     /// Starts tracking progress. Nothing is displayed if `total` is unknown, as for a stream.
-    pub(super) fn new(total: Option<u64>, work: &'a InterruptibleWork) -> Self {
+    pub fn new(total: Option<u64>, work: &'a InterruptibleWork) -> Self {
         let total = total.unwrap_or(u64::MAX);
         Self {
             work,
             total,
             done: 0,
             line: ProgressLine::for_bytes(total),
+            buffer: Zeroizing::new(vec![0; CHUNK_BYTES]),
         }
     }
 
     /// Copies a source to its end, and returns the number of bytes copied.
-    pub(super) fn copy(
+    pub fn copy(
         &mut self,
         (source, from): (&mut impl Read, &IoLocation),
         (target, to): (&mut impl Write, &IoLocation),
     ) -> Result<u64> {
-        let mut buffer = Zeroizing::new(vec![0; CHUNK_BYTES]);
         let start = self.done;
         loop {
-            let read = match source.read(&mut buffer) {
+            let read = match source.read(&mut self.buffer) {
                 Err(why) if why.kind() == io::ErrorKind::Interrupted => continue,
                 read => read.map_err(from.error_mapper())?,
             };
@@ -92,14 +93,14 @@ impl<'a> Progress<'a> {
                 return Ok(self.done - start);
             }
             target
-                .write_all(buffer.get(..read).unwrap_or_default())
+                .write_all(self.buffer.get(..read).unwrap_or_default())
                 .map_err(to.error_mapper())?;
             self.add(read)?;
         }
     }
 
     /// Adds to the byte count and updates the progress line. Fails if the command has been interrupted.
-    pub(super) fn add(&mut self, bytes: usize) -> Result {
+    pub fn add(&mut self, bytes: usize) -> Result {
         self.work.check()?;
         self.done += bytes as u64;
         if self.total < u64::MAX {
@@ -110,7 +111,7 @@ impl<'a> Progress<'a> {
     }
 
     /// Clears the progress line.
-    pub(super) fn end(self) {
+    pub fn end(self) {
         self.line.end();
     }
 }

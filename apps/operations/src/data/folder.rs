@@ -13,25 +13,23 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use crypto::dataset::FOLDER_MARKER;
 use rustix::fs::{Access, access};
 use tar::{Archive, EntryType, Header};
 use toolkit::{
     error::{CliError, Result, usage},
-    new_file::InterruptibleWork,
+    new_file::{InterruptibleWork, directory, make_directory},
 };
 
-use super::{IoLocation, Progress};
+use super::copy::{IoLocation, Progress};
 
 const BLOCK: usize = 512;
-/// PAX record before the first entry, which distinguishes a packed folder from a tar file that was encrypted as an
-/// ordinary file. Other tools ignore the record.
-const FOLDER_MARKER: &[u8] = b"28 comment=cgs data encrypt\n";
 /// Maximum length of a path in an archive, in bytes, matching Linux.
 const MAX_PATH: u64 = 4096;
 const MAX_LISTED_ENTRIES: usize = 5;
 
 /// A folder whose entries have all been checked to be readable.
-pub(super) struct Folder {
+pub struct Folder {
     path: PathBuf,
     follows_links: bool,
     /// Total size of all files, in bytes.
@@ -40,7 +38,7 @@ pub(super) struct Folder {
 
 impl Folder {
     /// Scans all entries, so that problems are reported before anything is written.
-    pub(super) fn new(path: &Path, follows_links: bool) -> Result<Self> {
+    pub fn new(path: &Path, follows_links: bool) -> Result<Self> {
         let path = path.canonicalize().map_err(CliError::file(path))?;
         let mut folder = Self {
             path,
@@ -72,15 +70,43 @@ impl Folder {
         ))
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Returns the folder's name, which is the top-level directory in the archive.
-    pub(super) fn name(&self) -> String {
+    pub fn name(&self) -> String {
         self.path
             .file_name()
             .map_or("data".into(), |name| name.to_string_lossy().into_owned())
+    }
+
+    /// Returns the paths of all files, relative to the folder.
+    pub fn files(&self) -> Result<Vec<PathBuf>> {
+        let mut files = Vec::new();
+        self.walk(&mut |path, found| {
+            if found.map_err(|why| usage!("{}: {why}", path.display()))?.is_file() {
+                files.push(path.strip_prefix(&self.path).unwrap_or(path).to_owned());
+            }
+            Ok(())
+        })?;
+        Ok(files)
+    }
+
+    /// Returns the total size of all files, in bytes.
+    pub fn size(&self) -> u64 {
+        self.size
+    }
+
+    /// Fails if `path`, which `what` describes, is inside the folder.
+    pub fn check_outside(&self, path: &Path, what: &str) -> Result {
+        if !path.canonicalize().is_ok_and(|path| path.starts_with(&self.path)) {
+            return Ok(());
+        }
+        Err(usage!(
+            "{what} would be included in the encrypted data. Keep it outside {}",
+            self.path.display()
+        ))
     }
 
     /// Calls `visit` for each entry, directories before their contents, passing either its metadata or the reason why
@@ -144,8 +170,29 @@ impl Folder {
 
 type Visit<'a> = dyn FnMut(&Path, Result<&Metadata, String>) -> Result + 'a;
 
+/// Copies a file, and fails if it changes meanwhile. Returns its size.
+pub fn copy_file(
+    mut file: File,
+    from: &IoLocation,
+    output: (&mut impl Write, &IoLocation),
+    work: &InterruptibleWork,
+) -> Result<u64> {
+    let before = file.metadata().map_err(from.error_mapper())?;
+    if !before.is_file() {
+        // A pipe or device has no known length.
+        return Progress::new(None, work).copy((&mut file, from), output);
+    }
+    let mut progress = Progress::new(Some(before.len()), work);
+    // Read only as many bytes as the file had at the start, because copying a file that grows faster than it is read
+    // would never end.
+    let size = progress.copy((&mut Read::take(&mut file, before.len()), from), output)?;
+    progress.end();
+    check_unchanged(&file, &before, size, from)?;
+    Ok(size)
+}
+
 /// Fails if a file has changed since `before`, or if it was not read completely.
-pub(super) fn check_unchanged(file: &File, before: &Metadata, read: u64, place: &IoLocation) -> Result {
+pub fn check_unchanged(file: &File, before: &Metadata, read: u64, place: &IoLocation) -> Result {
     let after = file.metadata().map_err(place.error_mapper())?;
     let is_same =
         after.len() == before.len() && read == before.len() && after.modified().ok() == before.modified().ok();
@@ -158,11 +205,7 @@ pub(super) fn check_unchanged(file: &File, before: &Metadata, read: u64, place: 
 }
 
 /// Writes a folder as a tar archive, and returns the total size of its files in bytes.
-pub(super) fn pack(
-    folder: &Folder,
-    (output, to): (&mut impl Write, &IoLocation),
-    work: &InterruptibleWork,
-) -> Result<u64> {
+pub fn pack(folder: &Folder, (output, to): (&mut impl Write, &IoLocation), work: &InterruptibleWork) -> Result<u64> {
     let mut progress = Progress::new(Some(folder.size), work);
     let prefix = folder.name();
     let mut size = 0;
@@ -251,7 +294,7 @@ fn pad((output, to): (&mut impl Write, &IoLocation), length: u64) -> Result {
 }
 
 /// Returns `true` if the first two blocks of decrypted data identify a packed folder.
-pub(super) fn is_packed(start: &[u8]) -> bool {
+pub fn is_packed(start: &[u8]) -> bool {
     start
         .get(BLOCK..)
         .is_some_and(|record| record.starts_with(FOLDER_MARKER))
@@ -259,7 +302,7 @@ pub(super) fn is_packed(start: &[u8]) -> bool {
 
 /// Extracts an archive into a new folder, stripping the top-level directory, and returns the total size of the files in
 /// bytes. Only regular files and directories are accepted, so nothing can be written outside the folder.
-pub(super) fn unpack(
+pub fn unpack(
     (archive, from): (&mut impl Read, &IoLocation),
     folder: &Path,
     progress: &mut Progress<'_>,
@@ -294,6 +337,7 @@ pub(super) fn unpack(
                 fs::create_dir(&path).map_err(CliError::file(&path))?;
             }
         } else if kind.is_file() {
+            make_directory(directory(&path))?;
             let to = IoLocation::File(path.clone());
             let mode = if mode & 0o100 == 0 { 0o600 } else { 0o700 };
             let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path);

@@ -9,7 +9,7 @@ use std::{
 
 use crypto::{
     Zeroizing,
-    age::{Decryptor, Identity},
+    age::{AgeError, Decryptor, Identity},
     dataset::{DataLabel, DataVersion, GrantedFiles, InputVersion, format_of},
 };
 use owner_services::Grant;
@@ -19,20 +19,28 @@ use super::copy::IoLocation;
 
 /// An encrypted file whose header has been decrypted. The file stays open, so that its label and its version belong
 /// together even if the path is replaced.
-pub(super) struct LabelledFile<'a> {
+pub struct LabelledFile<'a> {
     path: &'a Path,
     file: File,
-    pub(super) place: IoLocation,
-    pub(super) label: Option<DataLabel>,
+    pub place: IoLocation,
+    pub label: Option<DataLabel>,
 }
 
 impl<'a> LabelledFile<'a> {
     /// Opens a file, which one of `keys` must decrypt.
-    pub(super) fn open(keys: &[Identity], path: &'a Path) -> Result<Self> {
+    pub fn open(keys: &[Identity], path: &'a Path) -> Result<Self> {
         let place = IoLocation::from_path(path, "standard input");
         let file = File::open(path).map_err(place.error_mapper())?;
         let opened = Decryptor::new(keys, &file).map_err(|why| place.error_mapper()(why.into()))?;
         let label = opened.label().and_then(DataLabel::from_bytes);
+        let found = file.metadata().map_err(place.error_mapper())?;
+        if found.is_file() {
+            // Only the last chunk shows that the file is complete.
+            let parts = opened.parts(found.len()).ok_or(AgeError::Truncated);
+            parts
+                .and_then(|parts| parts.read_from(parts.content_length(), &file))
+                .map_err(|why| place.error_mapper()(why.into()))?;
+        }
         drop(opened);
         Ok(Self {
             path,
@@ -43,7 +51,7 @@ impl<'a> LabelledFile<'a> {
     }
 
     /// Reads the whole file and returns its version.
-    pub(super) fn version(&self, work: &InterruptibleWork) -> Result<InputVersion> {
+    pub fn version(&self, work: &InterruptibleWork) -> Result<InputVersion> {
         let mut file = self.file.try_clone().map_err(self.place.error_mapper())?;
         file.rewind().map_err(self.place.error_mapper())?;
         let length = file.metadata().map_err(self.place.error_mapper())?.len();
@@ -61,7 +69,7 @@ impl<'a> LabelledFile<'a> {
     }
 
     /// Returns the file's version, or `None` if the file is a pipe or is too large to have one.
-    pub(super) fn version_if_possible(&self, work: &InterruptibleWork) -> Result<Option<InputVersion>> {
+    pub fn version_if_possible(&self, work: &InterruptibleWork) -> Result<Option<InputVersion>> {
         let metadata = self.file.metadata().map_err(self.place.error_mapper())?;
         let is_possible = metadata.is_file() && DataVersion::supports(metadata.len());
         is_possible.then(|| self.version(work)).transpose()
@@ -69,7 +77,7 @@ impl<'a> LabelledFile<'a> {
 }
 
 /// Returns a grant of `key` that covers any file, and offers the file at `path` to jobs.
-pub(crate) fn grant_of_file(key: &Identity, path: &Path) -> Result<Zeroizing<String>> {
+pub fn grant_of_file(key: &Identity, path: &Path) -> Result<Zeroizing<String>> {
     let file = LabelledFile::open(std::slice::from_ref(key), path)?;
     let input = file.version_if_possible(&InterruptibleWork::default())?;
     let text = key.to_key_file()?;

@@ -32,7 +32,7 @@ const MAX_NAMES: usize = 10_000;
 
 /// The file versions that were encrypted with a key and granted to contracts.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct KeyRecord {
+pub struct KeyRecord {
     /// The newest version number for each file name, excluding the `.age` suffix.
     #[serde(default)]
     encrypted: BTreeMap<String, u64>,
@@ -70,7 +70,7 @@ struct TableFile {
 
 /// The file that a table grant applies to if the owner does not specify a file.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum DefaultFile {
+pub enum DefaultFile {
     /// The file with this version number.
     Number(u64),
     /// There is no default, because the table's newest file was granted to the contract with this ID and may not be
@@ -99,14 +99,14 @@ struct RecordedGrant {
 
 impl KeyRecord {
     /// Loads the record for a key file, or returns an empty record if there is none.
-    pub(super) fn load(key: &Path) -> Self {
+    pub fn load(key: &Path) -> Self {
         let text = std::fs::read_to_string(record_path(key)).unwrap_or_default();
         serde_json::from_str(&text).unwrap_or_default()
     }
 
     /// Applies `change` to a key's record and saves it. Does nothing if the key is not a regular file (for example, a
     /// pipe).
-    pub(super) fn update(key: &Path, change: impl FnOnce(&mut Self)) -> Result {
+    pub fn update(key: &Path, change: impl FnOnce(&mut Self)) -> Result {
         if !key.is_file() {
             return Ok(());
         }
@@ -121,7 +121,7 @@ impl KeyRecord {
     }
 
     /// Records a newly encrypted file version.
-    pub(super) fn add(&mut self, label: &DataLabel) {
+    pub fn add(&mut self, label: &DataLabel) {
         let newest = self.encrypted.entry(label.name.clone()).or_default();
         *newest = label.number.max(*newest);
         if self.encrypted.len() > MAX_NAMES {
@@ -147,7 +147,7 @@ impl KeyRecord {
     }
 
     /// Sets aside the grants of `name` to replaced contracts, which have ended and so do not compete for its files.
-    pub(super) fn inherit(&mut self, replaced: &[String], name: &str) {
+    pub fn inherit(&mut self, replaced: &[String], name: &str) {
         for contract in replaced {
             let input = self.granted_input(contract, name);
             self.inherited
@@ -157,19 +157,19 @@ impl KeyRecord {
     }
 
     /// Returns the grants that the contract may have inherited from the contracts that it replaced.
-    pub(super) fn inherited(&self) -> &[(GrantedFiles, Option<InputVersion>)] {
+    pub fn inherited(&self) -> &[(GrantedFiles, Option<InputVersion>)] {
         &self.inherited
     }
 
     /// Returns the names of the encrypted files, newest first.
-    pub(super) fn names(&self) -> Vec<&str> {
+    pub fn names(&self) -> Vec<&str> {
         let mut files: Vec<_> = self.encrypted.iter().collect();
         files.sort_by_key(|(_, number)| std::cmp::Reverse(**number));
         files.into_iter().map(|(name, _)| name.as_str()).collect()
     }
 
     /// Returns the label of the newest file encrypted for the data called `name`.
-    pub(super) fn newest(&self, name: &str) -> Option<DataLabel> {
+    pub fn newest(&self, name: &str) -> Option<DataLabel> {
         let labels = self
             .encrypted
             .iter()
@@ -180,7 +180,7 @@ impl KeyRecord {
     }
 
     /// Returns `label` with a version number above all previous versions, even if the clock was set back.
-    pub(super) fn next_label(&self, label: DataLabel) -> DataLabel {
+    pub fn next_label(&self, label: DataLabel) -> DataLabel {
         let after = self
             .newest(&label.name)
             .map_or(0, |newest| newest.number.saturating_add(1));
@@ -195,7 +195,7 @@ impl KeyRecord {
     ///
     /// If another contract also has the table, a new file that specifies no contract is the default only when the table
     /// is first signed.
-    pub(super) fn default_file(&self, contract: &str, name: &str, description: &str, is_signing: bool) -> DefaultFile {
+    pub fn default_file(&self, contract: &str, name: &str, description: &str, is_signing: bool) -> DefaultFile {
         let named = || self.tables.iter().filter(|file| file.name == name);
         // A file encrypted without `--table`, or by an older version of cgs, has no entry in `tables`.
         let plain = self.newest(name).map(|label| label.number);
@@ -229,7 +229,7 @@ impl KeyRecord {
 
     /// Returns the contracts for which the table was signed without a file, and for which no file has been encrypted
     /// since.
-    pub(super) fn awaiting_file(&self, name: &str, description: &str) -> Vec<&str> {
+    pub fn awaiting_file(&self, name: &str, description: &str) -> Vec<&str> {
         let has_file = |contract: &str| {
             let mut files = self.tables.iter();
             files.any(|file| {
@@ -245,7 +245,7 @@ impl KeyRecord {
     }
 
     /// Returns the contracts to which the data called `name` was granted.
-    pub(super) fn contracts(&self, name: &str) -> Vec<&str> {
+    pub fn contracts(&self, name: &str) -> Vec<&str> {
         self.grants_of(name).map(|(contract, _)| contract).collect()
     }
 
@@ -256,7 +256,7 @@ impl KeyRecord {
     }
 
     /// Returns the files most recently granted to `contract` under `name`.
-    pub(super) fn granted(&self, contract: &str, name: &str) -> Option<GrantedFiles> {
+    pub fn granted(&self, contract: &str, name: &str) -> Option<GrantedFiles> {
         let granted = self.granted.get(&grant_id(contract, name))?;
         Some(match &granted.description {
             Some(description) => GrantedFiles::Table(TableGrant {
@@ -273,7 +273,7 @@ impl KeyRecord {
     }
 
     /// Returns whether one of `keys` has been stored in the service.
-    pub(super) fn was_in_service(&self, keys: &[Identity]) -> bool {
+    pub fn was_in_service(&self, keys: &[Identity]) -> bool {
         // Older cgs versions record no fingerprints, and always store the key in the service.
         let is_legacy = self.in_service.is_empty() && self.in_key_service.is_empty();
         (is_legacy && !(self.granted.is_empty() && self.inherited.is_empty()))
@@ -281,12 +281,12 @@ impl KeyRecord {
     }
 
     /// Returns whether one of `keys` has been granted through a key service.
-    pub(super) fn was_in_key_service(&self, keys: &[Identity]) -> bool {
+    pub fn was_in_key_service(&self, keys: &[Identity]) -> bool {
         !self.in_key_service.is_disjoint(&fingerprints(keys))
     }
 
     /// Records that `keys` were granted, either wrapped by a key service or stored in the service.
-    pub(super) fn set_custody(&mut self, keys: &[Identity], is_wrapped: bool) {
+    pub fn set_custody(&mut self, keys: &[Identity], is_wrapped: bool) {
         let holders = if is_wrapped {
             &mut self.in_key_service
         } else {
@@ -296,16 +296,16 @@ impl KeyRecord {
     }
 
     /// Returns the key service and storage of the most recent grant to `contract` under `name`.
-    pub(super) fn services(&self, contract: &str, name: &str) -> Option<&Value> {
+    pub fn services(&self, contract: &str, name: &str) -> Option<&Value> {
         self.services.get(&grant_id(contract, name))
     }
 
-    pub(super) fn set_services(&mut self, contract: &str, name: &str, services: Value) {
+    pub fn set_services(&mut self, contract: &str, name: &str, services: Value) {
         self.services.insert(grant_id(contract, name), services);
     }
 
     /// Records a grant, replacing any previous grant for the same contract and name.
-    pub(super) fn set_granted(&mut self, contract: &str, name: &str, files: &GrantedFiles) {
+    pub fn set_granted(&mut self, contract: &str, name: &str, files: &GrantedFiles) {
         let id = grant_id(contract, name);
         match files {
             GrantedFiles::Since { first, is_asked } => {
@@ -335,20 +335,25 @@ impl KeyRecord {
     }
 }
 
+/// Returns the version number for a file that is encrypted now.
+pub fn version_now() -> u64 {
+    u64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000).unwrap_or_default()
+}
+
 /// Formats a file label's version number, which is its encryption time, as a UTC timestamp.
-pub(super) fn file_time(number: u64) -> String {
+pub fn file_time(number: u64) -> String {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(number) * 1_000_000).ok();
     time.and_then(|time| time.format(&Rfc3339).ok())
         .unwrap_or_else(|| number.to_string())
 }
 
 /// Identifies keys by the digests of their public keys.
-pub(super) fn fingerprints(keys: &[Identity]) -> BTreeSet<String> {
+pub fn fingerprints(keys: &[Identity]) -> BTreeSet<String> {
     let fingerprint = |key: &Identity| hex::encode(crypto::sha256(key.recipient().to_string().as_bytes()));
     keys.iter().map(fingerprint).collect()
 }
 
-pub(super) fn grant_id(contract: &str, name: &str) -> String {
+pub fn grant_id(contract: &str, name: &str) -> String {
     format!("{contract}/{name}")
 }
 

@@ -6,106 +6,94 @@
 mod granted_data;
 mod previous;
 mod stored_file;
+mod storing;
+mod uploads;
 
-use client::{ChangeKind, ClientError};
+use client::{ClientError, ContractState, SecretOptions, Service};
 use crypto::dataset::GrantedFiles;
 use owner_services::{Grant, Kek, KeyService, Network};
 use protocol::{owner_access::OwnGrant, terms::Terms};
 use serde_json::{Map, Value};
-use toolkit::error::{CliError, Result, argument, usage};
+use toolkit::{
+    error::{CliError, Result, argument, usage},
+    reporter::Reporter,
+};
 use workflows::{
     TextKind,
     owner_store::{OwnerTokenError, require_owner_tokens},
 };
 
 use super::{
-    kek_options::KekOptions,
+    owner::Owner,
     record::{KeyRecord, fingerprints},
+    secret::last_change,
+    trusted_hosts::{TrustedHosts, warn_if_replaced},
 };
-use crate::{
-    commands::secret,
-    context::{Context, Session},
-};
-pub(super) use granted_data::GrantedData;
+pub use granted_data::GrantedData;
+pub(super) use previous::forget_location;
 use previous::{Custody, Location, PreviousGrant, oldest_version};
-use stored_file::LocationOptions;
+pub use stored_file::{LocationChoices, Placement};
+pub use uploads::UploadTarget;
 
-/// The options of `cgs data grant` and `cgs table publish` that concern the owner's services.
-#[derive(Debug, Default, clap::Args)]
-pub(super) struct ServiceOptions {
-    /// Also release the key to a trusted host that the contract's policy lists. No hardware protects your data from
-    /// the operator of such a host
-    #[arg(long, conflicts_with = "no_trusted_host")]
-    allow_trusted_host: bool,
-    /// Withdraw a previous --allow-trusted-host
-    #[arg(long)]
-    no_trusted_host: bool,
-    /// Store the data key in the service, although a previous grant kept it in your key service
-    #[arg(long, conflicts_with_all = ["vault", "key_vault"])]
-    key_in_service: bool,
-    #[command(flatten)]
-    location: LocationOptions,
-    #[command(flatten)]
-    kek: KekOptions,
+/// What an owner specifies about a grant, besides its key and files.
+#[derive(Debug)]
+pub struct ServiceChoices {
+    pub key: KeyChoices,
+    pub location: LocationChoices,
 }
 
-impl ServiceOptions {
-    /// Returns the name that the object selected with `--object` had when it was encrypted, unless it was renamed.
-    pub(super) fn object_stem(&self) -> Option<&str> {
-        self.location
-            .object
-            .as_deref()?
-            .rsplit('/')
-            .next()?
-            .strip_suffix(".age")
-    }
+/// Who holds and receives a grant's key.
+#[derive(Debug, Default)]
+pub struct KeyChoices {
+    /// Whether trusted hosts can receive the key, or `None` to keep the current permission.
+    pub trusted_host: Option<bool>,
+    /// Whether the service holds the key, even if the previous grant used a key service.
+    pub in_service: bool,
+    /// The key service, or `None` to keep the previous grant's.
+    pub kek: Option<Kek>,
 }
 
 /// The validated choices for a grant.
-pub(super) struct ChosenServices {
-    pub(super) grant: Grant,
-    pub(super) allows_trusted_host: bool,
+pub struct ChosenServices {
+    pub grant: Grant,
+    pub allows_trusted_host: bool,
     /// Whether the service still holds the previous grant of this key, which can be replaced without `--replace`.
-    pub(super) replaces_own_grant: bool,
+    replaces_own_grant: bool,
     location: Location,
     has_previous: bool,
-    /// A description of the operators who can read the data, if the grant allows trusted hosts.
-    operators: Option<String>,
+    pub hosts: TrustedHosts,
 }
 
-impl ServiceOptions {
-    /// Validates the options and wraps the data key if necessary. Changes nothing in the service.
-    pub(super) async fn choose(
-        &self,
-        data: &GrantedData<'_>,
-        session: &Session,
-        context: &Context,
-    ) -> Result<ChosenServices> {
-        let previous = PreviousGrant::load(data, context)?;
+impl ServiceChoices {
+    /// Passes the deposit gate, validates the choices and wraps the data key if necessary.
+    /// Changes nothing in the service.
+    pub async fn choose(&self, data: &GrantedData<'_>, owner: &Owner<'_>) -> Result<ChosenServices> {
+        let service = owner.service;
+        // A refusal must come before the owner's key service is asked, and before anything is uploaded or proposed.
+        service.check_deposit(data.contract).await?;
+        let previous = PreviousGrant::load(data, owner)?;
         let previous = previous.as_ref();
         let same_key = previous.filter(|previous| previous.keys == fingerprints(data.keys));
-        let store = self.location.store(previous, context)?;
+        let store = self.location.store(previous, owner)?;
         let previous_kek = previous.and_then(|previous| previous.key_service.as_ref());
-        let previous_kek = previous_kek.filter(|_| !self.key_in_service).map(KeyService::kek);
+        let previous_kek = previous_kek.filter(|_| !self.key.in_service).map(KeyService::kek);
         let needs_tokens = store.as_ref().is_some_and(|store| store.audience().is_some());
-        let mut given_kek = None;
-        if needs_tokens || self.kek.is_given() || previous_kek.is_some() {
-            let identity = require_owner_tokens(session, data.contract).await;
-            given_kek = self
-                .kek
-                .read(identity.map_err(|why| token_error(why, context))?.as_ref())?;
+        let kek = self.key.kek.as_ref().or(previous_kek);
+        if needs_tokens || kek.is_some() {
+            require_owner_tokens(service, data.contract)
+                .await
+                .map_err(|why| token_error(why, owner.reporter))?;
         }
-        let kek = given_kek.as_ref().or(previous_kek);
         let wrapped = same_key.and_then(|previous| previous.key_service.as_ref());
-        if let Some(current) = current_grant(data, session).await? {
+        if let Some(current) = current_grant(data, service).await? {
             self.check_nothing_dropped(&current, kek.is_some(), store.is_some())?;
         }
-        self.check_custody(data, kek, wrapped.is_some(), context)?;
+        self.check_custody(data, kek, wrapped.is_some(), owner)?;
 
-        let own_id = session.me().map(|me| format!("{me}_{}", data.name));
+        let own_id = owner.secret_id(data.name);
         let secret_id = own_id.or_else(|| previous.map(|previous| previous.secret_id.clone()));
         let allows_trusted_host = self
-            .allows_trusted_host(data.contract, secret_id.as_ref(), session)
+            .allows_trusted_host(data.contract, secret_id.as_ref(), service)
             .await?;
         if allows_trusted_host && matches!(kek, Some(Kek::Azure(_))) {
             return Err(argument!(
@@ -113,26 +101,23 @@ impl ServiceOptions {
                  Pass --no-trusted-host, or use another key service"
             ));
         }
-        let mut operators = None;
-        if allows_trusted_host {
-            operators = Some(secret::describe_trusted_operators(data.contract, session).await?);
-        } else if self.no_trusted_host {
-            secret::warn_if_replaced(data.contract, session, context).await?;
+        if self.key.trusted_host == Some(false) {
+            warn_if_replaced(data.contract, service, owner.reporter).await?;
         }
-        let stored = self.location.stored_file(store, data, previous, context).await?;
+        let stored = self.location.stored_file(store, data, previous, owner).await?;
         let replaces_own_grant = match same_key {
             Some(previous) if previous.transaction.is_some() && !previous.is_widened_unknowingly(data) => {
-                last_change(data.contract, &previous.secret_id, session).await? == previous.transaction
+                last_change(data.contract, &previous.secret_id, service).await? == previous.transaction
             }
             _ => false,
         };
         let key = match (kek, wrapped) {
             (None, _) => None,
             // Reusing the wrapped key lets the owner grant a new version without signing in to the key service.
-            (Some(_), Some(wrapped)) if given_kek.is_none() => Some(wrapped.clone()),
+            (Some(_), Some(wrapped)) if self.key.kek.is_none() => Some(wrapped.clone()),
             (Some(kek), _) => {
                 if !data.is_replacing && !replaces_own_grant {
-                    refuse_existing_secret(data, secret_id.as_ref(), session).await?;
+                    refuse_existing_secret(data, secret_id.as_ref(), service).await?;
                 }
                 Some(kek.clone().wrap(&Network::for_owner(), data.key_file).await?)
             }
@@ -143,20 +128,20 @@ impl ServiceOptions {
             allows_trusted_host,
             replaces_own_grant,
             has_previous: previous.is_some(),
-            operators,
+            hosts: TrustedHosts::read(service, data.contract).await?,
         })
     }
 
     /// Protects a grant that was made on another machine, and whose options are therefore unknown here.
     fn check_nothing_dropped(&self, current: &OwnGrant, has_kek: bool, has_store: bool) -> Result {
         let name = &current.name;
-        if current.has_key_service && !has_kek && !self.key_in_service {
+        if current.has_key_service && !has_kek && !self.key.in_service {
             return Err(usage!(
                 "your current grant of {name} keeps the key in your key service, but its options are not saved on \
                  this machine. Repeat --vault or --key-vault, or pass --key-in-service to store the key in the service"
             ));
         }
-        if current.file.is_some() && !has_store && !self.location.no_store {
+        if current.file.is_some() && !has_store && matches!(self.location.placement, Placement::AsBefore) {
             return Err(usage!(
                 "your current grant of {name} names your storage, but its address is not saved on this machine. Set \
                  it with `cgs data store` or --url, or pass --no-store to remove it from the grant"
@@ -166,12 +151,12 @@ impl ServiceOptions {
     }
 
     /// Refuses to move a key between the service and a key service, unless the move is both requested and effective.
-    fn check_custody(&self, data: &GrantedData<'_>, kek: Option<&Kek>, was_wrapped: bool, context: &Context) -> Result {
-        let key = data.key_path.display();
-        let custody = Custody::of(data, context)?;
+    fn check_custody(&self, data: &GrantedData<'_>, kek: Option<&Kek>, was_wrapped: bool, owner: &Owner<'_>) -> Result {
+        let key = data.key_name();
+        let custody = Custody::of(data, owner)?;
         let was_held = custody.was_in_service;
         match kek {
-            Some(kek) if was_held && was_wrapped => context.note(format!(
+            Some(kek) if was_held && was_wrapped => owner.reporter.note(format!(
                 "warning: the service has held {key} for another grant, so {kek} no longer controls all access to the \
                  data"
             )),
@@ -182,7 +167,7 @@ impl ServiceOptions {
                      data keygen`, encrypt the data with it, and grant the new key with --replace"
                 ));
             }
-            None if !was_held && !self.key_in_service && custody.was_in_key_service => {
+            None if !was_held && !self.key.in_service && custody.was_in_key_service => {
                 return Err(usage!(
                     "so far, {key} has been granted only through your key service. To keep it out of the service, \
                      pass --vault or --key-vault. To store it in the service, which cannot be undone, pass \
@@ -194,34 +179,34 @@ impl ServiceOptions {
         Ok(())
     }
 
-    async fn allows_trusted_host(&self, contract: &str, secret_id: Option<&String>, session: &Session) -> Result<bool> {
+    async fn allows_trusted_host(&self, contract: &str, secret_id: Option<&String>, service: &Service) -> Result<bool> {
         match secret_id {
-            Some(id) if !self.allow_trusted_host && !self.no_trusted_host => {
-                Ok(session.trusted_host_secrets(contract).await?.contains(id))
+            Some(id) if self.key.trusted_host.is_none() => {
+                Ok(service.trusted_host_secrets(contract).await?.contains(id))
             }
-            _ => Ok(self.allow_trusted_host),
+            _ => Ok(self.key.trusted_host == Some(true)),
         }
     }
 }
 
-pub(super) fn token_error(why: OwnerTokenError, context: &Context) -> CliError {
+pub fn token_error(why: OwnerTokenError, reporter: &Reporter) -> CliError {
     match why {
         OwnerTokenError::Client(why) => why.into(),
-        why @ OwnerTokenError::NotReady(_) => CliError::Usage(context.complete(&why.to_string())),
+        why @ OwnerTokenError::NotReady(_) => CliError::Usage(reporter.complete(&why.to_string())),
     }
 }
 
 /// Returns what the service knows about the stored grant, if that grant names a key service or storage.
-async fn current_grant(data: &GrantedData<'_>, session: &Session) -> Result<Option<OwnGrant>> {
-    let mut identity = session.owner_identity(data.contract).await;
+async fn current_grant(data: &GrantedData<'_>, service: &Service) -> Result<Option<OwnGrant>> {
+    let mut identity = service.owner_identity(data.contract).await;
     // A contract that is not accepted yet will inherit the grants of the contract that it replaces.
     if identity
         .as_ref()
         .is_err_and(|why| why.code() == Some("ContractNotFound"))
     {
-        let terms = TextKind::Contract.read(session, data.contract).await?.terms;
+        let terms = TextKind::Contract.read(service, data.contract).await?.terms;
         if let Some(replaced) = terms.and_then(|terms| Terms::from_json_lossy(&terms).replaces) {
-            identity = session.owner_identity(&replaced).await;
+            identity = service.owner_identity(&replaced).await;
         }
     }
     match identity {
@@ -232,19 +217,11 @@ async fn current_grant(data: &GrantedData<'_>, session: &Session) -> Result<Opti
     }
 }
 
-/// Returns the transaction that last wrote a secret. Wrapping is randomised and a URL can expire, so the value of a
-/// previous grant cannot always be rebuilt and compared.
-async fn last_change(contract: &str, secret_id: &str, session: &Session) -> Result<Option<String>> {
-    let kind = ChangeKind::Secrets(contract.to_owned());
-    let changes = session.changes_to(&kind, &[secret_id]).await?;
-    Ok(changes.into_iter().next().map(|change| change.transaction_id))
-}
-
 /// Reports a conflict before the key is wrapped, because wrapping can write to the owner's key service.
-async fn refuse_existing_secret(data: &GrantedData<'_>, secret_id: Option<&String>, session: &Session) -> Result {
+async fn refuse_existing_secret(data: &GrantedData<'_>, secret_id: Option<&String>, service: &Service) -> Result {
     let GrantedData { contract, name, .. } = data;
     match secret_id {
-        Some(id) if session.secrets(contract).await?.contains(id) => Err(CliError::Conflict(format!(
+        Some(id) if service.secrets(contract).await?.contains(id) => Err(CliError::Conflict(format!(
             "nothing was stored, because your secret {name} already exists in {contract}. To overwrite it, run `cgs \
              data grant` with --replace. Clean rooms will then no longer be able to decrypt data that needs another key"
         ))),
@@ -253,8 +230,33 @@ async fn refuse_existing_secret(data: &GrantedData<'_>, secret_id: Option<&Strin
 }
 
 impl ChosenServices {
+    /// Stores the grant as a secret for the contract's clean rooms, and returns the secret's ID.
+    pub async fn store(&self, mut data: GrantedData<'_>, owner: &Owner<'_>) -> Result<String> {
+        let text = self.grant.write(data.key_file, data.files)?;
+        let with_input = data.input.and_then(|input| Grant::with_input(&text, data.files, input));
+        if with_input.is_none() && data.input.take().is_some() {
+            owner.reporter.note(
+                "warning: jobs cannot read this data, because the grant has no room for the file's version. Use CA \
+                 files that contain only the certificate that each server needs",
+            );
+        }
+        let options = SecretOptions::default()
+            .allow_trusted_host(self.allows_trusted_host)
+            .replace(data.is_replacing || self.replaces_own_grant);
+        let id = storing::store(
+            &data,
+            with_input.as_ref().unwrap_or(&text),
+            &self.grant,
+            options,
+            owner.service,
+        )
+        .await?;
+        self.remember(&data, &id, owner).await;
+        Ok(id)
+    }
+
     /// Saves the choices for the next grant. The grant is already stored, so a failure is only reported.
-    pub(super) async fn remember(&self, data: &GrantedData<'_>, secret_id: &str, session: &Session, context: &Context) {
+    async fn remember(&self, data: &GrantedData<'_>, secret_id: &str, owner: &Owner<'_>) {
         let is_wrapped = self.grant.key.is_some();
         let mut grant = None;
         if is_wrapped
@@ -265,7 +267,10 @@ impl ChosenServices {
             // A grant of exactly one file is replaced only with `--replace`, so that the next grant cannot widen it.
             let transaction = match data.files {
                 GrantedFiles::Only(_) => None,
-                _ => last_change(data.contract, secret_id, session).await.ok().flatten(),
+                _ => last_change(data.contract, secret_id, owner.service)
+                    .await
+                    .ok()
+                    .flatten(),
             };
             grant = Some(PreviousGrant {
                 secret_id: secret_id.to_owned(),
@@ -274,9 +279,13 @@ impl ChosenServices {
                 key_service: self.grant.key.clone(),
                 location: self.location.clone(),
                 since: oldest_version(data.files),
+                key_path: data
+                    .key_path
+                    .and_then(|path| path.canonicalize().ok())
+                    .filter(|path| path.is_file() && path.to_str().is_some()),
             });
         }
-        let in_record = KeyRecord::update(data.key_path, |record| {
+        let note = |record: &mut KeyRecord| {
             record.set_custody(data.keys, is_wrapped);
             record.set_granted(data.contract, data.name, data.files);
             if let Some(input) = data.input {
@@ -285,20 +294,42 @@ impl ChosenServices {
             if let Some(grant) = &grant {
                 record.set_services(data.contract, data.name, serde_json::json!(grant));
             }
-        });
+        };
+        let in_record = data.key_path.map_or(Ok(()), |key| KeyRecord::update(key, note));
         // For any other grant, a missing record only means that the next grant needs `--since` or `--replace`.
         if let Some(grant) = grant
-            && let Err(why) = grant.save_in_profile(data, context).and(in_record)
+            && let Err(why) = grant.save_in_profile(data, owner).and(in_record)
         {
-            context.note(format!(
+            owner.reporter.note(format!(
                 "warning: could not save this grant's options, so repeat all of them when you grant {} again: {why}",
                 data.name
             ));
         }
     }
 
+    /// Lists what must still happen before a clean room of the contract can receive the key.
+    pub async fn missing_steps(&self, contract: &str, service: &Service) -> Result<Vec<String>> {
+        let mut steps = Vec::from_iter(match service.contract(contract).await?.state {
+            ContractState::Draft => Some(format!(
+                "the contract is still a draft. To propose it, run: cgs contract propose {contract}"
+            )),
+            ContractState::Proposed => Some(format!(
+                "the contract is still open for voting. To review it, run: cgs contract show {contract}"
+            )),
+            ContractState::Accepted => None,
+        });
+        if self.hosts.operators.is_empty() && service.policy(contract).await?.claims.is_empty() {
+            steps.push(format!(
+                "the contract has no attestation policy. To propose one, run: cgs policy propose {contract} \
+                 --host-data HEX"
+            ));
+        }
+        steps.extend(self.hosts.obstacle().filter(|_| !self.allows_trusted_host));
+        Ok(steps)
+    }
+
     /// Returns the fields that these choices add to the command's JSON output.
-    pub(super) fn to_json(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         let mut fields = Map::new();
         if let Some(key) = &self.grant.key {
             fields.insert("keyService".into(), key.kek().to_string().into());
@@ -315,7 +346,7 @@ impl ChosenServices {
     }
 
     /// Says where the file and the key are and whom the owner must trust, with a line break before each line.
-    pub(super) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let mut lines = Vec::new();
         if let Some(stored) = &self.grant.stored {
             lines.push(format!("clean rooms read {} from {}", stored.file, stored.store));
@@ -344,7 +375,8 @@ impl ChosenServices {
             ),
             None => {}
         }
-        if let Some(operators) = &self.operators {
+        if self.allows_trusted_host {
+            let operators = self.hosts.describe();
             lines.push(format!(
                 "you also trust: {operators}. No hardware protects your data from them. To stop this, grant again \
                  with --no-trusted-host"

@@ -6,7 +6,10 @@ use askama::Template;
 use axum::extract::Path;
 use base64::prelude::*;
 use client::{ClientError, SecretOptions};
-use crypto::{ExposedKey, Zeroizing};
+use crypto::{
+    ExposedKey, Zeroizing,
+    dataset::{DataGrant, GrantedFiles},
+};
 use http::StatusCode;
 use protocol::owner_access::OwnGrant;
 use workflows::TextKind;
@@ -21,6 +24,14 @@ use crate::{
     text::segment,
     text_pages::TextPages as _,
 };
+
+const ROWS: &str = "This looks like the rows of a table, not a key. The service would store them permanently, and a \
+    recovery quorum could read them. Use Provide data on the contract's page instead. If you do mean to store these \
+    rows, choose them again and tick the box to confirm.";
+
+const UNPINNED: &str = "A key alone does not identify a file, so the host could supply an outdated file, and jobs cannot \
+    read the data. Use Provide data on the contract's page instead. To store the key anyway, choose it again and tick \
+    the box.";
 
 /// The key upload form, shown again with a validation error.
 #[derive(Template)]
@@ -39,6 +50,8 @@ struct ContractsKeysPage<'a> {
     is_meant: bool,
     /// Whether the value looks like the rows of a table.
     is_table: bool,
+    /// Whether the value is a data key without a file version.
+    is_unpinned: bool,
     host: &'a HostPermission,
 }
 
@@ -54,6 +67,9 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
     let choice = host.choose(form.text(host_permission::FIELD));
     let value = secret_value(&form);
     let is_table = value.as_ref().is_ok_and(|value| looks_like_rows(value));
+    let is_unpinned = value
+        .as_ref()
+        .is_ok_and(|value| DataGrant::read(value).is_ok_and(|grant| grant.files == GrantedFiles::Any));
     let again = |problem: String, is_taken: bool, is_private_key: bool| {
         let storing = ContractsKeysPage {
             frame: visit.frame(Section::Contracts),
@@ -65,6 +81,7 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
             is_private_key,
             is_meant: may_be_private_key,
             is_table,
+            is_unpinned,
             host: &host,
         };
         Ok(page_with(StatusCode::UNPROCESSABLE_ENTITY, &storing))
@@ -81,10 +98,10 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
         return again(problem.into(), false, may_be_private_key);
     }
     if is_table && form.text("rows").is_empty() {
-        let problem = "This looks like the rows of a table, not a key. The service would store them permanently, and a \
-             recovery quorum could read them. Encrypt the data and choose its key instead. If you do mean to store these \
-             rows, choose them again and tick the box to confirm.";
-        return again(problem.into(), false, may_be_private_key);
+        return again(ROWS.into(), false, may_be_private_key);
+    }
+    if is_unpinned && form.text("any").is_empty() {
+        return again(UNPINNED.into(), false, may_be_private_key);
     }
     if is_private_key(&value) {
         match visit.service().check_secret(&value).await {

@@ -4,12 +4,10 @@
 //! the store until the table is replaced again, because a clean room that received the previous grant may still be
 //! reading it.
 
-use std::{fs, io};
-
 use agent::{Agent, Failure};
 use client::{ChangeKind, Service};
 use crypto::age::Recipient;
-use owner_services::StoredFile;
+
 use protocol::owner_access::OwnGrant;
 use serde::{Deserialize, Serialize};
 use workflows::{
@@ -79,16 +77,6 @@ impl Upload {
     fn address(&self) -> String {
         format!("{}/{}", self.store.to_string().trim_end_matches('/'), self.file)
     }
-
-    async fn delete(&self) -> Result<(), String> {
-        match &self.store {
-            ProfileStore::Remote(store) => store.delete(&self.file).await.map_err(|why| why.to_string()),
-            ProfileStore::Folder(folder) => match fs::remove_file(folder.join(&self.file)) {
-                Err(why) if why.kind() != io::ErrorKind::NotFound => Err(why.to_string()),
-                _ => Ok(()),
-            },
-        }
-    }
 }
 
 /// The agent's note about one table.
@@ -136,7 +124,7 @@ pub(super) enum FileStatus {
 /// The encrypted files of one table, on this machine and in the owner's stores. Changes must not run concurrently.
 #[derive(Debug)]
 pub(super) struct Delivery {
-    agent: Agent,
+    pub(super) agent: Agent,
     pub(super) files: Store,
     pub(super) destination: Destination,
     /// Name of the agent's note that holds the table's [`History`].
@@ -267,14 +255,13 @@ impl Delivery {
         left.map(Upload::address).collect()
     }
 
-    /// Uploads a version, if the profile has a store, and checks that it arrived. Returns the file for the grant to
-    /// specify, or `None` if the clean room's host supplies the file.
+    /// Uploads a version, if the profile has a store, and checks that it arrived.
     ///
     /// # Errors
     /// Returns a message that says what to fix.
-    pub(super) async fn upload(&self, version: &Version) -> Result<Option<StoredFile>, String> {
+    pub(super) async fn upload(&self, version: &Version) -> Result<(), String> {
         let store = match &self.destination {
-            Destination::SharedFolder | Destination::Unset => return Ok(None),
+            Destination::SharedFolder | Destination::Unset => return Ok(()),
             Destination::Unreadable(why) => return Err(why.clone()),
             Destination::Store(store) => store,
         };
@@ -286,7 +273,7 @@ impl Delivery {
                 file: version.name.clone(),
             });
         });
-        Ok(store.stored_file(&version.name))
+        Ok(())
     }
 
     /// Deletes a version whose key was never stored.
@@ -332,10 +319,10 @@ impl Delivery {
             if !is_selected(&upload.file) || failed_stores.contains(&store) {
                 continue;
             }
-            match upload.delete().await {
+            match upload.store.delete(&upload.file).await {
                 Ok(()) => self.update(|history| history.uploads.retain(|other| other.file != upload.file)),
                 Err(why) => {
-                    tracing::warn!(store, file = upload.file, why, "failed to delete a table version");
+                    tracing::warn!(store, file = upload.file, %why, "failed to delete a table version");
                     failed_stores.push(store);
                 }
             }
@@ -380,13 +367,14 @@ fn describe_failure(why: &UploadError) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::path::{Path, PathBuf};
 
     use agent::Settings;
     use owner_services::{Store as RemoteStore, StoreOptions};
 
     use super::*;
-    use crate::tables::{store::tests::table, uploads::tests::pending_upload};
+    use crate::{tables::store::tests::table, uploads::tests::pending_upload};
 
     /// Returns a table's delivery to the folder `store`, which exists.
     async fn delivery_in(directory: &Path) -> (Delivery, PathBuf) {

@@ -24,7 +24,6 @@ use super::{
     store::Version,
     structure::infer_structure,
     summary, table_url,
-    uploads::{Attempt, LEAVE_OUT, PendingUpload, PendingUploads, disk_refusal},
 };
 use crate::{
     context::PageContext,
@@ -37,6 +36,7 @@ use crate::{
     state::Site,
     text::{count, escape, list, name},
     text_pages::TextPages as _,
+    uploads::{Attempt, LEAVE_OUT, PendingUpload, PendingUploads, disk_refusal},
     user::{ApprovalPage, FormAction, approval_page},
 };
 

@@ -6,12 +6,16 @@ use protocol::owner_access::OwnGrant;
 
 use super::{
     delivery::{Delivery, Destination, FileStatus},
-    uploads::{Attempt, PendingUpload},
     usage::OpenedFiles,
 };
 use crate::{
-    context::PageContext, error_page::Result, host_permission::HostPermission, own_grant::own_grant,
-    questions::catalog, risks::deposit_notice,
+    context::PageContext,
+    error_page::Result,
+    host_permission::HostPermission,
+    own_grant::own_grant,
+    questions::catalog,
+    risks::deposit_notice,
+    uploads::{Attempt, PendingUpload},
 };
 
 /// The state of a table's file and key.

@@ -4,7 +4,7 @@ use std::io;
 
 use tabular::{FileError, Misfit, Misfits, Reason, TableWarning};
 
-use super::uploads::disk_refusal;
+use crate::uploads::disk_refusal;
 use crate::{
     error_page::Refusal,
     text::{count, list},

@@ -7,17 +7,16 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use agent::{Failure, Session};
-use client::{ClientError, Precondition, SecretOptions, Service, with_precondition};
-use crypto::Zeroizing;
-use workflows::{
-    owner_store::{OwnerTokenError, ProfileStore, require_owner_tokens},
-    tables::{NewTable, Progress, allow},
-};
+use client::{Precondition, Service, with_precondition};
+use operations::data::services::{ChosenServices, KeyChoices, LocationChoices, Placement, ServiceChoices};
+use toolkit::error::CliError;
+use workflows::tables::{NewTable, Progress, allow};
 
 use super::{
     delivery::{Delivery, Destination},
     store::Version,
 };
+use crate::owner::{AgentOwner, to_client_error};
 
 /// The error code of a file that did not reach the owner's store.
 pub(super) const UPLOAD_FAILED: &str = "TableUploadFailed";
@@ -44,8 +43,6 @@ impl NewVersion<'_> {
     pub(super) async fn publish(&self, new: &NewTable, progress: Progress, session: &Session) -> Result<(), Failure> {
         let may_be_stored = &AtomicBool::new(false);
         let signing = session.signed(|service| async move {
-            // Storing the key passes the gate again, but by then the file is uploaded and the description proposed.
-            service.check_deposit(self.contract).await?;
             let grant = self.upload(&service).await?;
             let proposal = new.propose(progress, &service).await?;
             self.store(&grant, may_be_stored, &service).await?;
@@ -66,11 +63,10 @@ impl NewVersion<'_> {
     pub(super) async fn replace(&self, session: &Session) -> Result<(), Failure> {
         let may_be_stored = &AtomicBool::new(false);
         let signing = session.signed(|service| async move {
-            // The new rows need the gate even if they are encrypted for a key that has already been sent.
-            service.check_deposit(self.contract).await?;
-            // The current grant covers the file already. A team portal still authorises and logs the replacement.
+            // The current grant covers the file already, but the new rows still need the gate. A team portal authorises and logs
+            // the replacement.
             if self.version.shares_key {
-                return Ok(());
+                return service.check_deposit(self.contract).await.map(drop);
             }
             let grant = self.upload(&service).await?;
             self.store(&grant, may_be_stored, &service).await?;
@@ -86,42 +82,44 @@ impl NewVersion<'_> {
         outcome
     }
 
-    /// Uploads the file, if the profile has a store, and returns its grant.
-    async fn upload(&self, service: &Service) -> client::Result<Zeroizing<String>> {
-        // With a status of 500 or above, a team portal keeps the approval request open for another attempt.
-        let failed = |message: String| ClientError::Refused {
-            status: 502,
-            code: UPLOAD_FAILED.into(),
-            message,
+    /// Decides the grant, and uploads the file if the profile has a store.
+    async fn upload(&self, service: &Service) -> client::Result<ChosenServices> {
+        let stored = match &self.delivery.destination {
+            Destination::Store(store) => store.stored_file(&self.version.name),
+            _ => None,
         };
-        if let Destination::Store(store @ ProfileStore::Remote(_)) = &self.delivery.destination {
-            require_owner_tokens(service, self.contract)
-                .await
-                .map_err(|why| match why {
-                    OwnerTokenError::Client(why) => why,
-                    OwnerTokenError::NotReady(steps) => {
-                        let steps: Vec<_> = steps
-                            .iter()
-                            .map(|step| text_diff::sentence(&step.to_string()))
-                            .collect();
-                        failed(format!(
-                            "The file was not uploaded, because clean rooms cannot sign in to {store} yet. {}",
-                            steps.join(" ")
-                        ))
-                    }
-                })?;
-        }
-        let stored = self.delivery.upload(self.version).await.map_err(failed)?;
-        self.version.grant(stored).map_err(|why| failed(why.to_string()))
+        // The form has asked before it moves a key out of the owner's key service.
+        let choices = ServiceChoices {
+            key: KeyChoices {
+                trusted_host: Some(self.allows_trusted_host),
+                in_service: true,
+                kek: None,
+            },
+            location: LocationChoices {
+                placement: Placement::Upload(stored),
+                job_outputs: None,
+            },
+        };
+        let owner = AgentOwner::new(&self.delivery.agent);
+        let failed = |why| to_client_error(why, UPLOAD_FAILED);
+        let chosen = Box::pin(choices.choose(&self.version.data(self.contract, self.name), &owner.on(service)))
+            .await
+            .map_err(failed)?;
+        self.delivery
+            .upload(self.version)
+            .await
+            .map_err(|why| failed(CliError::Usage(why)))?;
+        Ok(chosen)
     }
 
     /// Stores the grant as a secret for clean rooms, replacing the grant of the previous version.
-    async fn store(&self, grant: &str, may_be_stored: &AtomicBool, service: &Service) -> client::Result<()> {
-        let options = SecretOptions::default()
-            .replace(true)
-            .allow_trusted_host(self.allows_trusted_host);
-        let storing = service.put_secret_with(self.contract, self.name, grant, options);
-        let stored = with_precondition(Some(self.read_at), storing).await;
+    async fn store(&self, grant: &ChosenServices, may_be_stored: &AtomicBool, service: &Service) -> client::Result<()> {
+        let owner = AgentOwner::new(&self.delivery.agent);
+        let owner = owner.on(service);
+        let storing = Box::pin(grant.store(self.version.data(self.contract, self.name), &owner));
+        let stored = with_precondition(Some(self.read_at), storing)
+            .await
+            .map_err(|why| to_client_error(why, UPLOAD_FAILED));
         let is_refused = stored.as_ref().is_err_and(|why| !why.is_outcome_unknown());
         may_be_stored.store(!is_refused, Ordering::Relaxed);
         self.delivery

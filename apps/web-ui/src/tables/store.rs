@@ -11,7 +11,6 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use agent::{Agent, Failure};
@@ -20,10 +19,10 @@ use crypto::{
     age::{Decryptor, Encryptor, Identity, Recipient},
     dataset::{DataLabel, DataVersion, GrantedFiles, InputVersion, TABLE_FORMAT},
 };
-use owner_services::{Grant, StoredFile};
+use operations::data::{record::version_now, services::GrantedData};
 use tabular::{ConversionSummary, FileError, Table, convert, convert_leaving_out};
 
-use super::uploads::PendingUpload;
+use crate::uploads::PendingUpload;
 
 const FILE_SUFFIX: &str = ".age";
 
@@ -51,6 +50,7 @@ pub(super) struct Version {
     pub(super) public_key: Recipient,
     /// The key to release to clean rooms. It decrypts only this version.
     key_file: Zeroizing<String>,
+    key: Identity,
     granted: GrantedFiles,
     /// The version that jobs read, unless the file is too large to have one.
     input: Option<InputVersion>,
@@ -59,17 +59,12 @@ pub(super) struct Version {
 }
 
 impl Version {
-    /// Returns the secret to store for clean rooms. `stored` is the file's location in the owner's storage, if any.
-    ///
-    /// # Errors
-    /// See [`Grant::write`].
-    pub(super) fn grant(&self, stored: Option<StoredFile>) -> owner_services::Result<Zeroizing<String>> {
-        let text = Grant { key: None, stored }.write(&self.key_file, &self.granted)?;
-        let with_input = self
-            .input
-            .as_ref()
-            .and_then(|input| Grant::with_input(&text, &self.granted, input));
-        Ok(with_input.unwrap_or(text))
+    /// Describes the version's key and file for a grant.
+    pub(super) fn data<'a>(&'a self, contract: &'a str, name: &'a str) -> GrantedData<'a> {
+        GrantedData {
+            input: self.input.as_ref(),
+            ..GrantedData::with_new_key(contract, name, &self.key, &self.key_file, &self.granted)
+        }
     }
 }
 
@@ -145,6 +140,7 @@ impl Store {
             id,
             shares_key: self.reused_key.is_some(),
             public_key: key.recipient(),
+            key,
             key_file,
             granted,
             input,
@@ -167,10 +163,8 @@ impl Store {
 
     /// Returns a version number greater than all existing versions, even if the clock was set back.
     fn next_number(&self) -> io::Result<u64> {
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let now = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
         let latest = self.files()?.last().map_or(0, |(number, _)| *number);
-        Ok(now.max(latest.saturating_add(1)))
+        Ok(version_now().max(latest.saturating_add(1)))
     }
 
     /// Returns the version number in the name of one of the table's files.
@@ -242,7 +236,7 @@ pub(super) mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::tables::uploads::tests::pending_upload;
+    use crate::uploads::tests::pending_upload;
 
     pub(in crate::tables) fn table() -> Table {
         let document = json!({"table": {
@@ -271,12 +265,12 @@ pub(super) mod tests {
             .add(&table(), &pending_upload(folder.path(), rows), false)
             .unwrap();
         assert!(first.file < second.file);
-        let input = Grant::read_input(&first.grant(None).unwrap(), &first.granted).unwrap();
+        let input = first.input.clone().unwrap();
         let bytes = fs::read(&first.file).unwrap();
         assert_eq!(*input.version, DataVersion::of(&*bytes, bytes.len() as u64).unwrap());
         assert_eq!(input.format, "tsv");
         let opened = |version: &Version, key: &Version| {
-            let grant = DataGrant::read(&key.grant(None).unwrap()).unwrap();
+            let grant = DataGrant::read(&DataGrant::write(&key.key_file, &key.granted)).unwrap();
             let mut text = String::new();
             let mut content = Decryptor::new(&grant.keys, fs::File::open(&version.file).unwrap()).ok()?;
             let label = content.label().and_then(DataLabel::from_bytes).unwrap();
@@ -301,7 +295,7 @@ pub(super) mod tests {
         let third = reusing
             .add(&table(), &pending_upload(folder.path(), rows), false)
             .unwrap();
-        let grant = DataGrant::read(&first.grant(None).unwrap()).unwrap();
+        let grant = DataGrant::read(&first.key_file).unwrap();
         assert_eq!(file_id(&third.file, &grant.keys[0]).unwrap(), third.id);
         assert!(third.shares_key && third.id != first.id);
 

@@ -5,13 +5,11 @@ use std::{io, sync::Arc};
 use tabular::{ContractKey, FileError, Guess, KeyHints, Source, Table, guess_with_hints};
 use tokio::task::spawn_blocking;
 
-use super::{
-    fields::{FileFields, TableFields},
-    uploads::{PendingUpload, disk_refusal},
-};
+use super::fields::{FileFields, TableFields};
 use crate::{
     error_page::{Refusal, Result},
     form::value_of,
+    uploads::{PendingUpload, disk_refusal},
 };
 
 const UNREADABLE: &str = "This file cannot be read as a table.";

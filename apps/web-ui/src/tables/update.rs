@@ -11,13 +11,7 @@ use futures_util::future::join;
 use serde::Deserialize;
 
 use super::{
-    LoadedTable,
-    describe::encrypt_file,
-    owner_view::needs_new_key,
-    problem::Problem,
-    sign::NewVersion,
-    table_url,
-    uploads::{PendingUpload, PendingUploads},
+    LoadedTable, describe::encrypt_file, owner_view::needs_new_key, problem::Problem, sign::NewVersion, table_url,
 };
 use crate::{
     context::PageContext,
@@ -26,6 +20,7 @@ use crate::{
     host_permission::HostPermission,
     own_grant::own_grant,
     page::redirect_to,
+    uploads::{PendingUpload, PendingUploads},
 };
 
 const KEY_WOULD_MOVE: &str = "Your key service holds this table's key, but the web UI would store the new key in the \

@@ -20,7 +20,6 @@ use super::{
     sign::NewVersion,
     structure::infer_for_table,
     table_url,
-    uploads::{LEAVE_OUT, PendingUpload, PendingUploads},
     wider_fields::{FieldValues, WiderFields},
 };
 use crate::{
@@ -31,6 +30,7 @@ use crate::{
     own_grant::own_grant,
     page::{PageLayout, Section, redirect_to},
     text::segment,
+    uploads::{LEAVE_OUT, PendingUpload, PendingUploads},
     user::{ApprovalPage, FormAction, approval_page},
 };
 

@@ -11,7 +11,14 @@ use crypto::{
     Zeroizing,
     age::{Decryptor, Identity},
 };
-use operations::local_api;
+use operations::{
+    data::{
+        copy::{IoLocation, Progress},
+        folder,
+    },
+    local_api,
+};
+use protocol::owner_access::code::NEEDS_KEY_SERVICE;
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result, argument},
@@ -19,7 +26,7 @@ use toolkit::{
     new_file::{InterruptibleWork, directory, is_in_memory, refuse_existing},
 };
 
-use super::{IoLocation, Progress, folder, key_option::KeyOption};
+use super::key_option::KeyOption;
 use crate::{commands::result::ask_sidecar, context::Context};
 
 /// Number of leading decrypted bytes needed to distinguish a folder archive from a file.
@@ -43,8 +50,9 @@ pub(crate) struct DecryptArgs {
 pub(crate) struct OpenArgs {
     /// Data to open, as OWNER/NAME or the ID printed by `cgs data grant`
     pub(super) name: String,
-    /// File to decrypt; use `-` to read from standard input
-    file: PathBuf,
+    /// File to decrypt; use `-` to read from standard input [default: the file that the sidecar finds]
+    file: Option<PathBuf>,
+
     /// Output file or directory, which must not already exist; use `-` for standard output
     #[arg(long, value_name = "PATH")]
     pub(super) to: PathBuf,
@@ -79,8 +87,16 @@ pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
         }
     }
     let path: Vec<String> = name.splitn(2, '/').map(encode_segment).collect();
-    let answer = match ask_sidecar(sidecar, &format!("/secrets/{}", path.join("/")), None).await {
+    let path = path.join("/");
+    let Some(file) = file else {
+        return open_in_sidecar(&args, &path, context).await;
+    };
+    let answer = match ask_sidecar(sidecar, &format!("/secrets/{path}"), None).await {
         Ok(answer) => answer,
+        Err(why) if why.is_refused_with(NEEDS_KEY_SERVICE) => {
+            context.note(format!("note: the owner's key service holds the key, so the sidecar finds the granted file, and {} is not read", file.display()));
+            return open_in_sidecar(&args, &path, context).await;
+        }
         Err(why) => return Err(with_member_names(why, sidecar).await),
     };
     let value = Zeroizing::new(answer.text("/value").to_owned());
@@ -95,6 +111,18 @@ pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
     let to = IoLocation::from_path(to, "standard output");
     let length = data.length();
     let done = InterruptibleWork::run(move |work| write_plaintext((data, length), &from, &to, work)).await?;
+    show(done, context)
+}
+
+/// Has the sidecar find and decrypt the data.
+async fn open_in_sidecar(args: &OpenArgs, path: &str, context: &Context) -> Result {
+    let data = match local_api::download(&args.sidecar, &format!("/data/{path}")).await {
+        Ok(data) => data,
+        Err(why) => return Err(with_member_names(why, &args.sidecar).await),
+    };
+    let from = IoLocation::Stream("the data from the sidecar");
+    let to = IoLocation::from_path(&args.to, "standard output");
+    let done = InterruptibleWork::run(move |work| write_plaintext((data, None), &from, &to, work)).await?;
     show(done, context)
 }
 

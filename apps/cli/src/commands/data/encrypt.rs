@@ -2,16 +2,21 @@
 
 use std::{
     fs::File,
-    io::{self, IsTerminal, Read, Write},
+    io::{self, IsTerminal, Write},
     path::{Path, PathBuf},
     sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use crypto::{
     age::{Encryptor, Identity, Recipient},
     dataset::{DataLabel, DataVersion, InputVersion, VersionHasher, format_of},
     shell_path,
+};
+use operations::data::{
+    copy::{IoLocation, Progress},
+    folder::{self, Folder},
+    input_version::LabelledFile,
+    record::{KeyRecord, file_time, version_now},
 };
 use serde_json::json;
 use tabular::{ConversionSummary, PUBLICATION_NOTICE, Table};
@@ -22,11 +27,7 @@ use toolkit::{
 };
 
 use super::{
-    IoLocation, Progress,
-    folder::{self, Folder},
-    input_version::LabelledFile,
     key_option::KeyOption,
-    record::{KeyRecord, file_time},
     signed_table, store,
     table::{self, Conversion},
 };
@@ -91,9 +92,9 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     };
     let to = IoLocation::from_path(&target(&args, source.as_ref(), table.as_ref())?, "standard output");
     if let Some(Source::Folder(folder)) = &source {
-        check_outside(folder, &args.key.key, "the key")?;
+        folder.check_outside(&args.key.key, "the key")?;
         if let IoLocation::File(file) = &to {
-            check_outside(folder, directory(file), "the encrypted file")?;
+            folder.check_outside(directory(file), "the encrypted file")?;
         }
     }
     let target = to.clone();
@@ -234,9 +235,7 @@ fn build_label(to: &IoLocation, source_path: &Path, source: Option<&Source>, tab
         (_, _, None) => None,
     };
     let name = name.unwrap_or_default();
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let number = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
-    let mut label = DataLabel::new(name.strip_suffix(".age").unwrap_or(&name), number);
+    let mut label = DataLabel::new(name.strip_suffix(".age").unwrap_or(&name), version_now());
     let format = match (table, source) {
         (None, Some(Source::Folder(_))) => Some("tar".to_owned()),
         (None, Some(Source::File(_))) => name_of(source_path).map(|name| format_of(&name)),
@@ -323,18 +322,6 @@ fn target(args: &EncryptArgs, source: Option<&Source>, table: Option<&Table>) ->
     Ok(to)
 }
 
-/// Fails if `path` is inside the folder that is being encrypted.
-fn check_outside(folder: &Folder, path: &Path, what: &str) -> Result {
-    let is_inside = path.canonicalize().is_ok_and(|path| path.starts_with(folder.path()));
-    if !is_inside {
-        return Ok(());
-    }
-    let folder = folder.path().display();
-    Err(usage!(
-        "{what} would be included in the encrypted data. Keep it outside {folder}"
-    ))
-}
-
 /// The data to encrypt: a source or standard input, optionally converted as a table.
 struct Content<'a> {
     source: Option<Source>,
@@ -374,28 +361,10 @@ fn encrypt(
         (Some(Source::Folder(folder)), None) => {
             EncryptionSummary::Bytes(folder::pack(&folder, (&mut output, to), work)?)
         }
-        (Some(Source::File(file)), None) => EncryptionSummary::Bytes(whole_file(file, from, (&mut output, to), work)?),
+        (Some(Source::File(file)), None) => {
+            EncryptionSummary::Bytes(folder::copy_file(file, from, (&mut output, to), work)?)
+        }
     };
     let version = output.finish().map_err(to.error_mapper())?.finish();
     Ok((encrypted, version))
-}
-
-fn whole_file(
-    mut file: File,
-    from: &IoLocation,
-    output: (&mut impl Write, &IoLocation),
-    work: &InterruptibleWork,
-) -> Result<u64> {
-    let before = file.metadata().map_err(from.error_mapper())?;
-    if !before.is_file() {
-        // A pipe or device has no known length.
-        return Progress::new(None, work).copy((&mut file, from), output);
-    }
-    let mut progress = Progress::new(Some(before.len()), work);
-    // Read only as many bytes as the file had at the start, because copying a file that grows faster than it is read
-    // would never end.
-    let size = progress.copy((&mut Read::take(&mut file, before.len()), from), output)?;
-    progress.end();
-    folder::check_unchanged(&file, &before, size, from)?;
-    Ok(size)
 }

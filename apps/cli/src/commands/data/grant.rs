@@ -2,31 +2,27 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use client::{ContractState, SecretOptions};
 use crypto::{
     Zeroizing,
     age::Identity,
-    dataset::{DataGrant, DataLabel, GrantedFiles, InputVersion, TableGrant, TableMismatch},
+    dataset::{DataLabel, GrantedFiles, InputVersion, TableGrant, TableMismatch},
 };
-use owner_services::Grant;
+use operations::data::{
+    copy::IoLocation,
+    input_version::LabelledFile,
+    record::{DefaultFile, KeyRecord, file_time},
+    services::{ChosenServices, GrantedData},
+};
 use serde_json::{Value, json};
 use tabular::Table;
 use toolkit::{
-    error::{CliError, Result, usage},
+    error::{Result, usage},
     files,
     new_file::InterruptibleWork,
 };
 
-use super::{
-    IoLocation,
-    input_version::LabelledFile,
-    key_option::KeyOption,
-    record::{DefaultFile, KeyRecord, file_time},
-    services::{ChosenServices, GrantedData, ServiceOptions},
-    signed_table,
-};
+use super::{key_option::KeyOption, services::ServiceOptions, signed_table};
 use crate::{
-    commands::secret,
     context::{Context, Session},
     support::gate::AcceptArgs,
 };
@@ -173,9 +169,8 @@ impl GrantArgs {
         session: &Session,
         context: &Context,
     ) -> Result<ChosenServices> {
-        // A refusal must come before the owner's key service is asked, and before a table is proposed.
-        session.check_deposit(&self.contract).await?;
-        self.services.choose(&self.data(grant), session, context).await
+        let choices = self.services.choices(&self.contract, session, context).await?;
+        choices.choose(&self.data(grant), &context.owner(session)?).await
     }
 
     /// Stores the grant as a secret for the contract's clean rooms, and returns the secret's ID.
@@ -186,25 +181,14 @@ impl GrantArgs {
         session: &Session,
         context: &Context,
     ) -> Result<String> {
-        let mut data = self.data(grant);
-        let text = services.grant.write(data.key_file, data.files)?;
-        let with_input = data.input.and_then(|input| Grant::with_input(&text, data.files, input));
-        if with_input.is_none() && data.input.take().is_some() {
-            context.note(
-                "warning: jobs cannot read this data, because the grant has no room for the file's version. Use CA \
-                 files that contain only the certificate that each server needs",
-            );
-        }
-        let id = store(&data, with_input.as_ref().unwrap_or(&text), services, session).await?;
-        services.remember(&data, &id, session, context).await;
-        Ok(id)
+        services.store(self.data(grant), &context.owner(session)?).await
     }
 
     fn data<'a>(&'a self, grant: &'a PreparedGrant) -> GrantedData<'a> {
         GrantedData {
             contract: &self.contract,
             name: &self.name,
-            key_path: &self.key.key,
+            key_path: Some(&self.key.key),
             key_file: &grant.key_file,
             keys: &grant.keys,
             files: &grant.files,
@@ -234,8 +218,9 @@ async fn grant(args: &GrantArgs, session: &Session, context: &Context) -> Result
              {contract}. Encrypt one with --table, or specify an encrypted file with --since FILE"
         ));
     }
-    let missing = missing_steps(contract, session).await?;
+    session.contract(contract).await?;
     let services = args.choose_services(&grant, session, context).await?;
+    let missing = services.missing_steps(contract, session).await?.join("\n  ");
     let id = args.store(&grant, &services, session, context).await?;
     let record = &grant.record;
     if matches!(grant.files, GrantedFiles::Any) && !args.files.any {
@@ -266,7 +251,7 @@ async fn grant(args: &GrantArgs, session: &Session, context: &Context) -> Result
         let result = if missing.is_empty() {
             format!("clean rooms that meet the attestation policy of {contract} can now decrypt data with {file}")
         } else {
-            format!("stored {file} for {contract}, but clean rooms cannot use it yet:{missing}")
+            format!("stored {file} for {contract}, but clean rooms cannot use it yet:\n  {missing}")
         };
         let exposure = if services.grant.key.is_some() {
             ""
@@ -305,26 +290,6 @@ fn unknown_name_warning(name: &str, record: &KeyRecord) -> String {
         "{warning}. Files encrypted on this machine: {}{more}",
         listed.join(", ")
     )
-}
-
-/// Lists what must still happen before a clean room of the contract can receive a key, one step per line.
-async fn missing_steps(contract: &str, session: &Session) -> Result<String> {
-    let mut steps = match session.contract(contract).await?.state {
-        ContractState::Draft => {
-            format!("\n  the contract is still a draft. To propose it, run: cgs contract propose {contract}")
-        }
-        ContractState::Proposed => {
-            format!("\n  the contract is still open for voting. To review it, run: cgs contract show {contract}")
-        }
-        ContractState::Accepted => String::new(),
-    };
-    if session.policy(contract).await?.claims.is_empty() {
-        steps += &format!(
-            "\n  the contract has no attestation policy. To propose one, run: cgs policy propose {contract} \
-             --host-data HEX"
-        );
-    }
-    Ok(steps)
 }
 
 /// Describes the granted files as JSON and as human-readable text.
@@ -471,45 +436,4 @@ fn read_file(
         },
     };
     Ok((files, file.version_if_possible(work)?))
-}
-
-/// Stores the grant `text`. An existing grant of the same key is replaced, whereas a grant of a different key is
-/// replaced only with `--replace`.
-async fn store(data: &GrantedData<'_>, text: &str, services: &ChosenServices, session: &Session) -> Result<String> {
-    let GrantedData {
-        contract,
-        name,
-        key_file,
-        ..
-    } = data;
-    let options = SecretOptions::default().allow_trusted_host(services.allows_trusted_host);
-    let put = async |value: &str, is_replacing| {
-        secret::store_with(contract, name, value, options.replace(is_replacing), session).await
-    };
-    let refused = match put(text, data.is_replacing || services.replaces_own_grant).await {
-        // The comparison below sends the key to the service, which must never see a key that a key service holds.
-        Err(why @ CliError::Conflict(_)) if services.grant.key.is_none() => why,
-        settled => return settled,
-    };
-    // The service never reveals a secret, but it does report whether a value equals the stored value. Use that to
-    // detect a grant of this key for other files.
-    let previous = data.record.granted(contract, name);
-    let previous = previous.map(|files| (files, data.record.granted_input(contract, name)));
-    let mut candidates = Vec::new();
-    for (files, input) in previous.iter().chain(data.record.inherited()) {
-        let plain = DataGrant::write(key_file, files);
-        candidates.extend(input.as_ref().and_then(|input| Grant::with_input(&plain, files, input)));
-        candidates.push(plain);
-    }
-    candidates.push(DataGrant::write(key_file, &GrantedFiles::Any));
-    // An older cgs version may have made the same grant, without the file's version.
-    candidates.push(services.grant.write(key_file, data.files)?);
-    for earlier in candidates {
-        match put(&earlier, false).await {
-            Err(CliError::Conflict(_)) => {}
-            Err(why) => return Err(why),
-            Ok(_) => return put(text, true).await,
-        }
-    }
-    Err(refused)
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use client::ClientError;
 use crypto::shell_path;
+use operations::data::record::file_time;
 use serde_json::json;
 use tabular::{PUBLICATION_NOTICE, Table};
 use toolkit::{
@@ -14,8 +15,7 @@ use toolkit::{
 use workflows::tables::{NewTable, Progress, PublishedTable, inherited_table, replaced_contracts};
 
 use super::{
-    grant::GrantArgs, join_key, key_option::KeyOption, record::file_time, services::ServiceOptions,
-    signed_table::data_name, table::read,
+    grant::GrantArgs, join_key, key_option::KeyOption, services::ServiceOptions, signed_table::data_name, table::read,
 };
 use crate::{
     context::{Context, Session},

@@ -6,6 +6,7 @@ use std::{
 };
 
 use crypto::shell_path;
+use operations::data::services::UploadTarget;
 use owner_services::{Store, StoreOptions};
 use process::signals::stop_requested;
 use serde_json::{Value, json};
@@ -191,17 +192,30 @@ pub(super) async fn upload(args: &UploadArgs, context: &Context) -> Result {
     let name = args.object.as_deref().or_else(|| file.file_name()?.to_str());
     let name = name.ok_or_else(|| argument!("{} has no usable file name. Pass --object NAME", shell_path(file)))?;
     let total = file.metadata().map_err(CliError::file(file))?.len();
+    let profile = context.profile()?;
+    let target = match &store {
+        ProfileStore::Remote(store) => Some(UploadTarget::choose(store, name, file, context.profiles()?, &profile)?),
+        ProfileStore::Folder(_) => None,
+    };
+    let object = target.as_ref().map_or(name, |target| &target.object);
+    if let Some(target) = &target {
+        announce(target, context);
+    }
     let line = Mutex::new(ProgressLine::for_bytes(total));
     let progress = |sent| {
         let mut line = line.lock().unwrap_or_else(PoisonError::into_inner);
         line.show(sent, format_args!("of {} MB", total / 1_000_000));
     };
     let uploaded = tokio::select! {
-        uploaded = store.upload(name, file, progress) => uploaded.map_err(|why| usage!("{why}")),
+        uploaded = store.upload(object, file, progress) => uploaded.map_err(|why| usage!("{why}")),
         stopped = stop_requested() => Err(stopped.map_or_else(CliError::Io, |()| CliError::Interrupted)),
     };
     line.into_inner().unwrap_or_else(PoisonError::into_inner).end();
     let size = uploaded?;
+    if let Some(target) = &target {
+        target.record(context.profiles()?, &profile)?;
+    }
+    let name = object;
     let value = json!({ "file": file, "store": store.to_string(), "object": name, "size": size });
     context.show(&value, || {
         let object = match (&store, &args.object) {
@@ -214,4 +228,17 @@ pub(super) async fn upload(args: &UploadArgs, context: &Context) -> Result {
         ));
         format!("uploaded {name} to {store}, and checked that all {size} bytes arrived\n{next}")
     })
+}
+
+/// Says how an upload affects the existing grants.
+fn announce(target: &UploadTarget, context: &Context) {
+    if !target.replaced.is_empty() {
+        context.note(format!("warning: this replaces the file that you granted as {}. To keep contracts' data apart, use `cgs data provide`", target.replaced.join(", ")));
+    }
+    if !target.kept.is_empty() {
+        context.note(format!(
+            "note: clean rooms keep reading the earlier file of {} until you grant this one",
+            target.kept.join(", ")
+        ));
+    }
 }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use crypto::shell_path;
+use operations::data::copy::{IoLocation, Progress};
 use serde_json::{Value, json};
 use tabular::{
     ContractKey, ConversionSummary, FileError, Guess, KeyHints, PUBLICATION_NOTICE, Source, Table, TableWarning,
@@ -20,7 +21,7 @@ use toolkit::{
 };
 use workflows::tables::DEFAULT_BUDGET;
 
-use super::{IoLocation, Progress, join_key};
+use super::join_key;
 use crate::context::Context;
 
 /// Maximum number of candidates for the person column to list in an error.

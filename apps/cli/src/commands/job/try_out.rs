@@ -98,10 +98,14 @@ impl TryArgs {
         let names: Vec<InputName> = self.inputs.iter().map(|(name, _)| name.clone()).collect();
         let identifiers = identifiers(&names).map_err(CliError::Argument)?;
         for (identifier, (name, file)) in identifiers.iter().zip(&self.inputs) {
-            if !file.is_file() {
-                bail!("--input {name}: {} is not a file", file.display());
-            }
-            let format = format_of(&file.to_string_lossy());
+            let format = if file.is_dir() {
+                let files = operations::data::folder::Folder::new(file, false)?.files()?;
+                crypto::dataset::format_of_parts(files.iter().filter_map(|file| file.to_str()))
+            } else if file.is_file() {
+                format_of(&file.to_string_lossy())
+            } else {
+                bail!("--input {name}: {} is not a file or a directory", file.display());
+            };
             let dot = if format.is_empty() { "" } else { "." };
             options.push(with_path(&format!("--input={identifier}{dot}{format}="), file));
         }

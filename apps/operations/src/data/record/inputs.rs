@@ -14,7 +14,7 @@ const MAX_UNGRANTED: usize = 256;
 
 impl KeyRecord {
     /// Records the version of the file that has `label`.
-    pub(in crate::commands::data) fn add_input(&mut self, label: &DataLabel, keys: &[Identity], input: &InputVersion) {
+    pub fn add_input(&mut self, label: &DataLabel, keys: &[Identity], input: &InputVersion) {
         let root = input.root();
         let known = self.inputs.iter().position(|known| known.root() == Some(&root));
         // A grant knows only the data name, so keep the full file name if the file has been recorded before.
@@ -39,13 +39,7 @@ impl KeyRecord {
     }
 
     /// Records the file that a recorded grant offers to jobs.
-    pub(in crate::commands::data) fn set_granted_input(
-        &mut self,
-        contract: &str,
-        name: &str,
-        keys: &[Identity],
-        input: &InputVersion,
-    ) {
+    pub fn set_granted_input(&mut self, contract: &str, name: &str, keys: &[Identity], input: &InputVersion) {
         if let Some(grant) = self.granted.get_mut(&grant_id(contract, name)) {
             grant.input = Some(input.root());
             let label = DataLabel::new(&grant.name, grant.since);
@@ -54,14 +48,14 @@ impl KeyRecord {
     }
 
     /// Returns the file that the most recent grant to `contract` under `name` offers to jobs.
-    pub(in crate::commands::data) fn granted_input(&self, contract: &str, name: &str) -> Option<InputVersion> {
+    pub fn granted_input(&self, contract: &str, name: &str) -> Option<InputVersion> {
         let root = self.granted.get(&grant_id(contract, name))?.input.as_deref()?;
         self.inputs.iter().find(|known| known.root() == Some(root))?.parse()
     }
 
     /// Returns the version of the first file that `files` covers, if it is known. If several recorded files have that
     /// file's label, only `previous` can be meant.
-    pub(in crate::commands::data) fn input_for(
+    pub fn input_for(
         &self,
         files: &GrantedFiles,
         keys: &[Identity],

@@ -1,30 +1,62 @@
 //! The key and files that a grant concerns.
 
+use std::sync::LazyLock;
+
 use crypto::{
     Zeroizing,
     age::Identity,
     dataset::{GrantedFiles, InputVersion, TableGrant},
 };
 
-use crate::commands::data::record::KeyRecord;
+use crate::data::record::KeyRecord;
 
 /// The data that is being granted.
-pub(in crate::commands::data) struct GrantedData<'a> {
-    pub(in crate::commands::data) contract: &'a str,
-    pub(in crate::commands::data) name: &'a str,
-    pub(in crate::commands::data) key_path: &'a std::path::Path,
-    pub(in crate::commands::data) key_file: &'a Zeroizing<String>,
-    pub(in crate::commands::data) keys: &'a [Identity],
-    pub(in crate::commands::data) files: &'a GrantedFiles,
+#[derive(Clone, Copy)]
+pub struct GrantedData<'a> {
+    pub contract: &'a str,
+    pub name: &'a str,
+    /// The owner's key file, unless the key was generated for this grant.
+    pub key_path: Option<&'a std::path::Path>,
+    pub key_file: &'a Zeroizing<String>,
+    pub keys: &'a [Identity],
+    pub files: &'a GrantedFiles,
     /// The exact file that jobs read, if it is known.
-    pub(in crate::commands::data) input: Option<&'a InputVersion>,
+    pub input: Option<&'a InputVersion>,
     /// The encrypted file that the owner selected with `--only` or `--since`.
-    pub(in crate::commands::data) selected_file: Option<&'a std::path::Path>,
-    pub(in crate::commands::data) record: &'a KeyRecord,
-    pub(in crate::commands::data) is_replacing: bool,
+    pub selected_file: Option<&'a std::path::Path>,
+    pub record: &'a KeyRecord,
+    pub is_replacing: bool,
 }
 
-impl GrantedData<'_> {
+impl<'a> GrantedData<'a> {
+    /// Describes a grant whose key was generated for it, and which replaces any previous grant.
+    pub fn with_new_key(
+        contract: &'a str,
+        name: &'a str,
+        key: &'a Identity,
+        key_file: &'a Zeroizing<String>,
+        files: &'a GrantedFiles,
+    ) -> Self {
+        static NO_RECORD: LazyLock<KeyRecord> = LazyLock::new(KeyRecord::default);
+        Self {
+            contract,
+            name,
+            key_path: None,
+            key_file,
+            keys: std::slice::from_ref(key),
+            files,
+            input: None,
+            selected_file: None,
+            record: &NO_RECORD,
+            is_replacing: true,
+        }
+    }
+
+    pub(super) fn key_name(&self) -> String {
+        self.key_path
+            .map_or_else(|| "the key".to_owned(), |path| path.display().to_string())
+    }
+
     pub(super) fn lacks_file(&self) -> bool {
         matches!(self.files, GrantedFiles::Table(table) if table.since == TableGrant::NO_FILE)
     }

@@ -3,7 +3,10 @@
 //! They are saved twice. The copy in the profile survives a change of key file, and the copy next to the key file
 //! survives a change of profile. Neither contains a key that can be used without the key service, or a signed URL.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use crypto::dataset::GrantedFiles;
 use owner_services::{KeyService, StoredFile};
@@ -12,12 +15,12 @@ use serde_json::{Value, json};
 use toolkit::error::{Result, usage};
 
 use super::granted_data::GrantedData;
-use crate::{
-    commands::data::record::{fingerprints, grant_id},
-    context::Context,
+use crate::data::{
+    owner::Owner,
+    record::{fingerprints, grant_id},
 };
 
-const PROFILE_FILE: &str = "grants.json";
+pub(super) const PROFILE_FILE: &str = "grants.json";
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -31,6 +34,9 @@ pub(super) struct PreviousGrant {
     pub(super) location: Location,
     /// The result of [`oldest_version`] for the granted files.
     pub(super) since: Option<u64>,
+    /// The owner's key file, which shows whether a later file is a version of the same data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) key_path: Option<PathBuf>,
 }
 
 /// Where the grants that the profile or the key's record remembers have put a key.
@@ -41,15 +47,20 @@ pub(super) struct Custody {
 
 impl Custody {
     /// Also consults the profile, because a key that was copied or is read from a pipe has no record.
-    pub(super) fn of(data: &GrantedData<'_>, context: &Context) -> Result<Self> {
+    pub(super) fn of(data: &GrantedData<'_>, owner: &Owner<'_>) -> Result<Self> {
         let keys = fingerprints(data.keys);
-        let grants = grants_in_profile(context)?.into_values();
+        let grants = grants_in_profile(owner)?.into_values();
         let grants = grants.filter_map(|grant| serde_json::from_value::<PreviousGrant>(grant).ok());
         let (wrapped, held): (Vec<_>, Vec<_>) = grants
             .filter(|grant| !grant.keys.is_disjoint(&keys))
             .partition(|grant| grant.key_service.is_some());
+        let deposited = owner
+            .profile
+            .map(|(profiles, name)| profiles.has_deposited_key(name, data.key_file));
         Ok(Self {
-            was_in_service: !held.is_empty() || data.record.was_in_service(data.keys),
+            was_in_service: deposited.transpose()? == Some(true)
+                || !held.is_empty()
+                || data.record.was_in_service(data.keys),
             was_in_key_service: !wrapped.is_empty() || data.record.was_in_key_service(data.keys),
         })
     }
@@ -60,7 +71,7 @@ pub(super) fn oldest_version(files: &GrantedFiles) -> Option<u64> {
     match files {
         GrantedFiles::Since { first, .. } => Some(first.number),
         GrantedFiles::Table(table) => Some(table.since),
-        GrantedFiles::Only(_) => Some(u64::MAX),
+        GrantedFiles::Only(_) | GrantedFiles::Parts(_) => Some(u64::MAX),
         _ => None,
     }
 }
@@ -79,9 +90,9 @@ pub(super) enum Location {
 }
 
 impl PreviousGrant {
-    pub(super) fn load(data: &GrantedData<'_>, context: &Context) -> Result<Option<Self>> {
+    pub(super) fn load(data: &GrantedData<'_>, owner: &Owner<'_>) -> Result<Option<Self>> {
         let GrantedData { contract, name, .. } = data;
-        let saved = grants_in_profile(context)?.remove(&grant_id(contract, name));
+        let saved = grants_in_profile(owner)?.remove(&grant_id(contract, name));
         let saved = saved.or_else(|| data.record.services(contract, name).cloned());
         saved.map(serde_json::from_value).transpose().map_err(|why| {
             usage!(
@@ -97,18 +108,25 @@ impl PreviousGrant {
         oldest_version(data.files) < self.since && recorded.as_ref().and_then(oldest_version) != self.since
     }
 
-    pub(super) fn save_in_profile(&self, data: &GrantedData<'_>, context: &Context) -> Result {
-        let (profiles, profile) = (context.profiles()?, context.profile()?);
-        // Concurrent grants would otherwise overwrite each other's entries. Some file systems do not support locks.
-        let directory = std::fs::File::open(profiles.directory().join(&profile));
-        let _ = directory.as_ref().map(std::fs::File::lock);
-        let mut grants = grants_in_profile(context)?;
-        grants.insert(grant_id(data.contract, data.name), json!(self));
-        Ok(profiles.remember(&profile, PROFILE_FILE, &grants)?)
+    pub(super) fn save_in_profile(&self, data: &GrantedData<'_>, owner: &Owner<'_>) -> Result {
+        owner.update(PROFILE_FILE, |grants: &mut SavedGrants| {
+            grants.insert(grant_id(data.contract, data.name), json!(self));
+        })
     }
 }
 
-fn grants_in_profile(context: &Context) -> Result<BTreeMap<String, Value>> {
-    let grants = context.profiles()?.recall(&context.profile()?, PROFILE_FILE)?;
-    Ok(grants.unwrap_or_default())
+/// The grants in a profile, by [`grant_id`]. They stay unparsed, because a later cgs version may have written some.
+pub(super) type SavedGrants = BTreeMap<String, Value>;
+
+fn grants_in_profile(owner: &Owner<'_>) -> Result<SavedGrants> {
+    owner.recall(PROFILE_FILE)
+}
+
+/// Forgets the file of a deleted grant. Its key service is kept, so that the next grant does not bypass it.
+pub(in crate::data) fn forget_location(contract: &str, name: &str, owner: &Owner<'_>) -> Result {
+    owner.update(PROFILE_FILE, |grants: &mut SavedGrants| {
+        if let Some(Value::Object(grant)) = grants.get_mut(&grant_id(contract, name)) {
+            grant.insert("location".into(), json!(Location::Unspecified));
+        }
+    })
 }

@@ -1,76 +1,64 @@
 //! Finds the object that a grant names, and checks that clean rooms will accept it.
 
-use std::{
-    fs::File,
-    io::Read as _,
-    path::{Path, PathBuf},
-};
+use std::{fs::File, io::Read as _, path::Path};
 
 use crypto::{
     age::Decryptor,
     dataset::{DataLabel, GrantedFiles},
 };
-use owner_services::{Endpoint, OUTPUT_FOLDER, Store, StoredFile};
+use owner_services::{OUTPUT_FOLDER, Store, StoredFile};
 use toolkit::error::{CliError, Result, argument, usage};
 use workflows::owner_store::ProfileStore;
 
 use super::{
     granted_data::GrantedData,
-    previous::{Location, PreviousGrant},
+    previous::{Location, PreviousGrant, oldest_version},
+    uploads::latest_upload,
 };
-use crate::{
-    commands::data::{
-        kek_options::{invalid, read_ca},
-        record::file_time,
-    },
-    context::Context,
-};
+use crate::data::{owner::Owner, record::file_time};
 
 /// Number of bytes to read from an object. They cover the largest age header and the first chunk.
 const START_BYTES: usize = 192 << 10;
 
-/// The options that say where clean rooms find the encrypted file.
-#[derive(Debug, Default, clap::Args)]
-#[command(next_help_heading = "Storage options")]
-pub(super) struct LocationOptions {
-    /// Name of the encrypted file in your profile's store [default: the name of the granted file]
-    #[arg(long, value_name = "NAME")]
-    pub(super) object: Option<String>,
-    /// HTTPS address of the encrypted file, instead of your profile's store. It can have a signature in its query
-    /// string
-    #[arg(long, value_name = "URL", conflicts_with = "object")]
-    url: Option<String>,
-    /// The CA certificate for --url, if the server is not publicly trusted
-    #[arg(long, value_name = "FILE", requires = "url")]
-    url_ca: Option<PathBuf>,
-    /// Name no storage in the grant, so that the clean room's host must supply the file
-    #[arg(long, conflicts_with_all = ["object", "url"])]
-    pub(super) no_store: bool,
-    /// Let jobs that you approve store their encrypted outputs in the folder job-outputs of your store. The contract's
-    /// parties will see the folder's address
-    #[arg(long, conflicts_with_all = ["url", "no_store", "no_job_outputs"])]
-    job_outputs: bool,
-    /// Withdraw a previous --job-outputs
-    #[arg(long)]
-    no_job_outputs: bool,
+/// What an owner specifies about a grant's storage.
+#[derive(Debug)]
+pub struct LocationChoices {
+    pub placement: Placement,
+    /// Whether jobs can store their outputs there, or `None` to keep the previous grant's choice.
+    pub job_outputs: Option<bool>,
 }
 
-impl LocationOptions {
+/// Where clean rooms find the encrypted file.
+#[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "a grant has only one")]
+pub enum Placement {
+    /// Where the previous grant says, or otherwise in the profile's store.
+    AsBefore,
+    /// In the profile's store, under this name.
+    Object(String),
+    /// In another store, under this name.
+    Published(Store, String),
+    /// On their host, also for later grants.
+    Declined,
+    /// The caller uploads the file to this location before it stores the grant. `None` is the clean room's host.
+    Upload(Option<StoredFile>),
+}
+
+impl LocationChoices {
     /// Returns the storage that the grant will name.
-    pub(super) fn store(&self, previous: Option<&PreviousGrant>, context: &Context) -> Result<Option<Store>> {
-        if self.no_store {
-            return Ok(None);
+    pub(super) fn store(&self, previous: Option<&PreviousGrant>, owner: &Owner<'_>) -> Result<Option<Store>> {
+        match &self.placement {
+            Placement::Declined | Placement::Upload(None) => return Ok(None),
+            Placement::Published(store, _) | Placement::Upload(Some(StoredFile { store, .. })) => {
+                return Ok(Some(store.clone()));
+            }
+            Placement::AsBefore | Placement::Object(_) => {}
         }
-        if let Some(url) = &self.url {
-            let ca = read_ca(self.url_ca.as_deref())?;
-            let url = Endpoint::new(&split_url(url)?.0, ca.as_deref()).map_err(invalid("--url"))?;
-            return Ok(Some(Store::Https { url }));
-        }
-        let in_profile = match ProfileStore::load(context.profiles()?, &context.profile()?)? {
+        let in_profile = match owner.store()? {
             Some(ProfileStore::Remote(store)) => Some(store),
             _ => None,
         };
-        if self.object.is_some() {
+        if matches!(self.placement, Placement::Object(_)) {
             let missing = || argument!("--object needs an S3 or Azure Blob store. Set one with `cgs data store`");
             return in_profile.map(Some).ok_or_else(missing);
         }
@@ -94,21 +82,21 @@ impl LocationOptions {
         store: Option<Store>,
         data: &GrantedData<'_>,
         previous: Option<&PreviousGrant>,
-        context: &Context,
+        owner: &Owner<'_>,
     ) -> Result<Option<StoredFile>> {
         let is_writable = store.as_ref().is_some_and(Store::can_upload);
-        if self.job_outputs && !is_writable {
+        if self.job_outputs == Some(true) && !is_writable {
             return Err(argument!(
                 "--job-outputs needs a grant that names an S3 or Azure Blob store. Set one with `cgs data store`, and \
                  select the granted file in it with --object NAME"
             ));
         }
         let Some(store) = store else { return Ok(None) };
-        let file = self.find(&store, data, previous, context).await?;
+        let file = self.find(&store, data, previous, owner).await?;
         let was_allowed = previous.is_some_and(
             |previous| matches!(&previous.location, Location::Stored(stored) if stored.job_outputs.is_some()),
         );
-        let is_allowed = is_writable && (self.job_outputs || (was_allowed && !self.no_job_outputs));
+        let is_allowed = is_writable && self.job_outputs.unwrap_or(was_allowed);
         if is_allowed && file.split('/').next() == Some(OUTPUT_FOLDER) {
             return Err(usage!(
                 "nothing was granted, because {file} is in the folder to which clean rooms can write. Upload the file \
@@ -128,9 +116,16 @@ impl LocationOptions {
         store: &Store,
         data: &GrantedData<'_>,
         previous: Option<&PreviousGrant>,
-        context: &Context,
+        owner: &Owner<'_>,
     ) -> Result<String> {
-        let names = self.candidates(data, previous)?;
+        if let Placement::Upload(Some(upload)) = &self.placement {
+            return Ok(upload.file.clone());
+        }
+        let mut names = Vec::new();
+        for name in self.candidates(data, previous) {
+            names.extend(latest_upload(store, &name, owner)?);
+            names.push(name);
+        }
         let mut mismatch = None;
         for file in names.iter().cloned() {
             let found = store.read_start(&file, START_BYTES).await?;
@@ -154,17 +149,14 @@ impl LocationOptions {
         };
         Err(usage!(
             "nothing was granted, because {problem}. {}. If the clean room's host supplies the file, pass --no-store",
-            context.complete(fix)
+            owner.reporter.complete(fix)
         ))
     }
 
     /// Returns the names under which the granted file may be stored, most likely first.
-    fn candidates(&self, data: &GrantedData<'_>, previous: Option<&PreviousGrant>) -> Result<Vec<String>> {
-        if let Some(url) = &self.url {
-            return Ok(vec![split_url(url)?.1]);
-        }
-        if let Some(object) = &self.object {
-            return Ok(vec![object.clone()]);
+    fn candidates(&self, data: &GrantedData<'_>, previous: Option<&PreviousGrant>) -> Vec<String> {
+        if let Placement::Published(_, file) | Placement::Object(file) = &self.placement {
+            return vec![file.clone()];
         }
         let selected = data.selected_file.and_then(Path::file_name);
         let selected = selected.and_then(|name| name.to_str()).map(str::to_owned);
@@ -180,7 +172,7 @@ impl LocationOptions {
                 names.push(name);
             }
         }
-        Ok(names)
+        names
     }
 
     /// Returns what the next grant needs to know about this grant's location.
@@ -192,24 +184,10 @@ impl LocationOptions {
                 ..
             }) if url.url().query().is_some() => Location::SignedUrl,
             Some(stored) => Location::Stored(Box::new(stored.clone())),
-            None if self.no_store || was_declined => Location::Declined,
+            None if matches!(self.placement, Placement::Declined) || was_declined => Location::Declined,
             None => Location::Unspecified,
         }
     }
-}
-
-/// Splits a file's URL into its folder's URL, which keeps the query string, and the file's name.
-fn split_url(url: &str) -> Result<(String, String)> {
-    let endpoint = Endpoint::new(url, None).map_err(invalid("--url"))?;
-    let mut folder = endpoint.url().clone();
-    let (path, file) = endpoint.url().path().rsplit_once('/').unwrap_or_default();
-    if file.is_empty() || file.contains('%') {
-        return Err(argument!(
-            "--url: {endpoint} must end with the name of the encrypted file, without spaces or other escaped characters"
-        ));
-    }
-    folder.set_path(path);
-    Ok((folder.into(), file.to_owned()))
 }
 
 /// Returns why clean rooms would reject an object of `size` bytes that begins with `start`.
@@ -217,13 +195,19 @@ fn find_mismatch(data: &GrantedData<'_>, size: u64, start: &[u8]) -> Result<Opti
     let opened = match Decryptor::new(data.keys, start) {
         Ok(opened) => opened,
         Err(why) => {
-            return Ok(Some(format!(
-                "cannot be decrypted with {}: {why}",
-                data.key_path.display()
-            )));
+            return Ok(Some(format!("cannot be decrypted with {}: {why}", data.key_name())));
         }
     };
     let label = opened.label().and_then(DataLabel::from_bytes);
+    let is_first = label
+        .as_ref()
+        .is_some_and(|label| Some(label.number) == oldest_version(data.files));
+    if let Some(input) = data.input.filter(|input| is_first && input.version.length() > size) {
+        return Ok(Some(format!(
+            "is incomplete: it has {size} of {} bytes",
+            input.version.length()
+        )));
+    }
     let is_granted = match (data.files, data.selected_file) {
         (GrantedFiles::Since { first, .. }, _) => label
             .as_ref()
@@ -246,17 +230,4 @@ fn find_mismatch(data: &GrantedData<'_>, size: u64, start: &[u8]) -> Result<Opti
         ),
         None => "is not the granted version".to_owned(),
     }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn signed_url_keeps_its_query_string_out_of_the_file_name() {
-        let (folder, file) = split_url("https://store.example/a/patients.age?sig=x/y").unwrap();
-        assert_eq!((&*folder, &*file), ("https://store.example/a?sig=x/y", "patients.age"));
-        let refused = split_url("https://store.example/a/?sig=hunter2").unwrap_err();
-        assert!(!refused.to_string().contains("hunter2"), "{refused}");
-    }
 }

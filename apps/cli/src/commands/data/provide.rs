@@ -1,0 +1,174 @@
+//! `cgs data provide` and `cgs data remove`.
+
+use std::path::{Path, PathBuf};
+
+use operations::data::provide::{self, Provided, Request, Source};
+use process::signals::stop_requested;
+use serde_json::json;
+use toolkit::{
+    error::{CliError, Result, argument},
+    files,
+    members::MemberDirectory,
+    output::one_line,
+};
+use workflows::owner_store::ProfileStore;
+
+use super::services::{KeyOptions, OutputOptions};
+use crate::{
+    context::{Context, Session},
+    support::gate::AcceptArgs,
+};
+
+/// Arguments of `cgs data provide`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ProvideArgs {
+    /// Contract ID
+    contract: String,
+
+    /// File or directory with the unencrypted data
+    path: PathBuf,
+
+    /// Name that clean rooms use to request the data [default: the file's name without its extensions]
+    #[arg(long)]
+    name: Option<String>,
+
+    /// Write the encrypted files to this directory [default: your profile's store, or else the directory that you used last for
+    /// this data, or the current directory]
+    #[arg(long, value_name = "DIR")]
+    to: Option<PathBuf>,
+
+    /// Replace a grant or secret with this name that was stored in another way or from another profile
+    #[arg(long)]
+    replace: bool,
+
+    /// Follow symbolic links and include their targets
+    #[arg(long)]
+    follow_links: bool,
+
+    #[command(flatten)]
+    outputs: OutputOptions,
+
+    #[command(flatten)]
+    risks: AcceptArgs,
+
+    #[command(flatten)]
+    key: KeyOptions,
+}
+
+/// Arguments of `cgs data remove`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RemoveArgs {
+    /// Contract ID
+    contract: String,
+
+    /// Name of the data set
+    name: String,
+}
+
+pub(super) async fn run(args: &ProvideArgs, context: &Context) -> Result {
+    let source = Source::open(&args.path, args.follow_links)?;
+    let name = source
+        .data_name(args.name.as_deref())
+        .map_err(|why| argument!("{why}, and pass it with --name"))?;
+    context
+        .online(async |session| {
+            args.risks
+                .deposit(context, send(args, &name, source, session, context))
+                .await
+        })
+        .await
+}
+
+async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session, context: &Context) -> Result {
+    let contract = &args.contract;
+    let owner = context.owner(session)?;
+    let folder = |path: &Path| {
+        std::path::absolute(path)
+            .map(ProfileStore::Folder)
+            .map_err(CliError::file(path))
+    };
+    let store = match &args.to {
+        Some(to) => folder(to)?,
+        None => provide::default_store(contract, name, &owner)?.map_or_else(|| folder(Path::new(".")), Ok)?,
+    };
+    let people = MemberDirectory::new(session.members().await?);
+    let request = Request {
+        contract,
+        name,
+        store: store.clone(),
+        key: args.key.choices(contract, session, context).await?,
+        job_outputs: args.outputs.choice(),
+        is_replacing: args.replace,
+    };
+    let provided = tokio::select! {
+     provided = provide::provide(request, source, &owner) => provided,
+     () = interrupted() => Err(CliError::Interrupted),
+    };
+    let provided = provided.map_err(|why| match why.code() {
+        Some(provide::NAME_TAKEN) => CliError::Conflict(format!(
+            "you already have other data or a secret named {name} in {contract}. Pass --name or --replace"
+        )),
+        _ => why,
+    })?;
+    let mut value = json!({
+        "secretId": provided.secret_id,
+        "contractId": contract,
+        "name": name,
+        "store": store.to_string(),
+        "object": provided.object,
+        "version": provided.input.as_ref().map(|input| input.root()),
+        "parts": provided.parts,
+        "missing": provided.missing,
+    });
+    files::extend(&mut value, "", provided.services.to_json());
+    let me = one_line(people.name(session.me().unwrap_or_default()));
+    context.show(&value, || {
+        context.complete(&format!(
+            "provided {me}/{name} to {contract}{}",
+            describe(&provided, &store)
+        ))
+    })
+}
+
+/// Waits for a signal, and then leaves the encrypting thread a moment to delete its incomplete file.
+async fn interrupted() {
+    if stop_requested().await.is_err() {
+        std::future::pending::<()>().await;
+    }
+    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+}
+
+fn describe(provided: &Provided, store: &ProfileStore) -> String {
+    let mut text = String::new();
+    if let Some(parts) = &provided.parts {
+        text += &format!(" ({} of {} files were new or changed)", parts.uploaded, parts.total);
+    }
+    text += &provided.services.describe();
+    if let ProfileStore::Folder(folder) = store {
+        text += "\nthe clean room's operator needs this encrypted data in its --data-dir:";
+        for name in [&provided.object]
+            .into_iter()
+            .chain(provided.parts.as_ref().map(|parts| &parts.folder))
+        {
+            text += &format!("\n  {}", folder.join(name).display());
+        }
+    }
+    if !provided.missing.is_empty() {
+        text += &format!("\nclean rooms cannot use it yet:\n  {}", provided.missing.join("\n  "));
+    }
+    text
+}
+
+pub(super) async fn remove(args: &RemoveArgs, session: &Session, context: &Context) -> Result {
+    let RemoveArgs { contract, name } = args;
+    let deleted = provide::remove(contract, name, &context.owner(session)?).await?;
+    context.show(
+        &json!({ "contractId": contract, "name": name, "deletedObjects": deleted }),
+        || {
+            format!(
+                "removed {name} from {contract} (encrypted files deleted: {deleted})\nclean rooms keep what they have \
+             already read, and copies that you sent to others remain"
+            )
+        },
+    )
+}

@@ -1,0 +1,43 @@
+//! Runs the workflows of [`operations::data`] for the agent's member.
+
+use agent::Agent;
+use client::{ClientError, Profiles, Service};
+use operations::data::Owner;
+use toolkit::{error::CliError, reporter::Reporter};
+
+/// The parts of an [`Owner`] besides its connection.
+#[derive(Debug)]
+pub(crate) struct AgentOwner {
+    profile: Option<(Profiles, String)>,
+    reporter: Reporter,
+}
+
+impl AgentOwner {
+    pub(crate) fn new(agent: &Agent) -> Self {
+        Self {
+            profile: agent.profile(),
+            reporter: Reporter::new(Default::default(), |note| tracing::warn!(note, "while granting data")),
+        }
+    }
+
+    pub(crate) fn on<'a>(&'a self, service: &'a Service) -> Owner<'a> {
+        Owner {
+            service,
+            profile: self.profile.as_ref().map(|(profiles, name)| (profiles, name.as_str())),
+            reporter: &self.reporter,
+        }
+    }
+}
+
+/// Converts a workflow's error for a signed action. An error that is not the service's gets `code`.
+pub(crate) fn to_client_error(why: CliError, code: &str) -> ClientError {
+    match why {
+        CliError::Client(why) => why,
+        // With a status of 500 or above, a team portal keeps the approval request open for another attempt.
+        why => ClientError::Refused {
+            status: 502,
+            code: code.into(),
+            message: why.to_string(),
+        },
+    }
+}

@@ -1,0 +1,259 @@
+//! The page on which a member provides a data set to a contract, refreshes it and removes it.
+
+use askama::Template;
+use axum::{
+    Extension,
+    extract::{Multipart, Path, Query},
+};
+use http::StatusCode;
+use operations::data::{
+    provide::{self, ProvidedData, Request, Source},
+    services::KeyChoices,
+    trusted_hosts::TrustedHosts,
+};
+use serde::Deserialize;
+use toolkit::error::CliError;
+use workflows::{TextKind, owner_store::ProfileStore};
+
+use crate::{
+    FormPermission,
+    context::PageContext,
+    error_page::{Refusal, Result, stop_if_blocked, user_message},
+    file_download::download_file,
+    form::{EmptyForm, Form},
+    host_permission::HostPermission,
+    owner::{AgentOwner, to_client_error},
+    page::{PageLayout, Section, redirect_to},
+    routes::Routes,
+    text::segment,
+    text_pages::TextPages as _,
+    uploads::{MAX_UPLOAD_BYTES, PendingUpload, PendingUploads},
+    user::{ApprovalPage, FormAction, approval_page, describe_signature},
+};
+
+/// The error code of a failure in the owner's files, key service or storage.
+const FAILED: &str = "OwnerDataFailed";
+
+const PERMISSION_NEEDED: &str = "This contract admits only trusted hosts, so no clean room could read the data. If you accept \
+     that their operators can read it, tick the box and choose the file again.";
+
+pub(crate) fn routes() -> Routes {
+    Routes::new()
+        .page("/ui/contracts/{id}/data", show)
+        .upload(
+            "/ui/contracts/{id}/data",
+            FormPermission::Keys,
+            MAX_UPLOAD_BYTES,
+            receive,
+        )
+        .page("/ui/contracts/{id}/data/{name}/file", encrypted_file)
+        .form("/ui/contracts/{id}/data/{name}/remove", FormPermission::Keys, remove)
+        .with_extension(PendingUploads::default())
+}
+
+#[derive(Template)]
+#[template(path = "contracts/data.html")]
+struct DataPage<'a> {
+    frame: PageLayout,
+    contract: &'a str,
+    /// URL of the contract's page.
+    address: String,
+    data_sets: Vec<ProvidedData>,
+    /// The data set that has just been provided.
+    provided: Option<&'a str>,
+    name: &'a str,
+    problem: Option<String>,
+    /// Whether a secret that was stored in another way has the name.
+    is_taken: bool,
+    host: HostPermission,
+}
+
+impl<'a> DataPage<'a> {
+    async fn read(visit: &PageContext, contract: &'a str, host: HostPermission) -> Result<Self> {
+        let secrets = visit.service().secrets(contract).await?;
+        let me = visit.session.member_id().unwrap_or_default();
+        let mut data_sets = data_sets(visit, contract)?;
+        data_sets.retain(|data| secrets.contains(&format!("{me}_{}", data.name)));
+        Ok(Self {
+            frame: visit.frame(Section::Contracts),
+            contract,
+            address: TextKind::Contract.address(contract),
+            data_sets,
+            provided: None,
+            name: "",
+            problem: None,
+            is_taken: false,
+            host,
+        })
+    }
+}
+
+impl ApprovalPage for DataPage<'_> {
+    fn plain_headline(&self) -> String {
+        format!("Your data for {}", self.contract)
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        let page = page_url(self.contract);
+        let remove = |ProvidedData { name, .. }: &ProvidedData| {
+            FormAction::from_label(format!("{page}/{name}/remove"), &format!("remove {name}"))
+        };
+        self.data_sets
+            .iter()
+            .map(remove)
+            .chain([FormAction::from_label(page.clone(), "provide this data")])
+            .collect()
+    }
+}
+
+#[derive(Deserialize)]
+struct Notice {
+    provided: Option<String>,
+}
+
+async fn show(visit: PageContext, Path(contract): Path<String>, Query(notice): Query<Notice>) -> Result {
+    let host = HostPermission::read(visit.service(), &contract).await?;
+    let mut page = DataPage::read(&visit, &contract, host).await?;
+    page.provided = notice
+        .provided
+        .as_deref()
+        .filter(|name| page.data_sets.iter().any(|data| data.name == *name));
+    Ok(approval_page(StatusCode::OK, &page))
+}
+
+async fn receive(
+    visit: PageContext,
+    Extension(files): Extension<PendingUploads>,
+    Path(contract): Path<String>,
+    form: Multipart,
+) -> Result {
+    let file = files.receive(&visit.site, &contract, None, form).await;
+    let file = file.map_err(|why| why.with_next_step(page_url(&contract), "Choose another file"))?;
+    files.remove(&file.id);
+    let hosts = TrustedHosts::read(visit.service(), &contract).await?;
+    let needs_permission = hosts.is_permission_needed();
+    let mut host = HostPermission::new(hosts);
+    let prepared = match host.choose(&file.host_choice) {
+        Ok(()) if needs_permission && !host.is_allowed => Err(PERMISSION_NEEDED.to_owned()),
+        Ok(()) => open(&file).map_err(|why| format!("{why}.")),
+        Err(why) => Err(why.to_owned()),
+    };
+    let mut is_taken = file.is_replacing;
+    let problem = match prepared {
+        Ok((name, source)) => match send(&visit, &file, &name, source, &host).await {
+            Ok(()) => {
+                return Ok(redirect_to(&format!(
+                    "{}?provided={}",
+                    page_url(&contract),
+                    segment(&name)
+                )));
+            }
+            Err(why) => {
+                stop_if_blocked(&why, &contract)?;
+                is_taken |= why.code().as_deref() == Some(provide::NAME_TAKEN);
+                user_message(&why)
+            }
+        },
+        Err(problem) => problem,
+    };
+    let page = DataPage {
+        name: &file.data_name,
+        problem: Some(problem),
+        is_taken,
+        ..DataPage::read(&visit, &contract, host).await?
+    };
+    Ok(approval_page(StatusCode::UNPROCESSABLE_ENTITY, &page))
+}
+
+fn open(file: &PendingUpload) -> Result<(String, Source), CliError> {
+    provide::check_content(file.open()?, &file.name)?;
+    let source = Source::Stream(Box::new(file.open()?), file.name.clone());
+    Ok((
+        source.data_name(Some(file.data_name.trim()).filter(|name| !name.is_empty()))?,
+        source,
+    ))
+}
+
+/// The upload is part of the signed action, so a team portal authorises and logs it before the organisation's storage
+/// credentials are used.
+async fn send(
+    visit: &PageContext,
+    file: &PendingUpload,
+    name: &str,
+    source: Source,
+    host: &HostPermission,
+) -> Result<(), agent::Failure> {
+    let agent = visit.site.agent();
+    let owner = &AgentOwner::new(agent);
+    let contract = &file.contract;
+    let failed = |why| to_client_error(why, FAILED);
+    let store = match agent.data_store() {
+        Some(shared) => ProfileStore::Folder(shared.to_owned()),
+        None => match provide::default_store(contract, name, &owner.on(visit.service())).map_err(failed)? {
+            Some(store) => store,
+            None => ProfileStore::Folder(agent.page_files()?),
+        },
+    };
+    describe_signature(&format!(
+        "provide the data set {name} to {contract}, store it in {store}{}",
+        host.intent_suffix()
+    ));
+    let request = Request {
+        contract,
+        name,
+        store,
+        key: KeyChoices {
+            trusted_host: Some(host.is_allowed),
+            ..KeyChoices::default()
+        },
+        job_outputs: None,
+        is_replacing: file.is_replacing,
+    };
+    visit
+        .session
+        .signed(|service| async move {
+            provide::provide(request, source, &owner.on(&service))
+                .await
+                .map(drop)
+                .map_err(failed)
+        })
+        .await
+}
+
+async fn remove(visit: PageContext, Path((contract, name)): Path<(String, String)>, _: Form<EmptyForm>) -> Result {
+    let back = page_url(&contract);
+    let owner = AgentOwner::new(visit.site.agent());
+    describe_signature(&format!("remove the data set {name} from {contract}"));
+    visit
+        .session
+        .signed(|service| async move {
+            provide::remove(&contract, &name, &owner.on(&service))
+                .await
+                .map_err(|why| to_client_error(why, FAILED))
+        })
+        .await?;
+    Ok(redirect_to(&back))
+}
+
+async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
+    let data = data_sets(&visit, &contract)?.into_iter().find(|data| data.name == name);
+    let (path, object) = data
+        .and_then(|data| Some((data.local_file()?, data.object)))
+        .ok_or_else(|| {
+            Refusal::new(
+                StatusCode::NOT_FOUND,
+                "File not found.",
+                "The encrypted file for this data set is not stored on this machine.",
+            )
+        })?;
+    download_file(&path, &object)
+}
+
+fn data_sets(visit: &PageContext, contract: &str) -> client::Result<Vec<ProvidedData>> {
+    provide::provided(contract, &AgentOwner::new(visit.site.agent()).on(visit.service()))
+        .map_err(|why| to_client_error(why, FAILED))
+}
+
+fn page_url(contract: &str) -> String {
+    format!("{}/data", TextKind::Contract.address(contract))
+}
