@@ -45,6 +45,18 @@ os.symlink(cgs_job.inputs["patients"].resolve(), cgs_job.outputs / "link.csv")
 sys.exit(3)
 """
 
+WRITE_PARTS = """
+import pandas
+pandas.DataFrame({"year": [2025, 2026, 2026], "cost": [1, 20, 300]}).to_parquet("stays", partition_cols=["year"])
+"""
+READ_PARTS = """
+import cgs, duckdb, fsspec, pandas
+duckdb.register_filesystem(fsspec.filesystem("cgs"))
+print(pandas.read_parquet("cgs://ada/stays").query("year == 2026").cost.sum())
+print(*duckdb.sql("SELECT sum(cost) FROM read_parquet('cgs://ada/stays/*/*.parquet')").fetchall()[0])
+print(*(path.partition("/")[0] for path, _ in cgs.CleanRoom().files("ada/stays")))
+"""
+
 # The exit codes of cgs.
 FAILED = 1
 ARGUMENTS = 2
@@ -176,6 +188,25 @@ def suspended(process: int) -> Iterator[None]:
         yield
     finally:
         os.kill(process, signal.SIGCONT)
+
+
+def test_folder_is_one_input_for_jobs_and_libraries(parties: Consortium, installed: tools.Installed) -> None:
+    ada = parties.ada
+    directory = parties.directory
+    installed.run(WRITE_PARTS, "python", directory, {})
+    ada(f"data provide trial stays --to {parties.trial.about['data']}")
+    said = installed.run(READ_PARTS, "python", directory, parties.trial.settings)
+    assert said.splitlines() == ["320", "321", "year=2025 year=2026"]
+
+    (directory / "stays.sql").write_text("SELECT sum(cost) AS cost FROM stays WHERE year = '2026'")
+    ada("job try stays.sql --input ada/stays=stays --to tried-stays")
+    ada("job propose trial stays.sql --input ada/stays")
+    ada("job approve trial stays")
+    run = ada("job run trial stays --wait").strip()
+    ada(f"result review trial {run} --to reviewed-stays")
+    assert [file.read_text() for file in directory.glob("*-stays/**/result.csv")] == ["cost\n320\n"] * 2
+    ada(f"result reject trial {run} --reason unneeded")
+    ada("data remove trial stays")
 
 
 def test_invalid_jobs_are_refused_before_anyone_is_asked(parties: Consortium) -> None:

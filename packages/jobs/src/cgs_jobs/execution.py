@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from .archive import Archive, plan, plan_failure
-from .model import Limits, RunRecord, Script
+from .model import Limits, RunRecord, Script, has_parts
 from .outputs import Outputs
 from .sandbox import Launch, Sandbox, SandboxError, start_unconfined
 from .supervisor import Supervisor
@@ -23,9 +23,9 @@ def execute(
 ) -> RunRecord:
     """Runs `script` and writes exactly `limits.archive_bytes` to `archive`.
 
-    `inputs` maps file names, such as `patients.csv`, to regular files. If the runner is root, the script runs as
-    another user, and any input that is not world-readable is copied first. With `sandbox=None` nothing confines the
-    script, which is only suitable for an author's own code.
+    `inputs` maps file names, such as `patients.csv`, to regular files or directories of parts. If the runner is root,
+    the script runs as another user, and any input that is not world-readable is copied first. With `sandbox=None`
+    nothing confines the script, which is only suitable for an author's own code.
 
     Whatever goes wrong before the archive is written becomes the outcome `runner_error`. Nothing is logged, because
     even an error message can depend on the inputs.
@@ -45,7 +45,7 @@ def _run(
     script: Script, inputs: Mapping[str, Path], limits: Limits, sandbox: Sandbox | None, resources: ExitStack
 ) -> Archive:
     for name, path in inputs.items():
-        if not INPUT_NAME.fullmatch(name) or not path.is_file():
+        if not INPUT_NAME.fullmatch(name) or not (path.is_dir() if has_parts(name) else path.is_file()):
             raise ValueError(f"input {name!r} must be a regular file, with a name such as patients.csv")
     directory = resources.enter_context(tempfile.TemporaryDirectory(prefix="cgs-job-", ignore_cleanup_errors=True))
     control, init_control = socket.socketpair()

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import IO, Any, BinaryIO, cast
 
 from .execution import INPUT_NAME, execute
-from .model import Limits, Outcome, RunRecord, Script
+from .model import Limits, Outcome, RunRecord, Script, has_parts
 from .sandbox import Sandbox, SandboxError
 from .self_test import open_sandbox
 
@@ -101,7 +101,7 @@ def _read_inputs(options: Sequence[str]) -> dict[str, Path]:
         path = Path(file)
         if not file or not INPUT_NAME.fullmatch(name):
             raise ValueError(f"--input: expected a value such as patients=sample.csv, but got {option!r}")
-        if not path.is_file():
+        if not (path.is_dir() if has_parts(name) else path.is_file()):
             raise ValueError(f"--input {name}: {path} is not a file")
         identifier = name.partition(".")[0]
         if any(other.partition(".")[0] == identifier for other in inputs):

@@ -105,3 +105,8 @@ class RunRecord:
             "files": [asdict(file) for file in self.files],
             "notes": list(self.notes),
         }
+
+
+def has_parts(name: str) -> bool:
+    """Returns whether an input with this name, such as `claims.parquet.parts`, is a directory."""
+    return name.partition(".")[2].endswith(".parts")

@@ -20,6 +20,7 @@ from typing import Any, Self
 
 from . import environment, filesystem, seccomp
 from .model import MAX_SCRATCH_FILES, MIB, Limits, Script
+from .workspace import make_readable
 
 #: The script's user and group ID. If the runner is root, the script also has this ID on the host.
 NOBODY = 65534
@@ -185,10 +186,7 @@ def _job_mounts(launch: Launch, launcher: Path, changes_user: bool) -> list[str]
     for device in _DEVICES:
         options += ["--dev-bind", device, device]
     for name, path in launch.inputs.items():
-        source = path.resolve()
-        if changes_user and not source.stat().st_mode & stat.S_IROTH:
-            source = shutil.copyfile(source, launch.directory / f"input-{name}")
-            source.chmod(0o444)
+        source = _world_readable(path.resolve(), launch.directory / f"input-{name}") if changes_user else path.resolve()
         options += ["--ro-bind", str(source), str(_INPUTS / name)]
     # The C library reads these files for `os.cpu_count()` and its equivalents, from which libraries size their pools.
     cores = launch.directory / "cores"
@@ -258,3 +256,14 @@ def _spawn(
         # A signal to the runner's process group, such as Ctrl-C, must not look like a failure of the script.
         start_new_session=True,
     )
+
+
+def _world_readable(source: Path, copy: Path) -> Path:
+    """Returns an input that another user can read, which is copied to `copy` if necessary."""
+    if all(path.stat().st_mode & stat.S_IROTH for path in (source, *source.rglob("*"))):
+        return source
+    if source.is_dir():
+        make_readable(shutil.copytree(source, copy))
+    else:
+        shutil.copyfile(source, copy).chmod(0o444)
+    return copy

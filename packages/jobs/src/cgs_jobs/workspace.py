@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import os
 import shutil
+import tarfile
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import BinaryIO
+from typing import IO, BinaryIO
+
+from .model import has_parts
 
 COPY_BYTES = 1 << 20
+TAR_BUFFER_BYTES = 64 << 10
 MEMORY_FILE_SYSTEMS = ("tmpfs", "ramfs")
 
 
@@ -55,7 +59,30 @@ class Workspace:
 
 
 def stage(data: BinaryIO, file: Path) -> Path:
-    """Copies an input to a new read-only file in constant memory, and returns `file`."""
+    """Copies an input to a new read-only file, or its parts to a new directory, and returns `file`."""
+    if not has_parts(file.name):
+        return _copy(data, file)
+    file.mkdir()
+    with tarfile.open(fileobj=data, mode="r|", bufsize=TAR_BUFFER_BYTES) as archive:
+        for entry in archive:
+            # The owner chooses the format, so this can also be an archive that the sidecar has not built.
+            names = entry.name.split("/")[1:]
+            content = archive.extractfile(entry) if entry.isfile() else None
+            if content is None or not names or {"", ".", ".."} & set(names):
+                raise ValueError(f"the input {file.name} has an invalid part")
+            file.joinpath(*names[:-1]).mkdir(parents=True, exist_ok=True)
+            _copy(content, file.joinpath(*names))
+    make_readable(file)
+    return file
+
+
+def make_readable(directory: Path) -> None:
+    """Lets a script that runs as another user read everything in a directory."""
+    for path in (directory, *directory.rglob("*")):
+        path.chmod(0o755 if path.is_dir() else 0o444)
+
+
+def _copy(data: IO[bytes], file: Path) -> Path:
     with file.open("xb") as copy:
         shutil.copyfileobj(data, copy, COPY_BYTES)
     # The script can run as another user. The private directory keeps everybody else out.

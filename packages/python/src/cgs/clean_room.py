@@ -163,9 +163,9 @@ class CleanRoom:
         with Path(file).open("rb") as content:
             return self._sidecar.upload(target, content).text("file")
 
-    def _reopen(self, name: str, opening: str) -> Data:
+    def _reopen(self, name: str, opening: str, part: str | None = None) -> Data:
         """Opens data as one of several files that share an opening."""
-        return opened(self._sidecar, address(name, None, opening), is_shared=True)
+        return opened(self._sidecar, address(name, None, opening, part=part), is_shared=True)
 
     def read(self, name: str, *, file: str | None = None) -> bytes:
         """Reads an entire dataset into memory. The arguments are the same as for `open`."""

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 RANGE = re.compile(r"bytes (\d+)-\d+/(\d+)")
 VERSION_HEADER = "x-cgs-data-version"
+PARTS_HEADER = "x-cgs-data-parts"
 GRANTED = "granted"
 
 
@@ -59,9 +60,9 @@ class Data(io.BufferedReader):
         return super().seek(offset, whence)
 
 
-def address(name: str, file: str | None, opening: str, version: str | None = None) -> str:
+def address(name: str, file: str | None, opening: str, version: str | None = None, part: str | None = None) -> str:
     """Returns the path of data: requests with the same opening read the same file, with one release of its key."""
-    return path("data", *name.split("/", 1), file=file, open=opening, version=version)
+    return path("data", *name.split("/", 1), file=file, open=opening, version=version, part=part)
 
 
 def opened(sidecar: Endpoint, target: str, *, is_shared: bool = False) -> Data:
@@ -99,6 +100,8 @@ class Pieces(io.RawIOBase):
         """Length of the data, if the sidecar answers with parts of them."""
         self.tag = first.getheader("etag")
         self.granted_version = first.getheader(VERSION_HEADER)
+        self.has_files = first.getheader(PARTS_HEADER) is not None
+        """Whether the data is the archive of a dataset whose files can also be read one by one."""
         self._stuck = Interruption(0)
 
     def readable(self) -> bool:

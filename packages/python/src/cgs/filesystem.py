@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import json
 import secrets
 import threading
 import time
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
 SHARED = 60.0
 """Seconds from the first use of a file on for which later ones read the same opening."""
 
+SHARED_FILES = 540.0
+"""Seconds for which an unused dataset of many files stays open. The sidecar keeps it for ten minutes."""
+
 
 @dataclass
 class Opening:
@@ -34,6 +38,33 @@ class Opening:
     since: float = field(default_factory=time.time)
     about: dict[str, Any] | None = None
     """What `info` returns, once that is known."""
+    entries: dict[str, dict[str, Any]] = field(default_factory=dict)
+    """What `info` returns for each path within a dataset that has many files."""
+    used: float = field(default_factory=time.time)
+
+    def has_expired(self) -> bool:
+        """Returns whether to open the data again. Many files stay open while in use, so that versions never mix."""
+        return time.time() - (self.used if self.entries else self.since) > (SHARED_FILES if self.entries else SHARED)
+
+    def add_files(self, name: str, parts: list[dict[str, Any]], version: str) -> None:
+        """Records a dataset's files and their directories."""
+        for number, part in enumerate(parts):
+            path = f"{name}/{part['path']}"
+            self.entries[path] = {
+                "name": path,
+                "size": part["size"],
+                "type": "file",
+                "version": version,
+                "part": number,
+            }
+            while path != name:
+                path = path.rpartition("/")[0]
+                self.entries[path] = {"name": path, "size": 0, "type": "directory", "version": version}
+
+
+def dataset_of(path: str) -> str:
+    """Returns the `OWNER/NAME` with which a path starts."""
+    return "/".join(path.split("/")[:2])
 
 
 class SharedFile(io.BufferedIOBase):
@@ -119,6 +150,8 @@ class SharedFile(io.BufferedIOBase):
 class CleanRoomFileSystem(AbstractFileSystem):  # type: ignore[misc]
     """Read-only access to a clean room's datasets, as in `pandas.read_parquet("cgs://birch/claims")`.
 
+    A directory from `cgs data provide` appears as a directory, as in `cgs://birch/claims/*.parquet`.
+
     To register the file system, install the SDK with its `fsspec` extra. It takes the same options as `CleanRoom`.
 
     Libraries often open a file several times in order to read it once. All opens within a minute therefore share one
@@ -136,16 +169,27 @@ class CleanRoomFileSystem(AbstractFileSystem):  # type: ignore[misc]
         self._openings: dict[str, Opening] = {}
 
     def _opening(self, path: str) -> Opening:
-        known = self._openings.get(path)
-        if known is not None and time.time() - known.since > SHARED:
-            self._openings.pop(path, None)
-        return self._openings.setdefault(path, Opening())
+        name = dataset_of(path)
+        known = self._openings.get(name)
+        if known is not None and known.has_expired():
+            self._openings.pop(name, None)
+        opening = self._openings.setdefault(name, Opening())
+        opening.used = time.time()
+        return opening
 
     def _open(self, path: str, mode: str = "rb", **_: Any) -> SharedFile:
         if mode != "rb":
             raise NotImplementedError("datasets are read-only. Use `submit` to export a result from the clean room")
+        if path == dataset_of(path):
+            return SharedFile(self._data(path))
+        part = self.info(path).get("part")
+        if part is None:
+            raise IsADirectoryError(path)
+        return SharedFile(self._data(path, str(part)))
+
+    def _data(self, path: str, part: str | None = None) -> Data:
         try:
-            return SharedFile(self._room._reopen(path, self._opening(path).id))
+            return self._room._reopen(dataset_of(path), self._opening(path).id, part)
         except NotFound as why:
             raise FileNotFoundError(str(why)) from why
 
@@ -156,12 +200,19 @@ class CleanRoomFileSystem(AbstractFileSystem):  # type: ignore[misc]
         """
         path = self._strip_protocol(path)
         opening = self._opening(path)
+        name = dataset_of(path)
         if opening.about is None:
-            with self._open(path) as data:
+            with self._data(name) as data:
                 # If the sidecar reports no version, the data may differ each time that it is opened.
                 version = data.version or opening.id
-                opening.about = {"name": path, "size": data.size, "type": "file", "version": version}
-        return dict(opening.about)
+            if data.raw.has_files:
+                with self._data(name, "list") as listing:
+                    opening.add_files(name, json.load(listing)["parts"], version)
+            opening.about = {"name": name, "size": data.size, "type": "file", "version": version}
+        found = opening.entries.get(path, opening.about if path == name else None)
+        if found is None:
+            raise FileNotFoundError(path)
+        return dict(found)
 
     def exists(self, path: str, **_: Any) -> bool:
         """Returns whether a file exists. If the file exists but cannot be read, the read error is raised."""
@@ -176,17 +227,19 @@ class CleanRoomFileSystem(AbstractFileSystem):  # type: ignore[misc]
         return datetime.fromtimestamp(self._opening(self._strip_protocol(path)).since, timezone.utc)
 
     def ls(self, path: str, detail: bool = True, **_: Any) -> list[Any]:
-        """Lists a single file. Raises `NotImplementedError` for a directory, because the sidecar cannot list data."""
+        """Lists a dataset's files. Raises `NotImplementedError` for an owner, whose datasets cannot be listed."""
         path = self._strip_protocol(path)
         if "/" not in path:
             raise NotImplementedError("a clean room cannot list datasets. Specify one as cgs://OWNER/NAME")
         found = self.info(path)
-        return [found if detail else found["name"]]
+        entries = self._opening(path).entries
+        listed = [dict(entry) for name, entry in entries.items() if name.rpartition("/")[0] == path] or [found]
+        return listed if detail else [entry["name"] for entry in listed]
 
     def invalidate_cache(self, path: str | None = None) -> None:
         """Forces a file, or all files if no path is given, to be reopened on next use."""
         if path is None:
             self._openings.clear()
         else:
-            self._openings.pop(self._strip_protocol(path), None)
+            self._openings.pop(dataset_of(self._strip_protocol(path)), None)
         super().invalidate_cache(path)

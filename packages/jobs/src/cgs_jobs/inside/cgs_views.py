@@ -6,7 +6,7 @@ detected once from the whole file, checked, and written into the view.
 
 import re
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,7 +14,15 @@ from typing import cast
 
 import duckdb
 from cgs_columns import Column, Expression, check, conversions_for, identifier, literal
+from cgs_files import InputFiles
 from duckdb.sqltypes import DuckDBPyType
+
+_READ_ERRORS = (
+    duckdb.BinderException,
+    duckdb.ConversionException,
+    duckdb.InvalidInputException,
+    duckdb.NotImplementedException,
+)
 
 #: DuckDB skips any number of lines to reach rows of equal length. More than this many are data, not a title.
 _MAX_TITLE_LINES = 20
@@ -38,25 +46,25 @@ _JSON_FORMATS = {
 
 def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script: str) -> None:
     """Creates the view for an input, unless its format is not a table's or the file cannot be read as one."""
-    file = literal(str(path))
+    files = InputFiles(path)
     try:
-        match path.name.lower().removesuffix(".gz").removesuffix(".zst").partition(".")[2].split(".")[-1]:
+        match files.format:
             case "csv":
-                view = _csv_view(connection, file, None, script)
+                view = _csv_view(connection, files, None, script)
             case "tsv":
-                view = _csv_view(connection, file, "\t", script)
+                view = _csv_view(connection, files, "\t", script)
             case "json" | "jsonl" | "ndjson":
-                view = _json_view(connection, file)
+                view = _json_view(connection, files)
             case "parquet":
-                view = _View(f"FROM read_parquet({file})")
+                view = _parquet_view(connection, files)
             case _:
                 return
         connection.execute(f"CREATE VIEW {identifier(name)} AS {view.query}")
-    except (duckdb.InvalidInputException, duckdb.ConversionException, duckdb.NotImplementedException, _LayoutError):
+    except (*_READ_ERRORS, _LayoutError):
         # The script may read the file with its own options. DuckDB's message is omitted because it can quote a row.
         print(
             f"The input {name} has no view, because DuckDB cannot read it with the default options. It may not be "
-            f"UTF-8 text, or its rows may differ in their number of fields. Read 'inputs/{path.name}' directly, with "
+            f"UTF-8 text, or its rows or files may differ in their fields. Read 'inputs/{path.name}' directly, with "
             "options such as encoding = 'latin-1'.",
             file=sys.stderr,
         )
@@ -117,7 +125,9 @@ def _struct(types: dict[str, str]) -> str:
 
 
 def _sniff(connection: duckdb.DuckDBPyConnection, file: str, delimiter: str | None, comment: str) -> _CsvLayout:
-    options = f", comment = {literal(comment)}" + (f", delim = {literal(delimiter)}" if delimiter else "")
+    options = f", comment = {literal(comment)}, hive_partitioning = false" + (
+        f", delim = {literal(delimiter)}" if delimiter else ""
+    )
     [row] = connection.execute(
         "SELECT Delimiter, Quote, Escape, Comment, SkipRows, HasHeader, Columns, DateFormat, TimestampFormat "
         f"FROM sniff_csv({file}, sample_size = -1, buffer_size = {_SNIFF_BUFFER_BYTES}{options})"
@@ -135,7 +145,29 @@ def _sniff(connection: duckdb.DuckDBPyConnection, file: str, delimiter: str | No
     return layout
 
 
-def _csv_view(connection: duckdb.DuckDBPyConnection, file: str, delimiter: str | None, script: str) -> _View:
+def _select(values: str, files: InputFiles, source: str) -> str:
+    return f"SELECT {', '.join([values, *map(identifier, files.partitions)])} FROM {source}"
+
+
+def _require_distinct(files: InputFiles, columns: Iterable[str]) -> None:
+    """DuckDB would replace a column's values with those of a partition that has the same name."""
+    if set(map(str.lower, files.partitions)) & set(map(str.lower, columns)):
+        raise _LayoutError
+
+
+def _parquet_view(connection: duckdb.DuckDBPyConnection, files: InputFiles) -> _View:
+    # Without `union_by_name`, the first file's columns and types would apply to all files.
+    plain = f"FROM read_parquet({files.plain}, union_by_name = true)"
+    columns = [row[0] for row in connection.execute(f"DESCRIBE {plain}").fetchall()]
+    # Polars also writes the partition columns into the files.
+    if set(files.partitions) <= set(columns):
+        return _View(plain)
+    _require_distinct(files, columns)
+    return _View(f"FROM read_parquet({files.partitioned}, union_by_name = true)")
+
+
+def _csv_view(connection: duckdb.DuckDBPyConnection, files: InputFiles, delimiter: str | None, script: str) -> _View:
+    file = files.largest
     try:
         # A row can start with `#`, so comments are allowed only if the file cannot be read otherwise.
         layout = _sniff(connection, file, delimiter, "")
@@ -146,19 +178,30 @@ def _csv_view(connection: duckdb.DuckDBPyConnection, file: str, delimiter: str |
         with suppress(duckdb.InvalidInputException, _LayoutError):
             commented = _sniff(connection, file, delimiter, "#")
             layout = commented if len(commented.columns) > 1 else layout
+    if len(files.each) > 1 and not layout.quote:
+        # The other files may have quoted values.
+        layout.quote = '"'
+    if len(files.each) > 1 and not layout.escape:
+        layout.escape = layout.quote
     columns = [
         Column(column["name"], conversions_for(column["type"], layout.formats(column["type"])))
         for column in layout.columns
     ]
-    source = (
-        f"read_csv({file}, auto_detect = false, delim = {literal(layout.delimiter)}, quote = {literal(layout.quote)}, "
+    options = (
+        f"auto_detect = false, delim = {literal(layout.delimiter)}, quote = {literal(layout.quote)}, "
         f"escape = {literal(layout.escape)}, comment = {literal(layout.comment)}, skip = {layout.skip}, "
-        f"header = {layout.header}, columns = {_struct({column.name: 'VARCHAR' for column in columns})})"
+        f"columns = {_struct({column.name: 'VARCHAR' for column in columns})}"
     )
+    if layout.header and len(files.each) > 1:
+        heads = (f"FROM read_csv({one}, {options}, header = false, hive_partitioning = false)" for one in files.each)
+        if len({connection.execute(f"{head} LIMIT 1").fetchone() for head in heads} - {None}) > 1:
+            raise _LayoutError
+    _require_distinct(files, (column.name for column in columns))
+    source = f"read_csv({files.partitioned}, {options}, header = {layout.header})"
     check(connection, source, columns)
 
     values = ", ".join(f"{column.value()} AS {identifier(column.name)}" for column in columns)
-    view = _View(f"SELECT {values} FROM {source}", column_notes={column.name: column.notes for column in columns})
+    view = _View(_select(values, files, source), column_notes={column.name: column.notes for column in columns})
     if layout.skip:
         view.notes.append(f"the header is taken to be line {layout.skip + 1}, and the lines before it are skipped.")
     if layout.comment:
@@ -225,18 +268,22 @@ class _JsonType:
         return f"{children['child']}[]" if self.detected.id == "list" else f"MAP({', '.join(children.values())})"
 
 
-def _json_view(connection: duckdb.DuckDBPyConnection, file: str) -> _View:
-    whole_file = f"FROM read_json({file}, sample_size = -1)"
+def _json_view(connection: duckdb.DuckDBPyConnection, files: InputFiles) -> _View:
+    file = files.plain
+    whole_file = f"FROM read_json({file}, sample_size = -1, maximum_sample_files = -1)"
     described = connection.execute(f"DESCRIBE {whole_file}").fetchall()
     types = {name: _JsonType.new(name, connection.sqltype(kind)) for name, kind, *_ in described}
     fields = [entry for kind in types.values() for entry in kind.fields()]
     read_as = _struct({name: kind.sql(converted=False) for name, kind in types.items()})
     # If the values are not objects with common keys, DuckDB returns each whole value in a column named `json`.
     records = list(types) != ["json"] or _has_only_key_json(connection, file)
-    source = f"read_json({file}, records = {records}, columns = {read_as})"
+    _require_distinct(files, types)
+    source = f"read_json({files.partitioned}, records = {records}, columns = {read_as})"
     keys = [Column(name, [], declared=True) for name, kind, *_ in described if records and kind != '"NULL"']
     check(connection, source, [*keys, *(column for _, column in fields)])
     if any(key.rows == 0 for key in keys):
+        if files.partitions:
+            raise _LayoutError
         # DuckDB renames keys that differ only in case, and a list of columns cannot refer to them.
         return _View(whole_file, ["some keys are renamed, so numbers and dates are not checked for lost precision."])
 
@@ -249,7 +296,7 @@ def _json_view(connection: duckdb.DuckDBPyConnection, file: str) -> _View:
         for name, kind in types.items()
     )
     notes = {name: [note for _, column in kind.fields() for note in column.notes] for name, kind in types.items()}
-    return _View(f"SELECT {values} FROM {source}", column_notes=notes)
+    return _View(_select(values, files, source), column_notes=notes)
 
 
 def _has_only_key_json(connection: duckdb.DuckDBPyConnection, file: str) -> bool:

@@ -1,0 +1,41 @@
+"""The files of an input, as arguments for DuckDB's readers."""
+
+import glob
+from pathlib import Path
+
+from cgs_columns import literal
+
+
+class InputFiles:
+    """A single file, or the data files in a directory of parts."""
+
+    def __init__(self, path: Path) -> None:
+        name = path.name.lower()
+        paths = [path]
+        #: The columns that directories such as `year=2026` define.
+        self.partitions: list[str] = []
+        if path.is_dir():
+            name = name.removesuffix(".parts")
+            found = sorted(file for file in path.rglob("*") if file.is_file() and _is_data(file.relative_to(path)))
+            # Spark writes an empty text file for a partition without rows.
+            paths = [file for file in found if file.stat().st_size] or found or paths
+            folders = (folder for file in paths for folder in file.relative_to(path).parts[:-1])
+            self.partitions = list(dict.fromkeys(folder.partition("=")[0] for folder in folders if "=" in folder))
+        self.format = name.removesuffix(".gz").removesuffix(".zst").partition(".")[2].split(".")[-1]
+        #: Each file, and the file from which a layout is detected.
+        self.each = [_exact(file) for file in paths]
+        self.largest = _exact(max(paths, key=lambda file: file.stat().st_size))
+        #: All files, without and with their partition columns. These stay text, so that 007 does not become 7.
+        listed = f"[{', '.join(self.each)}]"
+        self.plain = f"{listed}, hive_partitioning = false"
+        with_partitions = f"{listed}, hive_partitioning = true, hive_types_autocast = false"
+        self.partitioned = with_partitions if self.partitions else self.plain
+
+
+def _is_data(path: Path) -> bool:
+    """Leaves out markers and checksums, as Spark does."""
+    return not any(name.startswith(".") or (name.startswith("_") and "=" not in name) for name in path.parts)
+
+
+def _exact(path: Path) -> str:
+    return str(literal(glob.escape(str(path))))
