@@ -46,6 +46,8 @@ const CHUNK_LEN: usize = 256 << 10;
 /// The error code that the HTTP routes report with status 404.
 pub(crate) const NOT_FOUND: &str = "DataNotFound";
 
+const DAMAGED: &str = "DataDamaged";
+
 /// Parses the data keys from the secret in which the owner stored them, either as a key file or as its base64 encoding.
 ///
 /// # Errors
@@ -167,6 +169,8 @@ impl OpenData {
                 // Files that have the same version are copies of each other.
                 Ok(data) if version.is_some() || (number == 0 && found.has_exact) => return Ok(data),
                 Ok(data) => opened.push(data),
+                // This file matches the grant, so its fault explains more than the other files' mismatches.
+                Err(why) if why.has_code(DAMAGED) => refused = Some(why),
                 Err(why) => refused = refused.or(Some(why)),
             }
         }
@@ -197,8 +201,9 @@ impl OpenData {
         if matches!(grant.files, GrantedFiles::Parts(_)) {
             let index =
                 seekable.ok_or_else(|| io::Error::other("a data set with parts needs storage that supports ranges"));
-            let parts = index.and_then(|index| PartSet::new(index, read_index(content)?));
-            return OpenedFile::Parts(Arc::new(parts.map_err(fault)?)).read_from(0, None);
+            let parts = PartSet::new(index.map_err(fault)?, read_index(content).map_err(fault)?);
+            let parts = parts.map_err(|why| SidecarError::input(DAMAGED, format!("{name} is incomplete: {why}.")))?;
+            return OpenedFile::Parts(Arc::new(parts)).read_from(0, None);
         }
         let opened = seekable.map(OpenedFile::Single);
         if let Some(opened) = &opened {
@@ -320,7 +325,7 @@ pub(crate) fn read_error(file: &str, why: &io::Error) -> SidecarError {
         return why.clone().into_sidecar_error(file);
     }
     let code = match cause.and_then(|cause| cause.downcast_ref::<AgeError>()) {
-        Some(AgeError::Damaged(_) | AgeError::Truncated) => "DataDamaged",
+        Some(AgeError::Damaged(_) | AgeError::Truncated) => DAMAGED,
         None if why.kind() == io::ErrorKind::NotFound => {
             return SidecarError::input(NOT_FOUND, format!("The file {file} was not found."));
         }

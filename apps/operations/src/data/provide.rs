@@ -13,12 +13,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::{ClientError, with_precondition};
+use client::{ClientError, Service, with_precondition};
 use crypto::{
     age::Identity,
     dataset::{DataLabel, GrantedFiles, InputVersion, format_of, format_of_parts, write_index},
 };
 use futures_util::future::BoxFuture;
+use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, usage},
     new_file::make_directory,
@@ -200,7 +201,7 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
         let missing = services.missing_steps(contract, service).await?;
         prepare_store(store, &source, owner)?;
 
-        journal.begin(store, &object, &services)?;
+        journal.begin(store, &object, &readers(&services, service).await?)?;
         let upload = Upload {
             store,
             object: &object,
@@ -270,6 +271,15 @@ async fn send(
         }
     };
     Ok((version.map(|version| InputVersion { version, format }), counts))
+}
+
+/// Identifies those who can obtain a grant's key. When they change, the earlier ones must not keep the parts' keys.
+async fn readers(services: &ChosenServices, service: &Service) -> Result<Value> {
+    let chain = service.custody().await?.chain;
+    let quorum = chain.current_epoch().map(|epoch| (epoch.threshold, &epoch.holders));
+    let is_bound = chain.origins().any(|(_, origin)| origin.binding.is_some());
+    let kek = services.grant.key.as_ref().map(|key| key.kek());
+    Ok(json!([kek, services.allows_trusted_host, quorum, is_bound]))
 }
 
 async fn finish(journal: Journal<'_>, contract: &str, secret_id: &str, owner: &Owner<'_>) -> Result {

@@ -24,6 +24,7 @@ mod nodes;
 mod offline;
 mod orientation;
 mod pin;
+mod provide;
 mod proxies;
 mod reading;
 mod recovery;

@@ -7,6 +7,7 @@ mod granting;
 mod isolation;
 mod outputs;
 mod owner;
+mod providing;
 mod proxy;
 mod reading;
 mod records;
@@ -39,6 +40,8 @@ async fn owners_keep_control_of_their_keys_and_data() -> Result<()> {
     outputs::job_outputs_reach_only_the_allowed_folder(&scene).await?;
     records::recovery_shares_reveal_no_data_key(&scene)?;
     records::audits_accept_and_show_each_access(&scene).await?;
+    providing::folder_needs_one_release_and_is_fetched_once(&scene).await?;
+    providing::upload_for_another_key_leaves_the_granted_object(&scene).await?;
     granting::later_grants_keep_the_key_service_and_the_store(&scene).await?;
     granting::signed_url_is_not_saved_and_held_key_cannot_move(&scene).await?;
     granting::every_grant_of_a_file_reports_its_version(&scene).await?;

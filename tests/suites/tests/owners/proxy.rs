@@ -108,6 +108,12 @@ impl Proxy {
         self.state.requests.borrow().clone()
     }
 
+    pub fn forget(&self, is_selected: impl Fn(&Request) -> bool) {
+        self.state
+            .requests
+            .send_modify(|requests| requests.retain(|request| !is_selected(request)));
+    }
+
     pub fn count(&self) -> usize {
         self.state.requests.borrow().len()
     }

@@ -207,6 +207,13 @@ impl Sidecar {
         self.port
     }
 
+    /// Returns the process's peak resident memory in KiB.
+    pub fn peak_memory(&self) -> Result<usize> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.0.id()))?;
+        let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
+        Ok(peak.ok_or("the status has no peak")?.parse()?)
+    }
+
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.file("log")).unwrap_or_default()
     }

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use toolkit::error::{CliError, Result, usage};
 use workflows::owner_store::ProfileStore;
 
-use crate::data::{owner::Owner, record::fingerprints, services::ChosenServices};
+use crate::data::{owner::Owner, record::fingerprints};
 
 pub(super) const CONCURRENT_REQUESTS: usize = 4;
 
@@ -145,13 +145,9 @@ impl<'a> Journal<'a> {
                 == transaction
     }
 
-    /// Starts a version whose file or index is `object`.
-    pub(super) fn begin(&mut self, store: &ProfileStore, object: &str, services: &ChosenServices) -> Result {
-        let scope = json!([
-            store,
-            services.grant.key.as_ref().map(|key| key.kek()),
-            services.allows_trusted_host
-        ]);
+    /// Starts a version whose file or index is `object`. `readers` identifies those who can obtain its key.
+    pub(super) fn begin(&mut self, store: &ProfileStore, object: &str, readers: &Value) -> Result {
+        let scope = json!([store, readers]);
         if scope != self.record.scope {
             self.record.scope = scope;
             self.record.salt = crypto::random_bytes()?;

@@ -1,5 +1,6 @@
 //! Checks, for each refusal of the deposit gate, that no secret leaves the web UI, the team portal or the agent.
 
+mod grants;
 mod other_users;
 mod servers;
 
@@ -23,13 +24,14 @@ const RISKS_PAGE: &str = "/ui/contracts/study/risks";
 enum Deposit {
     Key,
     Table,
+    Data,
     SealedText,
 }
 
-const ALL_DEPOSITS: &[Deposit] = &[Deposit::Key, Deposit::Table, Deposit::SealedText];
+const ALL_DEPOSITS: &[Deposit] = &[Deposit::Key, Deposit::Table, Deposit::Data, Deposit::SealedText];
 
 /// The deposits that go to the contract `study`.
-const STUDY_DEPOSITS: &[Deposit] = &[Deposit::Key, Deposit::Table];
+const STUDY_DEPOSITS: &[Deposit] = &[Deposit::Key, Deposit::Table, Deposit::Data];
 
 impl Consortium {
     fn serve(&self, interface: Interface) -> Server {
@@ -58,7 +60,11 @@ impl Consortium {
             _ => self.submit(client, deposit, &name, [&members[0].id, &members[1].id]),
         };
         assert!(self.recorder.received() > 0, "{name}: {response:#?}");
-        let secret = if deposit == Deposit::Table { TABLE_KEY } else { SECRET };
+        let secret = if matches!(deposit, Deposit::Table | Deposit::Data) {
+            TABLE_KEY
+        } else {
+            SECRET
+        };
         (response, self.recorder.has_seen(secret))
     }
 
@@ -70,6 +76,10 @@ impl Consortium {
                 "/ui/contracts/study/secrets",
                 &[token, ("name", name), ("value", SECRET)],
             ),
+            Deposit::Data => {
+                let file = format!("@{}", self.founder.directory.join("text.json").display());
+                client.upload("/ui/contracts/study/data", &[token, ("name", name), ("file", &file)])
+            }
             Deposit::SealedText => {
                 let [first, second] = parties.map(|party| ("party", party));
                 let fields = [token, ("id", name), ("text", SECRET), ("sealed", "yes"), first, second];
@@ -97,7 +107,7 @@ impl Consortium {
             let server = self.serve(interface);
             let client = server.client("lea");
             for &deposit in deposits {
-                if (interface, deposit) != (Interface::Agent, Deposit::Table) {
+                if !matches!((interface, deposit), (Interface::Agent, Deposit::Table | Deposit::Data)) {
                     let (response, is_seen) = self.send(interface, &client, deposit);
                     check(&server, &client, deposit, response, is_seen);
                 }

@@ -1,0 +1,158 @@
+//! Tests `cgs data provide` with a folder, and with a clean room on a trusted host.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a panic is the failure report of a test"
+)]
+
+use std::{fs, path::PathBuf};
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::support::{CGS, Node, TestUser, open_service};
+
+/// An owner whose store is the directory `store`, and whose contracts admit only its own trusted host.
+pub(crate) struct Site {
+    pub(crate) owner: TestUser,
+    _node: Node,
+    _scratch: TempDir,
+}
+
+impl Site {
+    pub(crate) fn new(contracts: &[&str]) -> Self {
+        let (scratch, node, owner) = open_service();
+        owner.write("text.json", &json!("Counts of people."));
+        fs::create_dir(owner.directory.join("store")).unwrap();
+        for line in ["room keygen operator.key", "data store store"] {
+            owner.run_line(line).expect_exit(0);
+        }
+        for contract in contracts {
+            owner.run_json(&format!("contract create {contract} --file text.json"));
+            owner.decide(&format!("contract propose {contract}"));
+            owner.decide(&format!(
+                "policy propose {contract} --trusted-host operator.key.pub --operator Elm"
+            ));
+        }
+        Self {
+            owner,
+            _node: node,
+            _scratch: scratch,
+        }
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.owner.directory.join(name)
+    }
+
+    pub(crate) fn write(&self, name: &str, content: &str) {
+        fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+        fs::write(self.path(name), content).unwrap();
+    }
+
+    /// Returns the entries of a folder in the store.
+    pub(crate) fn objects(&self, folder: &str) -> Vec<PathBuf> {
+        fs::read_dir(self.path("store").join(folder))
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+            .collect()
+    }
+
+    /// Returns a data set as a workload reads it, or the error message.
+    pub(crate) fn read(&self, contract: &str, name: &str) -> Result<String, String> {
+        self.run(contract, &format!("{CGS} data open member0/{name} --to -"))
+    }
+
+    fn run(&self, contract: &str, script: &str) -> Result<String, String> {
+        let room = format!("room run {contract} --trusted-host-key operator.key --data-dir store -- sh -ec");
+        let output = self.owner.cgs(&room.split(' ').chain([script]).collect::<Vec<_>>());
+        if output.code == 0 {
+            Ok(output.out)
+        } else {
+            Err(output.err)
+        }
+    }
+}
+
+#[test]
+fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
+    let site = Site::new(&["trial"]);
+    let provide = || site.owner.run_json("data provide trial claims --allow-trusted-host")["parts"]["uploaded"].take();
+    let compare = || {
+        site.run(
+            "trial",
+            &format!("rm -rf copy; {CGS} data open member0/claims --to copy; diff -r claims copy"),
+        )
+    };
+    let long = format!("claims/year=2026/{} ü#.csv", "x".repeat(150));
+    for (name, content) in [("claims/_SUCCESS", ""), ("claims/a.csv", "first"), (&long, "other")] {
+        site.write(name, content);
+    }
+    assert_eq!(provide(), 3);
+    compare().unwrap();
+    let earlier = site.objects("claims.trial.parts");
+
+    site.write("claims/a.csv", "later");
+    assert_eq!(provide(), 1);
+    compare().unwrap();
+    let changed = site
+        .objects("claims.trial.parts")
+        .into_iter()
+        .find(|part| !earlier.contains(part))
+        .unwrap();
+    for other in earlier {
+        fs::copy(other, &changed).unwrap();
+        let said = compare().unwrap_err();
+        assert!(said.contains("DataExchanged") && !site.path("copy").exists(), "{said}");
+    }
+    fs::remove_file(&changed).unwrap();
+    assert!(compare().unwrap_err().contains("must be beside it"));
+
+    assert_eq!(provide(), 1);
+    compare().unwrap();
+    site.owner.run_json("data remove trial claims");
+    assert!(site.objects("").is_empty());
+}
+
+#[test]
+fn wrong_input_is_refused_and_changes_nothing() {
+    let site = Site::new(&["trial"]);
+    site.write("claims/a.csv", "rows");
+    fs::create_dir(site.path("empty")).unwrap();
+    for (arguments, fix) in [
+        ("trial operator.key", "private key"),
+        ("trial empty", "0 files"),
+        ("trial claims --name a/b", "--name"),
+        ("trial claims --to claims/out", "Keep it outside"),
+        ("trial . --name all", "Keep it outside"),
+        ("trail claims", "trial"),
+    ] {
+        let output = site
+            .owner
+            .run_line(&format!("data provide {arguments} --allow-trusted-host"));
+        assert!(output.code != 0 && output.err.contains(fix), "{arguments}: {output:#?}");
+    }
+    assert!(site.objects("").is_empty() && !site.path("claims/out").exists());
+    assert_eq!(site.owner.run_json("secret list trial"), json!([]));
+}
+
+#[test]
+fn grant_reports_a_missing_permission_and_refuses_a_truncated_file() {
+    let site = Site::new(&["trial"]);
+    site.write("rows.csv", &"row\n".repeat(50_000));
+    for line in ["data keygen", "data encrypt rows.csv"] {
+        site.owner.run_line(line).expect_exit(0);
+    }
+    let said = site.owner.run_line("data grant trial rows").expect_exit(0);
+    assert!(said.contains("--allow-trusted-host"), "{said}");
+    fs::File::options()
+        .write(true)
+        .open(site.path("rows.csv.age"))
+        .unwrap()
+        .set_len(150_000)
+        .unwrap();
+    site.owner
+        .run_line("data grant trial rows --since rows.csv.age")
+        .expect_exit(13);
+}
