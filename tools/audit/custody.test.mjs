@@ -6,7 +6,7 @@ import { test } from "node:test";
 
 import { CustodyHistory } from "./custody-history.mjs";
 import { checkCustody } from "./custody-writes.mjs";
-import { concludeProposal, noteCompletedRecovery, readMembership, settleEpoch, startNewService } from "./custody.mjs";
+import { concludeProposal, noteCompletedRecovery, readMembership, requireRekey, settleEpoch, startNewService } from "./custody.mjs";
 import { Draft, ONLY, State, binaryOf, jsonOf } from "./state.mjs";
 import {
   CONSTITUTION, CUSTODY, CUSTODY_TIP, DEPARTURES, FORMAT, MEMBERS_INFO, MEMBERS_KEYS, RECOVERY_SHARES, SECRETS, SERVICE_CONFIG,
@@ -141,4 +141,13 @@ test("a change of the voters, an existing member or the rules starts an epoch, b
   for (const [change, kinds] of changes) {
     assert.deepEqual(kindsIn(accept(service(false), {}, change)), kinds);
   }
+});
+
+test("only a transaction with a reason can make a rekey due", () => {
+  const state = service(true);
+  const draft = new Draft(state);
+  requireRekey(draft);
+  assert.equal(isAccepted(state, draft.writes), false);
+  put(draft, FORMAT, ONLY, 4);
+  assert.equal(isAccepted(state, draft.writes), true);
 });

@@ -135,7 +135,7 @@ pub(crate) struct TestConsortium {
     member: SigningKey,
     member_certificate: Certificate,
     secrets: LedgerSecrets,
-    state: State,
+    pub(crate) state: State,
     tree: Tree,
     view: u64,
     /// The format level that the node supports.

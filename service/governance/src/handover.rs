@@ -40,7 +40,7 @@ pub fn approve(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<O
     }
     if approval.custody != Some(custody::tip(tx).map_err(ApiError::internal)?.head) {
         return Err(refused(
-            "it has restarted or its members have changed. Approve the successor again",
+            "it has restarted, or its primary or members have changed. Approve the successor again",
         ));
     }
     // If the successor fails after the final transaction, only the shares can restore the service.

@@ -141,6 +141,19 @@ fn chain_cannot_start_below_its_level() {
 }
 
 #[test]
+fn new_format_level_can_make_a_rekey_due() {
+    let mut world = TestConsortium::open();
+    let mut tx = Tx::new(world.state.clone());
+    tx.put(FORMAT, UNIT_KEY.to_vec(), protocol::handover::LEVEL.to_string());
+    governance::custody::require_rekey(&mut tx).unwrap();
+    world.write_application(tx.writes());
+    world.write_application(&world.automatic_rekey());
+    let report = audit(&world);
+    assert_eq!(report.verdict, Verdict::Agrees, "{:?}", report.contradictions);
+    assert_eq!(report.custody.epochs.len(), 2);
+}
+
+#[test]
 fn format_level_cannot_fall() {
     let mut world = TestConsortium::open();
     world.set_level(2);

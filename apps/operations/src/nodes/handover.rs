@@ -115,8 +115,8 @@ async fn wait_for_final_transaction(
         if let Some(waiting) = successors.iter().find(|waiting| waiting.offer.key == offer.key) {
             if waiting.awaited.iter().any(|member| member == me) {
                 return Err(not_yet(
-                    "your approval has lapsed, because the service has restarted or its members have changed. Run this \
-                     command again",
+                    "your approval has lapsed, because the service has restarted, or its primary or members have \
+                     changed. Run this command again",
                 ));
             }
             seen = Instant::now();

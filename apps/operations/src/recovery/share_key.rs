@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use client::ClientError;
+use client::{ClientError, custody::RecoveryKey};
 use crypto::Zeroizing;
 use signer::KeyReference;
 use toolkit::{
@@ -24,8 +24,11 @@ impl ShareKey {
             Some(file) => file.to_owned(),
             None => default_share_key_path(active)?,
         };
-        active.profiles.check_recovery_key_is_unshared(&active.name, &file)?;
+
         let pem = key_files::read_share_decryption_key(&file)?;
+        active
+            .profiles
+            .check_recovery_key_is_unshared(&active.name, &RecoveryKey::from_private_pem(&file, &pem)?)?;
         Ok(Self { file, pem })
     }
 

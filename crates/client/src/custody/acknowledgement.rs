@@ -161,7 +161,7 @@ impl Service {
             let mut survey = self.survey(self.custody().await?, Refusals::Report).await?;
             let is_joining = !survey.caller.as_ref().is_some_and(Member::is_active);
             if is_strict && is_joining {
-                self.check_recovery_key_is_unshared()?;
+                self.check_recovery_key_is_unshared(survey.caller.as_ref())?;
                 let verification = survey.state.verification;
                 block(check_verification(verification, is_verified, &options.acceptance).as_slice())?;
             }
@@ -214,6 +214,7 @@ impl Service {
         let fields = &prepared.fields;
         let payload = json!(Payload { state_digest, fields }).to_string();
         self.submit(MemberRequest::Acknowledgement(&payload)).await?;
+        self.reserve_recovery_key(fields.confirmation.recovery_key.as_ref())?;
         if let Some(accepted) = prepared.accepted {
             self.update_gate_state(|state| {
                 // From now on, the member votes on the changes that would contradict its invitation.

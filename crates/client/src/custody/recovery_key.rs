@@ -22,6 +22,9 @@ use crate::{
 
 const WHAT: &str = "a private key for decrypting recovery shares";
 
+/// Lists the digests of the recovery keys that a strict profile's member has confirmed.
+const CONFIRMED_FILE: &str = "recovery-keys.json";
+
 type PassphraseSource = fn(&Path) -> Result<Zeroizing<String>, String>;
 
 /// Identifies a recovery key whose private key the caller holds.
@@ -67,7 +70,17 @@ impl RecoveryKey {
         let invalid = |why| ClientError::key_file(file, WHAT, why);
         let ask = || passphrase(file);
         let pem = read_key_file(file, WHAT)?.decryption_key(&ask).map_err(invalid)?;
-        let decrypted = KeyFile::read(file, pem.as_bytes(), &ask).map_err(invalid)?;
+        Self::from_private_pem(file, &pem)
+    }
+
+    /// Identifies a key by the decrypted contents of its `file`.
+    ///
+    /// # Errors
+    /// [`ClientError::Content`]
+    pub fn from_private_pem(file: &Path, pem: &str) -> Result<Self> {
+        let invalid = |why| ClientError::key_file(file, WHAT, why);
+        let decrypted =
+            KeyFile::read(file, pem.as_bytes(), &|| Err("the key is encrypted".to_owned())).map_err(invalid)?;
         let public = decrypted.derived_public_keys().pop();
         let public = public.ok_or_else(|| invalid(KeyFileError::Content("it has no public key".into())))?;
         Ok(Self {
@@ -92,19 +105,15 @@ impl Profile {
 }
 
 impl Profiles {
-    /// Refuses the recovery key in `file` for the profile `name` if a strict profile uses it for another service. A share
+    /// Refuses a recovery key for the profile `name` if a strict profile uses it for another service. A share
     /// does not identify its service, so one service could have the member decrypt the other's share (D92).
     ///
     /// # Errors
     /// [`ClientError::Blocked`], or an error from reading a profile.
-    pub fn check_recovery_key_is_unshared(&self, name: &str, file: &Path) -> Result<()> {
-        let digest = |file: &Path| std::fs::read(file).ok().map(|key| crypto::sha256(&Zeroizing::new(key)));
-        let Some(key) = digest(file) else { return Ok(()) };
+    pub fn check_recovery_key_is_unshared(&self, name: &str, key: &RecoveryKey) -> Result<()> {
         for other in self.names()? {
             // An unreadable profile must not prevent another service's recovery.
-            let file = self.load(&other).ok().and_then(|profile| profile.recovery_key_file());
-            if file.and_then(|file| digest(&file)) == Some(key)
-                && self.is_strict(&other)?
+            if self.confirmed_keys(&other).is_ok_and(|keys| keys.contains(&key.digest))
                 && self.service_keys(name)?.is_disjoint(&self.service_keys(&other)?)
             {
                 let text = format!(
@@ -119,6 +128,10 @@ impl Profiles {
             }
         }
         Ok(())
+    }
+
+    fn confirmed_keys(&self, name: &str) -> Result<BTreeSet<String>> {
+        Ok(self.recall(name, CONFIRMED_FILE)?.unwrap_or_default())
     }
 
     /// Returns the public keys of a profile's service, including those from before its recoveries.
@@ -136,12 +149,24 @@ impl Profiles {
 
 impl Service {
     /// See [`Profiles::check_recovery_key_is_unshared`].
-    pub(super) fn check_recovery_key_is_unshared(&self) -> Result<()> {
-        let Some((profiles, name)) = self.gate_profile() else {
-            return Ok(());
-        };
-        let file = profiles.load(name)?.recovery_key_file();
-        file.map_or(Ok(()), |file| profiles.check_recovery_key_is_unshared(name, &file))
+    pub(super) fn check_recovery_key_is_unshared(&self, member: Option<&Member>) -> Result<()> {
+        let checked = self.gate_profile().zip(member.and_then(registered_key));
+        checked.map_or(Ok(()), |((profiles, name), digest)| {
+            profiles.check_recovery_key_is_unshared(name, &RecoveryKey { digest })
+        })
+    }
+
+    /// Reserves a confirmed recovery key for this service, if the profile is strict.
+    pub(super) fn reserve_recovery_key(&self, digest: Option<&String>) -> Result<()> {
+        if let Some(((profiles, name), digest)) = self.gate_profile().zip(digest)
+            && self.is_strict()?
+        {
+            let mut keys = profiles.confirmed_keys(name)?;
+            if keys.insert(digest.clone()) {
+                profiles.remember(name, CONFIRMED_FILE, &keys)?;
+            }
+        }
+        Ok(())
     }
 
     /// Compares the member's registered key with `given`. Without `given`, an earlier confirmation is enough, and
@@ -157,6 +182,7 @@ impl Service {
             return Ok(RecoveryKeyStatus::NoShare);
         };
         let confirmed = confirmation.and_then(|confirmation| confirmation.recovery_key.as_ref());
+        self.reserve_recovery_key(confirmed)?;
         let held = match given {
             Some(key) => Some(key.clone()),
             None if confirmed == Some(&registered) => return Ok(RecoveryKeyStatus::Confirmed),

@@ -210,6 +210,7 @@ fn d43_signing_key_replaces_lost_spare_key_after_30_days() {
     );
     pass(&mut consortium, 30 * DAY - 1);
     assert_eq!(present(&consortium), lost.public().to_pem(), "one second is missing");
+    assert!(!is_rekey_due_after(&consortium, 0) && is_rekey_due_after(&consortium, 1));
     // An attacker with the signing key declared the spare key lost, but the owner still has it and cancels the
     // replacement by using it.
     let renewed_key = renew_certificate(&mut consortium, &id, (&lost, &id), json!({}));
@@ -231,6 +232,24 @@ fn d43_signing_key_replaces_lost_spare_key_after_30_days() {
     );
     renew_certificate(&mut consortium, &id, (&next, &id), json!({}));
     assert!(!has_pending_spare_key(&mut consortium.tx()).unwrap());
+}
+
+/// Returns whether a bound service would have to rekey after `seconds` of running time.
+fn is_rekey_due_after(consortium: &Consortium, seconds: i64) -> bool {
+    use protocol::custody::{CustodyTip, append, tip};
+    let mut tx = consortium.tx();
+    let program = json!({ "kind": "image", "measurement": "", "hostData": "" });
+    let binding = json!({ "program": program, "minimumTcb": {} });
+    let origin = json!({ "serviceKey": service_id(&mut tx).unwrap(), "node": "", "binding": binding });
+    let record = json!({ "event": { "kind": "origin", "origin": origin }, "nonce": "" });
+    CustodyTip {
+        epoch: Some(0),
+        ..CustodyTip::default()
+    }
+    .put(&mut tx);
+    append(&mut tx, &serde_json::from_value(record).unwrap()).unwrap();
+    crate::running_time::add(&mut tx, seconds).unwrap();
+    tip(&mut tx).unwrap().rekey_due
 }
 
 #[test]

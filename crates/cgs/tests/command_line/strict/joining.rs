@@ -235,6 +235,7 @@ fn d92_recovery_key_of_a_strict_profile_serves_no_second_service() {
     );
     let said = birch.run_line("member activate").expect_exit(13);
     assert!(said.contains("the profile birch uses the same recovery key"), "{said}");
+    succeed(birch, &["--profile birch member rehearse"]);
 
     succeed(
         birch,
@@ -244,6 +245,12 @@ fn d92_recovery_key_of_a_strict_profile_serves_no_second_service() {
         ],
     );
     succeed(birch, &[VERIFY, "member activate"]);
-    birch.run_line("member rehearse").expect_exit(13);
-    succeed(birch, &["--profile birch member rehearse"]);
+    fs::rename(
+        birch.directory.join("birch_enc_privk.pem"),
+        birch.directory.join("safe.pem"),
+    )
+    .unwrap();
+    birch
+        .run_line("member rehearse --encryption-key safe.pem")
+        .expect_exit(13);
 }
