@@ -4,9 +4,9 @@ use toolkit::error;
 use crate::{
     commands::{
         attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
-        deployment, document, event, inbox, invitation, job, jwt_issuer, key_release, ledger, log, login, member, node,
-        oidc, option, policy, profile, proposal, question, receipt, reference, result, room, secret, service, signing,
-        software, statement, status, user, user_document,
+        deployment, document, event, inbox, invitation, job, join, jwt_issuer, key_release, ledger, log, login, member,
+        node, oidc, option, policy, profile, proposal, question, receipt, reference, result, room, secret, service,
+        signing, software, statement, status, user, user_document,
     },
     context::Global,
     subcommands::Noun,
@@ -33,6 +33,7 @@ pub(crate) enum Command {
     Demo(demo::DemoArgs),
     #[cfg(feature = "web")]
     Dev(dev::DevArgs),
+    Join(join::JoinArgs),
     Login(login::LoginArgs),
     Status(status::StatusArgs),
     Inbox(inbox::InboxArgs),
@@ -45,7 +46,7 @@ pub(crate) enum Command {
     /// Manage members and their keys, invitations and roles
     #[command(subcommand)]
     Member(Noun<member::MemberCommand>),
-    /// Inspect, verify, open and configure the service
+    /// Create, inspect, verify and configure the service
     #[command(subcommand)]
     Service(Noun<service::ServiceCommand>),
     /// Draft, propose and vote on contracts

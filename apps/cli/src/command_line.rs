@@ -44,7 +44,7 @@ const TIPS: [(&str, &[&str], &str); 14] = [
     (
         "",
         &["init", "new", "create"],
-        "to create a service, run `cgs node init`; to draft a contract, run `cgs contract create`",
+        "to create a service, run `cgs service create`; to draft a contract, run `cgs contract create`",
     ),
     (
         "",
@@ -133,6 +133,14 @@ fn command_position(typed: &[OsString]) -> usize {
 /// Rewrites commands borrowed from other tools into their `cgs` equivalents. `root` is the command-line definition.
 fn translate(mut typed: Vec<OsString>, root: &Command) -> Vec<OsString> {
     let at = command_position(&typed);
+    // In `audit report`, `-o` takes a file. No report can be named like an output format, so that means `--output`.
+    let is_format =
+        |pair: &[OsString]| matches!(pair, [flag, value] if flag == "-o" && (value == "json" || value == "table"));
+    if typed.get(at).is_some_and(|noun| noun == "audit")
+        && let Some(flag) = typed.windows(2).rposition(is_format)
+    {
+        typed.splice(flag..=flag, [OsString::from("--output")]);
+    }
     let words: Vec<&str> = typed.iter().skip(at).map_while(|word| word.to_str()).collect();
     let is_alone = |count: usize| words.get(count).is_none_or(|next| next.starts_with('-'));
     if let Some((from, to)) = COMMAND_REWRITES.iter().find(|(from, _)| words.starts_with(from)) {

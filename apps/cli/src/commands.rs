@@ -21,6 +21,7 @@ pub(crate) mod event;
 pub(crate) mod inbox;
 pub(crate) mod invitation;
 pub(crate) mod job;
+pub(crate) mod join;
 pub(crate) mod jwt_issuer;
 pub(crate) mod key_release;
 pub(crate) mod ledger;

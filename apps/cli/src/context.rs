@@ -61,6 +61,16 @@ pub(crate) struct Context {
     reporter: Reporter,
     /// Returns the command-line arguments that are neither subcommands nor options.
     typed: fn() -> Vec<String>,
+    results: Results,
+}
+
+/// Where a command's result goes. A command that runs others as its steps prints only its own result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Results {
+    Printed,
+    /// The text goes to standard error.
+    AsNotes,
+    Hidden,
 }
 
 /// An open connection to a service, and the name of the profile that it uses.
@@ -90,6 +100,19 @@ impl Context {
             },
             reporter,
             typed,
+            results: Results::Printed,
+        }
+    }
+
+    /// Returns the context in which another command runs as a step of this one.
+    pub(crate) fn for_step(&self, profile: &str, results: Results) -> Self {
+        let output = self.output;
+        Self {
+            profiles: self.profiles.clone(),
+            profile: Some(profile.to_owned()),
+            reporter: Reporter::new(self.follow_up().clone(), move |note| output.remark(note)),
+            results,
+            ..*self
         }
     }
 
@@ -185,7 +208,12 @@ impl Context {
 
     /// Prints a command's result: `value` in JSON mode, and the output of `text` otherwise.
     pub(crate) fn show<T: Serialize>(&self, value: &T, text: impl FnOnce() -> String) -> Result {
-        Ok(self.output.show(value, text)?)
+        match self.results {
+            Results::Printed => self.output.show(value, text)?,
+            Results::AsNotes => self.note(text().trim_end()),
+            Results::Hidden => {}
+        }
+        Ok(())
     }
 
     /// Prints a note to standard error.
@@ -223,7 +251,8 @@ impl Context {
         work: impl AsyncFnOnce(&Session) -> Result<T>,
     ) -> Result<T> {
         let live = LiveService::new(source);
-        let service = live.service().await?;
+        let service = live.service().await;
+        let service = service.map_err(|why| self.explain_moved_key(why.into(), &profile))?;
         self.report_recoveries(service.recovered());
         match service.report_rollback().await {
             Ok(report) => rollback_notice::print_report(report, &self.active_profile_named(profile.clone())?),
@@ -270,6 +299,25 @@ impl Context {
 }
 
 impl Context {
+    /// Says how to repair a profile if the error is about its missing key or certificate file.
+    fn explain_moved_key(&self, error: CliError, name: &str) -> CliError {
+        let profile = self.profiles.as_ref().and_then(|profiles| profiles.load(name).ok());
+        let (CliError::Client(client::ClientError::File { path, .. }), Some(profile)) = (&error, profile) else {
+            return error;
+        };
+        if path.exists() || ![profile.member_key_file, profile.member_certificate_file].contains(&Some(path.clone())) {
+            return error;
+        }
+        CliError::Named {
+            text: format!(
+                "{error}. Profile {name} needs this file. If you moved it, run `cgs login {name} --url {} \
+                 --member-cert FILE --member-key FILE`",
+                profile.url
+            ),
+            source: Box::new(error),
+        }
+    }
+
     /// Warns that the command had already changed something before its last request went unanswered.
     fn warn_of_partial_change(&self, session: &Session) {
         if session.service.connection().has_written() {
@@ -282,7 +330,7 @@ impl Context {
     /// After a change, prints who made it and on which service.
     async fn report_author(&self, session: &Session) -> Result {
         let connection = session.service.connection();
-        if self.output.is_json() || !connection.has_written() {
+        if self.output.is_json() || self.results != Results::Printed || !connection.has_written() {
             return Ok(());
         }
         let profiles = self.profiles()?;

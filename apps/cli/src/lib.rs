@@ -107,6 +107,7 @@ fn run(cli: Cli) -> Result {
 
 async fn run_online(command: Command, context: &Context) -> Result {
     match command {
+        Command::Join(args) => Box::pin(commands::join::run(&args, context)).await,
         Command::Login(args) => commands::login::run(&args, context).await,
         Command::Status(args) => commands::status::run(&args, context).await,
         Command::Inbox(args) => commands::inbox::run(&args, context).await,

@@ -12,6 +12,7 @@
 //! | [`local_service`], [`local_api`] | A service and a clean room on this machine |
 
 mod active_profile;
+pub mod admission;
 pub mod consortium;
 pub mod data;
 pub mod issuer_entry;

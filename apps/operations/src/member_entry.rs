@@ -32,6 +32,18 @@ pub struct MemberEntry {
 }
 
 impl MemberEntry {
+    /// Describes a voting member whose public keys are both in `file`.
+    pub(crate) fn from_request(file: &Path) -> Self {
+        Self {
+            cert: file.to_owned(),
+            encryption_key: None,
+            no_recovery_share: false,
+            recovery_role: None,
+            data: None,
+            operator: false,
+        }
+    }
+
     /// Returns the file with the recovery share's encryption key: the specified file, the certificate file if it contains
     /// such a key, or the file next to the certificate.
     pub fn share_file(&self) -> Result<Option<PathBuf>> {

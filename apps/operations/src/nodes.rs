@@ -1,5 +1,6 @@
 //! A service's nodes: their health, their configuration, and changes to the cluster's membership.
 
+pub mod first_node;
 pub mod handover;
 pub mod health;
 pub mod init;

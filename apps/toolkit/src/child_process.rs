@@ -86,6 +86,11 @@ impl Process {
         let _ = child.wait();
     }
 
+    /// Returns the process ID, unless the process was stopped or detached.
+    pub fn id(&self) -> Option<u32> {
+        self.child.as_ref().map(Child::id)
+    }
+
     /// Detaches the process so that it keeps running, and returns its process ID.
     pub fn detach(&mut self) -> u32 {
         self.child.take().map_or(0, |child| child.id())

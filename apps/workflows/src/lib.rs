@@ -36,6 +36,7 @@ pub mod check;
 mod consequences;
 pub mod consortium;
 pub mod jobs;
+pub mod join_request;
 pub mod log;
 pub mod owner_store;
 mod phrase;

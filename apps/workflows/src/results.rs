@@ -61,3 +61,12 @@ pub fn record_review(
     }
     Ok(true)
 }
+
+/// Returns a result's content if the clean room submitted it inline, which means that the summary is the whole file.
+#[must_use]
+pub fn inline_text(result: &CleanRoomResult) -> Option<&str> {
+    let description = result.description.as_ref().filter(|_| !result.has_content)?;
+    let text = description.summary.as_str();
+    let digest = hex::encode(crypto::sha256(text.as_bytes()));
+    (description.size == text.len() as u64 && description.digest == digest).then_some(text)
+}

@@ -4,6 +4,23 @@ use std::fmt::Write as _;
 
 use clap::{Command, builder::StyledStr};
 
+/// The commands of a whole collaboration, in the order in which they are first used.
+const PILOT: [(&str, &str); 13] = [
+    ("service create", "Start a service as its first member"),
+    ("join", "Ask to join, then accept the invitation"),
+    ("member invite", "Admit the partners that asked to join"),
+    ("contract create", "Draft the contract and its terms"),
+    ("room keygen", "Create the key of a clean room without a TEE"),
+    ("contract propose", "Put the contract and its clean room to a vote"),
+    ("contract vote", "Read the contract and vote"),
+    ("data provide", "Encrypt your data and grant the clean room access"),
+    ("room run", "Run the workload"),
+    ("result review", "Read a result, and approve or reject it"),
+    ("result open", "Open an approved result"),
+    ("consent withdraw", "Stop further use of your data"),
+    ("audit report", "Check what happened"),
+];
+
 /// Group headings and their commands, in display order.
 const GROUPS: [(&str, &[&str]); 7] = [
     (
@@ -11,6 +28,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &[
             "demo",
             "dev",
+            "join",
             "login",
             "status",
             "inbox",
@@ -79,6 +97,10 @@ pub(super) fn help_template(root: &Command) -> StyledStr {
     let width = names.map(|name| name.len()).max().unwrap_or_default();
     let mut template = StyledStr::from("{about-with-newline}\n{usage-heading} {usage}\n");
     // Writing to a string cannot fail.
+    let _ = writeln!(template, "\n{header}A collaboration, step by step:{header:#}");
+    for (words, about) in PILOT {
+        let _ = writeln!(template, "  {literal}cgs {words:16}{literal:#}  {about}");
+    }
     for (heading, names) in GROUPS {
         let _ = writeln!(template, "\n{header}{heading}:{header:#}");
         for name in names {

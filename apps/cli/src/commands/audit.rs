@@ -1,5 +1,6 @@
 //! `cgs audit`, which audits a ledger offline.
 
+mod source;
 #[cfg(feature = "web")]
 mod web;
 
@@ -19,7 +20,7 @@ use serde_json::json;
 use toolkit::{
     audit_report,
     error::{CliError, Exit, Result, bail},
-    files, key_files,
+    files,
     output::{ProgressLine, Table, one_line, pluralise, short},
 };
 
@@ -35,7 +36,10 @@ pub(crate) enum AuditCommand {
 ///
 /// The audit verifies every signature and replays each decision under the constitution that was in
 /// force at the time. It needs only the service certificate and a ledger directory, which can be a
-/// backup or belong to a running node. No network access is required.
+/// backup or belong to a running node. No network access is then required. A member can omit both, to
+/// use its profile's certificate and download a temporary copy of the ledger:
+///
+///   cgs audit report --contract trial -o report.html
 ///
 /// The report lists proposals, signed votes, key releases and events, in HTML or JSON. Any
 /// inconsistencies appear at the top, with their transaction IDs. Without --contract, the report covers
@@ -80,11 +84,12 @@ pub(crate) enum AuditCommand {
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct ReportArgs {
-    /// The ledger directory, or a backup created by `cgs ledger backup`
-    dir: PathBuf,
-    /// The service certificate (PEM). Obtain it from a trusted source, separately from the ledger
+    /// The ledger directory, or a backup created by `cgs ledger backup` [default: download the ledger]
+    dir: Option<PathBuf>,
+    /// The service certificate (PEM). Obtain it from a trusted source, separately from the ledger [default: the
+    /// certificate in your profile]
     #[arg(long, value_name = "PEM")]
-    service_cert: PathBuf,
+    service_cert: Option<PathBuf>,
     /// The contract to report on [default: the whole consortium]
     #[arg(long, value_name = "ID")]
     contract: Option<String>,
@@ -146,7 +151,6 @@ fn has_extension(path: &Path, ending: &str) -> bool {
 
 pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
     let AuditCommand::Report(args) = verb;
-    let service = key_files::read_service_certificate(&args.service_cert)?;
     if let Some(evidence) = args.evidence.as_deref().filter(|evidence| !evidence.is_dir()) {
         bail!(
             "{} is not a directory. --evidence expects the directory created by `cgs contract evidence CONTRACT --to \
@@ -164,15 +168,18 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
         .collect::<Result<Vec<_>>>()?;
     #[cfg(not(feature = "web"))]
     let records = [];
+    let source = source::AuditSource::open(args.dir.as_deref(), args.service_cert.as_deref(), context)?;
+    let programs = programs.union(&source.programs);
+    let service = &source.service;
     let pool = audit_report::script_pool(script_hosts()).map_err(CliError::Audit)?;
-    let directory = crate::commands::ledger::resolve_ledger_directory(&args.dir)?;
-    let ledger = shell_path(&args.dir);
-    let service_cert = shell_path(&args.service_cert);
+    let directory = crate::commands::ledger::resolve_ledger_directory(&source.ledger)?;
+    let ledger = args.dir.as_deref().map(shell_path);
+    let service_cert = args.service_cert.as_deref().map(shell_path);
     let evidence = args.evidence.as_deref().map(shell_path);
     let names = CommandPaths::default();
     let names = CommandPaths {
-        ledger: &ledger,
-        service_cert: &service_cert,
+        ledger: ledger.as_deref().unwrap_or(names.ledger),
+        service_cert: service_cert.as_deref().unwrap_or(names.service_cert),
         evidence: evidence.as_deref().unwrap_or(names.evidence),
     };
     let input = AuditInput {
@@ -183,7 +190,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
         desk_records: &records,
         entries: entries.as_ref().map(|entries| &*entries.unfinished),
         names,
-        ..AuditInput::new(&directory, &service)
+        ..AuditInput::new(&directory, service)
     };
     let mut line = ProgressLine::for_directory(&directory);
     let report = ::audit::audit(&input, &pool, &mut |bytes| {
@@ -193,7 +200,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
     crate::commands::ledger::note_strays(&directory, context);
     let report = report.map_err(|why| match why {
         AuditError::WrongService(wrong) => {
-            operations::recovery::service_identity::wrong_service(&wrong, &args.service_cert, &service, &directory)
+            operations::recovery::service_identity::wrong_service(&wrong, &source.origin, service, &directory)
         }
         AuditError::Incomplete { .. } => CliError::Argument(format!("{}: {why}", directory.display())),
         AuditError::OtherDesk { .. } => CliError::Argument(why.to_string()),

@@ -104,7 +104,7 @@ impl NameKind {
     /// argument.
     fn for_argument(path: &[&str], argument: &str) -> Option<Self> {
         match (path, argument) {
-            (["contract", "create"], "id") => None,
+            (["contract", "create"], "id") | (["member", "invite"], "who") => None,
             (["job", "show" | "approve" | "run"], "name") => Some(Self::Jobs),
             (_, "profile") | (["profile", _] | ["login"], "name") => Some(Self::Profiles),
             (["contract", ..], "id") | (_, "contract" | "replaces") => Some(Self::Contracts),

@@ -2,6 +2,7 @@
 
 mod evidence;
 mod read;
+mod vote;
 mod write;
 
 use std::path::PathBuf;
@@ -16,8 +17,6 @@ use crate::{
     support::{
         draft::{AtVersion, Base, OutputFile, TextTarget},
         gate::AcceptArgs,
-        review::ReviewArgs,
-        voting::Choice,
     },
 };
 use read::DiffArgs;
@@ -147,7 +146,7 @@ pub(crate) enum ContractCommand {
         to: PathBuf,
     },
     Propose(ProposeArgs),
-    Vote(VoteArgs),
+    Vote(vote::VoteArgs),
     Extend(ExtendArgs),
     Diff(DiffArgs),
 }
@@ -224,27 +223,12 @@ pub(crate) struct UpdateArgs {
     risks: AcceptArgs,
 }
 
-/// Vote on a proposed contract
-///
-///   cgs contract show trial
-///   cgs contract vote trial --accept
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct VoteArgs {
-    /// Contract ID
-    id: String,
-    #[command(flatten)]
-    choice: Choice,
-    /// Fail unless this is the contract's current proposal
-    #[arg(long, value_name = "ID")]
-    proposal: Option<String>,
-    #[command(flatten)]
-    unread: ReviewArgs,
-}
-
 pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
     if let ContractCommand::VerifyText { file } = verb {
         return write::check_sealed(file, context);
+    }
+    if let ContractCommand::Vote(args) = verb {
+        args.check(context)?;
     }
     context
         .online(async |session| {
@@ -275,10 +259,7 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                 ContractCommand::Spending { id } => read::spending(id, session, context).await,
                 ContractCommand::Evidence { id, to } => evidence::save(id, to, session, context).await,
                 ContractCommand::Propose(args) => write::propose(args, session, context).await,
-                ContractCommand::Vote(args) => {
-                    let proposal = args.proposal.as_deref();
-                    target(&args.id).vote(proposal, &args.choice, args.unread).await
-                }
+                ContractCommand::Vote(args) => vote::run(args, session, context).await,
                 ContractCommand::Extend(args) => write::extend(args, session, context).await,
             }
         })

@@ -1,5 +1,7 @@
 #![allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
 
+mod warnings;
+
 use std::path::{Path, PathBuf};
 
 use cli_support::arguments::hex;
@@ -16,8 +18,11 @@ use toolkit::{
 };
 
 use crate::{
-    commands::profile::note_default_profile_change, context::Context, support::expected_programs::ProgramArgs,
+    commands::profile::note_default_profile_change,
+    context::Context,
+    support::expected_programs::{ExpectedPrograms, ProgramArgs},
 };
+use warnings::{warn_if_anonymous, warn_if_secrets_readable};
 
 /// Save a service's URL and your identity as a profile
 ///
@@ -68,7 +73,7 @@ use crate::{
 /// contains a valid token. Every command rereads that file.
 ///
 ///   cgs login ana --url https://10.0.0.5:8080 --service-cert service_cert.pem --token-file token.jwt
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct LoginArgs {
     /// Profile name
@@ -108,6 +113,20 @@ pub(crate) struct LoginArgs {
 }
 
 impl LoginArgs {
+    /// Returns the arguments for a member's strict profile. Without `service_cert`, the node must be attested.
+    pub(crate) fn strict(name: &str, member: [PathBuf; 2], url: &str, service_cert: Option<PathBuf>) -> Self {
+        let [member_cert, member_key] = member.map(Some);
+        Self {
+            name: name.to_owned(),
+            url: Some(url.to_owned()),
+            service_cert,
+            member_cert,
+            member_key,
+            strict: true,
+            ..Self::default()
+        }
+    }
+
     /// Returns the node policy that the options specify, if any. `given` holds the programs that they identify.
     fn node_policy(&self, given: &TrustedPrograms) -> Option<NodePolicy> {
         if self.expect_measurement.is_empty() {
@@ -171,7 +190,17 @@ impl LoginArgs {
 
 pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
     let expected = args.programs.load()?;
-    let outcome = log_in(args, &expected.trusted, context).await;
+    let invitation = args.invitation.as_deref().map(Invitation::read).transpose()?;
+    run_with(args, invitation.as_ref(), &expected, context).await
+}
+
+pub(crate) async fn run_with(
+    args: &LoginArgs,
+    invitation: Option<&Invitation>,
+    expected: &ExpectedPrograms,
+    context: &Context,
+) -> Result {
+    let outcome = log_in(args, invitation, &expected.trusted, context).await;
     if let Err(CliError::Client(ClientError::NotProven { url, .. })) = &outcome
         && !expected.trusted.images.is_empty()
         && let Ok(reported) = reported_software(url).await
@@ -183,11 +212,10 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
     outcome
 }
 
-async fn log_in(args: &LoginArgs, given: &TrustedPrograms, context: &Context) -> Result {
-    let (Some(url), None) = (&args.url, &args.service_cert) else {
-        let invitation = args.invitation.as_deref().map(Invitation::read).transpose()?;
-        let profile = profile(args, given, invitation.clone(), None, context)?;
-        return create_profile(args, profile, invitation.as_ref(), given, context).await;
+async fn log_in(args: &LoginArgs, invited: Option<&Invitation>, given: &TrustedPrograms, context: &Context) -> Result {
+    let (Some(url), None, None) = (&args.url, &args.service_cert, invited) else {
+        let profile = profile(args, given, invited.cloned(), None, context)?;
+        return create_profile(args, profile, invited, given, context).await;
     };
     let is_new = matches!(context.profiles()?.load(&args.name), Err(ClientError::NoProfile { .. }));
     let starts_afresh = (is_new && !given.is_empty()) || (args.replace && !given.images.is_empty());
@@ -539,37 +567,4 @@ fn existing_profile(args: &LoginArgs, context: &Context, profile: &Profile) -> R
         args.name,
         before.service()?.id()
     ))
-}
-
-fn warn_if_anonymous(member: Option<&str>, profile: &Profile, context: &Context) {
-    if member.is_none() && profile.token_file.is_none() {
-        context.note(
-            "warning: this profile has no credentials, so it can read only public information. To log in as a \
-             member, pass --member-cert and --member-key. Users can also log in with --token-file",
-        );
-    }
-}
-
-/// Warns if the profile's key file or token file is readable by other users.
-fn warn_if_secrets_readable(profile: &Profile, context: &Context) {
-    for secret in [&profile.member_key_file, &profile.token_file].into_iter().flatten() {
-        warn_if_readable(secret, context);
-    }
-}
-
-fn warn_if_readable(key: &Path, context: &Context) {
-    use std::os::unix::fs::PermissionsExt;
-    let reference = KeyReference::parse(key).and_then(Result::ok);
-    let key = match &reference {
-        Some(KeyReference::Token(token)) => token.pin_file().unwrap_or(key),
-        _ => key,
-    };
-    let mode = std::fs::metadata(key).map_or(0, |metadata| metadata.permissions().mode());
-    if mode & 0o077 != 0 {
-        context.note(format!(
-            "warning: {} is readable by other users. To fix this, run: chmod 600 {}",
-            key.display(),
-            crypto::shell_path(key)
-        ));
-    }
 }

@@ -28,8 +28,8 @@ use crate::{
     },
 };
 use claim_args::{Claims, evidence_kind_parser};
-pub(crate) use propose::admit;
 use propose::{ProposeArgs, ProposedClaims};
+pub(crate) use propose::{admit, read_operator};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

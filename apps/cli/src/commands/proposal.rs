@@ -1,7 +1,7 @@
 //! `cgs proposal`: lists, shows, creates, votes on and withdraws proposals.
 
 mod ballot_script;
-mod show;
+pub(crate) mod show;
 mod target;
 
 use std::path::PathBuf;

@@ -6,20 +6,23 @@ mod lookup;
 pub(crate) mod run_output;
 mod submit;
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    io::{self, IsTerminal as _},
+};
 
 use client::{ChangeKind, CleanRoomResult, ResultState, ResultStep};
 use protocol::jobs::parse_document_id;
 use toolkit::{
     error::{Result, bail},
     members::MemberDirectory,
-    output::{Table, one_line, short},
+    output::{Table, confirmation, one_line, short},
 };
-use workflows::jobs::Run;
+use workflows::{jobs::Run, results::inline_text};
 
 use crate::{
     commands::{job, question::format_values},
-    context::{Context, Session},
+    context::{Context, Results, Session},
     support::{
         dates::ChangeDates,
         history::{self, Entry, FollowOptions},
@@ -48,14 +51,17 @@ pub(crate) enum ResultCommand {
     ///   cgs result show trial 5d0e1f2a3b4c5d6e
     #[command(verbatim_doc_comment)]
     Show(ShowArgs),
-    /// Decrypt a pending result so that you can review it
+    /// Review a pending result, and approve or reject it
     ///
     /// FILE is the encrypted file that the clean room stored. The command verifies that its content matches
     /// what the clean room submitted. If you are both a reviewer and a recipient, you can open the result
     /// only when your approval is the only one still needed.
     ///
-    /// Answers to questions are stored by the service, so they do not need a FILE. They are printed unless
-    /// you pass --to.
+    /// Answers to questions and inline results are stored by the service, so they do not need a FILE. They
+    /// are printed unless you pass --to.
+    ///
+    /// On a terminal, the command then asks for your decision. You can also decide later, with
+    /// `cgs result approve` or `cgs result reject`.
     ///
     /// For a job's run, the command prints the logs, the output files and the outcome. With --to, it also
     /// unpacks them into a new directory. A run needs a FILE only if its output is stored on the clean
@@ -65,7 +71,7 @@ pub(crate) enum ResultCommand {
     ///   cgs result review study readmissions-5d0e1f2a3b4c       # review an answer
     ///   cgs result review study train-3fa9c2d1 --to review      # review a run
     #[command(verbatim_doc_comment)]
-    Review(decrypt::OpenArgs),
+    Review(ReviewArgs),
     /// Approve a result that you have reviewed
     ///
     /// The approval is signed with your key. Recipients can open the result once enough reviewers have
@@ -101,6 +107,12 @@ pub(crate) enum ResultCommand {
     /// read without that key, so you can store it anywhere that reviewers and recipients can reach.
     ///
     ///   cgs result submit adapter.bin --summary "LoRA weights, 4 MB" --to adapter.bin.enc
+    ///
+    /// With --inline, a text of up to 8 KiB becomes the result's summary, so nobody needs a file. The
+    /// service shows a summary only to those who may open the result. However, the reviewers' keys do not
+    /// protect it, a rejection does not delete it, and it can be read without a record in the ledger.
+    ///
+    ///   cgs result submit counts.csv --inline
     #[command(verbatim_doc_comment)]
     Submit(submit::SubmitArgs),
 }
@@ -137,8 +149,11 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
         .online(async |session| match verb {
             ResultCommand::List(args) => list(args, session, context).await,
             ResultCommand::Show(args) => show_result(args, session, context).await,
-            ResultCommand::Review(args) => decrypt::run_open(args, true, session, context).await,
-            ResultCommand::Open(args) => decrypt::run_open(args, false, session, context).await,
+            ResultCommand::Review(args) => review(args, session, context).await,
+            ResultCommand::Open(args) => {
+                let result = find(&args.contract, &args.result, session).await?;
+                decrypt::run_open(args, result, false, session, context).await
+            }
             ResultCommand::Approve(args) => approve(args, session, context).await,
             ResultCommand::Reject(args) => reject(args, session, context).await,
             ResultCommand::Follow(FollowArgs { contract, following }) => {
@@ -154,7 +169,7 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
 /// Returns the placeholder arguments needed to open a result. An answer to a question needs none, because the service
 /// stores its content.
 fn file_arguments(result: &CleanRoomResult) -> &'static str {
-    if result.has_content {
+    if result.has_content || inline_text(result).is_some() {
         ""
     } else {
         " ENCRYPTED_FILE --to FILE"
@@ -162,6 +177,19 @@ fn file_arguments(result: &CleanRoomResult) -> &'static str {
 }
 
 // Reviewers' signed approvals and rejections.
+
+/// Arguments of `cgs result review`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ReviewArgs {
+    #[command(flatten)]
+    open: decrypt::OpenArgs,
+    /// Approve the result without asking
+    #[arg(long, conflicts_with = "reject")]
+    approve: bool,
+    /// Permanently reject the result for this reason, without asking
+    #[arg(long, value_name = "REASON")]
+    reject: Option<String>,
+}
 
 /// Arguments of `cgs result approve`.
 #[derive(Debug, clap::Args)]
@@ -185,6 +213,64 @@ pub(crate) struct RejectArgs {
     /// Reason for the rejection, which is shown to the other reviewers
     #[arg(long, value_name = "TEXT")]
     reason: String,
+}
+
+async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Result {
+    let contract = &args.open.contract;
+    let result = find(contract, &args.open.result, session).await?;
+    let is_decided = args.approve || args.reject.is_some();
+    let is_json = context.output.is_json();
+    // JSON output is one document, which describes the decision if there is one.
+    let results = if is_decided && is_json {
+        Results::AsNotes
+    } else {
+        Results::Printed
+    };
+    decrypt::run_open(
+        &args.open,
+        result.clone(),
+        true,
+        session,
+        &context.for_step(&session.profile, results),
+    )
+    .await?;
+    let has_approved = result.approvals.iter().any(|id| session.me() == Some(id));
+    let decision = if is_decided {
+        Some(args.approve)
+    } else if !is_json && !has_approved && io::stdout().is_terminal() && session.has_reviewed(contract, &result)? {
+        confirmation::ask_decision("\nYour decision", "approve", "reject")?
+    } else {
+        None
+    };
+    let which = ShowArgs {
+        contract: contract.clone(),
+        result: result.id,
+    };
+    match decision {
+        None => Ok(()),
+        Some(true) => {
+            approve(
+                &ApproveArgs {
+                    which,
+                    reason: None,
+                    unread: false,
+                },
+                session,
+                context,
+            )
+            .await
+        }
+        Some(false) => {
+            let reason = match &args.reject {
+                Some(reason) => reason.clone(),
+                None => confirmation::ask_line("Reason, for the other reviewers:")?.unwrap_or_default(),
+            };
+            if reason.is_empty() {
+                bail!("nothing was signed, because a rejection needs a reason. Run the command again");
+            }
+            reject(&RejectArgs { which, reason }, session, context).await
+        }
+    }
 }
 
 async fn approve(args: &ApproveArgs, session: &Session, context: &Context) -> Result {

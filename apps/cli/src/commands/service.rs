@@ -1,14 +1,15 @@
 //! `cgs service`: shows and changes the service's state and settings.
 
+mod create;
+mod open;
 mod pod_authority;
 mod recover;
 mod rehearse;
 pub(crate) mod set;
 pub(crate) mod verify;
 
-use client::{Action, Ballot, Body, ClientError, assessment::expiry};
+use client::{Action, Body, ClientError, assessment::expiry};
 use crypto::Certificate;
-use operations::proposals;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
@@ -21,15 +22,14 @@ use crate::{
     context::{Context, Session},
     support::{
         restart,
-        voting::{self, ProposalOutcome, ProposeOptions},
+        voting::{self, ProposeOptions},
     },
 };
-
-const OPEN_ACTION: &str = "transition_service_to_open";
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ServiceCommand {
+    Create(create::ServiceCreateArgs),
     /// Show the service's status, certificates and version
     ///
     ///   cgs service info
@@ -89,10 +89,11 @@ pub(crate) enum ServiceCommand {
 
 pub(crate) async fn run(verb: &ServiceCommand, context: &Context) -> Result {
     match verb {
+        ServiceCommand::Create(args) => Box::pin(create::run(args, context)).await,
         ServiceCommand::Info => context.online(async |session| info(session, context).await).await,
         ServiceCommand::Verify(args) => verify::run(args, context).await,
         ServiceCommand::Certificate => print_certificate(context),
-        ServiceCommand::Open => context.online(async |session| open(session, context).await).await,
+        ServiceCommand::Open => context.online(async |session| open::run(session, context).await).await,
         ServiceCommand::Acknowledge(args) => activate::acknowledge(args, context).await,
         ServiceCommand::Recover(args) => recover::run(args, context).await,
         ServiceCommand::Rehearse(args) => rehearse::run(args, context).await,
@@ -240,39 +241,4 @@ fn expiry_warnings(service: &Certificate, node: Option<&Certificate>) -> Vec<Str
     let service = warn(service, renew("service", "certificate-validity"));
     let node = node.and_then(|node| warn(node, renew("node", "node-certificate-validity")));
     service.into_iter().chain(node).collect()
-}
-
-async fn open(session: &Session, context: &Context) -> Result {
-    let network = session.network().await?;
-    if network.service_status == "Open" {
-        return context.show(&json!({ "status": "Open" }), || "the service is already open".into());
-    }
-    let action = opening_action(session).await?;
-    let is_same = |open: &[Action]| open == std::slice::from_ref(&action);
-    let open = proposals::find_open(session, is_same).await?;
-    let proposal = match open {
-        Some(proposal) => proposal,
-        None => session.propose(&[action]).await?,
-    };
-    let after = if proposal.is_open() {
-        session.vote(&proposal.id, &Ballot::Accept).await?
-    } else {
-        proposal
-    };
-    ProposalOutcome::fetch(session, after).await?.print(context)
-}
-
-/// Returns the action that opens the service. The service certificate in the action always has the pinned public key.
-async fn opening_action(session: &Session) -> Result<Action> {
-    let pinned = session.connection().service();
-    let shown = Certificate::from_pem(&session.service_info().await?.certificate)?;
-    let certificate = if shown.spki_der() == pinned.spki_der() {
-        &shown
-    } else {
-        pinned
-    };
-    Ok(Action::new(
-        OPEN_ACTION,
-        json!({ "next_service_identity": certificate.to_pem() }),
-    ))
 }

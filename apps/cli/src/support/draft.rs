@@ -23,7 +23,7 @@ use crate::{
     context::{Context, Session},
     support::{
         deployment_check,
-        review::{ReviewArgs, ReviewText},
+        review::{self, ReviewArgs, ReviewText},
         terms,
         voting::{self, Choice},
     },
@@ -258,29 +258,46 @@ impl<'a> TextTarget<'a> {
         Ok(now)
     }
 
-    /// Votes on the proposal to accept this contract or document. The proposal must contain no other action, and a yes
-    /// vote requires that the caller has reviewed the text.
+    /// Like [`Self::votable`], but also returns the proposal's actions. Fails if they contain anything besides this
+    /// text and, for a contract, its attestation policy.
+    pub(crate) async fn votable_actions(&self, wanted: Option<&str>) -> Result<(CurrentText, Vec<Action>)> {
+        let id = self.id;
+        let now = self.votable(wanted).await?;
+        let actions = self.session.proposal_actions(&now.proposal).await?;
+        let is_own_policy = |action: &Action| {
+            let contract = action.args.as_ref().and_then(|args| args.get("contractId")?.as_str());
+            self.kind == TextKind::Contract && action.name == "set_clean_room_policy" && contract == Some(id)
+        };
+        let mut others = actions.clone();
+        others.retain(|action| !is_own_policy(action));
+        if self.proposed_text(&others).is_none() {
+            let short = short(&now.proposal);
+            bail!(
+                "the proposal for {id} also contains other actions. Review the whole proposal with `cgs proposal \
+                 show {short}`, then vote with `cgs proposal vote {short} --accept`"
+            );
+        }
+        Ok((now, actions))
+    }
+
+    /// Votes on the proposal to accept this contract or document. A yes vote requires that the caller has reviewed the
+    /// text, or the whole proposal if it includes a policy.
     pub(crate) async fn vote(&self, wanted: Option<&str>, choice: &Choice, unread: ReviewArgs) -> Result {
         let Self {
             id, session, context, ..
         } = self;
-        let now = self.votable(wanted).await?;
+        let (now, actions) = self.votable_actions(wanted).await?;
         // Check here that a sealed contract can be deployed. Unsealed text is part of the proposal, and is checked
         // along with the proposal's actions.
         if choice.is_yes() && now.seal != Seal::None {
             deployment_check::warn_if_undeployable(id, &now.data, context);
         }
         let proposal = &now.proposal;
-        let actions = session.proposal_actions(proposal).await?;
-        let Some(text) = self.proposed_text(&actions) else {
-            let short = short(proposal);
-            bail!(
-                "the proposal for {id} also contains other actions. Review the whole proposal with `cgs proposal \
-                 show {short}`, then vote with `cgs proposal vote {short} --accept`"
-            );
-        };
         if choice.is_yes() && unread.is_required() {
-            text.check(session, context)?;
+            match self.proposed_text(&actions) {
+                Some(text) => text.check(session, context)?,
+                None => review::check(proposal, &actions, session, context)?,
+            }
         }
         voting::cast(proposal, &actions, &choice.ballot(), &choice.reason, session, context).await
     }

@@ -16,7 +16,7 @@ use toolkit::{
 /// The vCPU counts that a release lists, and that are tried to explain a mismatch. Each one hashes the whole image.
 const COMMON_PROCESSOR_COUNTS: [u32; 12] = [1, 2, 4, 8, 16, 3, 6, 12, 24, 32, 48, 64];
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct ProgramArgs {
     /// Compute the nodes' expected launch measurement from this node image manifest (can be repeated)
     #[arg(long, value_name = "MANIFEST")]

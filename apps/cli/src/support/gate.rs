@@ -21,6 +21,10 @@ impl From<Vec<Risk>> for AcceptArgs {
 }
 
 impl AcceptArgs {
+    pub(crate) fn risks(&self) -> &[Risk] {
+        &self.accept
+    }
+
     pub(crate) fn acceptance(&self) -> Acceptance {
         Acceptance::from_risks(&self.accept)
     }

@@ -65,6 +65,14 @@ pub(crate) struct Choice {
 }
 
 impl Choice {
+    pub(crate) fn new(is_yes: bool, reason: Reason) -> Self {
+        let answer = YesOrNo {
+            accept: is_yes,
+            reject: !is_yes,
+        };
+        Self { answer, reason }
+    }
+
     pub(crate) fn ballot(&self) -> Ballot {
         self.answer.ballot()
     }
@@ -75,7 +83,7 @@ impl Choice {
 }
 
 /// The reason for a vote, which is signed with the ballot.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Reason {
     /// Reason for your vote, as a single line that anyone can read
     #[arg(long = "reason", value_name = "TEXT")]

@@ -1,14 +1,35 @@
-//! Asks the user for confirmation on the terminal.
+//! Asks the user questions on the terminal.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
+/// Returns whether there is a terminal to ask on.
+pub fn has_terminal() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Asks a question whose default answer is no. Returns `None` if there is no terminal to ask on.
 pub fn ask(question: &str) -> io::Result<Option<bool>> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    let answer = ask_line(&format!("{question} [y/N]"))?;
+    Ok(answer.map(|answer| matches!(answer.to_lowercase().as_str(), "y" | "yes")))
+}
+
+/// Asks for one line of text, and trims it. Returns `None` if there is no terminal to ask on.
+pub fn ask_line(question: &str) -> io::Result<Option<String>> {
+    if !has_terminal() {
         return Ok(None);
     }
-    write!(io::stderr(), "{question} [y/N] ")?;
+    write!(io::stderr(), "{question} ")?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
-    Ok(Some(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")))
+    Ok(Some(answer.trim().to_owned()))
+}
+
+/// Asks for one of two decisions that cannot be undone, and returns whether it is `yes`. Any other answer postpones
+/// the decision.
+pub fn ask_decision(subject: &str, yes: &str, no: &str) -> io::Result<Option<bool>> {
+    let answer = ask_line(&format!(
+        "{subject}: type {yes} or {no}, or press Enter to decide later:"
+    ))?;
+    let answer = answer.unwrap_or_default().to_lowercase();
+    Ok((answer == yes || answer == no).then_some(answer == yes))
 }

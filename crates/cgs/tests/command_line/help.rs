@@ -9,6 +9,7 @@ use crate::support::{CGS, shell::run};
 #[test]
 fn help_groups_commands_and_shows_where_to_start() {
     let expected = [
+        "<COMMAND>\n\nA collaboration, step by step:\n  cgs service create ",
         "\nGet started:\n  demo ",
         "\nContracts:\n",
         "\nData and queries:\n",
@@ -19,7 +20,7 @@ fn help_groups_commands_and_shows_where_to_start() {
         "--verbose",
         "`cgs demo`",
         "`cgs dev`",
-        "\"Quickstart\"",
+        "\"Run a pilot\"",
     ];
     let cases: [(&[&str], &str, i32); 5] = [
         (&["--help"], "", 0),

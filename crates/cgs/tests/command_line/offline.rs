@@ -17,12 +17,12 @@ fn person() -> (tempfile::TempDir, TestUser) {
 }
 
 #[test]
-fn help_includes_quickstart_and_exit_codes() {
+fn help_includes_tutorial_and_exit_codes() {
     let (_scratch, person) = person();
     let help = person.run_line("--help").expect_exit(0);
     for part in [
         "cgs demo",
-        "Quickstart",
+        "Run a pilot",
         "Exit codes:",
         "rolled back or forked",
         "not verifiable",

@@ -98,7 +98,7 @@ fn guessed_commands_suggest_correct_command() {
     let scratch = tempfile::tempdir().unwrap();
     let person = TestUser::new(scratch.path(), "profiles");
     for (typed, tip) in [
-        ("init", "`cgs node init`"),
+        ("init", "`cgs service create`"),
         ("--profile ada vote --accept", "`cgs proposal vote`"),
         ("consent revoke trial", "`cgs consent withdraw`"),
         ("contracts approve trial", "`cgs contract vote`"),

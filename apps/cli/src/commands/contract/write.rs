@@ -1,6 +1,6 @@
 //! Commands that propose and extend contracts, and that handle sealed contract text, which only the parties can read.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use client::{Action, Member, SealedText};
 use operations::{
@@ -16,11 +16,12 @@ use toolkit::{
 };
 use workflows::{
     DraftDetails, TextKind,
+    policy_change::PolicyChange,
     terms::extension::{ContractExtension, LargerBudget, NewPartyId},
 };
 
 use crate::{
-    commands::policy::initial_actions,
+    commands::policy::{initial_actions, read_operator},
     context::{Context, Session},
     support::{
         deployment_check,
@@ -45,6 +46,7 @@ pub(super) async fn details(args: &TermsArgs, session: &Session, context: &Conte
 ///
 ///   cgs contract propose trial --version 2.35 --vote
 ///   cgs contract propose trial-2 --container-policy template.json --vote
+///   cgs contract propose pilot --trusted-host operator.key.pub --operator Helio --vote
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct ProposeArgs {
@@ -54,6 +56,13 @@ pub(crate) struct ProposeArgs {
     at: AtVersion,
     #[command(flatten)]
     policy: InitialPolicyArgs,
+    /// Also propose admitting a machine without a TEE, whose operator has this public key from `cgs room keygen`. No
+    /// hardware protects the data
+    #[arg(long, value_name = "FILE", requires = "operator")]
+    trusted_host: Option<PathBuf>,
+    /// Name of the trusted host's operator, which appears in votes, tokens, results and audits
+    #[arg(long, value_name = "NAME", requires = "trusted_host")]
+    operator: Option<String>,
     #[command(flatten)]
     proposing: ProposeOptions,
 }
@@ -67,7 +76,10 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
     if contract.seal != workflows::Seal::None {
         deployment_check::warn_if_undeployable(id, &contract.data, context);
     }
-    let policy = initial_actions(&args.policy, id, session, context)?;
+    let mut policy = initial_actions(&args.policy, id, session, context)?;
+    if let (Some(file), Some(name)) = (&args.trusted_host, &args.operator) {
+        policy.push(PolicyChange::for_trusted_host(&read_operator(file, name)?).action(id));
+    }
     if !policy.is_empty() && contract.terms.is_none() {
         bail!(
             "{id} has no terms, so it must be accepted before its attestation policy can be proposed. Once it is \

@@ -87,6 +87,30 @@ pub(crate) async fn acknowledge(args: &AcknowledgeArgs, context: &Context) -> Re
     run(&args, context).await
 }
 
+/// Activates a strict profile's member and creates its spare key, skipping what an earlier attempt has done.
+pub(crate) async fn complete(risks: &AcceptArgs, session: &Session, context: &Context) -> Result {
+    let members = session.members().await?;
+    if !members
+        .iter()
+        .any(|member| session.me() == Some(&member.id) && member.is_active())
+    {
+        let confirming = AcknowledgeArgs {
+            encryption_key: None,
+            risks: risks.clone(),
+        };
+        let args = MemberActivateArgs {
+            spare: false,
+            require_all_shares: false,
+            confirming,
+        };
+        gate::warn(&accept(&args, session).await?.warnings, context);
+    }
+    if let Some(spare) = create_first_spare_key(false, session, context).await? {
+        spare.remarks().for_each(|remark| context.note(remark));
+    }
+    Ok(())
+}
+
 pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result {
     context
         .online(async |session| {

@@ -19,6 +19,8 @@ use toolkit::{
 use super::files::MemberKeyFiles;
 use crate::context::Context;
 
+const DEFAULT_DAYS: u32 = 365;
+
 /// Generate a member's signing key and certificate
 ///
 /// This command writes the private key to NAME_privk.pem and the certificate to NAME_cert.pem. Only you
@@ -67,7 +69,7 @@ pub(crate) struct MemberKeygenArgs {
     #[arg(long, value_name = "REFERENCE")]
     key: Option<PathBuf>,
     /// The certificate's validity period in days
-    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    #[arg(long, default_value_t = DEFAULT_DAYS, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
 }
 
@@ -149,6 +151,34 @@ pub(crate) fn generate_files(name: &str, directory: &Path, encryption_key: bool,
     }
     request.check()?;
     request.generate()
+}
+
+/// Generates whichever of a member's two key pairs is missing.
+pub(super) fn complete_files(name: &str, directory: &Path, with_passphrase: bool) -> Result {
+    let mut request = KeyRequest::new(name, directory, true, DEFAULT_DAYS)?;
+    let key = request.files.file("privk");
+    let is_encrypted = has_passphrase(&key) == Some(true);
+    if with_passphrase && key.exists() && !is_encrypted {
+        bail!(
+            "{} already exists without a passphrase. Omit --passphrase, or choose another --name",
+            key.display()
+        );
+    }
+    let has_certificate = request.files.file("cert").exists();
+    if has_certificate && !key.exists() {
+        bail!("{} is missing. Restore it, or choose another --name", key.display());
+    }
+    if request.has_share_key()? && has_certificate {
+        return Ok(());
+    }
+    if with_passphrase || is_encrypted {
+        request.files.passphrase = Some(key_files::new_passphrase(&key)?);
+    }
+    if has_certificate {
+        request.files.write_share_key().map(drop)
+    } else {
+        request.generate().map(drop)
+    }
 }
 
 impl KeyRequest {

@@ -1,4 +1,4 @@
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use client::Service;
 use ledger::shares::Share;
@@ -12,7 +12,7 @@ use toolkit::{
     members::MemberDirectory,
 };
 
-use crate::context::Context;
+use crate::context::{Context, Session};
 
 /// Run a recovery drill to prove that you can decrypt your recovery share
 ///
@@ -36,17 +36,33 @@ pub(crate) struct MemberRehearseArgs {
 pub(super) async fn run(args: &MemberRehearseArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            let open = |encrypted: &[u8]| -> Result<Share> {
-                // Load the key that decrypts the recovery share only when there is a share to decrypt, because members
-                // without a share have no such key.
-                let key = ShareKey::find(args.encryption_key.as_deref(), &context.active_profile()?)?;
-                let share = key.open(encrypted)?;
-                Share::from_bytes(&share).map_err(|why| usage!("the service returned an invalid recovery share: {why}"))
-            };
-            session.service.rehearse_recovery::<CliError>(open).await?;
+            drill(args.encryption_key.as_deref(), session, context).await?;
             show(&session.service, context).await
         })
         .await
+}
+
+/// Runs the caller's first drill, unless it has run one or has no share yet.
+pub(crate) async fn first(session: &Session, context: &Context) -> Result {
+    let done = session.recoveries().await?.rehearsals;
+    let members = session.members().await?;
+    let me = members.iter().find(|member| session.me() == Some(&member.id));
+    if me.is_some_and(|me| me.holds_share() && !done.contains_key(&me.id)) && session.is_open().await? {
+        drill(None, session, context).await?;
+    }
+    Ok(())
+}
+
+async fn drill(key_file: Option<&Path>, session: &Session, context: &Context) -> Result {
+    let open = |encrypted: &[u8]| -> Result<Share> {
+        // Load the key that decrypts the recovery share only when there is a share to decrypt, because members
+        // without a share have no such key.
+        let key = ShareKey::find(key_file, &context.active_profile()?)?;
+        let share = key.open(encrypted)?;
+        Share::from_bytes(&share).map_err(|why| usage!("the service returned an invalid recovery share: {why}"))
+    };
+    session.service.rehearse_recovery::<CliError>(open).await?;
+    Ok(())
 }
 
 async fn show(service: &Service, context: &Context) -> Result {

@@ -195,7 +195,7 @@ impl ProposedClaims {
     }
 }
 
-fn read_operator(file: &Path, name: &str) -> Result<TrustedOperator> {
+pub(crate) fn read_operator(file: &Path, name: &str) -> Result<TrustedOperator> {
     let key = PublicKey::from_pem(&files::text(file)?).map_err(|why| {
         usage!(
             "--trusted-host: cannot use {}: {why}. Use the operator's public key, which `cgs room keygen` writes to a \

@@ -85,7 +85,7 @@ struct ShownVote {
     reason: Option<String>,
 }
 
-pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Session, context: &Context) -> Result {
+pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Session, context: &Context) -> Result {
     let people = MemberDirectory::new(session.members().await?);
     let actions = session.proposal_actions(&proposal.id).await?;
     let personal = CheckedPersonalData::fetch(&proposal.id, &actions, session).await?;

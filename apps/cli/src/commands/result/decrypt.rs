@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, BufReader},
+    io::{self, BufReader, Write as _},
     path::{Path, PathBuf},
 };
 
@@ -13,9 +13,9 @@ use toolkit::{
     error::{CliError, Result, argument, usage},
     new_file::{refuse_existing, write_new},
 };
-use workflows::jobs::Run;
+use workflows::{jobs::Run, policy_lint::describe_trusted_host_result, results::inline_text};
 
-use super::{content::check_content, lookup::find, run_output::OutputRequest};
+use super::{content::check_content, run_output::OutputRequest};
 use crate::{
     commands::question::answer,
     context::{Context, Session},
@@ -25,10 +25,10 @@ use crate::{
 #[derive(Debug, clap::Args)]
 pub(crate) struct OpenArgs {
     /// Contract ID
-    contract: String,
+    pub(super) contract: String,
     /// Result ID, run ID or file name
-    result: String,
-    /// Encrypted result file; omit this for the answer to a question, and for a run's output that the service stores
+    pub(super) result: String,
+    /// Encrypted result file; omit this for an answer, an inline result, or a run's output that the service stores
     #[arg(requires = "to")]
     file: Option<PathBuf>,
     /// File to create, or directory to create for a run's output
@@ -36,9 +36,14 @@ pub(crate) struct OpenArgs {
     to: Option<PathBuf>,
 }
 
-pub(super) async fn run_open(args: &OpenArgs, is_review: bool, session: &Session, context: &Context) -> Result {
-    let OpenArgs { contract, result, .. } = args;
-    let result = find(contract, result, session).await?;
+pub(super) async fn run_open(
+    args: &OpenArgs,
+    result: CleanRoomResult,
+    is_review: bool,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    let contract = &args.contract;
     if result.has_content
         && let Some(run) = Run::read(session, contract, &result.id).await?
     {
@@ -52,6 +57,9 @@ pub(super) async fn run_open(args: &OpenArgs, is_review: bool, session: &Session
         return request.open(&result, session, context).await;
     }
     let (Some(file), Some(to)) = (&args.file, &args.to) else {
+        if !result.has_content {
+            return open_inline(args, &result, is_review, session, context).await;
+        }
         return open_answer(args, &result, is_review, session, context).await;
     };
     let source = File::open(file).map_err(CliError::file(file))?;
@@ -92,6 +100,54 @@ pub(super) async fn run_open(args: &OpenArgs, is_review: bool, session: &Session
     })
 }
 
+/// Opens a result whose summary is its whole content.
+async fn open_inline(
+    args: &OpenArgs,
+    result: &CleanRoomResult,
+    is_review: bool,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    let OpenArgs { contract, to, .. } = args;
+    let id = &result.id;
+    let text = inline_text(result);
+    // A rejected answer also arrives here, because rejection deletes its content.
+    if text.is_some() || result.state == ResultState::Rejected {
+        check_state(contract, result, is_review)?;
+    }
+    let Some(description) = &result.description else {
+        return Err(argument!(
+            "you cannot read {id} now. To see its approvals, run `cgs result show {contract} {id}`. Unless it was \
+             submitted inline, you will also need to specify ENCRYPTED_FILE --to FILE"
+        ));
+    };
+    let Some(text) = text else {
+        return Err(argument!(
+            "{id} is a file stored by its clean room. Specify the encrypted file and an output path: ENCRYPTED_FILE \
+             --to FILE"
+        ));
+    };
+    to.as_deref().map_or(Ok(()), refuse_existing)?;
+    // The key is not needed, but requesting it applies the same checks and leaves the same record as for a file.
+    session.result_key(contract, result).await?;
+    if let Some(operator) = &description.trusted_host {
+        context.note(format!("note: {}", describe_trusted_host_result(operator)));
+    }
+    if let Some(to) = to {
+        write_new(to, |output| {
+            output.write_all(text.as_bytes()).map_err(CliError::file(to))
+        })?;
+    }
+    context.show(&json!({ "resultId": id, "file": to, "text": text }), || match to {
+        Some(to) => format!("saved the result to {}", to.display()),
+        None => text.to_owned(),
+    })?;
+    if is_review {
+        session.remember_review(contract, result)?;
+    }
+    Ok(())
+}
+
 /// Opens the answer to a question, whose encrypted content is stored by the service.
 async fn open_answer(
     args: &OpenArgs,
@@ -101,14 +157,6 @@ async fn open_answer(
     context: &Context,
 ) -> Result {
     let OpenArgs { contract, to, .. } = args;
-    let id = &result.id;
-    // A rejected answer has no content, because rejection deletes it.
-    if !result.has_content && result.state != ResultState::Rejected {
-        return Err(argument!(
-            "{id} is a file stored by its clean room. Specify the encrypted file and an output path: ENCRYPTED_FILE \
-             --to FILE"
-        ));
-    }
     check_state(contract, result, is_review)?;
     match to {
         Some(to) => {

@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::BufReader,
+    io::{BufReader, Read as _},
     path::{Path, PathBuf},
 };
 
@@ -22,17 +22,23 @@ use toolkit::{
 
 use crate::context::Context;
 
+/// The service's limit for a result's summary.
+const MAX_INLINE_BYTES: u64 = 8192;
+
 /// Arguments of `cgs result submit`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SubmitArgs {
     /// File to submit
     pub(super) file: PathBuf,
     /// Summary of the content, which is shown to reviewers
-    #[arg(long, value_name = "TEXT")]
-    summary: String,
+    #[arg(long, value_name = "TEXT", required_unless_present = "inline")]
+    summary: Option<String>,
+    /// Store the file's text in the service as the summary, so that readers need no encrypted file
+    #[arg(long, conflicts_with_all = ["summary", "to", "location"])]
+    inline: bool,
     /// Path for the encrypted file, which must not already exist
-    #[arg(long, value_name = "FILE")]
-    pub(super) to: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "inline")]
+    to: Option<PathBuf>,
     /// Name of the result [default: the file name]
     #[arg(long)]
     name: Option<String>,
@@ -45,8 +51,7 @@ pub(crate) struct SubmitArgs {
 }
 
 pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
-    let SubmitArgs { file, to, .. } = args;
-    refuse_existing(to)?;
+    let file = &args.file;
     let name = args.name.as_deref().or_else(|| file.file_name()?.to_str());
     let name = name.ok_or_else(|| {
         argument!(
@@ -54,6 +59,10 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
             file.display()
         )
     })?;
+    let Some(to) = &args.to else {
+        return submit_inline(name, args, context).await;
+    };
+    refuse_existing(to)?;
     let source = open(file)?;
     // Check that the sidecar is reachable before reading the file, which can take minutes. Any response is enough.
     send(&args.sidecar, Method::GET, "/ready", None).await?;
@@ -103,6 +112,26 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
             to.display()
         )
     })
+}
+
+async fn submit_inline(name: &str, args: &SubmitArgs, context: &Context) -> Result {
+    let file = &args.file;
+    let mut content = Vec::new();
+    let read = open(file)?.take(MAX_INLINE_BYTES + 1).read_to_end(&mut content);
+    let size = read.map_err(CliError::file(file))? as u64;
+    let Some(text) = str::from_utf8(&content)
+        .ok()
+        .filter(|_| (1..=MAX_INLINE_BYTES).contains(&size))
+    else {
+        return Err(argument!(
+            "--inline needs 1 to {MAX_INLINE_BYTES} bytes of UTF-8 text. Submit {} with --summary TEXT --to FILE instead",
+            file.display()
+        ));
+    };
+    let data = json!({ "name": name, "digest": hex::encode(crypto::sha256(&content)), "size": size, "summary": text });
+    let announced = post_to_sidecar(&args.sidecar, "/results", Some(&data)).await?;
+    let id = announced.text("/resultId");
+    context.show(&json!({ "resultId": id }), || format!("submitted {id} for review"))
 }
 
 fn open(file: &Path) -> Result<BufReader<File>> {

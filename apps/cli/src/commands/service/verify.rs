@@ -70,7 +70,7 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 ///   12  No evidence proves which software is running, as is always the case without a TEE, or a strict
 ///       profile finds an attested program but cannot prove the custody of the service's keys
 ///   13  The service does not match the expected values
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct ServiceVerifyArgs {
     /// Compare the service with an invitation file created by `cgs member invite`
@@ -101,9 +101,30 @@ pub(super) async fn run(args: &ServiceVerifyArgs, context: &Context) -> Result {
     context
         .online(async |session| verify(args, &expected, session, context).await)
         .await
+        .map(drop)
 }
 
-async fn verify(args: &ServiceVerifyArgs, expected: &ExpectedPrograms, session: &Session, context: &Context) -> Result {
+/// Verifies the service against what the profile expects, as a step of another command.
+pub(crate) async fn accepting(
+    risks: &[Risk],
+    expected: &ExpectedPrograms,
+    context: &Context,
+) -> Result<(Assessment, CustodyReport)> {
+    let args = ServiceVerifyArgs {
+        accept: risks.to_vec(),
+        ..ServiceVerifyArgs::default()
+    };
+    context
+        .online(async |session| verify(&args, expected, session, context).await)
+        .await
+}
+
+async fn verify(
+    args: &ServiceVerifyArgs,
+    expected: &ExpectedPrograms,
+    session: &Session,
+    context: &Context,
+) -> Result<(Assessment, CustodyReport)> {
     let invitation = args.invitation.as_deref().map(Invitation::read).transpose()?;
     let expectations = Expectations {
         constitution: sandbox::DEFAULT_CONSTITUTION,
@@ -128,7 +149,7 @@ async fn verify(args: &ServiceVerifyArgs, expected: &ExpectedPrograms, session: 
         .await?;
     print(&assessment, &protection, &report, outcome == Verdict::Verified, context)?;
     match outcome {
-        Verdict::Verified => Ok(()),
+        Verdict::Verified => Ok((assessment, report)),
         Verdict::NotVerifiable => Err(CliError::Verdict(Exit::NotVerifiable)),
         Verdict::NotAsExpected => Err(CliError::Verdict(Exit::NotAsExpected)),
     }

@@ -21,7 +21,7 @@ use super::{TextTarget, fetch_version, none_if_not_found};
 const STREAMS: [&str; 3] = ["/dev/stdout", "/dev/stderr", "/dev/fd"];
 
 /// Options of the `show` commands that save the content to a file.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct OutputFile {
     /// Save the content to this file. An existing file is overwritten only if it has no local edits
     #[arg(long, value_name = "FILE")]

@@ -22,6 +22,8 @@ pub(crate) struct ProposalOutcome {
     has_failed: bool,
     is_mine: bool,
     awaits_me: bool,
+    /// The invited members that a proposed contract is waiting for.
+    not_joined: Vec<String>,
     /// Descriptions of the pending member removals that all other members have voted for in this proposal.
     removals: Vec<String>,
 }
@@ -198,6 +200,7 @@ impl ProposalOutcome {
             proposal,
             waiting_for: Vec::new(),
             awaits_me: false,
+            not_joined: Vec::new(),
             removals: Vec::new(),
         };
         let id = &outcome.proposal.id;
@@ -212,6 +215,12 @@ impl ProposalOutcome {
             outcome.removals = decided_removals(id, &people, session).await?;
         }
         let deciders = session.deciders(actions).await?;
+        if actions.iter().any(|action| action.name == "set_contract") {
+            let invited = people
+                .iter()
+                .filter(|member| member.is_counted() && !member.is_active() && deciders.includes(&member.id));
+            outcome.not_joined = invited.map(|member| people.name(&member.id).to_owned()).collect();
+        }
         let voters = people.iter().filter(|member| member.decides());
         for member in voters.filter(|member| deciders.includes(&member.id)) {
             if session.ballot(id, &member.id).await?.is_none() {
@@ -267,6 +276,9 @@ impl ProposalOutcome {
         if self.proposal.is_open() {
             let short = short(id);
             text += &match self.waiting_for.as_slice() {
+                [] if !self.not_joined.is_empty() => {
+                    format!("; waiting for {} to join and vote", self.not_joined.join(", "))
+                }
                 [] => {
                     let withdraw = format!("proposal withdraw {short}");
                     format!(

@@ -1,0 +1,84 @@
+//! `cgs contract vote`.
+
+use toolkit::{
+    error::{Result, argument},
+    output::{confirmation, one_line},
+};
+use workflows::{Seal, TextKind};
+
+use super::read;
+use crate::{
+    commands::proposal,
+    context::{Context, Results, Session},
+    support::{
+        draft::{OutputFile, TextTarget},
+        review::ReviewArgs,
+        voting::{Choice, Reason},
+    },
+};
+
+/// Read a proposed contract and vote on it
+///
+/// The command shows the text, the terms and any attestation policy that is proposed with them, and
+/// asks for your vote.
+///
+///   cgs contract vote trial
+///
+/// With --accept or --reject, it does not ask. You can then accept only what you have already read:
+///
+///   cgs proposal show trial
+///   cgs contract vote trial --accept
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct VoteArgs {
+    /// Contract ID
+    id: String,
+    /// Vote yes
+    #[arg(long, conflicts_with = "reject")]
+    accept: bool,
+    /// Vote no
+    #[arg(long)]
+    reject: bool,
+    #[command(flatten)]
+    reason: Reason,
+    /// Fail unless this is the contract's current proposal
+    #[arg(long, value_name = "ID")]
+    proposal: Option<String>,
+    #[command(flatten)]
+    unread: ReviewArgs,
+}
+
+impl VoteArgs {
+    /// Fails if the vote is neither given nor can be asked for.
+    pub(super) fn check(&self, context: &Context) -> Result {
+        if self.accept || self.reject || (confirmation::has_terminal() && !context.output.is_json()) {
+            return Ok(());
+        }
+        Err(argument!(
+            "--accept or --reject is required without a terminal, and with --output json"
+        ))
+    }
+}
+
+pub(super) async fn run(args: &VoteArgs, session: &Session, context: &Context) -> Result {
+    let target = TextTarget::new(TextKind::Contract, &args.id, session, context);
+    let choice = |is_yes| Choice::new(is_yes, args.reason.clone());
+    if args.accept || args.reject {
+        return target
+            .vote(args.proposal.as_deref(), &choice(args.accept), args.unread)
+            .await;
+    }
+    let (now, _) = target.votable_actions(args.proposal.as_deref()).await?;
+    // The text must appear on the terminal that asks, even if standard output is redirected.
+    let terminal = context.for_step(&session.profile, Results::AsNotes);
+    if now.seal != Seal::None {
+        read::show(&args.id, &OutputFile::default(), session, &terminal).await?;
+    }
+    proposal::show::run(&session.proposal(&now.proposal).await?, false, session, &terminal).await?;
+    let subject = format!("\nYour vote on {}", one_line(&args.id));
+    let Some(is_yes) = confirmation::ask_decision(&subject, "accept", "reject")? else {
+        context.note("you have not voted");
+        return Ok(());
+    };
+    target.vote(Some(&now.proposal), &choice(is_yes), args.unread).await
+}

@@ -1,0 +1,191 @@
+//! `cgs join`: asks to join a service, and accepts the invitation.
+
+use std::path::{Path, PathBuf};
+
+use client::{Invitation, Member, Profile};
+use crypto::Certificate;
+use operations::admission::registered_code;
+use serde_json::json;
+use toolkit::{
+    error::{CliError, Result, argument, bail},
+    files, key_files,
+    members::name_in_column,
+    output::{Table, confirmation, one_line},
+};
+
+use crate::{
+    commands::{
+        login::{self, LoginArgs},
+        member::{
+            activate,
+            newcomer::{Newcomer, require_trusted_host},
+            rehearse,
+        },
+        service::verify,
+    },
+    context::{Context, Results},
+    support::{expected_programs::ProgramArgs, gate::AcceptArgs},
+};
+
+/// Ask to join a service, or accept your invitation
+///
+/// With --name, this command creates your keys, writes the request NAME.pem and prints its code. Send
+/// the file to a member, and read the code to them by telephone. In the same call, note the service's
+/// fingerprint. The private keys stay in the .keys folder of your profile directory.
+///
+///   cgs join --name ada
+///
+/// With the invitation that you receive, it creates a strict profile, verifies the service and your
+/// recovery key, and asks you to confirm. It then activates your membership, creates a spare key and
+/// runs a recovery drill. If it is interrupted, run it again.
+///
+///   cgs join ada-invitation.json --accept virtual-platform      # trust a host without a TEE
+///   cgs join ada-invitation.json --image node-0.1.0-amd64.guest.json
+///
+/// The exit codes are those of `cgs service verify`.
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct JoinArgs {
+    /// The invitation file from `cgs member invite`
+    #[arg(required_unless_present = "name")]
+    invitation: Option<PathBuf>,
+    /// Create keys and a request under this name
+    #[arg(long, conflicts_with_all = ["invitation", "fingerprint", "accept", "image", "expect_host_data"])]
+    name: Option<String>,
+    /// Encrypt the new private keys with a passphrase
+    #[arg(long, conflicts_with = "invitation")]
+    passphrase: bool,
+    /// Require this service fingerprint instead of asking for confirmation
+    #[arg(long, value_name = "HEX", value_parser = cli_support::arguments::hex::<64>)]
+    fingerprint: Option<String>,
+    #[command(flatten)]
+    programs: ProgramArgs,
+    #[command(flatten)]
+    risks: AcceptArgs,
+}
+
+pub(crate) async fn run(args: &JoinArgs, context: &Context) -> Result {
+    match &args.invitation {
+        Some(file) => accept(file, args, context).await,
+        None => request(args.name.as_deref().unwrap_or_default(), args.passphrase, context),
+    }
+}
+
+fn request(name: &str, with_passphrase: bool, context: &Context) -> Result {
+    let me = Newcomer::new(name, context)?;
+    let file = PathBuf::from(format!("{name}.pem"));
+    let is_own = |keys: [String; 2]| files::text(&file).is_ok_and(|text| text == keys.concat());
+    if file.exists() && !me.public_keys().is_ok_and(is_own) {
+        bail!("{name}.pem already exists and is not your request. Move it, or choose another --name");
+    }
+    me.generate_keys(with_passphrase)?;
+    if !file.exists() {
+        key_files::write_new(&file, me.public_keys()?.concat().as_bytes(), 0o644)?;
+    }
+    let code = me.code()?.to_string();
+    context.show(
+        &json!({ "request": file, "code": code, "keys": me.directory() }),
+        || {
+            let mut table = Table::pairs();
+            table.pair(
+                "request",
+                format!("{name}.pem (send this to the member that invites you)"),
+            );
+            table.pair("code", format!("{code} (read this to them by telephone)"));
+            table.pair(
+                "private keys",
+                format!("{} (keep these secret)", me.directory().display()),
+            );
+            let next = context.command(&format!("join {name}-invitation.json"));
+            format!("{table}next, when your invitation arrives: {next}")
+        },
+    )
+}
+
+async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
+    let invitation = Invitation::read(file)?;
+    let service = Certificate::from_pem(&invitation.service_certificate)?;
+    let Some(me) = Newcomer::find(&invitation.member_id, context)? else {
+        bail!(
+            "{} does not answer a request from this account. Ask for your own invitation, or start with `cgs join \
+             --name NAME`. If you keep your keys elsewhere, see `cgs login --help`",
+            file.display()
+        );
+    };
+    let is_same = |profile: &Profile| {
+        profile
+            .service()
+            .is_ok_and(|known| known.spki_der() == service.spki_der())
+    };
+    me.has_profile(is_same, context)?;
+    let expected = args.programs.load()?;
+    if invitation.nodes.is_none() && expected.trusted.is_empty() {
+        require_trusted_host(&args.risks)?;
+    }
+    check_fingerprint(&service.id(), args.fingerprint.as_deref(), context)?;
+
+    let quiet = context.for_step(&me.profile, Results::Hidden);
+    let checks = Box::pin(async {
+        let login = LoginArgs::strict(&me.profile, me.credentials(), &invitation.url, None);
+        login::run_with(&login, Some(&invitation), &expected, &quiet).await?;
+        let reporting = context.for_step(&me.profile, Results::AsNotes);
+        let (assessment, _) = verify::accepting(args.risks.risks(), &expected, &reporting).await?;
+        context.note(format!("\n{}", codes(&assessment.members)));
+        if args.fingerprint.is_none() && confirmation::ask("Join this service with these members?")? != Some(true) {
+            bail!("you have not joined. To join later, run this command again");
+        }
+        Ok(())
+    });
+    me.keep_profile_if(checks, context).await?;
+    let joining = quiet.online(async |session| {
+        activate::complete(&args.risks, session, &quiet).await?;
+        rehearse::first(session, &quiet).await
+    });
+    Box::pin(joining)
+        .await
+        .inspect_err(|_| context.note("joining is incomplete. To continue, run this command again"))?;
+    let value = json!({ "profile": me.profile, "url": invitation.url, "memberId": invitation.member_id });
+    context.show(&value, || {
+        format!(
+            "you are an active member of {}, with the strict profile {}\nnext: {}",
+            one_line(&invitation.url),
+            me.profile,
+            context.follow_up().command_as(&me.profile, "inbox")
+        )
+    })
+}
+
+/// Authenticates the invitation, before anything is sent to the address in it.
+fn check_fingerprint(found: &str, given: Option<&str>, context: &Context) -> Result {
+    let matches = match given {
+        Some(given) => given.eq_ignore_ascii_case(found),
+        None if confirmation::has_terminal() => {
+            context.note(format!("service fingerprint: {found}"));
+            confirmation::ask("Is this the fingerprint that you were given by telephone?")? == Some(true)
+        }
+        None => {
+            return Err(argument!(
+                "there is no terminal to confirm the service on. Pass --fingerprint with the value that the inviting \
+                 member gave you"
+            ));
+        }
+    };
+    if matches {
+        return Ok(());
+    }
+    Err(CliError::NotAsExpected(
+        "you have not joined, because the invitation does not have the fingerprint that you expect. Call the member \
+         that invited you, and ask for the file again"
+            .into(),
+    ))
+}
+
+/// Lists each member's code, with which the members can recognise each other without relying on the inviter.
+fn codes(members: &[Member]) -> Table {
+    let mut table = Table::new(["NAME", "CODE"]);
+    for member in members {
+        let code = registered_code(member).map_or_else(|| "-".to_owned(), |code| code.to_string());
+        table.row([name_in_column(member), code]);
+    }
+    table
+}

@@ -1,0 +1,132 @@
+//! The keys and the profile of a member that `cgs join` or `cgs service create` sets up.
+
+use std::{
+    fs,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+};
+
+use client::{ClientError, Profile, custody::Risk};
+use crypto::Certificate;
+use toolkit::{
+    error::{CliError, Result, argument, usage},
+    files,
+};
+use workflows::join_request::RequestCode;
+
+use super::{files::MemberKeyFiles, keygen};
+use crate::{context::Context, support::gate::AcceptArgs};
+
+/// The directory among the profiles in which the web UI also keeps keys.
+const KEYS_DIR: &str = ".keys";
+
+/// A member whose keys are kept beside the profiles, away from the files that it sends to others.
+#[derive(Debug)]
+pub(crate) struct Newcomer {
+    files: MemberKeyFiles,
+    pub(crate) profile: String,
+}
+
+impl Newcomer {
+    pub(crate) fn new(name: &str, context: &Context) -> Result<Self> {
+        keygen::check_name(name)?;
+        Ok(Self {
+            files: MemberKeyFiles::new(keys_directory(context)?, name.to_owned()),
+            profile: context.chosen_profile().unwrap_or(name).to_owned(),
+        })
+    }
+
+    /// Finds the keys of the member with this ID.
+    pub(crate) fn find(member_id: &str, context: &Context) -> Result<Option<Self>> {
+        let mut entries = fs::read_dir(keys_directory(context)?).into_iter().flatten().flatten();
+        let name = entries.find_map(|entry| {
+            let name = entry.file_name().to_str()?.strip_suffix("_cert.pem")?.to_owned();
+            let certificate = Certificate::from_pem(&files::text(&entry.path()).ok()?).ok()?;
+            (certificate.member_id() == member_id).then_some(name)
+        });
+        name.map(|name| Self::new(&name, context)).transpose()
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        &self.files.directory
+    }
+
+    /// Returns the paths of the certificate and the signing key.
+    pub(crate) fn credentials(&self) -> [PathBuf; 2] {
+        ["cert", "privk"].map(|ending| self.files.file(ending))
+    }
+
+    /// Generates the keys that do not exist yet.
+    pub(crate) fn generate_keys(&self, with_passphrase: bool) -> Result {
+        let directory = self.directory();
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        created.map_err(CliError::file(directory))?;
+        keygen::complete_files(&self.files.name, directory, with_passphrase)
+    }
+
+    /// Returns the certificate and the public recovery key, which together are a request to join.
+    pub(crate) fn public_keys(&self) -> Result<[String; 2]> {
+        Ok([
+            files::text(&self.files.file("cert"))?,
+            files::text(&self.files.file("enc_pubk"))?,
+        ])
+    }
+
+    pub(crate) fn code(&self) -> Result<RequestCode> {
+        Ok(RequestCode::from_pem(&self.public_keys()?.concat())?)
+    }
+
+    /// Returns whether an earlier attempt has saved the profile. Fails if the profile is for another member or service.
+    pub(crate) fn has_profile(
+        &self,
+        is_same_service: impl FnOnce(&Profile) -> bool,
+        context: &Context,
+    ) -> Result<bool> {
+        let profile = match context.profiles()?.load(&self.profile) {
+            Err(ClientError::NoProfile { .. }) => return Ok(false),
+            profile => profile?,
+        };
+        if profile.member_key_file == Some(self.files.file("privk")) && is_same_service(&profile) {
+            return Ok(true);
+        }
+        Err(usage!(
+            "profile {} already exists for another service or key, at {}. Pass --profile with a new name",
+            self.profile,
+            profile.url
+        ))
+    }
+
+    /// Runs `checks`, which log in and verify. If they fail, a profile that they created is removed again.
+    pub(crate) async fn keep_profile_if(&self, checks: impl Future<Output = Result>, context: &Context) -> Result {
+        let profiles = context.profiles()?;
+        let existed = profiles.names()?.contains(&self.profile);
+        let selected = profiles.current()?;
+        let outcome = checks.await;
+        if outcome.is_err() && !existed && profiles.load(&self.profile).is_ok() {
+            profiles.remove(&self.profile)?;
+            if let Some(selected) = selected
+                && let Ok(profile) = profiles.load(&selected)
+            {
+                profiles.save(&selected, &profile)?;
+            }
+            context.note("nothing was signed, and the new profile was not kept");
+        }
+        outcome
+    }
+}
+
+/// Fails unless the caller has chosen to trust the host of a node without a TEE (D69).
+pub(crate) fn require_trusted_host(accepted: &AcceptArgs) -> Result {
+    if accepted.risks().contains(&Risk::VirtualPlatform) {
+        return Ok(());
+    }
+    Err(argument!(
+        "without a TEE, whoever controls the node's machine can read all data and change everything. To trust them, \
+         add --accept virtual-platform. To require a TEE, pass --image or --expect-host-data"
+    ))
+}
+
+fn keys_directory(context: &Context) -> Result<PathBuf> {
+    let directory = context.profiles()?.directory().join(KEYS_DIR);
+    std::path::absolute(&directory).map_err(CliError::file(&directory))
+}

@@ -1,0 +1,183 @@
+//! `cgs service create`: takes a founder from nothing to an open, strict service.
+
+use std::path::PathBuf;
+
+use client::Profile;
+use crypto::shell_path;
+use operations::{
+    admission::registered_code,
+    local_service::wait_until_open,
+    nodes::{
+        first_node::{self, PID_FILE},
+        init::{FounderName, NewNode, SERVICE_CERT_FILE, ServiceKind},
+    },
+};
+use serde_json::json;
+use toolkit::{
+    address::parse_address,
+    error::{CliError, Result},
+    output::Table,
+};
+
+use super::{open, verify};
+use crate::{
+    commands::{
+        login::{self, LoginArgs},
+        member::{
+            activate,
+            newcomer::{Newcomer, require_trusted_host},
+            rehearse,
+        },
+        node::init::BOUND_KEY_NOTE,
+    },
+    context::{Context, Results},
+    support::{
+        expected_programs::{ExpectedPrograms, ProgramArgs},
+        gate::AcceptArgs,
+    },
+};
+
+/// Create a strict service, with you as its first member
+///
+/// This command creates your keys, configures a node and starts it in the background. It then saves a
+/// strict profile, verifies and opens the service, and creates your spare key. The private keys stay in
+/// the .keys folder of your profile directory. If the command is interrupted, or the node has stopped,
+/// run it again.
+///
+///   cgs service create --name helio --address 10.0.0.5:8080 --accept virtual-platform
+///
+/// For a node in a TEE, identify its program with --image or --expect-host-data. The command then stops
+/// after it has written the node's directory. Start the node from that directory, and run the same
+/// command again.
+///
+///   cgs service create --name helio --address 0.0.0.0:8080 --published-address 10.0.0.5:8080 \
+///       --image node-0.1.0-amd64.guest.json
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ServiceCreateArgs {
+    /// The directory for the node's configuration, ledger and log
+    #[arg(default_value = "service")]
+    dir: PathBuf,
+    /// Your name as a member
+    #[arg(long)]
+    name: String,
+    /// The address for the node to listen on, as HOST:PORT
+    #[arg(long, value_parser = parse_address)]
+    address: String,
+    /// The address that members use to reach the node, as HOST:PORT [default: --address]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
+    published_address: Option<String>,
+    /// Encrypt your private keys with a passphrase
+    #[arg(long)]
+    passphrase: bool,
+    #[command(flatten)]
+    programs: ProgramArgs,
+    #[command(flatten)]
+    risks: AcceptArgs,
+}
+
+pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
+    let me = Newcomer::new(&args.name, context)?;
+    let founder = FounderName::parse(&args.name).map_err(CliError::usage)?;
+    let expected = args.programs.load()?;
+    let node = NewNode {
+        directory: &args.dir,
+        address: &args.address,
+        published_address: args.published_address.as_ref().unwrap_or(&args.address),
+        require_tee: !expected.trusted.is_empty(),
+    };
+    if !node.require_tee {
+        require_trusted_host(&args.risks)?;
+    }
+    let url = format!("https://{}", node.published_address);
+    let [own_certificate, _] = me.credentials();
+    let is_configured = first_node::is_configured(&node, &founder, &own_certificate)?;
+    let has_profile = me.has_profile(|profile: &Profile| is_configured && profile.url == url, context)?;
+    if !is_configured {
+        me.generate_keys(args.passphrase)?;
+        let [certificate, recovery_key] = me.public_keys()?;
+        node.write_founder_keys(&founder, &certificate, &recovery_key)?;
+        node.write_founding(&founder, ServiceKind::Strict)?;
+        if node.require_tee {
+            return ask_to_start(&node, context);
+        }
+    }
+    if !node.require_tee {
+        first_node::start(&node).await?;
+    }
+
+    let quiet = context.for_step(&me.profile, Results::Hidden);
+    let checks = Box::pin(async {
+        let certificate = (!node.require_tee).then(|| args.dir.join(SERVICE_CERT_FILE));
+        let login = LoginArgs::strict(&me.profile, me.credentials(), &url, certificate);
+        login::run_with(&login, None, &expected, &quiet).await?;
+        verify_own(&me, has_profile, &args.risks, &expected, context).await
+    });
+    let hint = |_: &CliError| context.note("the service is not ready. To continue, run this command again");
+    me.keep_profile_if(checks, context).await.inspect_err(hint)?;
+    let opening = quiet.online(async |session| {
+        activate::complete(&args.risks, session, &quiet).await?;
+        open::run(session, &quiet).await?;
+        wait_until_open(session, CliError::Usage).await?;
+        rehearse::first(session, &quiet).await?;
+        Ok(session.connection().service().id())
+    });
+    let fingerprint = Box::pin(opening).await.inspect_err(hint)?;
+    let code = me.code()?.to_string();
+    let value = json!({
+        "status": "Open", "directory": args.dir, "url": url, "fingerprint": fingerprint, "profile": me.profile,
+        "code": code, "keys": me.directory(),
+    });
+    context.show(&value, || {
+        let mut table = Table::pairs();
+        table.pair("service", format!("{url} is open"));
+        table.pair("fingerprint", &fingerprint);
+        table.pair("your code", &code);
+        table.pair("private keys", me.directory().display());
+        if !node.require_tee {
+            table.pair(
+                "to stop the node",
+                format!("kill $(cat {})", shell_path(&args.dir.join(PID_FILE))),
+            );
+        }
+        let next = context.follow_up().command_as(&me.profile, "member invite REQUEST...");
+        format!("{table}next, with the partners' files from `cgs join --name NAME`: {next}")
+    })
+}
+
+/// Verifies the service. Attestation does not cover the configuration, so this also checks that the host has neither
+/// added founders nor made the service less strict.
+async fn verify_own(
+    me: &Newcomer,
+    has_profile: bool,
+    risks: &AcceptArgs,
+    expected: &ExpectedPrograms,
+    context: &Context,
+) -> Result {
+    let reporting = context.for_step(&me.profile, Results::AsNotes);
+    let (assessment, report) = verify::accepting(risks.risks(), expected, &reporting).await?;
+    context.note("");
+    let code = Some(me.code()?);
+    let founder = assessment.members.iter().find(|member| registered_code(member) == code);
+    let is_own = founder.is_some_and(|founder| assessment.members.len() == 1 || (has_profile && founder.is_active()));
+    if is_own && report.custody.is_strict {
+        return Ok(());
+    }
+    Err(CliError::NotAsExpected(
+        "the node does not run a strict service with you as its only founder. Start a new node from an unchanged \
+         configuration. To use an existing service, see `cgs login --help`"
+            .into(),
+    ))
+}
+
+fn ask_to_start(node: &NewNode<'_>, context: &Context) -> Result {
+    context.note(BOUND_KEY_NOTE);
+    context.show(&json!({ "status": "Configured", "directory": node.directory }), || {
+        format!(
+            "wrote the node's configuration to {}, which contains no secrets\nnext: start the node in its TEE, and \
+             run this command again. See `cgs deployment guest --help` for KVM, or `cgs deployment node --help` for \
+             Azure",
+            node.directory.display()
+        )
+    })
+}

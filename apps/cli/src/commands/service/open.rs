@@ -1,0 +1,49 @@
+//! `cgs service open`.
+
+use client::{Action, Ballot};
+use crypto::Certificate;
+use operations::proposals;
+use serde_json::json;
+use toolkit::error::Result;
+
+use crate::{
+    context::{Context, Session},
+    support::voting::ProposalOutcome,
+};
+
+const OPEN_ACTION: &str = "transition_service_to_open";
+
+pub(super) async fn run(session: &Session, context: &Context) -> Result {
+    let network = session.network().await?;
+    if network.service_status == "Open" {
+        return context.show(&json!({ "status": "Open" }), || "the service is already open".into());
+    }
+    let action = opening_action(session).await?;
+    let is_same = |open: &[Action]| open == std::slice::from_ref(&action);
+    let open = proposals::find_open(session, is_same).await?;
+    let proposal = match open {
+        Some(proposal) => proposal,
+        None => session.propose(&[action]).await?,
+    };
+    let after = if proposal.is_open() {
+        session.vote(&proposal.id, &Ballot::Accept).await?
+    } else {
+        proposal
+    };
+    ProposalOutcome::fetch(session, after).await?.print(context)
+}
+
+/// Returns the action that opens the service. The service certificate in the action always has the pinned public key.
+async fn opening_action(session: &Session) -> Result<Action> {
+    let pinned = session.connection().service();
+    let shown = Certificate::from_pem(&session.service_info().await?.certificate)?;
+    let certificate = if shown.spki_der() == pinned.spki_der() {
+        &shown
+    } else {
+        pinned
+    };
+    Ok(Action::new(
+        OPEN_ACTION,
+        json!({ "next_service_identity": certificate.to_pem() }),
+    ))
+}
