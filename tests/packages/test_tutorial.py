@@ -1,4 +1,4 @@
-"""Types `docs/tutorials/three-organisations.md` up to its clean room, whose program is then the one in Python."""
+"""Runs the program in `docs/workloads/write.md` that reads a directory, on a trusted host like the pilot's."""
 
 from __future__ import annotations
 
@@ -13,9 +13,16 @@ if TYPE_CHECKING:
 
 MANUAL = tools.REPOSITORY / "crates/cgs/tests/command_line/manual"
 BLOCK = re.compile(r"^```(\w+) (\w+)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-# A network of its own, since the tutorial has fixed ports, in which all processes end with the first one.
+# A network of its own, since the node has a fixed port, in which all processes end with the first one.
 NAMESPACES = ["unshare", "--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-PROGRAM = "cgs data open"
+SETUP = """cgs service create --name ada --address 127.0.0.1:8080 --accept virtual-platform
+echo 'Count the rows.' | cgs contract create readmissions --file - --text --party ada
+cgs room keygen operator.key
+cgs contract propose readmissions --trusted-host operator.key.pub --operator Ada --vote
+mkdir patients && seq 48211 > patients/readmissions.csv
+cgs data keygen data.key
+cgs data encrypt patients --key data.key
+cgs data grant readmissions patients --key data.key --allow-trusted-host"""
 
 
 def blocks(page: str, reader: str) -> list[tuple[str, str]]:
@@ -25,18 +32,15 @@ def blocks(page: str, reader: str) -> list[tuple[str, str]]:
 
 
 def test_the_clean_room_of_the_tutorial_in_python(installed: tools.Installed, tmp_path: Path) -> None:
-    commands = "\n".join(text for _, text in blocks("tutorials/three-organisations.md", "reader"))
-    before, command, _ = commands.partition(PROGRAM)
-    assert command
     programs = dict(blocks("workloads/write.md", "tutorial"))
     (tmp_path / "program.py").write_text(programs["python"])
     world = (MANUAL / "world.sh").read_text()
     script = f"""unset CGS_PROFILE CGS_PROFILE_DIR GOVERNANCE_PORT XDG_CONFIG_HOME XDG_RUNTIME_DIR
 {world}
 as reader
-{before}
-{installed.python} "$world/program.py"
-cgs --profile cedar event list readmissions --output json > "$world/events.json"
+{SETUP}
+cgs room run readmissions --trusted-host-key operator.key --data-dir . -- {installed.python} "$world/program.py"
+cgs event list readmissions --output json > "$world/events.json"
 at_the_end
 """
     settings = {"project": str(tools.REPOSITORY), "world": str(tmp_path), "TMPDIR": str(tmp_path)}

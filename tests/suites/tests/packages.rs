@@ -23,7 +23,7 @@ fn workload_guide_works_as_written() -> Result<()> {
     test("test_guide.py")
 }
 
-/// Runs the clean room from `docs/tutorials/three-organisations.md` using the Python package.
+/// Runs the workload guide's program that reads a directory, on a trusted host.
 #[test]
 #[ignore = "needs user namespaces"]
 fn tutorial_clean_room_runs_in_python() -> Result<()> {

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::support::{TestUser, open_service, shell::project};
 
 /// Writes `node.guest.json` and `clean-room.guest.json` with their boot files.
-fn write_images(person: &TestUser) {
+pub(crate) fn write_images(person: &TestUser) {
     let boot_file = |name: &str, content: &[u8]| {
         fs::write(person.directory.join(name), content).unwrap();
         json!({"file": name, "sha256": hex::encode(crypto::sha256(content))})

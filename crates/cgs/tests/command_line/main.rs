@@ -23,6 +23,7 @@ mod manual;
 mod nodes;
 mod offline;
 mod orientation;
+mod pilot;
 mod pin;
 mod provide;
 mod proxies;

@@ -38,8 +38,9 @@ const MEMBERS: [&str; 4] = ["ada", "birch", "cedar", "helio"];
 /// `tests/packages/test_guide.py`. The commands for tables and questions are in `tests/packages/answers.sh`, which runs
 /// a query engine. The `owners` suite has the servers for the tutorial on owners' keys, and for the commands in the
 /// owners' guide. `tests/browser/test_answers.py` follows the guide to a first answer, and
-/// `tests/packages/test_job_examples.py` runs the tutorial on jobs.
-const TESTED_ELSEWHERE: [&str; 10] = [
+/// `tests/packages/test_job_examples.py` runs the tutorial on jobs. The `pilot` module runs the pilot on a terminal.
+const TESTED_ELSEWHERE: [&str; 11] = [
+    "docs/tutorials/pilot.md",
     "docs/tutorials/first-job.md",
     "docs/members/first-answer.md",
     "docs/members/own-services.md",
@@ -68,7 +69,6 @@ macro_rules! pages {
 
 pages! {
     quickstart: "docs/start/quickstart.md",
-    tutorial: "docs/tutorials/three-organisations.md",
     agent: "docs/members/agent.md",
     auditor: "docs/operate/audit.md",
     azure_nodes: "docs/operate/azure.md",

@@ -16,10 +16,16 @@ const SEALED_KEY: &str = "sealing_key.sealed";
 impl Node {
     /// Starts the node in a guest, and waits until it responds.
     pub fn start_in_guest(&mut self) {
+        self.start_in_guest_with(&[]);
+    }
+
+    /// Like [`Self::start_in_guest`], with more options for the simulated guest.
+    pub fn start_in_guest_with(&mut self, options: &[&str]) {
         // The host supplies the certificates. This setting only keeps the node away from AMD's server in any case.
         let server = json!({"type": "AMD", "url": format!("127.0.0.1:{}", free_port()), "max_retries_count": 0});
-        self.configure(|node| node["attestation"] = json!({"snp_endorsements_servers": [server]}));
+        self.configure(|node| node["attestation"]["snp_endorsements_servers"] = json!([server]));
         let mut guest = Command::new(std::env::var_os("CGS_SIMULATED_GUEST_BIN").unwrap());
+        guest.args(options);
         guest.args(["--profile", "kvm", "--certificates", "chain", "--chip", CHIP, "--", CGS]);
         self.spawn_with(guest);
         self.wait_until_open();
