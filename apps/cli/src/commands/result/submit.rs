@@ -124,7 +124,7 @@ async fn submit_inline(name: &str, args: &SubmitArgs, context: &Context) -> Resu
         .filter(|_| (1..=MAX_INLINE_BYTES).contains(&size))
     else {
         return Err(argument!(
-            "--inline needs 1 to {MAX_INLINE_BYTES} bytes of UTF-8 text. Submit {} with --summary TEXT --to FILE instead",
+            "--inline needs 1 to {MAX_INLINE_BYTES} bytes of UTF-8 text. Submit {} with --summary TEXT --to FILE",
             file.display()
         ));
     };
