@@ -189,7 +189,10 @@ async fn send(
     let failed = |why| to_client_error(why, FAILED);
     let store = match agent.data_store() {
         Some(shared) => ProfileStore::Folder(shared.to_owned()),
-        None => match provide::default_store(contract, name, &owner.on(visit.service())).map_err(failed)? {
+        None => match provide::default_store(contract, name, &owner.on(visit.service()))
+            .await
+            .map_err(failed)?
+        {
             Some(store) => store,
             None => ProfileStore::Folder(agent.page_files()?),
         },
@@ -201,6 +204,7 @@ async fn send(
     let request = Request {
         contract,
         name,
+        is_named: !file.data_name.trim().is_empty(),
         store,
         key: KeyChoices {
             trusted_host: Some(host.is_allowed),

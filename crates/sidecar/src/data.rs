@@ -170,7 +170,7 @@ impl OpenData {
                 Ok(data) if version.is_some() || (number == 0 && found.has_exact) => return Ok(data),
                 Ok(data) => opened.push(data),
                 // This file matches the grant, so its fault explains more than the other files' mismatches.
-                Err(why) if why.has_code(DAMAGED) => refused = Some(why),
+                Err(why @ SidecarError::Input { code: DAMAGED, .. }) => refused = Some(why),
                 Err(why) => refused = refused.or(Some(why)),
             }
         }
@@ -296,7 +296,10 @@ impl OpenedFile {
     /// immediately.
     pub(crate) fn read_from(&self, offset: u64, end: Option<u64>) -> Result<OpenData> {
         let CheckedFile { file, version, .. } = &self.granted().checked;
-        let name = file.to_string();
+        let name = match self {
+            Self::Single(_) => file.to_string(),
+            Self::Parts(_) => format!("A part of {file}"),
+        };
         let content: Box<dyn Plaintext> = match self {
             Self::Single(file) => Box::new(file.read_from(offset, end).map_err(|why| read_error(&name, &why))?),
             Self::Parts(parts) => Box::new(Archive::new(parts.clone(), offset, end)),

@@ -29,7 +29,7 @@ def select(run_script, tmp_path):
     [
         ("csv", "id,cost\nlongest,1\n", 'id,cost\n"b",0.5\n'),
         ("jsonl", '{"id": "longest", "cost": 1}\n', '{"cost": 0.5, "id": "b"}\n'),
-        ("parquet", "SELECT 'longest' AS id, 1 AS cost", "SELECT 0.5 AS cost, 'b' AS id"),
+        ("parquet", "SELECT 'longest' AS id, 1.0 AS cost", "SELECT 0.5 AS cost, 'b' AS id"),
     ],
 )
 def test_parts_have_one_view_with_their_partitions(select, kind, first, second):
@@ -38,9 +38,17 @@ def test_parts_have_one_view_with_their_partitions(select, kind, first, second):
     assert rows == ["b,0.5,8", "longest,1.0,007"], log
 
 
-@pytest.mark.parametrize("files", [{"a.csv": "x,y\n1,2\n", "b.csv": "y,x\n1,2\n"}, {"x=5/a.csv": "x,y\n1,2\n"}])
-def test_ambiguous_columns_get_no_view(select, files):
-    rows, log = select("csv", files, "FROM claims")
+@pytest.mark.parametrize(
+    ("kind", "files"),
+    [
+        ("csv", {"a.csv": "x,y\n1,2\n", "b.csv": "y,x\n1,2\n"}),
+        ("csv", {"x=5/a.csv": "x,y\n1,2\n"}),
+        ("parquet", {"a.parquet": "SELECT 1 AS x", "b.parquet": "SELECT 0.5 AS x"}),
+        ("parquet", {"a.parquet": "SELECT 1 AS x", "_delta_log/0.json": "{}"}),
+    ],
+)
+def test_files_that_could_be_misread_get_no_view(select, kind, files):
+    rows, log = select(kind, files, "FROM claims")
     assert not rows and "claims has no view" in log
 
 

@@ -5,13 +5,10 @@
 
 mod journal;
 mod parts;
+mod source;
 mod upload;
 
-use std::{
-    fs::File,
-    io::{self, Read},
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, io};
 
 use client::{ClientError, Service, with_precondition};
 use crypto::{
@@ -31,94 +28,26 @@ use workflows::{
 
 use super::{
     copy::IoLocation,
-    folder::{Folder, copy_file},
+    folder::copy_file,
     owner::Owner,
     record::version_now,
     secret::{last_change, successor},
-    services::{ChosenServices, GrantedData, KeyChoices, LocationChoices, Placement, ServiceChoices, forget_location},
+    services::{
+        ChosenServices, GrantedData, KeyChoices, LocationChoices, Placement, ServiceChoices, forget_location,
+        uses_key_service,
+    },
 };
 use journal::Journal;
 pub use journal::{ProvidedData, provided};
 pub use parts::PartCounts;
+pub use source::{Source, check_content};
 use upload::Upload;
 
 /// The error code if the owner has a secret with the data set's name that this profile did not provide.
 pub const NAME_TAKEN: &str = "DataNameTaken";
 
-const MAX_NAME_BYTES: usize = 64;
-
 /// Maximum number of characters of a contract's ID in an object's name.
 const MAX_CONTRACT_CHARS: usize = 40;
-
-/// The unencrypted data.
-pub enum Source {
-    File(File, PathBuf),
-    /// A folder, whose files become the parts of the data set.
-    Folder(Folder),
-    /// The content of a file with this name.
-    Stream(Box<dyn Read + Send>, String),
-}
-
-impl Source {
-    /// Opens a file or scans a folder, and refuses what cannot have been meant as data.
-    pub fn open(path: &Path, follows_links: bool) -> Result<Self> {
-        if path.is_dir() {
-            return Folder::new(path, follows_links).map(Self::Folder);
-        }
-        let file = File::open(path).map_err(CliError::file(path))?;
-        if path.is_file() {
-            check_content(
-                File::open(path).map_err(CliError::file(path))?,
-                &path.display().to_string(),
-            )?;
-        }
-        Ok(Self::File(file, path.to_owned()))
-    }
-
-    fn file_name(&self) -> String {
-        match self {
-            Self::File(_, path) => path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
-            Self::Folder(folder) => folder.name(),
-            Self::Stream(_, name) => name.clone(),
-        }
-    }
-
-    /// Returns the name of the data set, which by default is the file's name without its extensions.
-    pub fn data_name(&self, given: Option<&str>) -> Result<String> {
-        let file_name = self.file_name();
-        let name = given.or(file_name.split('.').next()).unwrap_or_default();
-        let is_plain = name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-        if is_plain && (1..=MAX_NAME_BYTES).contains(&name.len()) {
-            return Ok(name.to_owned());
-        }
-        Err(argument!(
-            "{name:?} cannot be a data set's name. Choose a name of 1 to {MAX_NAME_BYTES} ASCII letters, digits, hyphens or \
-             underscores"
-        ))
-    }
-}
-
-/// Refuses a file that is empty, already encrypted or a private key.
-pub fn check_content(file: impl Read, name: &str) -> Result {
-    let mut start = crypto::Zeroizing::new(Vec::new());
-    file.take(8 << 10)
-        .read_to_end(&mut start)
-        .map_err(CliError::file(name))?;
-    let problem = if start.is_empty() {
-        "is empty"
-    } else if start.starts_with(b"age-encryption.org/") {
-        "is already encrypted"
-    } else if crypto::ExposedKey::find(&start).is_some() {
-        "contains a private key"
-    } else {
-        return Ok(());
-    };
-    Err(argument!(
-        "{name} {problem}. Choose the file with your unencrypted data"
-    ))
-}
 
 /// The owner's choices for [`provide`].
 #[derive(Debug)]
@@ -126,10 +55,12 @@ pub struct Request<'a> {
     pub contract: &'a str,
     /// The result of [`Source::data_name`].
     pub name: &'a str,
+    /// Whether the owner has typed the name, and so means that data set even if its file had another name.
+    pub is_named: bool,
     pub store: ProfileStore,
     pub key: KeyChoices,
     pub job_outputs: Option<bool>,
-    /// Whether to replace a secret of this name that this profile did not provide.
+    /// Whether to replace a secret of this name whatever it is, and to upload every part again.
     pub is_replacing: bool,
 }
 
@@ -147,14 +78,27 @@ pub struct Provided {
 }
 
 /// Returns the profile's store, or otherwise the store that has the data set's previous version.
-pub fn default_store(contract: &str, name: &str, owner: &Owner<'_>) -> Result<Option<ProfileStore>> {
+pub async fn default_store(contract: &str, name: &str, owner: &Owner<'_>) -> Result<Option<ProfileStore>> {
     if let Some(store) = owner.store()? {
         return Ok(Some(store));
     }
-    Ok(provided(contract, owner)?
-        .into_iter()
-        .find(|data| data.name == name)
-        .map(|data| data.store))
+    for holder in lineage(contract, owner.service).await? {
+        if let Some(data) = provided(&holder, owner)?.into_iter().find(|data| data.name == name) {
+            return Ok(Some(data.store));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns a contract and the contracts whose grants it has inherited. Fails if it has been replaced itself.
+async fn lineage(contract: &str, service: &Service) -> Result<Vec<String>> {
+    service.contract(contract).await?;
+    if let Some(next) = successor(contract, service).await? {
+        return Err(usage!(
+            "{contract} has been replaced, so manage its data under {next} instead"
+        ));
+    }
+    Ok([vec![contract.to_owned()], replaced_contracts(service, contract).await?].concat())
 }
 
 /// Encrypts, uploads and grants `source`. Repeating the call refreshes the data, or continues after a failure.
@@ -162,11 +106,11 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
     Box::pin(async move {
         let Request { contract, name, .. } = request;
         let service = owner.service;
-        service.contract(contract).await?;
+        lineage(contract, service).await?;
         // A deletion during a long upload must not be undone by the grant.
         let read_at = service.precondition(contract).await?;
         let mut journal = Journal::open(contract, name, owner)?;
-        let is_replacing = check_name(&request, &journal, owner).await?;
+        let is_replacing = check_name(&request, &source, &journal, owner).await?;
 
         let key = Identity::generate()?;
         let mut label = DataLabel::new(name, version_now());
@@ -188,20 +132,27 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
         };
         let store = &request.store;
         let choices = ServiceChoices {
-            key: request.key,
+            key: with_earlier_choices(request.key, contract, &journal, owner)?,
             location: LocationChoices {
                 placement: Placement::Upload(store.stored_file(&object)),
                 job_outputs: request.job_outputs,
             },
         };
         let services = choices.choose(&data, owner).await?;
-        if let Some(obstacle) = services.hosts.obstacle().filter(|_| !services.allows_trusted_host) {
-            return Err(usage!("nothing was provided, because {obstacle}"));
-        }
+        check_choices(&services, choices.key.in_service, contract, owner).await?;
         let missing = services.missing_steps(contract, service).await?;
         prepare_store(store, &source, owner)?;
 
-        journal.begin(store, &object, &readers(&services, service).await?)?;
+        let next = ProvidedData {
+            name: name.to_owned(),
+            store: store.clone(),
+            object: object.clone(),
+            parts: BTreeSet::new(),
+            source: source.file_name(),
+            key_in_service: choices.key.in_service,
+            transaction: None,
+        };
+        journal.begin(next, &readers(&services, service).await?, !request.is_replacing)?;
         let upload = Upload {
             store,
             object: &object,
@@ -234,6 +185,37 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
     })
 }
 
+/// Completes the owner's choices with those for the previous version, and with the key service that it has set up.
+fn with_earlier_choices(
+    mut key: KeyChoices,
+    contract: &str,
+    journal: &Journal<'_>,
+    owner: &Owner<'_>,
+) -> Result<KeyChoices> {
+    if key.kek.is_none() {
+        key.in_service |= journal.granted().is_some_and(|granted| granted.key_in_service);
+        if let Some((profiles, name)) = owner.profile.filter(|_| !key.in_service) {
+            key.kek = workflows::key_services::remembered(profiles, name, contract)?;
+        }
+    }
+    Ok(key)
+}
+
+/// Refuses a grant that no clean room could use, or that would bypass the owner's key service unasked.
+async fn check_choices(services: &ChosenServices, in_service: bool, contract: &str, owner: &Owner<'_>) -> Result {
+    if let Some(obstacle) = services.hosts.obstacle().filter(|_| !services.allows_trusted_host) {
+        return Err(usage!("nothing was provided, because {obstacle}"));
+    }
+    if services.grant.key.is_none() && !in_service && uses_key_service(contract, owner).await? {
+        return Err(usage!(
+            "nothing was provided, because you use a key service for other data, but have not set one up for {contract}. \
+             Run `cgs data setup {contract}` with its options. To store this key in the service instead, run `cgs data \
+             provide` with --key-in-service"
+        ));
+    }
+    Ok(())
+}
+
 /// Encrypts and uploads the source. A folder's parts go to `parts_folder`, and `upload` is then its index.
 async fn send(
     source: Source,
@@ -248,7 +230,12 @@ async fn send(
             let size = file.metadata().map_err(CliError::file(&path))?.len();
             upload
                 .send(size, move |output, work| {
-                    copy_file(file, &IoLocation::File(path), output, work).map(drop)
+                    let from = IoLocation::File(path);
+                    // The program that writes to a pipe may have failed.
+                    match copy_file(file, &from, output, work)? {
+                        0 => Err(argument!("nothing was provided, because {from} is empty")),
+                        _ => Ok(()),
+                    }
                 })
                 .await?
         }
@@ -310,20 +297,19 @@ fn prepare_store(store: &ProfileStore, source: &Source, owner: &Owner<'_>) -> Re
 }
 
 /// Checks that the data can be provided under its name, and returns whether the grant replaces a secret.
-async fn check_name(request: &Request<'_>, journal: &Journal<'_>, owner: &Owner<'_>) -> Result<bool> {
+async fn check_name(request: &Request<'_>, source: &Source, journal: &Journal<'_>, owner: &Owner<'_>) -> Result<bool> {
     let Request { contract, name, .. } = *request;
     let service = owner.service;
-    if let Some(next) = successor(contract, service).await? {
-        return Err(usage!(
-            "{contract} has been replaced. Provide the data to {next} instead"
-        ));
-    }
     refuse_table(contract, name, owner).await?;
     let id = owner.secret_id(name).ok_or(ClientError::NoIdentity)?;
     if !service.secrets(contract).await?.contains(&id) {
         return Ok(false);
     }
-    if request.is_replacing || journal.has_stored(last_change(contract, &id, service).await?.as_deref()) {
+    let written = last_change(contract, &id, service).await?;
+    let own = journal
+        .granted()
+        .filter(|granted| written.is_some() && granted.transaction == written);
+    if request.is_replacing || own.is_some_and(|granted| request.is_named || granted.source == source.file_name()) {
         return Ok(true);
     }
     let message = format!(
@@ -358,20 +344,29 @@ fn contract_in_name(contract: &str) -> String {
 pub fn remove<'a>(contract: &'a str, name: &'a str, owner: &'a Owner<'a>) -> BoxFuture<'a, Result<usize>> {
     Box::pin(async move {
         let service = owner.service;
-        service.contract(contract).await?;
+        let mut holders = Vec::new();
+        for holder in lineage(contract, service).await? {
+            if journal::has_objects(&holder, name, owner)? {
+                holders.push(holder);
+            }
+        }
+        if holders.is_empty() {
+            return Err(usage!(
+                "you have not provided {name:?} to {contract} from this profile. To delete any other grant, use `cgs \
+                 secret delete`"
+            ));
+        }
         refuse_table(contract, name, owner).await?;
         // The deletion comes first, so that it waits neither for the store nor for an upload.
-        let was_granted = match service.delete_secret(contract, name).await {
-            Err(why) if why.code() == Some("SecretNotFound") => false,
-            deleted => deleted.map(|_| true)?,
-        };
+        if let Err(why) = service.delete_secret(contract, name).await
+            && why.code() != Some("SecretNotFound")
+        {
+            return Err(why.into());
+        }
         let mut count = 0;
-        for holder in [vec![contract.to_owned()], replaced_contracts(service, contract).await?].concat() {
+        for holder in holders {
             let deleted = async { Journal::open(&holder, name, owner)?.delete_all().await }.await;
             count += deleted.map_err(|why| CliError::done(format!("the grant is deleted, but some encrypted files remain: {why}\nRemove the data again to delete them"), &why))?;
-        }
-        if !was_granted && count == 0 {
-            return Err(usage!("you have not provided {name:?} to {contract}"));
         }
         forget_location(contract, name, owner)?;
         Ok(count)

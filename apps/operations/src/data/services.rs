@@ -85,8 +85,12 @@ impl ServiceChoices {
                 .map_err(|why| token_error(why, owner.reporter))?;
         }
         let wrapped = same_key.and_then(|previous| previous.key_service.as_ref());
-        if let Some(current) = current_grant(data, service).await? {
-            self.check_nothing_dropped(&current, kek.is_some(), store.is_some())?;
+        if let Some(current) = current_grants(data.contract, service)
+            .await?
+            .iter()
+            .find(|grant| grant.name == data.name)
+        {
+            self.check_nothing_dropped(current, kek.is_some(), store.is_some())?;
         }
         self.check_custody(data, kek, wrapped.is_some(), owner)?;
 
@@ -196,23 +200,32 @@ pub fn token_error(why: OwnerTokenError, reporter: &Reporter) -> CliError {
     }
 }
 
-/// Returns what the service knows about the stored grant, if that grant names a key service or storage.
-async fn current_grant(data: &GrantedData<'_>, service: &Service) -> Result<Option<OwnGrant>> {
-    let mut identity = service.owner_identity(data.contract).await;
+/// Returns whether the owner keeps other keys in a key service, and so may not expect the service to hold a new one.
+pub(super) async fn uses_key_service(contract: &str, owner: &Owner<'_>) -> Result<bool> {
+    Ok(previous::has_used_key_service(owner)?
+        || current_grants(contract, owner.service)
+            .await?
+            .iter()
+            .any(|grant| grant.has_key_service))
+}
+
+/// Returns what the service knows about the owner's grants that name a key service or storage.
+async fn current_grants(contract: &str, service: &Service) -> Result<Vec<OwnGrant>> {
+    let mut identity = service.owner_identity(contract).await;
     // A contract that is not accepted yet will inherit the grants of the contract that it replaces.
     if identity
         .as_ref()
         .is_err_and(|why| why.code() == Some("ContractNotFound"))
     {
-        let terms = TextKind::Contract.read(service, data.contract).await?.terms;
+        let terms = TextKind::Contract.read(service, contract).await?.terms;
         if let Some(replaced) = terms.and_then(|terms| Terms::from_json_lossy(&terms).replaces) {
             identity = service.owner_identity(&replaced).await;
         }
     }
     match identity {
-        Ok(identity) => Ok(identity.grants.into_iter().find(|grant| grant.name == data.name)),
+        Ok(identity) => Ok(identity.grants),
         // The contract is not accepted yet, or the service is too old for such grants.
-        Err(ClientError::Refused { status: 404, .. }) => Ok(None),
+        Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
         Err(why) => Err(why.into()),
     }
 }

@@ -111,6 +111,10 @@ fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
 
     assert_eq!(provide(), 1);
     compare().unwrap();
+    assert_eq!(
+        site.owner.run_json("data provide trial claims --replace")["parts"]["uploaded"],
+        3
+    );
     site.owner.run_json("data remove trial claims");
     assert!(site.objects("").is_empty());
 }
@@ -120,8 +124,11 @@ fn wrong_input_is_refused_and_changes_nothing() {
     let site = Site::new(&["trial"]);
     site.write("claims/a.csv", "rows");
     fs::create_dir(site.path("empty")).unwrap();
+    site.write("keys/copy", &fs::read_to_string(site.path("operator.key")).unwrap());
     for (arguments, fix) in [
         ("trial operator.key", "private key"),
+        ("trial keys", "private key"),
+        ("trial /dev/null", "is empty"),
         ("trial empty", "0 files"),
         ("trial claims --name a/b", "--name"),
         ("trial claims --to claims/out", "Keep it outside"),
@@ -135,6 +142,19 @@ fn wrong_input_is_refused_and_changes_nothing() {
     }
     assert!(site.objects("").is_empty() && !site.path("claims/out").exists());
     assert_eq!(site.owner.run_json("secret list trial"), json!([]));
+
+    for year in [2025, 2026] {
+        site.write(&format!("rows.{year}.csv"), "rows");
+    }
+    for (line, code) in [
+        ("data provide trial rows.2025.csv --allow-trusted-host", 0),
+        ("data provide trial rows.2026.csv", 5),
+        ("data provide trial rows.2026.csv --name rows", 0),
+        ("secret put trial password --value synthetic", 0),
+        ("data remove trial password", 1),
+    ] {
+        site.owner.run_line(line).expect_exit(code);
+    }
 }
 
 #[test]

@@ -190,7 +190,10 @@ impl DataPlaces {
         let message = match (self.folders.is_empty(), self.remote.is_empty()) {
             (true, true) => "The sidecar has no data location. Start it with --data-dir or --data-url.".to_owned(),
             (_, true) => format!("The sidecar's data directory contains no file named {what}."),
-            _ => format!("The locations given by --data-dir and --data-url contain no file named {what}."),
+            _ => format!(
+                "The locations given by --data-dir and --data-url contain no file named {what}. A URL cannot be \
+                 listed, so a file from `cgs data provide` must be renamed to NAME.age there."
+            ),
         };
         SidecarError::input(NOT_FOUND, message)
     }

@@ -4,7 +4,7 @@ use std::fs;
 
 use suites::{Minio, Result};
 
-use super::owner::{BUCKET, vault_options};
+use super::owner::{BUCKET, text};
 use super::proxy::Request;
 use super::scene::{Scene, get, read};
 use super::service::{APPROVED, CONTRACT};
@@ -23,12 +23,16 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
     fs::create_dir(&folder)?;
     (0..PARTS).try_for_each(|part| fs::write(folder.join(format!("{part:04}.csv")), content(part)))?;
     let size: usize = (0..PARTS).map(|part| content(part).len()).sum();
-    let provide = [
-        &["data", "provide", CONTRACT, "claims"][..],
-        &vault_options(&birch.vault_proxy),
-    ]
-    .concat();
+    let provide = ["data", "provide", CONTRACT, "claims"];
     birch.cgs(service, &provide)?;
+
+    // Another profile knows nothing of the setup, and must not bypass the vault.
+    service.log_in("birch-laptop", "birch")?;
+    let refused = service.cgs(
+        "birch-laptop",
+        &["data", "provide", CONTRACT, text(&folder), "--name", "other"],
+    );
+    assert!(refused.unwrap_err().to_string().contains("--key-in-service"));
 
     let sign_ins = || birch.requests().iter().filter_map(Request::id_token).count();
     let fetched = || {

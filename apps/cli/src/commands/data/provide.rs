@@ -37,7 +37,7 @@ pub(crate) struct ProvideArgs {
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
 
-    /// Replace a grant or secret with this name that was stored in another way or from another profile
+    /// Replace any other data or secret with this name, and upload all files again
     #[arg(long)]
     replace: bool,
 
@@ -89,12 +89,15 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
     };
     let store = match &args.to {
         Some(to) => folder(to)?,
-        None => provide::default_store(contract, name, &owner)?.map_or_else(|| folder(Path::new(".")), Ok)?,
+        None => provide::default_store(contract, name, &owner)
+            .await?
+            .map_or_else(|| folder(Path::new(".")), Ok)?,
     };
     let people = MemberDirectory::new(session.members().await?);
     let request = Request {
         contract,
         name,
+        is_named: args.name.is_some(),
         store: store.clone(),
         key: args.key.choices(contract, session, context).await?,
         job_outputs: args.outputs.choice(),

@@ -56,8 +56,12 @@ pub struct ProvidedData {
     pub object: String,
     /// The parts' objects.
     pub parts: BTreeSet<String>,
+    /// The name of the owner's file or folder.
+    pub(super) source: String,
+    /// Whether the owner has chosen that the service holds the key.
+    pub(super) key_in_service: bool,
     /// The transaction that stored the grant.
-    transaction: Option<String>,
+    pub(super) transaction: Option<String>,
 }
 
 impl ProvidedData {
@@ -99,7 +103,6 @@ pub fn provided(contract: &str, owner: &Owner<'_>) -> Result<Vec<ProvidedData>> 
 pub(super) struct Journal<'a> {
     profiles: &'a Profiles,
     profile: &'a str,
-    name: &'a str,
     file: String,
     record: Record,
     /// The version that is being uploaded.
@@ -109,11 +112,11 @@ pub(super) struct Journal<'a> {
 }
 
 impl<'a> Journal<'a> {
-    pub(super) fn open(contract: &str, name: &'a str, owner: &Owner<'a>) -> Result<Self> {
+    pub(super) fn open(contract: &str, name: &str, owner: &Owner<'a>) -> Result<Self> {
         let (profiles, profile) = owner
             .profile
             .ok_or_else(|| usage!("providing data needs a profile. Create one with `cgs join`"))?;
-        let stem = format!("{}{}", file_prefix(contract), short_digest(name));
+        let stem = file_stem(contract, name);
         let path = profiles.directory().join(profile).join(format!("{stem}.lock"));
         let lock = File::create(&path).map_err(CliError::file(&path))?;
         if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
@@ -125,7 +128,6 @@ impl<'a> Journal<'a> {
         Ok(Self {
             profiles,
             profile,
-            name,
             record: owner.recall(&file)?,
             file,
             next: None,
@@ -134,21 +136,16 @@ impl<'a> Journal<'a> {
         })
     }
 
-    /// Returns whether the `transaction` that last wrote the grant was this profile's.
-    pub(super) fn has_stored(&self, transaction: Option<&str>) -> bool {
-        transaction.is_some()
-            && self
-                .record
-                .granted
-                .as_ref()
-                .and_then(|granted| granted.transaction.as_deref())
-                == transaction
+    /// Returns the version that this profile granted last.
+    pub(super) fn granted(&self) -> Option<&ProvidedData> {
+        self.record.granted.as_ref()
     }
 
-    /// Starts a version whose file or index is `object`. `readers` identifies those who can obtain its key.
-    pub(super) fn begin(&mut self, store: &ProfileStore, object: &str, readers: &Value) -> Result {
+    /// Starts the `next` version. `readers` identifies those who can obtain its key.
+    pub(super) fn begin(&mut self, next: ProvidedData, readers: &Value, reuses_parts: bool) -> Result {
+        let store = &next.store;
         let scope = json!([store, readers]);
-        if scope != self.record.scope {
+        if scope != self.record.scope || !reuses_parts {
             self.record.scope = scope;
             self.record.salt = crypto::random_bytes()?;
             self.record.parts.clear();
@@ -156,13 +153,7 @@ impl<'a> Journal<'a> {
         if self.record.objects.iter().all(|(known, _)| known != store) {
             self.record.objects.push((store.clone(), BTreeSet::new()));
         }
-        self.next = Some(ProvidedData {
-            name: self.name.to_owned(),
-            store: store.clone(),
-            object: object.to_owned(),
-            parts: BTreeSet::new(),
-            transaction: None,
-        });
+        self.next = Some(next);
         self.save()
     }
 
@@ -262,6 +253,18 @@ impl<'a> Journal<'a> {
 
 fn fingerprint(key: &Identity) -> String {
     fingerprints(std::slice::from_ref(key)).into_iter().collect()
+}
+
+/// Returns whether the profile has uploaded anything for a data set, even if that is still in progress.
+pub(super) fn has_objects(contract: &str, name: &str, owner: &Owner<'_>) -> Result<bool> {
+    Ok(!owner
+        .recall::<Record>(&format!("{}.json", file_stem(contract, name)))?
+        .objects
+        .is_empty())
+}
+
+fn file_stem(contract: &str, name: &str) -> String {
+    file_prefix(contract) + &short_digest(name)
 }
 
 fn file_prefix(contract: &str) -> String {

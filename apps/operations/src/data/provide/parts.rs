@@ -26,6 +26,7 @@ use workflows::owner_store::ProfileStore;
 
 use super::{
     journal::{CONCURRENT_REQUESTS, Journal},
+    source::check_content,
     upload::Upload,
 };
 use crate::data::{
@@ -169,6 +170,9 @@ fn scan(folder: &Folder, salt: &[u8; 32], work: &InterruptibleWork) -> Result<Ve
         let found = file.metadata().map_err(place.error_mapper())?;
         if found.len() > MAX_PART_BYTES {
             return Err(too_large(path));
+        }
+        if found.len() > 0 {
+            check_content(File::open(&file).map_err(place.error_mapper())?, &place.to_string())?;
         }
         let mut content = ContentDigest::default();
         copy(file.clone(), &found, (&mut content, &place), &mut progress)?;

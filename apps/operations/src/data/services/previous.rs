@@ -122,6 +122,13 @@ fn grants_in_profile(owner: &Owner<'_>) -> Result<SavedGrants> {
     owner.recall(PROFILE_FILE)
 }
 
+/// Returns whether any grant that the profile remembers names a key service.
+pub(super) fn has_used_key_service(owner: &Owner<'_>) -> Result<bool> {
+    Ok(grants_in_profile(owner)?
+        .values()
+        .any(|grant| grant.get("keyService").is_some_and(Value::is_object)))
+}
+
 /// Forgets the file of a deleted grant. Its key service is kept, so that the next grant does not bypass it.
 pub(in crate::data) fn forget_location(contract: &str, name: &str, owner: &Owner<'_>) -> Result {
     owner.update(PROFILE_FILE, |grants: &mut SavedGrants| {

@@ -21,6 +21,8 @@ class InputFiles:
             paths = [file for file in found if file.stat().st_size] or found or paths
             folders = (folder for file in paths for folder in file.relative_to(path).parts[:-1])
             self.partitions = list(dict.fromkeys(folder.partition("=")[0] for folder in folders if "=" in folder))
+        #: Whether a transaction log determines which of the files are current.
+        self.has_log = any(folder.name in ("_delta_log", ".hoodie") for folder in path.rglob("*"))
         self.format = name.removesuffix(".gz").removesuffix(".zst").partition(".")[2].split(".")[-1]
         #: Each file, and the file from which a layout is detected.
         self.each = [_exact(file) for file in paths]

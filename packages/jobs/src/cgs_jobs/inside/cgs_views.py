@@ -47,6 +47,9 @@ _JSON_FORMATS = {
 def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script: str) -> None:
     """Creates the view for an input, unless its format is not a table's or the file cannot be read as one."""
     files = InputFiles(path)
+    if files.has_log:
+        print(f"The input {name} has no view, because a Delta or Hudi table keeps superseded files.", file=sys.stderr)
+        return
     try:
         match files.format:
             case "csv":
@@ -156,14 +159,18 @@ def _require_distinct(files: InputFiles, columns: Iterable[str]) -> None:
 
 
 def _parquet_view(connection: duckdb.DuckDBPyConnection, files: InputFiles) -> _View:
-    # Without `union_by_name`, the first file's columns and types would apply to all files.
-    plain = f"FROM read_parquet({files.plain}, union_by_name = true)"
-    columns = [row[0] for row in connection.execute(f"DESCRIBE {plain}").fetchall()]
+    plain = f"FROM read_parquet({files.plain})"
+    described = (f"DESCRIBE FROM read_parquet({one}, hive_partitioning = false)" for one in files.each)
+    schemas = {frozenset(row[:2] for row in connection.execute(query).fetchall()) for query in described}
+    # DuckDB would convert the other files' values to the first file's types.
+    if len(schemas) > 1:
+        raise _LayoutError
+    columns = [name for name, _ in schemas.pop()]
     # Polars also writes the partition columns into the files.
     if set(files.partitions) <= set(columns):
         return _View(plain)
     _require_distinct(files, columns)
-    return _View(f"FROM read_parquet({files.partitioned}, union_by_name = true)")
+    return _View(f"FROM read_parquet({files.partitioned})")
 
 
 def _csv_view(connection: duckdb.DuckDBPyConnection, files: InputFiles, delimiter: str | None, script: str) -> _View:
