@@ -274,6 +274,16 @@ fn is_meant_as_json(path: &Path, text: &str) -> bool {
     is_named || begins || serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
+/// Guesses whether a text is Markdown. A heading followed by a list or by `Purpose: …` is also valid YAML, but YAML
+/// files nearly always have a key in lower case.
+fn is_markdown(text: &str) -> bool {
+    let has_key = |line: &str| {
+        let word = line.split_whitespace().find(|word| *word != "-").unwrap_or_default();
+        word.starts_with(char::is_lowercase) && word.ends_with(':')
+    };
+    text.starts_with("# ") && !text.lines().any(has_key)
+}
+
 /// The format of a document. YAML and plain text are stored verbatim as strings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
@@ -283,10 +293,11 @@ pub enum Form {
 }
 
 impl Form {
-    /// Detects the format of a stored document. A string that parses as a YAML mapping or sequence counts as YAML.
+    /// Detects the format of a stored document. A string that parses as a YAML mapping or sequence counts as YAML,
+    /// unless it looks like Markdown.
     pub fn detect(document: &Value) -> Self {
         match document.as_str() {
-            Some(text) if yaml::check(text) == Ok(true) => Self::Yaml,
+            Some(text) if !is_markdown(text) && yaml::check(text) == Ok(true) => Self::Yaml,
             Some(_) => Self::Text,
             None => Self::Json,
         }

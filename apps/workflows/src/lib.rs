@@ -13,6 +13,7 @@
 //! | `actions`, `phrase` | Describes a proposal's actions as a [`Phrase`] |
 //! | `changes`, `remarks` | The records that a proposal would change, and the consequences |
 //! | `check` | Errors and warnings for a proposal's actions, before they are signed |
+//! | `checklist` | A contract's steps from its members to a reviewed result, and who acts next |
 //! | `log` | Service log entries in plain language, for lists and for the web UI |
 //! | `consortium` | Compares a consortium file with a running service |
 //! | `policy_change`, `policy_lint` | Clean room policy changes, and checks for mistakes in policies |
@@ -33,6 +34,7 @@ mod actions;
 pub mod answers;
 mod changes;
 pub mod check;
+pub mod checklist;
 mod consequences;
 pub mod consortium;
 pub mod jobs;
@@ -44,6 +46,7 @@ pub mod pods;
 pub mod policy_change;
 pub mod policy_lint;
 pub mod privacy;
+mod recent_contracts;
 mod remarks;
 pub mod results;
 pub mod tables;

@@ -1,9 +1,13 @@
 //! Describes service log entries in plain language.
 
+mod grants;
+
 use std::borrow::Cow;
 
 use client::LogEntry;
 use text_diff::one_line;
+
+pub use grants::Grants;
 
 /// Number of proposal ID digits shown after the proposal's actions.
 const ID_DIGITS: usize = 12;

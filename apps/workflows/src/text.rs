@@ -214,7 +214,7 @@ impl TextKind {
 #[must_use]
 pub fn title(data: &Value) -> Option<&str> {
     let title = match data {
-        Value::String(text) => text_diff::title(text),
+        Value::String(text) => text_diff::title(text).map(without_heading_mark),
         other => other
             .get("title")
             .or(other.pointer("/analysis/title"))?
@@ -222,6 +222,13 @@ pub fn title(data: &Value) -> Option<&str> {
             .map(str::trim),
     };
     title.filter(|title| !title.is_empty() && title.chars().count() <= MAX_TITLE_CHARS && !title.contains('\n'))
+}
+
+/// Removes the `#` signs that start a Markdown heading.
+fn without_heading_mark(line: &str) -> &str {
+    line.trim_start_matches('#')
+        .strip_prefix(' ')
+        .map_or(line, str::trim_start)
 }
 
 impl CurrentText {

@@ -1,0 +1,26 @@
+//! Finds the contracts that members have worked on most recently, without listing all contracts.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use client::{Change, Service, TxId};
+
+/// Returns the IDs of up to `limit` contracts, starting with the one that was drafted or accepted last.
+pub(crate) async fn recent_contracts(service: &Service, limit: usize) -> client::Result<Vec<String>> {
+    let (drafted, accepted) = tokio::try_join!(
+        first_page(service, "contracts"),
+        first_page(service, "acceptedContracts")
+    )?;
+    let mut changes: Vec<Change> = drafted.into_iter().chain(accepted).collect();
+    changes.sort_by_cached_key(|change| Reverse(change.transaction_id.parse::<TxId>().ok()));
+    let mut seen = BTreeSet::new();
+    let ids = changes.into_iter().map(|change| change.id);
+    Ok(ids.filter(|id| seen.insert(id.clone())).take(limit).collect())
+}
+
+async fn first_page(service: &Service, kind: &str) -> client::Result<Vec<Change>> {
+    match service.connection().get(&format!("/app/changes?kind={kind}")).await {
+        // The service is not open yet, or is too old to list changes.
+        Err(client::ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
+        answer => answer?.list("the list of changes"),
+    }
+}
