@@ -10,12 +10,18 @@ use workflows::{
     jobs::describe_runs,
 };
 
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    support::next_steps,
+};
 
 /// List proposals, results and other items that need your attention
 ///
 /// Shows pending proposals, clean room results, invitations and restarts, newest first. Each item is
 /// followed by the commands to run next. Times come from the service's clock.
+///
+/// The text output also lists members that have not joined, and your next step in the ten most recent
+/// contracts. For any contract's next step, also as JSON, run `cgs status CONTRACT`.
 ///
 ///   cgs inbox
 ///   cgs inbox --output json
@@ -29,9 +35,10 @@ pub(crate) async fn run(_: &InboxArgs, context: &Context) -> Result {
             let mut inbox = session.inbox().await?;
             describe_runs(session, &mut inbox.items).await;
             let value: Vec<Value> = inbox.items.iter().map(|item| item_json(item, context)).collect();
+            let reminders = next_steps::reminders(session, context).await;
             context.show(&value, || match inbox.items.as_slice() {
-                [] => "your inbox is empty".into(),
-                _ => text(&inbox, usize::MAX, context),
+                [] if reminders.is_empty() => "your inbox is empty".into(),
+                _ => text(&inbox, usize::MAX, context) + &reminders,
             })?;
             for item in &inbox.items {
                 warn_about(item, session, context).await?;
@@ -62,6 +69,7 @@ pub(crate) fn item_json(item: &InboxItem, context: &Context) -> Value {
     let mut value = json!(item);
     if let Some(members) = value.as_object_mut() {
         members.remove("since");
+        members.extend(item.awaits_others().then(|| ("awaitsOthers".to_owned(), true.into())));
         members.extend(item.since.map(|since| ("since".to_owned(), timestamp(since).into())));
         members.insert("next".into(), json!(commands(item, context)));
     }
@@ -88,6 +96,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::Invitation => "accept the invitation",
         InboxKind::Proposal => "vote:",
         InboxKind::UserDocument => "approve or reject:",
+        InboxKind::Review if item.awaits_others() => "wait for the other reviewers:",
         InboxKind::Review | InboxKind::Rollback => "review:",
         InboxKind::Result => "open:",
         InboxKind::Resume | InboxKind::RecoveryKey => "confirm:",

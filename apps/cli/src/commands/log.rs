@@ -22,6 +22,9 @@ const DEFAULT_COUNT: usize = 50;
 /// you can pass to `cgs receipt get` for proof. Entries are sorted by their position in the ledger.
 /// Timestamps come from the nodes' clocks, which their hosts control.
 ///
+/// The log also shows when each existing secret or data key was last granted. Without --contract, it
+/// does so for the 50 most recently drafted or accepted contracts.
+///
 ///   cgs log --since 7d
 ///   cgs log --contract trial
 ///   cgs log --since 2026-11-01 --output json
@@ -134,9 +137,10 @@ pub(crate) async fn run(args: &LogArgs, context: &Context) -> Result {
         .online(async |session| {
             let people = MemberDirectory::new(session.members().await?);
             let mut pages = session.log(&filter)?;
+            let mut grants = workflows::log::Grants::read(session, &filter, people.names()).await?;
             let mut listing = ListPrinter::new(context.output);
             while left > 0
-                && let Some(page) = pages.next().await?
+                && let Some(page) = grants.merge(pages.next().await?)
             {
                 let rows: Vec<Row> = page
                     .into_iter()

@@ -13,22 +13,32 @@ use toolkit::{
 use crate::{
     commands::inbox,
     context::{Context, Session},
-    support::restart,
+    support::{next_steps, restart},
 };
 
 const MAX_ITEMS: usize = 5;
 
-/// Show the service's status, your identity and your pending items
+/// Show the service's status and your pending items, or whose turn it is in a contract
+///
+/// With a contract, shows its checklist (members, text, policy, data, clean room and review), who acts
+/// next, and the command to run.
 ///
 ///   cgs status
+///   cgs status trial
 ///   cgs status --profile birch
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub(crate) struct StatusArgs {}
+pub(crate) struct StatusArgs {
+    /// Contract whose checklist to show
+    contract: Option<String>,
+}
 
-pub(crate) async fn run(_: &StatusArgs, context: &Context) -> Result {
+pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
     context
         .online(async |session| {
+            if let Some(contract) = &args.contract {
+                return next_steps::show_checklist(contract, session, context).await;
+            }
             let service = &session.service;
             let (network, members, inbox, resume) = tokio::join!(
                 service.network(),
@@ -56,7 +66,9 @@ pub(crate) async fn run(_: &StatusArgs, context: &Context) -> Result {
                 resume,
                 is_strict: session.is_strict()?,
             };
-            context.show(&status.value(context), || status.text(context))?;
+            let reminders = next_steps::reminders(session, context).await;
+            let gap = if reminders.is_empty() { "" } else { "\n" };
+            context.show(&status.value(context), || status.text(context) + gap + &reminders)?;
             for fault in status.nodes.faults() {
                 context.remark(&fault);
             }

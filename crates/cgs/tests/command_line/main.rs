@@ -20,6 +20,7 @@ mod guest_image;
 mod help;
 mod key_files;
 mod manual;
+mod next_steps;
 mod nodes;
 mod offline;
 mod orientation;

@@ -1,4 +1,4 @@
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use client::{ChangeKind, Charge, ClientError, Contract, ContractState, DraftId, TermsStatus};
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, short},
 };
-use workflows::{CurrentText, Seal, TextKind};
+use workflows::{CurrentText, Seal, TextKind, jobs::list_members};
 
 use super::write;
 use crate::{
@@ -43,7 +43,14 @@ pub(super) async fn list(state: Option<ContractState>, session: &Session, contex
     let people = MemberDirectory::new(members?);
     let dates = dates?;
     dates.sort(&mut found, |(id, _)| id);
-    let with_change = |(id, state): &(String, _)| dates.with_change(&json!({ "id": id, "state": state }), id);
+    let suspended = suspended_contracts(session).await?;
+    let with_change = |(id, state): &(String, _)| {
+        let listed = match suspended.get(id) {
+            Some(by) => json!({ "id": id, "state": state, "suspendedBy": by }),
+            None => json!({ "id": id, "state": state }),
+        };
+        dates.with_change(&listed, id)
+    };
     let value: Vec<_> = found.iter().map(with_change).collect();
     context.show(&value, || {
         if found.is_empty() {
@@ -53,10 +60,37 @@ pub(super) async fn list(state: Option<ContractState>, session: &Session, contex
         for (id, state) in found {
             let changed = dates.format_time(&id);
             let by = dates.author(&id, people.names());
-            table.row([id, state.to_string(), changed, by]);
+            let state = match suspended.get(&id) {
+                Some(by) => format!("{state}, suspended by {}", list_members(by, people.names())),
+                None => state.to_string(),
+            };
+            table.row([id, state, changed, by]);
         }
         table.to_string()
     })
+}
+
+/// Returns who has withdrawn consent, by contract. Only contracts whose consent has ever changed cost a request.
+async fn suspended_contracts(session: &Session) -> Result<BTreeMap<String, Vec<String>>> {
+    let changes = match session.changes(ChangeKind::Consent).await {
+        Err(ClientError::Refused { .. }) => Vec::new(),
+        changes => changes?,
+    };
+    let mut suspended = BTreeMap::new();
+    for change in changes {
+        let by = withdrawn_by(&change.id, session).await?;
+        suspended.extend((!by.is_empty()).then_some((change.id, by)));
+    }
+    Ok(suspended)
+}
+
+/// Returns the IDs of the parties that have withdrawn consent. A service that does not report them must not prevent the
+/// contract from being shown.
+async fn withdrawn_by(contract: &str, session: &Session) -> Result<Vec<String>> {
+    match session.contract_consent(contract).await {
+        Err(ClientError::Refused { status: 400..500, .. } | ClientError::Name { .. }) => Ok(Vec::new()),
+        consent => Ok(consent?.disabled_by),
+    }
 }
 
 pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, context: &Context) -> Result {
@@ -77,6 +111,18 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     } else {
         None
     };
+    let withdrawn = if is_accepted {
+        withdrawn_by(id, session).await?
+    } else {
+        Vec::new()
+    };
+    if !withdrawn.is_empty() {
+        let who = list_members(&withdrawn, people.names());
+        terms.pair(
+            "suspended",
+            format!("{who} withdrew consent, so clean rooms receive nothing"),
+        );
+    }
     let voted = now.terms.as_ref();
     if let Some(voted) = voted {
         terms::describe(&mut terms, voted, status.as_ref(), &people);
@@ -98,6 +144,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
         terms::describe_next_policy(&mut terms, id, status, context);
     }
     if let Some(value) = value.as_object_mut() {
+        value.extend((!withdrawn.is_empty()).then(|| ("suspendedBy".to_owned(), json!(withdrawn))));
         value.extend(is_open_seal.then(|| ("text".to_owned(), now.data.clone())));
         value.extend(voted.map(|voted| ("terms".to_owned(), voted.clone())));
         value.extend(status.map(|status| ("termsStatus".to_owned(), json!(status))));

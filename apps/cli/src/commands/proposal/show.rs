@@ -207,7 +207,9 @@ impl ShownProposal<'_> {
         text += "\nSigned actions, as reported by the service:\n";
         text += &people.replace_ids_with_names(&self.readable);
         if let Some(effect) = &self.effect {
-            let effect = format_effect(effect, people, me, warnings, |write| self.is_already_shown(write));
+            let effect = format_effect(effect, &self.actions, people, me, warnings, |write| {
+                self.is_already_shown(write)
+            });
             text += &format!("\n{effect}");
         }
         if let Some(why) = &self.effect_unknown {
@@ -290,6 +292,7 @@ impl ShownProposal<'_> {
 /// shown elsewhere, and are not repeated.
 fn format_effect(
     effect: &Effect,
+    actions: &[Action],
     people: &MemberDirectory,
     me: Option<&str>,
     warnings: &[ProposalFinding],
@@ -320,6 +323,8 @@ fn format_effect(
     for write in effect.writes.iter().filter(|write| !is_told(write)) {
         let difference = if is_record_of_leaver(write) {
             String::new()
+        } else if repeats_proposed_key(write, actions) {
+            "(as in the signed actions above)\n".to_owned()
         } else {
             people.replace_ids_with_names(&text_diff::changes(write.before.as_ref(), write.after.as_ref()))
         };
@@ -333,6 +338,19 @@ fn format_effect(
         text += &format!("\nother effect: {}\n", one_line(workflows::describe_effect(name)));
     }
     format!("{text}\n{}\n", describe_missing_approvals(effect, people, me))
+}
+
+/// Whether a write only adds a certificate or key that a `set_member` action contains.
+fn repeats_proposed_key(write: &Write, actions: &[Action]) -> bool {
+    let added = write
+        .after
+        .as_ref()
+        .filter(|_| write.before.is_none())
+        .and_then(Value::as_str);
+    let admissions = actions.iter().filter(|action| action.name == "set_member");
+    let keys = admissions
+        .flat_map(|action| ["cert", "encryption_pub_key"].map(|name| action.args.as_ref()?.get(name)?.as_str()));
+    keys.flatten().any(|key| Some(key.trim()) == added.map(str::trim))
 }
 
 /// Whether a write deletes a departing member's record that holds only keys or signatures.

@@ -1,0 +1,114 @@
+//! Prints a contract's checklist and the inbox's reminders, with the command for each task.
+
+use client::Names;
+use crypto::shell_word;
+use serde_json::{Value, json};
+use toolkit::{
+    error::Result,
+    output::{Table, one_line, short},
+};
+use workflows::checklist::{self, Checklist, Reminder, TaskAction};
+
+use crate::context::{Context, Session};
+
+pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &Context) -> Result {
+    let members = session.members().await?;
+    let checklist = Checklist::read(session, contract, &members, &Names::new(&members)).await?;
+    let mut value = json!(checklist);
+    let mut table = Table::pairs();
+    for step in &checklist.steps {
+        let mark = match (step.is_done, checklist.is_current(step)) {
+            (true, _) => '✓',
+            (false, true) => '→',
+            (false, false) => '·',
+        };
+        table.pair(&format!("{mark} {}", step.kind.label()), one_line(&step.summary));
+    }
+    let mut text = format!("{table}\n");
+    if let Some(obstacle) = &checklist.obstacle {
+        text += &format!("{}\n", one_line(obstacle));
+    }
+    if let Some(task) = &checklist.next {
+        let is_mine = session.me().is_some_and(|me| task.is_for(me));
+        let words = command(&task.action, contract);
+        // The caller's profile options would be wrong in another member's command.
+        let command = if is_mine {
+            context.command(&words)
+        } else {
+            format!("cgs {words}")
+        };
+        let turn = if is_mine { "your turn" } else { "next" };
+        text += &format!(
+            "{turn} ({}): {}\n  {command}\n",
+            one_line(&task.who),
+            task.action.instruction()
+        );
+        if let Some(next) = value.get_mut("next").and_then(Value::as_object_mut) {
+            next.extend([
+                ("command".to_owned(), command.into()),
+                ("yours".to_owned(), is_mine.into()),
+            ]);
+        }
+    } else if checklist.obstacle.is_none() {
+        text += "nobody needs to act\n";
+    }
+    context.show(&value, || text)
+}
+
+/// Formats the caller's reminders. They are only advice, so they never appear in JSON or change the exit code.
+pub(crate) async fn reminders(session: &Session, context: &Context) -> String {
+    if context.output.is_json() || session.me().is_none() {
+        return String::new();
+    }
+    let reading = async {
+        let members = session.members().await?;
+        checklist::reminders(session, &members, &Names::new(&members)).await
+    };
+    match reading.await {
+        Ok(reminders) => reminders.iter().map(|reminder| describe(reminder, context)).collect(),
+        Err(why) => {
+            context.note(format!(
+                "warning: could not find the next steps of your contracts: {why}"
+            ));
+            String::new()
+        }
+    }
+}
+
+fn describe(Reminder { contract, task }: &Reminder, context: &Context) -> String {
+    let contract = contract.as_deref().unwrap_or_default();
+    let (head, words) = match &task.action {
+        TaskAction::Join { member } => (
+            format!("{} has not joined yet: check that it has its invitation", task.who),
+            format!("member invite {} --file invitation.json", short(member)),
+        ),
+        action => (
+            format!("your turn in {contract}: {}", action.instruction()),
+            command(action, contract),
+        ),
+    };
+    format!("{}\n  {}\n", one_line(&head), context.command(&words))
+}
+
+/// Returns the arguments of the command that starts an action. Words in capitals are placeholders.
+fn command(action: &TaskAction, contract: &str) -> String {
+    let contract = shell_word(contract);
+    match action {
+        TaskAction::Join { .. } => "join INVITATION".into(),
+        TaskAction::ProposeText => format!("contract show {contract}"),
+        TaskAction::Vote { proposal } => format!("proposal show {}", shell_word(short(proposal))),
+        TaskAction::ProposePolicy => format!("policy propose {contract} --help"),
+        TaskAction::ProvideData { trusted_host: false } => format!("data provide {contract} PATH"),
+        TaskAction::ProvideData { trusted_host: true } | TaskAction::AllowTrustedHost => {
+            format!("data provide {contract} PATH --allow-trusted-host")
+        }
+        TaskAction::PublishTable => "table publish --help".into(),
+        TaskAction::RunCleanRoom { trusted_host, answers } => {
+            let key = if *trusted_host { " --trusted-host-key KEY" } else { "" };
+            let workload = if *answers { "--answers" } else { "-- PROGRAM" };
+            format!("room run {contract}{key} {workload}")
+        }
+        TaskAction::Review { result } => format!("result show {contract} {}", shell_word(result)),
+        TaskAction::GiveConsent => format!("consent give {contract}"),
+    }
+}
