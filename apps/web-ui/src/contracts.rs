@@ -70,7 +70,7 @@ const STATE_FILTERS: [(&str, &str); 5] = [
     ("draft", "drafts"),
     ("vote", "awaiting votes"),
     ("force", "in force"),
-    ("over", "ended or stopped"),
+    ("over", "ended or suspended"),
 ];
 
 /// Options for the expiry filter, as `(days, label)`.
@@ -249,7 +249,7 @@ async fn details(visit: &PageContext, id: &str, state: ContractState) -> client:
             None => stopped_by(&consent?, visit),
             Some(_) if status.replaced_by.is_some() => Some("Replaced".to_owned()),
             Some("ContractEnded") => Some("Ended".to_owned()),
-            Some(_) => Some("Stopped".to_owned()),
+            Some(_) => Some("Suspended".to_owned()),
         };
         status.terms.as_ref().map(TermsDocument::from)
     } else {
@@ -270,10 +270,10 @@ async fn details(visit: &PageContext, id: &str, state: ContractState) -> client:
     Ok(details)
 }
 
-/// Returns "Stopped by …" with the members that have withdrawn consent, if any.
+/// Returns "Suspended by …" with the members that have withdrawn consent, if any.
 fn stopped_by(consent: &Consent, visit: &PageContext) -> Option<String> {
     let members = visit.members.iter().map(|member| member.id.clone());
     let who: Vec<String> = members.filter(|id| consent.disabled_by.contains(id)).collect();
     let names = member_names(&who, &visit.names, visit.session.member_id());
-    (!names.is_empty()).then(|| format!("Stopped by {}", list(&names)))
+    (!names.is_empty()).then(|| format!("Suspended by {}", list(&names)))
 }

@@ -3,17 +3,20 @@
 
 mod news;
 mod pending;
+mod row;
 
 use askama::{Template, filters::Safe};
-use axum::extract::Query;
+use axum::{Extension, extract::Query};
 use client::{ClientError, InboxItem, InboxKind, Member, Names, Proposal, Service, Switch};
 use futures_util::future::join_all;
 use jiff::civil::Date;
 use protocol::terms::key::REPLACES;
 use serde::Deserialize;
 use serde_json::Value;
+use workflows::checklist::Reminder;
 
 use crate::{
+    checklist::ReminderCache,
     context::{PageContext, PartContext, actionable_inbox},
     error_page::Result,
     page::{PageLayout, Section, page},
@@ -32,12 +35,14 @@ use crate::{
     text::{escape, list, name, phrase, segment},
     user::{self, ApprovalStage},
 };
+use row::InboxRow;
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .page("/ui", inbox)
         .page("/ui/inbox/lists", poll_lists)
         .page("/ui/inbox/waiting", pending::page)
+        .with_extension(ReminderCache::default())
 }
 
 #[derive(Template)]
@@ -48,10 +53,11 @@ struct InboxPage {
     lists: Safe<String>,
 }
 
-async fn inbox(visit: PageContext) -> Result {
+async fn inbox(visit: PageContext, Extension(reminders): Extension<ReminderCache>) -> Result {
     let request = FeaturedProposal::load(&visit).await?;
     let shown = request.as_ref().map(|request| request.details.proposal.id.as_str());
     let lists = InboxLists::load(&visit, &visit.inbox.items, shown).await?;
+    let lists = lists.with_reminders(&reminders.read(&visit).await);
     Ok(page(&InboxPage {
         frame: visit.frame(Section::Inbox),
         lists: lists.part(shown)?.html(),
@@ -74,16 +80,6 @@ const NEW_SERVICE_DECISIONS: usize = 30;
 /// The largest page of proposals that the service returns.
 const MAX_RECENT_PROPOSALS: usize = 1000;
 
-/// An inbox row: a link whose text and status are both HTML.
-#[derive(Debug)]
-struct InboxRow {
-    address: String,
-    text: String,
-    state: String,
-    /// End of the day by which a response is due, if a deadline is set.
-    answer_by: Option<i64>,
-}
-
 #[derive(Template)]
 #[template(path = "lists.html")]
 struct InboxLists {
@@ -96,6 +92,8 @@ struct InboxLists {
     /// Requests that need a second person's approval in the team portal, and are either waiting for a colleague or were
     /// just approved by one.
     asked: Vec<InboxRow>,
+    /// The next steps from the contracts' checklists.
+    steps: Vec<InboxRow>,
     news: Safe<String>,
     mine: Vec<InboxRow>,
     /// Number of the member's open proposals omitted from the list.
@@ -137,16 +135,31 @@ struct ExcludeQuery {
 /// Serves the inbox lists to a page that is polling for updates.
 async fn poll_lists(
     context: PartContext,
+    Extension(reminders): Extension<ReminderCache>,
     Query(ExcludeQuery { but }): Query<ExcludeQuery>,
     Query(known): Query<PollQuery>,
 ) -> Result {
     let inbox = actionable_inbox(context.service()).await?;
     let shown = Some(but.as_str()).filter(|but| !but.is_empty());
     let lists = InboxLists::load(&context, &inbox.items, shown).await?;
+    let lists = lists.with_reminders(&reminders.read(&context).await);
     Ok(lists.part(shown)?.respond(&known))
 }
 
 impl InboxLists {
+    /// Adds the reminders. The next step in a contract heads an inbox that has nothing else to ask for.
+    fn with_reminders(mut self, reminders: &[Reminder]) -> Self {
+        let lists_invited = matches!(self.headline, Some(Headline::Invited(..)));
+        let unlisted = reminders
+            .iter()
+            .filter(|next| next.contract.is_some() || !lists_invited);
+        self.steps = unlisted.take(MAX_WAITING).map(InboxRow::from).collect();
+        if matches!(self.headline, Some(Headline::Nothing)) && reminders.iter().any(|next| next.contract.is_some()) {
+            self.headline = Some(Headline::First(self.steps.remove(0)));
+        }
+        self
+    }
+
     /// Returns the lists as a live fragment, which also updates the inbox count in the navigation and page title.
     fn part(&self, shown: Option<&str>) -> Result<polling::LiveFragment> {
         let address = format!("/ui/inbox/lists?but={}", segment(shown.unwrap_or_default()));
@@ -227,6 +240,7 @@ impl InboxLists {
                 .into_iter()
                 .flat_map(dual_approval_rows)
                 .collect(),
+            steps: Vec::new(),
             news: news::section(&context.site, service, names, me).await,
             mine: open
                 .iter()

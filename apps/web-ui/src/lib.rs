@@ -20,6 +20,7 @@
 mod assessment;
 mod auditor;
 mod authors;
+mod checklist;
 mod clean_rooms;
 mod colleagues;
 mod context;

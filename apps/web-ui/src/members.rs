@@ -151,6 +151,8 @@ struct MemberPage<'a> {
     may_propose: bool,
     /// Values for the form that edits the member's data.
     fields: ProposalFields,
+    /// The service certificate's fingerprint.
+    fingerprint: String,
     /// The service URL to put in the invitation.
     address: &'a str,
     /// Whether the viewer has a spare key, or `None` on another member's page.
@@ -162,6 +164,7 @@ async fn show_member(visit: PageContext, Path(id): Path<String>) -> Result {
     let changed = last_change_times(visit.service().changes(ChangeKind::Members).await)?;
     let certificate = Certificate::from_pem(&member.certificate).ok();
     Ok(page(&MemberPage {
+        fingerprint: visit.service().connection().service().id(),
         frame: visit.frame(Section::Members),
         row: MemberRow::new(member, &visit, changed.get(&member.id).copied()),
         is_ending: certificate

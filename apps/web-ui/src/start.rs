@@ -9,6 +9,7 @@ use client::Invitation;
 use crypto::Zeroizing;
 use http::StatusCode;
 use serde::Deserialize;
+use workflows::join_request::RequestCode;
 
 use crate::{
     FormPermission,
@@ -82,6 +83,8 @@ struct InvitationUploadPage<'a> {
     key: &'a MemberKey,
     /// File name of the member's certificate.
     file: String,
+    /// The code that the member reads to its inviter.
+    code: Option<RequestCode>,
     /// Whether the member agent has no service yet.
     is_new: bool,
     is_member: bool,
@@ -202,6 +205,7 @@ async fn first_page(site: &Site, refused: Option<(String, String)>) -> Result {
         signer: Some(&key),
         key: &key,
         file,
+        code: RequestCode::from_pem(&key.public).ok(),
         is_new,
         is_member,
         may_found: site.founder().is_some(),

@@ -78,6 +78,7 @@ struct ContractPage<'a> {
     later: Option<&'a String>,
     /// Proposals about the contract that await the member's vote.
     awaiting: Vec<&'a InboxItem>,
+    checklist: Safe<String>,
     parts: CleanRoomSections,
     terms: Safe<String>,
     /// A legend for the change highlights in the contract's terms.
@@ -230,6 +231,7 @@ pub(super) async fn show(
         merged: note.merged.as_ref().filter(|version| version.parse::<TxId>().is_ok()),
         signed: signers_phrase(&now, signers.as_deref(), &visit.names),
         awaiting: proposals_awaiting_vote(&visit, &id),
+        checklist: crate::checklist::section(&visit, &id).await?,
         parts,
         terms: match &read.terms {
             Some(terms) => Safe(terms.0.clone()),

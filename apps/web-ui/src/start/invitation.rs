@@ -52,6 +52,8 @@ struct AssessmentPage<'a> {
     /// Whether the member must download a spare key before it can join.
     needs_spare_key: bool,
     transaction: &'a str,
+    /// The service certificate's fingerprint.
+    fingerprint: &'a str,
     seen: String,
 }
 
@@ -140,6 +142,7 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
         is_member,
         needs_spare_key: verification.is_strict && !is_member,
         transaction: &assessment.judged.transaction_id,
+        fingerprint: &assessment.judged.service,
         seen: seen(&verification.shown()),
     }))
 }

@@ -3,6 +3,7 @@
 use client::{Member, assessment::expiry};
 use crypto::Certificate;
 use serde_json::{Map, Value, json};
+use workflows::join_request::RequestCode;
 
 use super::{CurrentRecords, ProposalDescription, SignedValue, string_argument};
 use crate::members::duties;
@@ -88,6 +89,10 @@ impl ProposalDescription {
             "This member can maintain nodes and certificates on its own, but cannot vote."
         });
         let Some(certificate) = certificate else { return };
+        if let Ok(code) = RequestCode::new(&certificate, Some(share_key).filter(|key| !key.is_empty())) {
+            self.text("Code", code.to_string());
+            self.add_consequence("Before you sign, compare the code with the new member by telephone.");
+        }
         // A member keeps its original ID after renewing its certificate, so compare the proposed certificate with both
         // the member's ID and its current certificate.
         let is_known = |known: &Member| {
