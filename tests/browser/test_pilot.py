@@ -23,7 +23,7 @@ WORKLOAD = """set -e
 cd "$2"
 "$1" data open ada/visits "$3" --to opened.csv
 grep -c cardiology opened.csv > count.txt
-"$1" result submit count.txt --summary "visits in cardiology" --to count.txt.enc
+"$1" result submit count.txt --summary "visits in cardiology" --inline
 """
 
 
@@ -168,16 +168,16 @@ def run_workload(pilot: Pilot, encrypted: Path) -> None:
 
 
 def review_result(pilot: Pilot) -> None:
-    ada, encrypted, opened = pilot.ada, pilot.directory / "count.txt.enc", pilot.directory / "released.txt"
+    ada = pilot.ada
+    opened = pilot.directory / "released.txt"
     expect_progress(ada, "Your turn: review the result.")
     ada.get_by_role("link", name="review the result").click()
     ada.wait_for_url(re.compile("/results/"))
-    ada.get_by_label("Encrypted file").set_input_files(encrypted)
     assert pilot.download(ada.get_by_role("button", name="Open count.txt")).read_text() == "2\n"
     ada.get_by_text("Approve", exact=True).click()
     ada.get_by_role("button", name="Sign: release").click()
     expect_progress(ada, "Every result has been reviewed")
-    pilot.provider("result", "open", "pilot", "count.txt", encrypted, "--to", opened)
+    pilot.provider("result", "open", "pilot", "count.txt", "--to", opened)
     assert opened.read_text() == "2\n"
 
 

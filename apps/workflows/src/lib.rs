@@ -39,6 +39,7 @@ mod consequences;
 pub mod consortium;
 pub mod jobs;
 pub mod join_request;
+pub mod key_services;
 pub mod log;
 pub mod owner_store;
 mod phrase;

@@ -62,11 +62,11 @@ pub fn record_review(
     Ok(true)
 }
 
-/// Returns a result's content if the clean room submitted it inline, which means that the summary is the whole file.
+/// Returns whether the clean room submitted a result inline, so that the service stores its encrypted file.
 #[must_use]
-pub fn inline_text(result: &CleanRoomResult) -> Option<&str> {
-    let description = result.description.as_ref().filter(|_| !result.has_content)?;
-    let text = description.summary.as_str();
-    let digest = hex::encode(crypto::sha256(text.as_bytes()));
-    (description.size == text.len() as u64 && description.digest == digest).then_some(text)
+pub fn is_inline(result: &CleanRoomResult) -> bool {
+    result
+        .description
+        .as_ref()
+        .is_some_and(|description| description.location.as_deref() == Some(protocol::INLINE_LOCATION))
 }

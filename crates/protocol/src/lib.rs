@@ -40,5 +40,5 @@ pub use questions::canonical_question;
 pub use record::RecordField;
 pub use rehearsal::{REHEARSAL_DAYS, Rehearsal};
 pub use secret_id::SecretId;
-pub use terms::results::{MAX_READERS, ResultTerms};
+pub use terms::results::{INLINE_LOCATION, MAX_INLINE_BYTES, MAX_READERS, ResultTerms};
 pub use terms::{Parties, parties_in};

@@ -18,7 +18,7 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, confirmation, one_line, short},
 };
-use workflows::{jobs::Run, results::inline_text};
+use workflows::{jobs::Run, results::is_inline};
 
 use crate::{
     commands::{job, question::format_values},
@@ -108,9 +108,7 @@ pub(crate) enum ResultCommand {
     ///
     ///   cgs result submit adapter.bin --summary "LoRA weights, 4 MB" --to adapter.bin.enc
     ///
-    /// With --inline, a text of up to 8 KiB becomes the result's summary, so nobody needs a file. The
-    /// service shows a summary only to those who may open the result. However, the reviewers' keys do not
-    /// protect it, a rejection does not delete it, and it can be read without a record in the ledger.
+    /// With --inline, the service encrypts and stores a text of up to 8 KiB, so nobody needs a file.
     ///
     ///   cgs result submit counts.csv --inline
     #[command(verbatim_doc_comment)]
@@ -169,7 +167,7 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
 /// Returns the placeholder arguments needed to open a result. An answer to a question needs none, because the service
 /// stores its content.
 fn file_arguments(result: &CleanRoomResult) -> &'static str {
-    if result.has_content || inline_text(result).is_some() {
+    if result.has_content || is_inline(result) {
         ""
     } else {
         " ENCRYPTED_FILE --to FILE"

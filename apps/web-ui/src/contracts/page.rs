@@ -279,9 +279,12 @@ impl ApprovalPage for ContractPage<'_> {
     /// because each result's own page lists those actions.
     fn actions(&self) -> Vec<FormAction> {
         let store_key = FormAction::new(format!("{}/secrets", self.now.address()), "store key");
+        let provide = FormAction::new(format!("{}/data", self.now.address()), "provide this data");
         let sections = [&self.tables, &self.parts.consent, &self.next];
         let actions = sections.into_iter().flat_map(|section| section.actions.clone());
-        actions.chain(self.is_member.then_some(store_key)).collect()
+        actions
+            .chain([store_key, provide].into_iter().filter(|_| self.is_member))
+            .collect()
     }
 }
 

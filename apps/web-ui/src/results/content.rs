@@ -1,8 +1,11 @@
-//! Opens answers to questions. The service stores their encrypted content, so the user does not need to upload a file.
+//! Opens answers and inline results. The service stores their encrypted content, so the user uploads no file.
 
 use axum::extract::{Path, State};
 use crypto::streaming_aead;
-use workflows::{answers::Answer, results::record_review};
+use workflows::{
+    answers::Answer,
+    results::{is_inline, record_review},
+};
 
 use super::{
     open::{BoundedBuffer, fetch_key_and_description, wrong_file_error},
@@ -18,7 +21,7 @@ use crate::{
     text::attachment,
 };
 
-/// Decrypts an answer and shows it on the result's page.
+/// Decrypts an answer and shows it on the result's page. An inline result is served as a download.
 pub(super) async fn open(
     State(site): State<Site>,
     Path((contract, id)): Path<(String, String)>,
@@ -35,6 +38,13 @@ pub(super) async fn open(
         streaming_aead::decrypt(&key, encrypted.as_slice(), &mut content).map_err(|_| wrong_file_error(&result))?;
     if !record_review(session.service(), &contract, &result, &read)? {
         return Err(wrong_file_error(&result));
+    }
+    if is_inline(&result) {
+        return Ok(download(
+            "application/octet-stream",
+            attachment(result.name.as_deref().unwrap_or(&id)),
+            content.bytes,
+        ));
     }
     let Some(answer) = Answer::parse(&content.bytes) else {
         let why = "The answer is in a format that this version of cgs does not support.";

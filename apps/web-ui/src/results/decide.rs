@@ -122,7 +122,7 @@ impl<'a> ReviewPanel<'a> {
     fn open_form(&self) -> Option<String> {
         let (step, is_offered) = if let Some(run) = &self.shown.run {
             ("output", self.answer.is_none() && !run.is_too_large())
-        } else if self.shown.result.has_content {
+        } else if self.shown.result.has_content || workflows::results::is_inline(&self.shown.result) {
             ("content", self.answer.is_none())
         } else {
             ("file", !self.shown.is_too_large())
@@ -402,7 +402,7 @@ fn obstacle(
             .then(|| "Enter a reason so that the other parties know what is wrong.".into()));
     }
     let has_reviewed = view.service().has_reviewed(view.contract, result)?;
-    let how = if result.has_content {
+    let how = if result.has_content || workflows::results::is_inline(result) {
         "Open and review it before you approve it."
     } else {
         "Choose the encrypted file below and review it before you approve it."

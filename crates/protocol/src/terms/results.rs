@@ -8,6 +8,12 @@ use crate::{JsonFields as _, Principal, PrincipalKind, add_some, terms::key};
 /// Maximum number of reviewers, and separately of recipients.
 pub const MAX_READERS: usize = 64;
 
+/// The location in the description of a result that the clean room submitted inline, and that the service stores (D95).
+pub const INLINE_LOCATION: &str = "cgs:service";
+
+/// Maximum length of an inline result's text.
+pub const MAX_INLINE_BYTES: usize = 8192;
+
 /// The contract terms that govern the approval of results.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{AesKey, Certificate, Digest, Zeroizing, hmac_sha256, hpke, sha256};
+use crypto::{AesKey, Certificate, Digest, Zeroizing, hmac_sha256, hpke, sha256, streaming_aead};
 use handler::{ApiError, Caller, Request, Result, to_js_text};
 use kv::Tx;
 use ledger::shares::{self, SHARE_LEN, Share};
-use protocol::{ResultTerms, codes, json_record};
+use protocol::{INLINE_LOCATION, MAX_INLINE_BYTES, ResultTerms, codes, json_record};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -42,7 +42,8 @@ const MAX_SIZE: u64 = 1 << 53;
 
 /// `PUT /app/contracts/{contractId}/results/{resultId}`: announces a result. The data,
 /// `{name, digest, size, summary, location?}`, is signed by a clean room that meets the contract's policy. The response
-/// is a fresh 32-byte key for encrypting the file, followed by the 32-byte commitment.
+/// is a fresh 32-byte key for encrypting the file, followed by the 32-byte commitment. With `{name, summary, text}`, the
+/// service encrypts and stores the text itself.
 ///
 /// The same announcement can be repeated until a reviewer has decided, for example if the response was lost. Each
 /// announcement generates a new key. Only the latest key is valid, which is the one returned with the result's current
@@ -64,11 +65,16 @@ pub fn announce(
     let id = input.param("resultId");
     let verified = request.verify(tx, context, contract, None)?;
     check_id(id)?;
-    let description = Description::read(&request.signed_data()?, &verified, id, None)?;
+    let mut data = request.signed_data()?;
+    let inline = take_inline_text(&mut data)?;
+    let description = Description::read(&data, &verified, id, None)?;
     require_consent(tx, contract, context.now())?;
     let terms = require_result_terms(tx, contract)?;
     check_new(tx, contract, id, &description)?;
     let new = NewResult::record(tx, context, &terms, (contract, id), description)?;
+    if let Some(text) = inline {
+        new.store_content(tx, context, (contract, id), text.as_bytes())?;
+    }
     let released = Zeroizing::new([&new.key[..], &new.commitment].concat());
     let commitment = hex::encode(new.commitment);
     let item = ReleasedItem {
@@ -78,6 +84,37 @@ pub fn announce(
         content: "",
     };
     release(tx, context, &verified, item, move || Ok(released))
+}
+
+/// Replaces an inline result's `text` with the fields that describe it as a file, and returns the text.
+fn take_inline_text(data: &mut Value) -> Result<Option<String>> {
+    let Some(fields) = data.as_object_mut() else {
+        return Ok(None);
+    };
+    let text = match fields.shift_remove("text") {
+        None => return Ok(None),
+        Some(Value::String(text)) if (1..=MAX_INLINE_BYTES).contains(&text.len()) => text,
+        Some(_) => {
+            return Err(invalid(format!(
+                "text must be a string of 1 to {MAX_INLINE_BYTES} bytes."
+            )));
+        }
+    };
+    for (name, value) in [
+        ("digest", json!(hex::encode(sha256(text.as_bytes())))),
+        ("size", json!(text.len())),
+        ("location", json!(INLINE_LOCATION)),
+    ] {
+        if fields.insert(name.into(), value).is_some() {
+            return Err(invalid(format!("data cannot have both text and {name}.")));
+        }
+    }
+    Ok(Some(text))
+}
+
+/// Returns the name of the private table that maps a result ID to its encrypted content.
+pub(super) fn contents_table(contract: &str) -> String {
+    format!("result-contents-{contract}")
 }
 
 pub(super) struct NewResult {
@@ -115,6 +152,22 @@ impl NewResult {
         let time = terms::time(tx, contract, context.now())?;
         RecordedStep::new((contract, id), Action::Announced, None, &record, time).write(tx);
         Ok(Self { key, commitment })
+    }
+
+    /// Encrypts the result's file with its key, and stores it.
+    pub(super) fn store_content(
+        &self,
+        tx: &mut Tx,
+        context: &AttestedContext,
+        (contract, id): (&str, &str),
+        content: &[u8],
+    ) -> Result {
+        let salt = context.random("salt of the content of a result");
+        let mut encrypted = Vec::new();
+        streaming_aead::encrypt_once(&self.key, &salt, content, &mut encrypted)
+            .map_err(|why| ApiError::internal(format!("failed to encrypt the result: {why}")))?;
+        tx.put(&contents_table(contract), id.to_owned(), encrypted);
+        Ok(())
     }
 }
 

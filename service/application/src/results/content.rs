@@ -1,10 +1,8 @@
 //! Storage for results that answer questions. An answer is small, so the clean room sends it to the service, which
 //! stores it encrypted in the same way as any other result's file.
 
-use std::io;
-
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{sha256, streaming_aead};
+use crypto::sha256;
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::{State, Tx};
 use protocol::codes;
@@ -14,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{
     access::{check_reader, not_approved, require_result_terms, reviewer_missing},
-    announcement::{Description, NewResult, PrivateRecord},
+    announcement::{Description, NewResult, PrivateRecord, contents_table},
     runner::RunDigests,
 };
 use crate::{
@@ -32,11 +30,6 @@ const JOB_SUMMARY: &str = "The output of a job";
 
 /// Maximum number of answers that one transaction deletes.
 const MAX_DELETIONS: usize = 1000;
-
-/// Returns the name of the private table that maps a result ID to its encrypted content.
-fn contents_table(contract: &str) -> String {
-    format!("result-contents-{contract}")
-}
 
 /// Checks that the contract's terms allow an answer to reach its recipients, before anything is charged for the
 /// question.
@@ -86,12 +79,7 @@ pub(crate) fn announce_answer(
     });
     let description = Description::read(&about, request, id, run)?;
     let new = NewResult::record(tx, context, &terms, (contract, id), description)?;
-    let salt = context.random("salt of the content of a result");
-    let failed = |why: io::Error| ApiError::internal(format!("failed to encrypt the result: {why}"));
-    let mut encrypted = Vec::new();
-    streaming_aead::encrypt_once(&new.key, &salt, content, &mut encrypted).map_err(failed)?;
-    tx.put(&contents_table(contract), id.to_owned(), encrypted);
-    Ok(())
+    new.store_content(tx, context, (contract, id), content)
 }
 
 /// Returns whether `content` matches the digest of the stored result.
@@ -153,7 +141,7 @@ pub struct ResultContent {
 }
 
 /// `GET /app/contracts/{contractId}/results/{resultId}/content`: returns the encrypted file of a result that answers a
-/// question. Reviewers can fetch it at any time, and recipients after approval.
+/// question or was submitted inline. Reviewers can fetch it at any time, and recipients after approval.
 ///
 /// # Errors
 /// Any error from [`authorise`]; 403 `ResultTermsMissing`, `NotResultRecipient`, `ResultNotApproved`,

@@ -13,7 +13,7 @@ use toolkit::{
     error::{CliError, Result, argument, usage},
     new_file::{refuse_existing, write_new},
 };
-use workflows::{jobs::Run, policy_lint::describe_trusted_host_result, results::inline_text};
+use workflows::{jobs::Run, policy_lint::describe_trusted_host_result, results::is_inline};
 
 use super::{content::check_content, run_output::OutputRequest};
 use crate::{
@@ -100,7 +100,7 @@ pub(super) async fn run_open(
     })
 }
 
-/// Opens a result whose summary is its whole content.
+/// Opens a result that was submitted inline.
 async fn open_inline(
     args: &OpenArgs,
     result: &CleanRoomResult,
@@ -110,9 +110,9 @@ async fn open_inline(
 ) -> Result {
     let OpenArgs { contract, to, .. } = args;
     let id = &result.id;
-    let text = inline_text(result);
+
     // A rejected answer also arrives here, because rejection deletes its content.
-    if text.is_some() || result.state == ResultState::Rejected {
+    if is_inline(result) || result.state == ResultState::Rejected {
         check_state(contract, result, is_review)?;
     }
     let Some(description) = &result.description else {
@@ -121,15 +121,22 @@ async fn open_inline(
              submitted inline, you will also need to specify ENCRYPTED_FILE --to FILE"
         ));
     };
-    let Some(text) = text else {
+    if !is_inline(result) {
         return Err(argument!(
             "{id} is a file stored by its clean room. Specify the encrypted file and an output path: ENCRYPTED_FILE \
              --to FILE"
         ));
-    };
+    }
     to.as_deref().map_or(Ok(()), refuse_existing)?;
-    // The key is not needed, but requesting it applies the same checks and leaves the same record as for a file.
-    session.result_key(contract, result).await?;
+    let key = session.result_key(contract, result).await?;
+    let encrypted = session.result_content(contract, id).await?;
+    let mut content = Vec::new();
+    check_content(
+        id,
+        description,
+        &streaming_aead::decrypt(&key, encrypted.as_slice(), &mut content)?,
+    )?;
+    let text = String::from_utf8(content).map_err(|_| usage!("{id} was submitted inline, but is not text"))?;
     if let Some(operator) = &description.trusted_host {
         context.note(format!("note: {}", describe_trusted_host_result(operator)));
     }
@@ -140,7 +147,7 @@ async fn open_inline(
     }
     context.show(&json!({ "resultId": id, "file": to, "text": text }), || match to {
         Some(to) => format!("saved the result to {}", to.display()),
-        None => text.to_owned(),
+        None => text.clone(),
     })?;
     if is_review {
         session.remember_review(contract, result)?;

@@ -14,6 +14,7 @@ use crypto::{
 };
 use hyper::Method;
 use operations::local_api::{self, SidecarResponse};
+use protocol::MAX_INLINE_BYTES;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, usage},
@@ -21,9 +22,6 @@ use toolkit::{
 };
 
 use crate::context::Context;
-
-/// The service's limit for a result's summary.
-const MAX_INLINE_BYTES: u64 = 8192;
 
 /// Arguments of `cgs result submit`.
 #[derive(Debug, clap::Args)]
@@ -33,8 +31,8 @@ pub(crate) struct SubmitArgs {
     /// Summary of the content, which is shown to reviewers
     #[arg(long, value_name = "TEXT", required_unless_present = "inline")]
     summary: Option<String>,
-    /// Store the file's text in the service as the summary, so that readers need no encrypted file
-    #[arg(long, conflicts_with_all = ["summary", "to", "location"])]
+    /// Store the file's text in the service, so that readers need no encrypted file
+    #[arg(long, conflicts_with_all = ["to", "location"])]
     inline: bool,
     /// Path for the encrypted file, which must not already exist
     #[arg(long, value_name = "FILE", required_unless_present = "inline")]
@@ -117,8 +115,8 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
 async fn submit_inline(name: &str, args: &SubmitArgs, context: &Context) -> Result {
     let file = &args.file;
     let mut content = Vec::new();
-    let read = open(file)?.take(MAX_INLINE_BYTES + 1).read_to_end(&mut content);
-    let size = read.map_err(CliError::file(file))? as u64;
+    let read = open(file)?.take(MAX_INLINE_BYTES as u64 + 1).read_to_end(&mut content);
+    let size = read.map_err(CliError::file(file))?;
     let Some(text) = str::from_utf8(&content)
         .ok()
         .filter(|_| (1..=MAX_INLINE_BYTES).contains(&size))
@@ -128,7 +126,7 @@ async fn submit_inline(name: &str, args: &SubmitArgs, context: &Context) -> Resu
             file.display()
         ));
     };
-    let data = json!({ "name": name, "digest": hex::encode(crypto::sha256(&content)), "size": size, "summary": text });
+    let data = json!({ "name": name, "summary": args.summary.as_deref().unwrap_or_default(), "text": text });
     let announced = post_to_sidecar(&args.sidecar, "/results", Some(&data)).await?;
     let id = announced.text("/resultId");
     context.show(&json!({ "resultId": id }), || format!("submitted {id} for review"))

@@ -18,7 +18,7 @@ pub enum Source {
     /// A folder, whose files become the parts of the data set.
     Folder(Folder),
     /// The content of a file with this name.
-    Stream(Box<dyn Read + Send>, String),
+    Stream(Box<dyn Read + Send + Sync>, String),
 }
 
 impl Source {

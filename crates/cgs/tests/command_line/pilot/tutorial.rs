@@ -134,6 +134,13 @@ fn pilot_takes_20_commands_6_files_and_4_waits() {
     pilot.expect("audit report", "no inconsistencies found");
     let run = "room run pilot --trusted-host-key operator.key --data-dir . -- true";
     pilot.homes[PROVIDER].expect(run, 13, "✗ consent");
+    pilot.homes[PROVIDER].expect("result open pilot count.txt", 4, "ContractDisabled");
+    assert!(
+        !pilot.homes[PROVIDER]
+            .run_json("result show pilot count.txt")
+            .to_string()
+            .contains("patients")
+    );
     assert_eq!(
         pilot.homes["ada"].run_line("audit report -o json").json(0)["agrees"],
         true
