@@ -10,6 +10,13 @@ use signer::{AccessToken, FederatedApplication, SignerError};
 
 use crate::{Cause, Endpoint, Network, OwnerError, Result, Step, request};
 
+/// The AADSTS codes for a token that matches no federated credential. A replica that lacks the credential also sends
+/// them, so Microsoft's "Workload identity federation considerations" asks for retries.
+const NO_MATCH_CODES: [u64; 3] = [70_021, 700_211, 700_213];
+
+/// The AADSTS code for a failed request to the issuer URL.
+const ISSUER_UNREACHABLE: u64 = 50_166;
+
 /// An application in the owner's tenant that trusts the service's ID tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -62,9 +69,7 @@ impl EntraApplication {
         let http = network.client(&self.authority)?;
         let application = FederatedApplication::new(self.authority.base(), &self.tenant, &self.client_id);
         let build = || Ok(application.exchange_request(&http, id_token, scope));
-        let response = request::send(step, &self.authority, build).await?;
-        let status = response.status();
-        let body = request::body(step, &self.authority, response).await?;
+        let (status, body) = request::sign_in(step, &self.authority, build, should_retry).await?;
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         match AccessToken::from_json(&body).filter(|_| status.is_success()) {
             Some(token) => Ok(EntraToken {
@@ -101,10 +106,13 @@ impl EntraApplication {
         let message = request::redact(message.unwrap_or("the response contains no access token"), &[id_token]);
         let (cause, fix) = if request::is_transient(status) {
             (Cause::Unavailable, "Try again later.".to_owned())
+        } else if error_code(body) == Some(ISSUER_UNREACHABLE) {
+            let fix = "Try again later. If the error persists, check that the issuer URL is publicly reachable.";
+            (Cause::Unavailable, fix.to_owned())
         } else {
             let fix = format!(
                 "Check that the application {client_id} exists in the tenant {tenant}, and that it has the federated \
-                 credential that `cgs data setup` prints."
+                 credential that `cgs data setup` prints. A new credential can take a few minutes to apply."
             );
             (Cause::Refused, fix)
         };
@@ -115,4 +123,13 @@ impl EntraApplication {
             fix,
         )
     }
+}
+
+fn error_code(body: &Value) -> Option<u64> {
+    body.pointer("/error_codes/0")?.as_u64()
+}
+
+fn should_retry(body: &[u8]) -> bool {
+    let code = error_code(&serde_json::from_slice(body).unwrap_or_default());
+    code.is_some_and(|code| code == ISSUER_UNREACHABLE || NO_MATCH_CODES.contains(&code))
 }

@@ -24,6 +24,7 @@ pub struct OwnerError {
     pub cause: Cause,
     detail: String,
     fix: String,
+    is_at_proxy: bool,
 }
 
 /// A step in reaching an owner's data.
@@ -83,12 +84,26 @@ impl OwnerError {
             detail: detail.trim_end_matches(['.', ' ']).to_owned(),
             // A fix can repeat settings from the grant.
             fix: visible(&one_line(&fix.into())).into_owned(),
+            is_at_proxy: false,
         }
     }
 
     /// Creates an error for a setting that is malformed or is not allowed.
     pub fn invalid(detail: impl AsRef<str>, fix: impl Into<String>) -> Self {
         Self::new(Step::Settings, Cause::Invalid, detail, fix)
+    }
+
+    /// Returns whether this machine's proxy did not provide a connection, so that the server may not be at fault.
+    #[must_use]
+    pub fn is_at_proxy(&self) -> bool {
+        self.is_at_proxy
+    }
+
+    pub(crate) fn at_proxy(self) -> Self {
+        Self {
+            is_at_proxy: true,
+            ..self
+        }
     }
 
     /// Replaces the fix, for a caller that knows more about the server than the code that detected the failure.

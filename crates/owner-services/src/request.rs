@@ -3,16 +3,12 @@
 use std::{error::Error, fmt::Display, io, time::Duration};
 
 use crypto::Zeroizing;
+use net::proxy::Route;
 use reqwest::{RequestBuilder, Response, StatusCode};
+use rustls::{AlertDescription, CertificateError};
 
-use crate::{Cause, OwnerError, Result, Step, network::RefusedAddress};
+use crate::{Cause, OwnerError, Result, Step, backoff::Backoff, network::RefusedAddress};
 
-/// Maximum number of times that a request is repeated.
-const MAX_RETRIES: u32 = 4;
-/// Delay before the first retry. It doubles with each retry, unless the server asks for a longer one.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
-/// Limit on the sum of a request's delays. A workload waits for the result in the meantime.
-const MAX_TOTAL_BACKOFF: Duration = Duration::from_secs(20);
 /// Maximum size of a response that is held in memory, in bytes.
 const MAX_BODY_BYTES: usize = 256 << 10;
 /// Time limit for a request that transfers no file.
@@ -28,30 +24,47 @@ type ServerName<'a> = &'a (dyn Display + Sync);
 pub(crate) async fn send(
     step: Step,
     server: ServerName<'_>,
+    backoff: &mut Backoff,
     build: impl Fn() -> Result<RequestBuilder> + Send + Sync,
 ) -> Result<Response> {
-    let mut left = MAX_TOTAL_BACKOFF;
     let mut has_timed_out = false;
-    let mut retries = 0;
     loop {
         let outcome = build()?.send().await;
-        let backoff = INITIAL_BACKOFF * (1 << retries);
-        let pause = match &outcome {
+        let at_least = match &outcome {
             Ok(response) if is_transient(response.status()) => {
-                Some(backoff.max(net::proxy::retry_after(response.headers()).unwrap_or_default()))
+                Some(net::proxy::retry_after(response.headers()).unwrap_or_default())
             }
             // Each timeout has already cost a long wait, so only the first one is retried.
-            Err(why) if why.is_timeout() => (!std::mem::replace(&mut has_timed_out, true)).then_some(backoff),
-            Err(why) if permanent_cause(why).is_none() => Some(backoff),
+            Err(why) if why.is_timeout() => (!std::mem::replace(&mut has_timed_out, true)).then_some(Duration::ZERO),
+            Err(why) if permanent_cause(why).is_none() => Some(Duration::ZERO),
             _ => None,
         };
-        let Some(pause) = pause.filter(|pause| *pause <= left && retries < MAX_RETRIES) else {
+        let Some(delay) = at_least.and_then(|at_least| backoff.next_delay(at_least)) else {
             return outcome.map_err(|why| connection_error(step, server, &why));
         };
         drop(outcome);
-        tokio::time::sleep(pause).await;
-        left -= pause;
-        retries += 1;
+        tokio::time::sleep(delay).await;
+    }
+}
+
+/// Sends a sign-in request like [`send`], and reads the response. Identity providers report some brief failures with a
+/// client error's status, so the request is also repeated if `should_retry` recognises the error in the body.
+pub(crate) async fn sign_in(
+    step: Step,
+    server: ServerName<'_>,
+    build: impl Fn() -> Result<RequestBuilder> + Send + Sync,
+    should_retry: fn(&[u8]) -> bool,
+) -> Result<(StatusCode, Zeroizing<Vec<u8>>)> {
+    let mut backoff = Backoff::BRIEF;
+    loop {
+        let response = send(step, server, &mut backoff, &build).await?;
+        let status = response.status();
+        let body = body(step, server, response).await?;
+        let retries = status.is_client_error() && !is_transient(status) && should_retry(&body);
+        match backoff.next_delay(Duration::ZERO).filter(|_| retries) {
+            Some(delay) => tokio::time::sleep(delay).await,
+            None => return Ok((status, body)),
+        }
     }
 }
 
@@ -105,12 +118,22 @@ fn connection_error(step: Step, server: ServerName<'_>, why: &reqwest::Error) ->
         Cause::Unavailable,
         "Check that the address is correct, and that the server is running and can be reached from this network.",
     ));
+    let unreached = why.url().filter(|_| why.is_connect() && cause == Cause::Unavailable);
+    let route = unreached.and_then(|url| Route::to_other_machine(url.as_str()).ok());
     let why = if why.is_timeout() {
         "it did not respond in time".to_owned()
     } else {
         net::proxy::root_cause(why)
     };
-    OwnerError::new(step, cause, format!("the connection to {server} failed: {why}"), fix)
+    let detail = format!("the connection to {server} failed: {why}");
+    match route.filter(Route::has_proxy) {
+        Some(route) => {
+            let fix = "Check the proxy's address and password in HTTPS_PROXY or ALL_PROXY, and that the proxy can \
+                       reach the server. To connect directly, add the server to NO_PROXY.";
+            OwnerError::new(step, cause, route.explain(detail), fix).at_proxy()
+        }
+        None => OwnerError::new(step, cause, detail, fix),
+    }
 }
 
 /// Returns the cause and the fix of a connection error that a retry would repeat.
@@ -120,6 +143,21 @@ fn permanent_cause(error: &(dyn Error + 'static)) -> Option<(Cause, &'static str
         return Some((Cause::Invalid, fix));
     }
     match error.downcast_ref() {
+        // rustls has no variant for this webpki error, and passes on its name.
+        Some(rustls::Error::InvalidCertificate(CertificateError::Other(why)))
+            if why.to_string() == "CaUsedAsEndEntity" =>
+        {
+            let fix = "The server presents a CA certificate (CA:TRUE) as its own. Give it a certificate with \
+                       basicConstraints=CA:FALSE, which can be self-signed.";
+            return Some((Cause::Refused, fix));
+        }
+        Some(rustls::Error::AlertReceived(
+            AlertDescription::CertificateRequired | AlertDescription::BadCertificate,
+        )) => {
+            let fix = "The server requires a client certificate, but cgs and clean rooms sign in with tokens. Use a \
+                       listener that does not require client certificates.";
+            return Some((Cause::Refused, fix));
+        }
         Some(rustls::Error::InvalidCertificate(_)) => {
             let fix = "Check the address. If a private CA signed the server's certificate, specify that CA's file \
                 with --ca (storage), --url-ca, --vault-ca or --key-vault-ca.";

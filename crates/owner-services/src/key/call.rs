@@ -4,7 +4,7 @@ use crypto::Zeroizing;
 use reqwest::{RequestBuilder, StatusCode};
 use serde_json::Value;
 
-use crate::{Cause, OwnerError, Result, Step, request};
+use crate::{Cause, OwnerError, Result, Step, backoff::Backoff, request};
 
 /// The context of a request, from which its errors are built.
 #[derive(Clone, Copy)]
@@ -40,7 +40,11 @@ impl Reply {
 impl Call<'_> {
     /// Sends a request that is safe to repeat, and returns the last response.
     pub(super) async fn send(&self, build: impl Fn() -> RequestBuilder + Send + Sync) -> Result<Reply> {
-        let response = request::send(self.step, &self.server, || Ok(build().timeout(request::TIMEOUT))).await?;
+        let mut backoff = Backoff::BRIEF;
+        let response = request::send(self.step, &self.server, &mut backoff, || {
+            Ok(build().timeout(request::TIMEOUT))
+        })
+        .await?;
         Ok(Reply {
             status: response.status(),
             body: request::body(self.step, &self.server, response).await?,

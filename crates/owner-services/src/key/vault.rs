@@ -145,10 +145,13 @@ impl<'a> Api<'a> {
             // The plaintext is the next thing to be sent, so a server that is not a vault must be noticed now.
             StatusCode::OK => return Err(call.unexpected("a transit key")),
             StatusCode::FORBIDDEN if self.can_only_update(call, token).await? => return Ok(()),
-            StatusCode::FORBIDDEN => format!("Sign in with a token that has the capability read on {path}."),
+            StatusCode::FORBIDDEN => format!(
+                "Sign in with a token that has the capability read on {path}. For a key in a namespace, pass \
+                 --vault-namespace."
+            ),
             _ => format!(
                 "The transit key {} was not found. Check the address, the mount and the name, or create the key with \
-                 `vault write -f {path}`.",
+                 `vault write -f {path}`. For a key in a namespace, pass --vault-namespace.",
                 self.key.key
             ),
         };

@@ -1,13 +1,18 @@
 //! Authorised requests for single files in a store.
 
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
 use object_store::client::{HttpRequest, HttpRequestBody};
 use reqwest::{
-    Client, Method, Response, StatusCode,
+    Client, Method, RequestBuilder, Response, StatusCode,
     header::{CONTENT_RANGE, HeaderMap},
 };
 
 use super::{Store, credential::Credential, refusal::Refusal};
-use crate::{Endpoint, Network, OwnerError, Result, Step, request};
+use crate::{Endpoint, Network, OwnerError, Result, Step, backoff::Backoff, request};
 
 /// A store whose settings have been checked, and the HTTP client for its server.
 #[derive(Debug, Clone)]
@@ -15,6 +20,8 @@ pub(super) struct StoreAccess {
     pub(super) store: Store,
     pub(super) endpoint: Endpoint,
     pub(super) http: Client,
+    /// Whether the server handled the last request, which shows that a failure is an outage and not a wrong address.
+    was_available: Arc<AtomicBool>,
 }
 
 impl StoreAccess {
@@ -23,8 +30,37 @@ impl StoreAccess {
         Ok(Self {
             store: store.clone(),
             http: network.client(&endpoint)?,
+            was_available: Arc::default(),
             endpoint,
         })
+    }
+
+    /// Returns access to the same store under other network rules.
+    pub(super) fn with_network(&self, network: &Network) -> Result<Self> {
+        Ok(Self {
+            http: network.client(&self.endpoint)?,
+            ..self.clone()
+        })
+    }
+
+    /// Sends an authorised request, and waits longer for the server if a transfer would otherwise be lost.
+    pub(super) async fn send_with_retries(
+        &self,
+        step: Step,
+        build: impl Fn() -> Result<RequestBuilder> + Send + Sync,
+    ) -> Result<Response> {
+        let mut backoff = match step {
+            _ if self.was_available.load(Ordering::Relaxed) => Backoff::TRANSFER,
+            Step::Upload => Backoff::UPLOAD_START,
+            _ => Backoff::BRIEF,
+        };
+        let response = request::send(step, &self.endpoint, &mut backoff, build).await;
+        // After a failure, a caller's own retries must not multiply the long wait.
+        let was_available = response
+            .as_ref()
+            .is_ok_and(|response| !request::is_transient(response.status()));
+        self.was_available.store(was_available, Ordering::Relaxed);
+        response
     }
 
     /// Sends a request without a body for the file `name`. The statuses 412 and 416 are not refusals, because they
@@ -50,7 +86,7 @@ impl StoreAccess {
         let mut all = signed.into_parts().0.headers;
         all.extend(headers);
         let build = || Ok(self.http.request(method.clone(), url.clone()).headers(all.clone()));
-        let response = request::send(step, &self.endpoint, build).await?;
+        let response = self.send_with_retries(step, build).await?;
         let status = response.status();
         if status.is_success() || [StatusCode::PRECONDITION_FAILED, StatusCode::RANGE_NOT_SATISFIABLE].contains(&status)
         {

@@ -112,7 +112,7 @@ impl StoreClient {
         output::check_name(name)?;
         let (session, _) = self.session(None).await?;
         let transport = UploadTransport {
-            access: StoreAccess::new(&access.store, &network.clone().with_read_timeout(READ_TIMEOUT))?,
+            access: access.with_network(&network.clone().with_read_timeout(READ_TIMEOUT))?,
             credential: session.credential.clone(),
             caller: Caller::CleanRoom,
             name: format!("{OUTPUT_FOLDER}/{name}"),

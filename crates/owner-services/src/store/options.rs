@@ -26,7 +26,8 @@ pub struct StoreOptions {
 
 impl Store {
     /// Creates a store from `s3://BUCKET/PREFIX` or an HTTPS URL. An HTTPS URL is an Azure container if `options` has a
-    /// Microsoft Entra setting, and otherwise a folder that needs no sign-in.
+    /// Microsoft Entra setting, and otherwise a folder that needs no sign-in. An S3 address can end with `?sse=` and a
+    /// value for [`S3Store::encryption`].
     ///
     /// # Errors
     /// Fails if a value is malformed, or if an option is missing or does not apply to this kind of storage.
@@ -60,6 +61,10 @@ impl Store {
 }
 
 fn s3_store(location: &str, options: &StoreOptions) -> Result<S3Store> {
+    let (location, encryption) = match location.split_once("?sse=") {
+        Some((location, encryption)) => (location, Some(encryption.to_owned())),
+        None => (location, None),
+    };
     let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
     if options.endpoint.is_none() && options.sts_endpoint.is_none() {
         reject(
@@ -94,6 +99,7 @@ fn s3_store(location: &str, options: &StoreOptions) -> Result<S3Store> {
         .to_owned(),
         endpoint,
         sts_endpoint: server(&options.sts_endpoint)?,
+        encryption,
     })
 }
 

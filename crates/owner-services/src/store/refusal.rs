@@ -126,11 +126,13 @@ fn permissions_fix(caller: Caller, store: &Store) -> &'static str {
         (Store::S3(_), Caller::CleanRoom) => {
             "Check that the file has been uploaded, since S3 also denies access to a missing file. Then check that the \
              role has the policy that `cgs data setup` prints for this contract, which allows s3:GetObject. For a \
-             trusted host, that command needs --allow-trusted-host."
+             trusted host, that command needs --allow-trusted-host. If the bucket uses your own KMS key, first add \
+             ?sse=KEY_ARN to the address in `cgs data store`."
         }
         (Store::S3(_), _) => {
             "Check that your credentials allow s3:PutObject, s3:GetObject, s3:AbortMultipartUpload and \
-             s3:DeleteObject. Without s3:ListBucket, S3 also denies access to a missing file."
+             s3:DeleteObject. Without s3:ListBucket, S3 also denies access to a missing file. If a policy requires \
+             server-side encryption, add ?sse=AES256 or ?sse=KEY_ARN to the address in `cgs data store`."
         }
         (Store::AzureBlob(_), Caller::CleanRoom) => {
             "Assign the role Storage Blob Data Reader to the application, and check the account's firewall."

@@ -25,6 +25,9 @@ pub struct S3Store {
     /// The STS server. By default, it is the region's server if the bucket is at AWS, and otherwise the S3 server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sts_endpoint: Option<Endpoint>,
+    /// The server-side encryption that uploads request: `AES256`, `aws:kms` or the ARN of a KMS key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<String>,
 }
 
 impl S3Store {
@@ -35,6 +38,26 @@ impl S3Store {
             "" => name.to_owned(),
             prefix => format!("{prefix}/{name}"),
         }
+    }
+
+    /// Returns the ARN of the KMS key with which the server encrypts the objects, if the owner has specified one.
+    #[must_use]
+    pub fn kms_key(&self) -> Option<&str> {
+        self.encryption
+            .as_deref()
+            .filter(|value| value.starts_with("arn:") && value.split(':').nth(2) == Some("kms"))
+    }
+
+    /// Returns whether the server is MinIO.
+    #[must_use]
+    pub fn is_minio(&self) -> bool {
+        self.role.starts_with("arn:minio:")
+    }
+
+    /// Returns whether clean rooms sign in at AWS, and not at a compatible server.
+    #[must_use]
+    pub fn uses_aws_sts(&self) -> bool {
+        self.sts_server().is_ok_and(|server| self.is_aws(&server))
     }
 
     /// Checks the settings, and returns the URL to which a key is appended.
@@ -55,15 +78,17 @@ impl S3Store {
     /// Returns the server at which the role is assumed.
     pub(super) fn sts_server(&self) -> Result<Endpoint> {
         let domain = self.aws_domain();
-        let is_aws = |server: &Endpoint| {
-            let host = server.url().host_str().unwrap_or_default();
-            host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'))
-        };
-        let compatible = self.endpoint.as_ref().filter(|server| !is_aws(server));
+        let compatible = self.endpoint.as_ref().filter(|server| !self.is_aws(server));
         match self.sts_endpoint.as_ref().or(compatible) {
             Some(server) => Ok(server.clone()),
             None => Endpoint::new(&format!("https://sts.{}.{domain}", self.region), None),
         }
+    }
+
+    fn is_aws(&self, server: &Endpoint) -> bool {
+        let host = server.url().host_str().unwrap_or_default();
+        host.strip_suffix(self.aws_domain())
+            .is_some_and(|rest| rest.ends_with('.'))
     }
 
     fn aws_domain(&self) -> &'static str {
@@ -95,6 +120,17 @@ impl S3Store {
         }
         if !self.role.starts_with("arn:") || !self.role.chars().all(|c| c.is_ascii_graphic()) {
             return invalid(&self.role, "a role's ARN", "arn:aws:iam::123456789012:role/clean-room");
+        }
+        // An IAM policy cannot refer to a key by its alias.
+        let has_key = self
+            .kms_key()
+            .is_some_and(|key| is_name(key, "-_:/") && !key.contains(":alias/"));
+        if let Some(value) = self.encryption.as_deref()
+            && !has_key
+            && !["AES256", "aws:kms"].contains(&value)
+        {
+            let examples = "?sse=AES256, ?sse=aws:kms or ?sse=arn:aws:kms:REGION:ACCOUNT:key/ID";
+            return invalid(value, "a kind of server-side encryption or a KMS key's ARN", examples);
         }
         let mut servers = self.endpoint.iter().chain(&self.sts_endpoint);
         match servers.find(|server| server.url().query().or(server.url().fragment()).is_some()) {

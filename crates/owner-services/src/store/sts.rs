@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use base64::prelude::*;
 use object_store::aws::AwsCredential;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use protocol::owner_access::claim;
 use reqwest::header::CONTENT_TYPE;
 
 use super::{aws_credentials, s3::S3Store, xml};
@@ -12,8 +14,11 @@ use crate::{Cause, Network, OwnerError, Result, Step, request};
 /// The shortest session that STS allows.
 pub(super) const SESSION_LIFETIME: Duration = Duration::from_secs(900);
 
-/// The name under which the session appears in the owner's logs.
+/// The start of the name under which the session appears in the owner's logs.
 const SESSION_NAME: &str = "cgs-clean-room";
+
+/// STS limits a session name to this many characters.
+const MAX_SESSION_NAME_CHARS: usize = 64;
 
 /// The error codes that STS sends with status 400 although a later attempt can succeed.
 const TRANSIENT_CODES: [&str; 2] = ["IDPCommunicationError", "Throttling"];
@@ -23,10 +28,11 @@ pub(super) async fn assume_role(store: &S3Store, network: &Network, id_token: &s
     const STEP: Step = Step::StoreSignIn;
     let server = store.sts_server()?;
     let http = network.client(&server)?;
+    let session = session_name(id_token).unwrap_or_else(|| SESSION_NAME.to_owned());
     // The parameters go in the body, because servers and proxies log query strings.
     let build = || {
         let form = format!(
-            "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&DurationSeconds={}&RoleSessionName={SESSION_NAME}\
+            "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&DurationSeconds={}&RoleSessionName={session}\
              &RoleArn={}&WebIdentityToken={}",
             SESSION_LIFETIME.as_secs(),
             utf8_percent_encode(&store.role, NON_ALPHANUMERIC),
@@ -37,30 +43,45 @@ pub(super) async fn assume_role(store: &S3Store, network: &Network, id_token: &s
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(form))
     };
-    let response = request::send(STEP, &server, build).await?;
-    let status = response.status();
-    let body = request::body(STEP, &server, response).await?;
+    let (status, body) = request::sign_in(STEP, &server, build, has_transient_code).await?;
     if status.is_success() {
         return credential_in(&body).ok_or_else(|| {
             let fix = "Check that this is the address of an STS server (--sts-endpoint).";
             OwnerError::new(STEP, Cause::Refused, format!("{server} returned no credentials"), fix)
         });
     }
-    let code = xml::element(&body, "Code").unwrap_or_default();
-    let (cause, fix) = if request::is_transient(status) || TRANSIENT_CODES.contains(&code.as_str()) {
+
+    let (cause, fix) = if request::is_transient(status) || has_transient_code(&body) {
         let fix = "Try again later. If the error persists, check that the server can reach the service's issuer URL.";
         (Cause::Unavailable, fix.to_owned())
     } else {
-        (Cause::Refused, role_fix(&store.role))
+        (Cause::Refused, role_fix(store))
     };
     let message = request::redact(&xml::describe_error(&body), &[id_token]);
     let detail = format!("{server} responded with {status}{message}");
     Err(OwnerError::new(STEP, cause, detail, fix))
 }
 
-fn role_fix(role: &str) -> String {
-    let advice = if role.starts_with("arn:minio:") {
-        "MinIO's role name includes the server's region, so also check the --region option of `cgs data store`."
+/// Names a session after the transaction that recorded the access, so that the owner can match its log with the ledger.
+fn session_name(id_token: &str) -> Option<String> {
+    let claims = BASE64_URL_SAFE_NO_PAD.decode(id_token.split('.').nth(1)?).ok()?;
+    let claims: serde_json::Value = serde_json::from_slice(&claims).ok()?;
+    let transaction = claims.get(claim::TRANSACTION)?.as_str()?;
+    let name = format!("{SESSION_NAME}-{transaction}");
+    let is_id = transaction.chars().all(|c| c.is_ascii_digit() || c == '.');
+    (is_id && name.len() <= MAX_SESSION_NAME_CHARS).then_some(name)
+}
+
+fn has_transient_code(body: &[u8]) -> bool {
+    xml::element(body, "Code").is_some_and(|code| TRANSIENT_CODES.contains(&code.as_str()))
+}
+
+fn role_fix(store: &S3Store) -> String {
+    let role = &store.role;
+    let advice = if store.is_minio() {
+        "If MinIO started while the issuer URL was unreachable, restart MinIO. If the token is expired or not valid \
+         yet, synchronise the clocks of MinIO and the service. If MinIO has a region, pass it to `cgs data store` as \
+         --region."
     } else {
         "For a trusted host, that command needs --allow-trusted-host."
     };

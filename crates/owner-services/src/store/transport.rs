@@ -3,17 +3,21 @@
 use std::{fmt, time::Duration};
 
 use async_trait::async_trait;
+use http::{HeaderValue, Method, header::AUTHORIZATION};
 use http_body_util::BodyExt as _;
 use object_store::{
     ClientOptions,
     client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService},
 };
 
-use super::{access::StoreAccess, credential::Credential, refusal::Caller};
+use super::{Store, access::StoreAccess, credential::Credential, refusal::Caller};
 use crate::{OwnerError, Step, request};
 
 /// The lowest transfer rate that a request is given time for, in bytes per second.
 const MIN_RATE: u64 = 16 << 10;
+
+const ENCRYPTION_HEADER: &str = "x-amz-server-side-encryption";
+const KMS_KEY_HEADER: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 
 /// Sends the requests of one file's upload.
 #[derive(Clone)]
@@ -38,6 +42,31 @@ impl UploadTransport {
                 OwnerError::new(Step::Upload, crate::Cause::Refused, detail, fix)
             })
     }
+
+    /// Corrects a request that continues a multipart upload. AWS takes the encryption headers only at the start, but
+    /// `object_store` also sends them to abort. MinIO evaluates its policies for each part, so it always needs them.
+    fn correct_encryption_headers(&self, request: &mut HttpRequest) -> object_store::Result<()> {
+        let Store::S3(s3) = &self.access.store else {
+            return Ok(());
+        };
+        let continues = request.uri().query().is_some_and(|query| query.contains("uploadId="));
+        if s3.encryption.is_none() || !continues || !(s3.is_minio() || request.method() == Method::DELETE) {
+            return Ok(());
+        }
+        let kind = s3.kms_key().and(Some("aws:kms")).or(s3.encryption.as_deref());
+        let headers = request.headers_mut();
+        for (name, value) in [(ENCRYPTION_HEADER, kind), (KMS_KEY_HEADER, s3.kms_key())] {
+            match value
+                .filter(|_| s3.is_minio())
+                .and_then(|value| HeaderValue::from_str(value).ok())
+            {
+                Some(value) => headers.insert(name, value),
+                None => headers.remove(name),
+            };
+        }
+        headers.remove(AUTHORIZATION);
+        self.credential.authorise(request)
+    }
 }
 
 impl HttpConnector for UploadTransport {
@@ -49,11 +78,17 @@ impl HttpConnector for UploadTransport {
 #[async_trait]
 impl HttpService for UploadTransport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let StoreAccess { store, endpoint, http } = &self.access;
+        let StoreAccess {
+            store, endpoint, http, ..
+        } = &self.access;
         // `object_store` does not retry this kind of error. Its own retries would ignore `Retry-After`.
         let failed = |why: OwnerError| HttpError::new(HttpErrorKind::Unknown, why);
         let (head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
+        let mut request = HttpRequest::from_parts(head, body.clone().into());
+        self.correct_encryption_headers(&mut request)
+            .map_err(|why| failed(self.explain(&why)))?;
+        let (head, _) = request.into_parts();
         let timeout = request::TIMEOUT + Duration::from_secs(body.len() as u64 / MIN_RATE);
         let build = || {
             let request = http.request(head.method.clone(), head.uri.to_string());
@@ -62,7 +97,11 @@ impl HttpService for UploadTransport {
                 .body(body.clone())
                 .timeout(timeout))
         };
-        let response = request::send(Step::Upload, endpoint, build).await.map_err(failed)?;
+        let response = self
+            .access
+            .send_with_retries(Step::Upload, build)
+            .await
+            .map_err(failed)?;
         if !response.status().is_success() {
             let refusal = self.access.refusal(&self.credential, &head.headers, response).await;
             return Err(failed(refusal.explain(Step::Upload, self.caller, store, &self.name)));

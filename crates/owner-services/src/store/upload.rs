@@ -11,7 +11,7 @@ use std::{
 use futures_util::{StreamExt as _, TryFutureExt as _, stream::FuturesUnordered};
 use object_store::{
     MultipartUpload, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig, StaticCredentialProvider,
-    aws::{AmazonS3Builder, AwsCredential},
+    aws::{AmazonS3Builder, AwsCredential, Checksum},
     azure::{AzureCredential, MicrosoftAzureBuilder},
     path::Path as ObjectPath,
 };
@@ -177,7 +177,9 @@ impl OwnerSession {
     async fn upload(&self, name: &str, file: &LocalFile<'_>, progress: &(dyn Fn(u64) + Sync)) -> Result<u64> {
         let store = &self.access.store;
         let transport = UploadTransport {
-            access: StoreAccess::new(store, &Network::for_owner().with_read_timeout(READ_TIMEOUT))?,
+            access: self
+                .access
+                .with_network(&Network::for_owner().with_read_timeout(READ_TIMEOUT))?,
             credential: self.credential.clone(),
             caller: Caller::Owner,
             name: name.to_owned(),
@@ -225,7 +227,16 @@ pub(super) fn open_object_store(transport: &UploadTransport) -> Result<(Box<dyn 
                 secret_key: key.secret_key.clone(),
                 token: key.token.clone(),
             };
-            let builder = AmazonS3Builder::new()
+            let builder = match (s3.kms_key(), &s3.encryption) {
+                (Some(key), _) => AmazonS3Builder::new().with_sse_kms_encryption(key),
+                (None, Some(kind)) => {
+                    AmazonS3Builder::new().with_config("aws_server_side_encryption".parse().map_err(failed)?, kind)
+                }
+                (None, None) => AmazonS3Builder::new(),
+            };
+            let builder = builder
+                // A bucket with Object Lock retention refuses an upload without a checksum.
+                .with_checksum_algorithm(Checksum::SHA256)
                 .with_bucket_name(&s3.bucket)
                 .with_region(region)
                 .with_endpoint(endpoint.base())

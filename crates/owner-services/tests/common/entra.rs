@@ -4,7 +4,10 @@
 //! `workload-identity-federation-considerations.md` beside it, and "error codes" is
 //! `docs/identity-platform/reference-error-codes.md`.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicBool, Ordering},
+};
 
 use base64::prelude::*;
 use crypto::{PeerPublicKey, Scheme};
@@ -22,12 +25,16 @@ use super::{
 pub(crate) const TENANT: &str = "11111111-1111-1111-1111-111111111111";
 pub(crate) const CLIENT: &str = "22222222-2222-2222-2222-222222222222";
 
+/// The object ID of the service principal of [`CLIENT`].
+pub(crate) const PRINCIPAL: &str = "33333333-3333-3333-3333-333333333333";
+
 /// The audience of the mock's federated credentials, which is Microsoft's recommended value (considerations).
 const AUDIENCE: &str = "api://AzureADTokenExchange";
 
 /// The tenant [`TENANT`], which has the single application [`CLIENT`].
 pub(crate) struct Entra {
     pub(crate) server: Server,
+    is_lagging: Arc<AtomicBool>,
     credentials: Arc<Mutex<Vec<FederatedCredential>>>,
 }
 
@@ -41,13 +48,27 @@ impl Entra {
     pub(crate) fn start(tls: &Tls, issuer_ca: &str) -> Self {
         let credentials: Arc<Mutex<Vec<FederatedCredential>>> = Arc::default();
         let (trusted, issuer_ca) = (credentials.clone(), issuer_ca.to_owned());
+        let is_lagging = Arc::<AtomicBool>::default();
+        let lags = is_lagging.clone();
         let server = tls.serve(move |request| {
+            if lags.swap(false, Ordering::Relaxed) {
+                return error_response(401, "invalid_client", 700_213, "No matching federated identity record.");
+            }
             exchange(request, |tenant, client, assertion| {
                 reject_application(tenant, client)
                     .or_else(|| reject_assertion(assertion, &trusted.lock().unwrap(), &issuer_ca))
             })
         });
-        Self { server, credentials }
+        Self {
+            server,
+            is_lagging,
+            credentials,
+        }
+    }
+
+    /// Sends the next request to a replica that does not have the credentials yet (considerations).
+    pub(crate) fn lag_once(&self) {
+        self.is_lagging.store(true, Ordering::Relaxed);
     }
 
     /// Adds a federated credential to the application.

@@ -18,7 +18,7 @@ use super::{
         entra::claims,
         vault::{error, parse_line, reject_authorization, reject_request},
     },
-    entra::TENANT,
+    entra::{CLIENT, PRINCIPAL, TENANT},
 };
 
 /// The token that the owner's commands send to a vault on loopback. The mock lets it do anything.
@@ -41,7 +41,7 @@ pub(crate) struct VaultState {
     pub(crate) keys: BTreeMap<String, Vec<KeyVersion>>,
     /// The values of each secret's versions, oldest first.
     pub(crate) secrets: BTreeMap<String, Vec<String>>,
-    /// Each role assignment's application, role and scope, such as `keys/kek`.
+    /// Each role assignment's principal, role and scope, such as `keys/kek`.
     pub(crate) roles: BTreeSet<[String; 3]>,
     /// Canned responses for the next requests, including those of `skr`.
     pub(crate) refusals: VecDeque<Reply>,
@@ -74,8 +74,8 @@ impl KeyVault {
         self.state().keys.entry(name.to_owned()).or_default().push(version);
     }
 
-    pub(crate) fn assign_role(&self, client: &str, role: &str, scope: &str) {
-        self.state().roles.insert([client, role, scope].map(str::to_owned));
+    pub(crate) fn assign_role(&self, principal: &str, role: &str, scope: &str) {
+        self.state().roles.insert([principal, role, scope].map(str::to_owned));
     }
 }
 
@@ -132,7 +132,9 @@ impl VaultState {
     /// A role can be assigned for a single key or secret (roles).
     fn require_role(&self, authorization: &str, role: &str, scope: &str) -> Result<(), Reply> {
         let claims = claims(authorization).unwrap_or_default();
-        let assignment = [claims["appid"].as_str().unwrap_or_default(), role, scope].map(str::to_owned);
+        // Roles belong to object IDs. An assignment to a client ID has no effect.
+        let principal = if claims["appid"] == CLIENT { PRINCIPAL } else { "" };
+        let assignment = [principal, role, scope].map(str::to_owned);
         if authorization == OWNER || self.roles.contains(&assignment) {
             return Ok(());
         }

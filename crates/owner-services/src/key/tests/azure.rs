@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{
     mocks::{
         Tls,
-        entra::{CLIENT, Entra, TENANT},
+        entra::{CLIENT, Entra, PRINCIPAL, TENANT},
         key_vault::KeyVault,
         skr::{ATTESTATION_URL, Skr},
     },
@@ -51,8 +51,8 @@ impl Fixture {
         entra.trust(&issuer.url, SUBJECT);
         let vault = KeyVault::start(&tls);
         vault.add_key("kek", release_policy(ATTESTATION_URL));
-        vault.assign_role(CLIENT, "Key Vault Crypto Service Release User", "keys/kek");
-        vault.assign_role(CLIENT, "Key Vault Secrets User", "secrets/kek-data-keys");
+        vault.assign_role(PRINCIPAL, "Key Vault Crypto Service Release User", "keys/kek");
+        vault.assign_role(PRINCIPAL, "Key Vault Secrets User", "secrets/kek-data-keys");
         let skr = Skr::start(&vault, HOST_DATA);
         Self {
             tls,
@@ -119,7 +119,7 @@ async fn grant_keeps_its_key_and_secret_versions_after_rotation() {
 async fn secret_can_be_in_another_vault_and_must_be_for_a_managed_hsm() {
     let azure = Fixture::new();
     let secrets = KeyVault::start(&azure.tls);
-    secrets.assign_role(CLIENT, "Key Vault Secrets User", "secrets/kek-data-keys");
+    secrets.assign_role(PRINCIPAL, "Key Vault Secrets User", "secrets/kek-data-keys");
     let mut key = azure.key("kek");
     key.secret_vault = Some(Endpoint::new(&secrets.server.url, Some(&azure.tls.ca)).unwrap());
     let (file, keys) = key_file();
