@@ -1,6 +1,7 @@
 //! `cgs room`, which runs a clean room for an existing contract.
 
 mod checks;
+mod execution;
 mod keygen;
 mod run;
 mod signals;

@@ -58,7 +58,7 @@ fn clean_room_starts_its_workload_once_nothing_is_missing() {
     person.write("trial.json", &json!({ "purpose": "testing" }));
     let create = ["contract", "create", "trial", "--file", "trial.json"];
     person
-        .cgs(&[&create[..], &["--limit", "secrets: 9"]].concat())
+        .cgs(&[&create[..], &["--limit", "secrets: 11"]].concat())
         .expect_exit(0);
     person.decide("contract propose trial");
     for name in ["claims", "visits", "wards"] {
@@ -89,6 +89,7 @@ fn clean_room_starts_its_workload_once_nothing_is_missing() {
 
     let skip = format!("{skip} --skip-check member0/password");
     trusted_host_needs_a_vote_and_the_owners_permission(&person, &skip);
+    execution_is_recorded_before_the_workload_starts(&person, &skip);
     workload_reads_data_with_one_key_release(&person, &skip);
     signal_stops_the_workload_before_the_sidecar(&person, &skip);
 }
@@ -157,6 +158,30 @@ fn policy_and_consent_are_reported_together(person: &TestUser) {
     assert_contains(&said, &["✗ policy", &claim, "cgs policy propose trial"]);
     assert_contains(&said, &consent);
     assert!(!said.contains("is-debuggable"), "{said}");
+}
+
+fn execution_is_recorded_before_the_workload_starts(person: &TestUser, skip: &str) {
+    // The policy also admits hardware, so a trusted host's events have their own scope.
+    let list = "event list trial --scope trusted-host";
+    assert_eq!(person.run_json(list), json!([]), "a failed check is no execution");
+    let script = format!(
+        "{CGS} --profile-dir {} {list} --output json; exit 3",
+        person.profiles.display()
+    );
+    for run in 0..2 {
+        let output = room(person, skip, &script).output().unwrap();
+        assert_eq!(output.status.code(), Some(3), "{output:?}");
+        let seen: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(seen[run]["data"], json!({ "execution": "started", "workload": "sh" }));
+        let end = person.run_json(&format!("{list} --id execution-end"))[run]["data"].take();
+        assert_eq!(end["exitCode"], 3);
+        assert!(
+            end["start"]
+                .as_str()
+                .unwrap()
+                .ends_with(&format!(".{}", seen[run]["seqno"]))
+        );
+    }
 }
 
 fn workload_reads_data_with_one_key_release(person: &TestUser, skip: &str) {

@@ -1,11 +1,15 @@
 //! Checks that a clean room has everything it needs, and reports who can provide what is missing.
 
-use std::fmt::Write as _;
+use std::{
+    fmt::Write as _,
+    time::{Duration, Instant},
+};
 
 use ::attestation::{Claims, EvidenceKind};
 use client::{ClientError, Judgement, Reason, RefusalCause, Switch};
 use futures_util::{StreamExt as _, stream};
-use sidecar::{CleanRoom, DataPlace, SidecarError};
+use owner_services::Cause;
+use sidecar::{CleanRoom, DataPlace, OpenData, SidecarError};
 use toolkit::{
     error::{CliError, Result, argument, did_you_mean},
     members::MemberDirectory,
@@ -20,6 +24,9 @@ use crate::{
 /// Maximum number of data sets that are opened at the same time, so that one slow service does not delay the others.
 const CONCURRENT_CHECKS: usize = 4;
 
+/// Delay between attempts to open a data set. Each attempt adds a ledger record.
+const RETRY_DELAY: Duration = Duration::from_secs(3);
+
 /// How the report refers to the person who runs the command.
 const OPERATOR: &str = "you";
 
@@ -28,6 +35,8 @@ pub(super) struct Checks<'a> {
     pub(super) contract: &'a str,
     /// Data sets that the operator has chosen not to check.
     pub(super) skipped: &'a [String],
+    /// Total time to wait for owners' services that are unavailable.
+    pub(super) wait: Duration,
     pub(super) places: &'a [DataPlace],
     pub(super) room: &'a CleanRoom,
     pub(super) session: &'a Session,
@@ -134,7 +143,8 @@ impl Checks<'_> {
         people: &MemberDirectory,
         context: &Context,
     ) -> Result<Vec<(&'s StoredSecret, Obstacle)>> {
-        let open = async |secret: &'s StoredSecret| (secret, self.room.open_grant(&secret.id, self.places).await);
+        let deadline = Instant::now() + self.wait;
+        let open = async |secret: &'s StoredSecret| (secret, self.open(secret, deadline, context).await);
         let mut opened = stream::iter(secrets).map(open).buffered(CONCURRENT_CHECKS);
         let mut obstacles = Vec::new();
         while let Some((secret, outcome)) = opened.next().await {
@@ -169,6 +179,9 @@ impl Checks<'_> {
                     _ => "the members of the service".to_owned(),
                 },
                 SidecarError::Service(_) => return Err(why.into()),
+                SidecarError::Owner { source, .. } if source.is_at_proxy() => {
+                    format!("{OPERATOR}, by checking this machine's proxy. If the proxy works, {owner}")
+                }
                 SidecarError::Owner { .. } => owner.into_owned(),
                 SidecarError::Storage { .. } => OPERATOR.to_owned(),
                 _ => format!("{owner}, or {OPERATOR} if the encrypted file belongs in --data-dir or --data-url"),
@@ -177,6 +190,35 @@ impl Checks<'_> {
             obstacles.push((secret, Obstacle { subject, why, fix }));
         }
         Ok(obstacles)
+    }
+
+    /// Opens a data set, and waits for its owner's services until `deadline`. Unlike a new run, another attempt by this
+    /// clean room does not count as another key release.
+    async fn open(
+        &self,
+        secret: &StoredSecret,
+        deadline: Instant,
+        context: &Context,
+    ) -> sidecar::Result<Option<OpenData>> {
+        let mut has_explained = false;
+        loop {
+            let outcome = self.room.open_grant(&secret.id, self.places).await;
+            let left = deadline.saturating_duration_since(Instant::now());
+            let why = match outcome {
+                Err(SidecarError::Owner { source, .. }) if source.cause == Cause::Unavailable && !left.is_zero() => {
+                    source
+                }
+                outcome => return outcome,
+            };
+            if !std::mem::replace(&mut has_explained, true) {
+                let name = one_line(&secret.name);
+                context.note(format!(
+                    "· data {name}: retrying for {} seconds, because {why}",
+                    left.as_secs()
+                ));
+            }
+            tokio::time::sleep(RETRY_DELAY.min(left)).await;
+        }
     }
 
     /// Explains why the clean room could not attest, or returns the error if the evidence is not its cause.

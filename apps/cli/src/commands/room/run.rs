@@ -21,6 +21,7 @@ use toolkit::error::{CliError, Exit, Result};
 
 use super::{
     checks::Checks,
+    execution::Execution,
     signals::Signals,
     workload::{Workload, WorkloadArgs},
 };
@@ -40,7 +41,8 @@ const LOG_FILTER: &str = "warn";
 ///
 /// Before it starts the workload, cgs checks that this machine's evidence meets the attestation policy,
 /// that all parties consent, and that every granted data set can be opened. It lists everything that is
-/// missing, together with who can fix it, and exits with code 13.
+/// missing, together with who can fix it, and exits with code 13. Otherwise, it records the execution in
+/// the ledger, where `cgs event list` shows it.
 ///
 ///   cgs room run trial -- python3 train.py
 ///   cgs room run study --answers --data-dir tables
@@ -65,6 +67,9 @@ pub(crate) struct RunArgs {
     /// Start without checking this data set, for example because it is unavailable or not needed; can be repeated
     #[arg(long, value_name = "OWNER/NAME")]
     skip_check: Vec<String>,
+    /// How long the checks wait for owners' key services and storage that are unavailable
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    wait: u16,
     /// Port for the sidecar API [default: a free port]
     #[arg(long, env = unless_empty("GOVERNANCE_PORT"), value_name = "PORT")]
     port: Option<u16>,
@@ -93,19 +98,20 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             let checks = Checks {
                 contract: &args.contract,
                 skipped: &args.skip_check,
+                wait: Duration::from_secs(args.wait.into()),
                 places: api.places(),
                 room,
                 session,
             };
             checks.run(context).await?;
             api.write_first_tokens().await;
-            Ok(())
+            Execution::record_start(room, &workload.public_name(), context).await
         };
-        tokio::select! {
+        let execution = tokio::select! {
             ready = ready => ready,
             _ = signals.next() => Err(CliError::Interrupted),
         }?;
-        Ok((api, signals))
+        Ok((api, signals, execution))
     });
     let checked = checked.await;
     let Some(room) = room else {
@@ -118,7 +124,11 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
         context,
     };
     let outcome = match checked {
-        Ok((api, signals)) => serve(api, &workload, signals, (&room, &mut pin), context).await,
+        Ok((api, signals, execution)) => {
+            let outcome = serve(api, &workload, signals, (&room, &mut pin), context).await;
+            execution.record_end(&room, &outcome, context).await;
+            outcome
+        }
         Err(why) => Err(why),
     };
     // A failed check can also have recorded key releases.

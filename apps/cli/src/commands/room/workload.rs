@@ -120,6 +120,17 @@ impl Workload {
         })
     }
 
+    /// Returns the workload's name for the ledger. It omits the directory and the arguments, which can be confidential.
+    pub(super) fn public_name(&self) -> String {
+        match &self.kind {
+            WorkloadKind::Command(words) => {
+                let name = words.first().and_then(|program| Path::new(program).file_name());
+                name.unwrap_or_default().to_string_lossy().into_owned()
+            }
+            WorkloadKind::BuiltIn { workload, .. } => workload.package.title.to_owned(),
+        }
+    }
+
     /// Runs the workload until it exits. The first signal asks it to stop, and the second signal kills it.
     pub(super) async fn run(&self, port: u16, mut signals: Signals, context: &Context) -> Result {
         let is_built_in = matches!(self.kind, WorkloadKind::BuiltIn { .. });

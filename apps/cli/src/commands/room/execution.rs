@@ -1,0 +1,53 @@
+//! Records the start and the end of a workload in the ledger, as audit events.
+
+use std::time::Duration;
+
+use serde_json::json;
+use sidecar::CleanRoom;
+use toolkit::error::{CliError, Result};
+
+use crate::context::Context;
+
+/// The end has its own event ID, so that the latest event under the default ID remains the workload's own.
+const END_EVENT: &str = "execution-end";
+
+/// Maximum time for which an unavailable service delays the exit.
+const END_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A run of a workload whose start the ledger has committed.
+pub(super) struct Execution {
+    transaction: Option<String>,
+}
+
+impl Execution {
+    /// Records the start. The workload must not run if this fails.
+    pub(super) async fn record_start(room: &CleanRoom, workload: &str, context: &Context) -> Result<Self> {
+        let event = json!({ "execution": "started", "workload": workload });
+        let recorded = room.event(&event, None, None).await.inspect_err(|_| {
+            context.note("✗ ledger: the execution could not be recorded, so the workload was not started");
+        })?;
+        let transaction = recorded.transaction.map(|id| id.to_string());
+        let place = transaction.as_ref().map(|id| format!(" in transaction {id}"));
+        context.note(format!(
+            "✓ ledger: the execution is recorded{}",
+            place.unwrap_or_default()
+        ));
+        Ok(Self { transaction })
+    }
+
+    /// Records the exit code. A failure is only a warning, so that the command still returns the workload's exit code.
+    pub(super) async fn record_end(self, room: &CleanRoom, outcome: &Result, context: &Context) {
+        let code = match outcome {
+            Ok(()) => Some(0),
+            Err(CliError::Program { code, .. }) => Some(*code),
+            Err(_) => None,
+        };
+        let event = json!({ "execution": "ended", "start": self.transaction, "exitCode": code });
+        let why = match tokio::time::timeout(END_TIMEOUT, room.event(&event, Some(END_EVENT), None)).await {
+            Ok(Ok(_)) => return,
+            Ok(Err(why)) => why.to_string(),
+            Err(_) => "the service did not respond in time".to_owned(),
+        };
+        context.note(format!("warning: could not record the end of the execution: {why}"));
+    }
+}
