@@ -85,6 +85,7 @@ fn check_scripts(report: &mut Report, python: &Path) -> Result<()> {
     for folder in [
         "tests/alarms",
         "tests/browser",
+        "tests/clouds",
         "tests/cluster",
         "tests/guest",
         "tools/hardware-check",

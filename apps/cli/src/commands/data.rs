@@ -261,11 +261,7 @@ pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
         DataCommand::Decrypt(args) => decrypt::decrypt(args, context).await,
         DataCommand::Store(args) => store::run(&args, context),
         DataCommand::Upload(args) => store::upload(&args, context).await,
-        DataCommand::Setup(args) => {
-            context
-                .online(async |session| setup::run(&args, session, context).await)
-                .await
-        }
+        DataCommand::Setup(args) => setup::run(&args, context).await,
         DataCommand::Grant(args) => {
             context
                 .online(async |session| grant::run(&args, session, context).await)

@@ -8,17 +8,18 @@ mod mocks;
 
 use std::fs;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use simulated_guest::Claims;
 use suites::{Azurite, Result, http_client, run};
 
+use super::cloud_account::{CloudAccount, values};
 use super::outputs::store_output;
 use super::owner::{data_key_in, text};
 use super::scene::{read, refusal};
 use super::service::{APPROVED, CONTRACT, Service};
 use crate::keys::common as signer_mocks;
 use mocks::Tls;
-use mocks::entra::{CLIENT, Entra, TENANT};
+use mocks::entra::{CLIENT, Entra, PRINCIPAL, TENANT};
 use mocks::key_vault::KeyVault;
 use mocks::skr::{ATTESTATION_URL, Skr};
 
@@ -115,15 +116,18 @@ impl Tenant {
             .filter_map(|entry| entry["condition"].as_str())
             .collect();
         assert!(matches!(conditions[..], [only] if only.contains("StringStartsWith 'trial/job-outputs/'")));
-        self.vault.add_key("kek", Some(setup["azure"]["releasePolicy"].clone()));
-        for entry in listed("federatedCredentials") {
-            let credential = &entry["credential"];
+        let identity = json!({"client": CLIENT, "principal": PRINCIPAL, "kind": "ManagedIdentity", "rbac": true});
+        let state = CloudAccount::new(&service.directory.join("cloud"), &identity)?.apply(&string(&setup["script"]))?;
+        self.vault.add_key("kek", Some(state["keys"]["kek"].clone()));
+        for credential in values(&state["credentials"]) {
             self.entra
                 .trust(&string(&credential["issuer"]), &string(&credential["subject"]));
         }
-        for assignment in listed("roleAssignments") {
-            let [client, role, scope] = ["clientId", "role", "scope"].map(|name| string(&assignment[name]));
-            self.vault.assign_role(&client, &role, scope.trim_start_matches('/'));
+        for assignment in values(&state["assignments"]) {
+            let [principal, role, scope] =
+                ["principalId", "roleDefinitionName", "scope"].map(|name| string(&assignment[name]));
+            self.vault
+                .assign_role(&principal, &role, scope.trim_start_matches("/vaults/127/"));
         }
         Ok(())
     }
@@ -160,6 +164,7 @@ async fn azure_owner_keeps_control_of_its_key_and_data() -> Result<()> {
     let disabled = refusal(&room, "cedar/claims").await?;
     disabled.assert_is(REFUSED, KEY_RELEASE, "cedar", "enable the key");
     tenant.set_kek_enabled(true);
+    tenant.entra.lag_once();
     assert_eq!(read(&room, "cedar/claims").await?, DATA);
     assert_eq!(service.charged().await?, 1, "the refused attempt was charged");
     assert_eq!(service.releases().await?[0]["access"], "wrapped-key kek data");

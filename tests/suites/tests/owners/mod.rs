@@ -1,10 +1,13 @@
 //! Tests grants whose key and data stay with their owner, with real servers that `cgs data setup` has configured.
 
 mod azure;
+mod cloud_account;
+mod connections;
 mod example;
 mod faults;
 mod granting;
 mod isolation;
+mod lifecycle;
 mod outputs;
 mod owner;
 mod providing;
@@ -12,6 +15,7 @@ mod proxy;
 mod reading;
 mod records;
 mod scene;
+mod scripts;
 mod service;
 mod transit;
 

@@ -69,7 +69,8 @@ pub async fn record_precedes_first_contact_and_slow_vault_loses_nothing(scene: &
         for (name, value) in expected.as_object().into_iter().flatten() {
             assert_eq!(&claims[name], value, "{name}");
         }
-        assert_eq!(claims["exp"].as_u64(), claims["iat"].as_u64().map(|time| time + 300));
+        // The token is valid for five minutes, and backdated by one.
+        assert_eq!(claims["exp"].as_u64(), claims["iat"].as_u64().map(|time| time + 360));
     }
     assert_eq!((service.releases().await?.len(), service.charged().await?), (1, 1));
     Ok(())

@@ -117,6 +117,17 @@ impl Service {
         run(self.command(member).args(arguments))?.expect_success(&arguments.join(" "))
     }
 
+    /// Like [`Self::cgs`], for arguments without spaces.
+    pub fn run_line(&self, member: &str, line: &str) -> Result<String> {
+        self.cgs(member, &line.split_whitespace().collect::<Vec<_>>())
+    }
+
+    pub async fn set_issuer(&self, url: &str) -> Result<()> {
+        let actions = [action("set_oidc_issuer_url", &json!({"issuer_url": url}))];
+        self.consortium.pass(&self.api()?, &actions).await?;
+        Ok(())
+    }
+
     /// Starts a sidecar whose evidence comes from a simulated processor, and reports the measurement of `software`.
     pub fn start_room(&self, name: &str, software: u8, more: &[&str]) -> Result<Sidecar> {
         // Keep the sample's key pair, because generating an RSA key is slow.

@@ -1,6 +1,9 @@
 //! The options that select the key-encryption key (KEK) in an owner's key service.
 
-use std::path::{Path, PathBuf};
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
 
 use owner_services::{Endpoint, EntraApplication, Kek, OwnerError, ReleasableKey, TransitKey};
 use protocol::owner_access::OwnerIdentity;
@@ -37,10 +40,11 @@ pub(super) struct KekOptions {
     /// Vault: the path of the JWT auth method, which must be used only for this service [default: cgs]
     #[arg(long, value_name = "PATH", requires = "vault")]
     vault_auth_mount: Option<String>,
-    /// Vault: the namespace
+    /// Vault: the namespace [default for `cgs data setup`: VAULT_NAMESPACE]
     #[arg(long, value_name = "NAME", requires = "vault")]
     vault_namespace: Option<String>,
-    /// Vault: the server's CA certificate, if it is not publicly trusted
+    /// Vault: the server's CA certificate, if it is not publicly trusted [default: VAULT_CACERT, if VAULT_ADDR is
+    /// this server]
     #[arg(long, value_name = "FILE", requires = "vault")]
     vault_ca: Option<PathBuf>,
     /// Address of your key-encryption key in Azure Key Vault or Managed HSM, ending in /keys/NAME
@@ -49,7 +53,7 @@ pub(super) struct KekOptions {
     /// Azure: your Microsoft Entra tenant
     #[arg(long, value_name = "ID", requires = "key_vault")]
     tenant: Option<String>,
-    /// Azure: the application that clean rooms sign in as
+    /// Azure: the client ID of the application or user-assigned managed identity that clean rooms sign in as
     #[arg(long, value_name = "ID", requires = "key_vault")]
     client_id: Option<String>,
     /// Azure: the attestation provider that the key's release policy trusts
@@ -82,6 +86,23 @@ impl KekOptions {
         Ok(Some(kek))
     }
 
+    /// Like [`Self::read`], but also applies the variables that the printed `vault` commands would inherit, unless they
+    /// are meant for another server.
+    pub(super) fn read_for_setup(&self, identity: Option<&OwnerIdentity>) -> Result<Option<Kek>> {
+        let mut kek = self.read(identity)?;
+        if let Some(Kek::Vault(key)) = &mut kek
+            && (variable("VAULT_ADDR").is_none() || is_vault_addr(&key.vault))
+        {
+            inherit_ca(&mut key.vault);
+            let inherited = variable("VAULT_NAMESPACE").map(|name| name.trim_matches('/').to_owned());
+            key.namespace = key.namespace.take().or(inherited.filter(|name| !name.is_empty()));
+        }
+        kek.iter()
+            .try_for_each(Kek::check)
+            .map_err(invalid("VAULT_NAMESPACE"))?;
+        Ok(kek)
+    }
+
     fn transit_key(&self, url: &str, identity: Option<&OwnerIdentity>) -> Result<TransitKey> {
         let ca = read_ca(self.vault_ca.as_deref())?;
         let mount = |given: &Option<String>, default| given.as_deref().unwrap_or(default).trim_matches('/').to_owned();
@@ -89,8 +110,12 @@ impl KekOptions {
         let role = role.ok_or_else(|| {
             argument!("the default Vault role is known only once the contract is accepted. Wait, or pass --vault-role")
         })?;
+        let mut vault = Endpoint::new(url, ca.as_deref()).map_err(invalid("--vault"))?;
+        if is_vault_addr(&vault) {
+            inherit_ca(&mut vault);
+        }
         Ok(TransitKey {
-            vault: Endpoint::new(url, ca.as_deref()).map_err(invalid("--vault"))?,
+            vault,
             namespace: self.vault_namespace.clone(),
             auth_mount: mount(&self.vault_auth_mount, DEFAULT_AUTH_MOUNT),
             role,
@@ -112,6 +137,27 @@ impl KekOptions {
             application: EntraApplication::new(tenant, client_id, self.authority.as_deref(), ca)
                 .map_err(|why| argument!("{why}"))?,
         })
+    }
+}
+
+fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn is_vault_addr(vault: &Endpoint) -> bool {
+    let selected = variable("VAULT_ADDR").and_then(|url| Endpoint::new(&url, None).ok());
+    selected.is_some_and(|selected| selected.base() == vault.base())
+}
+
+/// Applies `VAULT_CACERT` to a vault without a CA. A file that a grant cannot hold, such as the system's bundle of
+/// public roots, is ignored.
+fn inherit_ca(vault: &mut Endpoint) {
+    if vault.ca().is_none()
+        && let Some(file) = variable("VAULT_CACERT")
+        && let Ok(ca) = read_ca(Some(Path::new(&file)))
+        && let Ok(with_ca) = Endpoint::new(vault.url().as_str(), ca.as_deref())
+    {
+        *vault = with_ca;
     }
 }
 

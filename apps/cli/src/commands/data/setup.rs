@@ -2,17 +2,27 @@
 //! service and storage.
 
 mod accepted_tokens;
+mod aws;
 mod azure;
+mod azure_roles;
+mod entra;
 mod keys;
+mod minio;
 mod pins;
+mod record;
+mod removal;
 mod s3;
 mod script;
 mod vault;
+mod warnings;
 
 use owner_services::{Kek, Store};
-use serde_json::{Map, json};
+use serde_json::json;
 use toolkit::error::{Result, argument};
-use workflows::owner_store::{OwnerTokenError, ProfileStore, owner_tokens};
+use workflows::{
+    key_services,
+    owner_store::{OwnerTokenError, ProfileStore, owner_tokens},
+};
 
 use super::{kek_options::KekOptions, services::token_error};
 use crate::{
@@ -21,15 +31,18 @@ use crate::{
 };
 use accepted_tokens::AcceptedTokens;
 use keys::{KeyOptions, Verifiers};
+pub(super) use minio::minio_role;
 use pins::PinOptions;
-pub(super) use s3::minio_role;
-use script::Section;
+use record::SetupRecord;
 
 /// Arguments of `cgs data setup`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetupArgs {
     /// Contract ID
     contract: String,
+    /// Print the script that undoes the setup, and forget the contract's key service. Keys and files are kept
+    #[arg(long, conflicts_with_all = ["PinOptions", "KeyOptions", "allow_trusted_host", "job_outputs"])]
+    remove: bool,
     #[command(flatten)]
     pins: PinOptions,
     /// Also accept the contract's trusted hosts. No hardware protects your data from the operator of such a host
@@ -41,9 +54,9 @@ pub(crate) struct SetupArgs {
     /// Also let clean rooms write to the folder job-outputs of your store, as `cgs data grant --job-outputs` requires
     #[arg(long, conflicts_with = "no_store")]
     job_outputs: bool,
-    /// The name under which `mc` knows your MinIO server
-    #[arg(long, value_name = "ALIAS", default_value = "minio")]
-    minio_alias: String,
+    /// The name under which `mc` knows your MinIO server [default: minio]
+    #[arg(long, value_name = "ALIAS")]
+    minio_alias: Option<String>,
     #[command(flatten)]
     keys: KeyOptions,
     #[command(flatten)]
@@ -52,12 +65,27 @@ pub(crate) struct SetupArgs {
     kek: KekOptions,
 }
 
-pub(super) async fn run(args: &SetupArgs, session: &Session, context: &Context) -> Result {
+pub(super) async fn run(args: &SetupArgs, context: &Context) -> Result {
+    if args.remove {
+        let removal = removal::Removal {
+            contract: &args.contract,
+            kek: &args.kek,
+            keeps_store: args.no_store,
+            minio_alias: args.minio_alias.as_deref(),
+        };
+        return removal.print(context).await;
+    }
+    context
+        .online(async |session| print_setup(args, session, context).await)
+        .await
+}
+
+async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
     session.require_accepted(contract).await?;
     let found = owner_tokens(session, contract).await;
     let (identity, missing) = found.map_err(|why| token_error(why, context))?;
-    let kek = args.kek.read(identity.as_ref())?;
+    let kek = args.kek.read_for_setup(identity.as_ref())?;
     let store = match ProfileStore::load(context.profiles()?, &session.profile)? {
         Some(ProfileStore::Remote(store)) if !args.no_store => Some(store),
         _ => None,
@@ -108,7 +136,13 @@ pub(super) async fn run(args: &SetupArgs, session: &Session, context: &Context) 
         None => {}
     }
     match &store {
-        Some(Store::S3(bucket)) => sections.push(s3::section(bucket, &args.minio_alias, args.job_outputs, &tokens)?),
+        Some(Store::S3(bucket)) if bucket.is_minio() => sections.push(minio::section(
+            bucket,
+            args.minio_alias.as_deref(),
+            args.job_outputs,
+            &tokens,
+        )?),
+        Some(Store::S3(bucket)) => sections.push(aws::section(bucket, args.job_outputs, &tokens)?),
         Some(Store::AzureBlob(container)) => {
             azure.add_store(container);
             if args.job_outputs {
@@ -130,13 +164,20 @@ pub(super) async fn run(args: &SetupArgs, session: &Session, context: &Context) 
     if !missing.is_empty() {
         context.remark(&format!("warning: {}", OwnerTokenError::NotReady(missing.clone())));
     }
-    let script = script::join(&sections);
-    let mut value = Map::from_iter(sections.iter().map(Section::to_json));
-    value.extend([
-        ("issuer".to_owned(), json!(tokens.issuer)),
-        ("subjects".to_owned(), json!(tokens.subjects)),
-        ("missing".to_owned(), json!(missing)),
-        ("script".to_owned(), json!(script)),
-    ]);
-    context.show(&value, || script.clone())
+    for warning in warnings::about_issuer(issuer, contract, kek.as_ref(), store.as_ref()) {
+        context.remark(&format!("warning: {warning}"));
+    }
+    if let Some(kek) = &kek {
+        key_services::remember(context.profiles()?, &session.profile, contract, kek)?;
+    }
+    let record = SetupRecord {
+        identity: identity.clone(),
+        kek,
+        store,
+        minio_alias: args.minio_alias.clone(),
+    };
+    record.save(context.profiles()?, &session.profile, contract)?;
+    let mut value = script::to_json(&sections, &tokens);
+    value.insert("missing".to_owned(), json!(missing));
+    context.show(&value, || script::join(&sections))
 }

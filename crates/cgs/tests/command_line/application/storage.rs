@@ -111,18 +111,6 @@ fn setup_binds_cloud_roles_to_the_owner_and_the_software() {
         azure["roleAssignments"][0]["scope"],
         "/blobServices/default/containers/tables"
     );
-    let setup = person.run_json("data setup trial --job-outputs");
-    let lines: Vec<&str> = setup["script"].as_str().unwrap().lines().collect();
-    // The shell assembles the role's definition, so run the commands with a function in place of `az`.
-    let az =
-        r#"az() { case "$2 $3" in "account show") echo /ada;; "definition create") echo "$5" > role.json;; esac; }"#;
-    let script = [&[az], &lines[2..lines.len() - 1]].concat().join("\n");
-    fs::write(person.directory.join("setup.sh"), script).unwrap();
-    person.paste("sh -e setup.sh").expect_exit(0);
-    let role: serde_json::Value =
-        serde_json::from_slice(&fs::read(person.directory.join("role.json")).unwrap()).unwrap();
-    assert_eq!(role["Name"], setup["azure"]["roleAssignments"][1]["role"]);
-    assert_eq!(role["AssignableScopes"], json!(["/ada"]));
 
     person.run_json("data store s3://ada-data/cgs --endpoint https://minio.example:9000 --minio");
     let minio = person.run_json("data setup trial --allow-trusted-host")["minio"].take();
@@ -134,4 +122,84 @@ fn setup_binds_cloud_roles_to_the_owner_and_the_software() {
             "Condition": { "NumericGreaterThan": { "sts:DurationSeconds": "3600" } },
         })
     );
+}
+
+#[test]
+fn setup_remembers_its_key_service_and_is_undone_without_the_service() {
+    let (_scratch, mut node, person) = with_policy();
+    person.decide("oidc issuer set https://tokens.example/cgs");
+    let profiles = client::Profiles::in_directory(person.profiles.clone());
+    let remembered = || json!(workflows::key_services::remembered(&profiles, "me", "trial").unwrap());
+    let unknown = person.run_line("data setup trial --remove").expect_exit(2);
+    assert!(unknown.contains("knows of no setup"), "{unknown}");
+
+    let ca = profiles.load("me").unwrap().service_certificate;
+    fs::write(person.directory.join("ca.pem"), &ca).unwrap();
+    let setup = "cgs data setup trial --vault https://vault.example --transit-key kek";
+    for (address, file, options, namespace, has_ca) in [
+        ("https://other.example", "ca.pem", "", None, false),
+        ("https://vault.example/", "ca.pem", "", Some("ward"), true),
+        ("", "missing.pem", "--vault-namespace lab", Some("lab"), false),
+        ("", "ca.pem", "", Some("ward"), true),
+    ] {
+        let line = format!("VAULT_ADDR={address} VAULT_CACERT={file} VAULT_NAMESPACE=ward/ {setup} {options}");
+        person.paste(&line).expect_exit(0);
+        assert_eq!(remembered()["namespace"].as_str(), namespace, "{line}");
+        assert_eq!(remembered()["vault"]["ca"].is_string(), has_ca, "{line}");
+    }
+    let saved = remembered();
+    person.run_json("data store s3://ada-data/cgs --endpoint https://minio.example --minio");
+    let said = person.run_line("data setup trial --minio-alias ward").expect_exit(0);
+    assert!(said.contains("warning: MinIO will need"), "{said}");
+    person
+        .run_line("data setup trial --remove --pin-software")
+        .expect_exit(2);
+    person.run_json("data setup trial --remove --vault https://vault.example --transit-key other");
+    assert_eq!(remembered(), saved);
+
+    node.kill();
+    person.run_json(AWS_STORE);
+    let script = person.run_line("data setup trial --remove").expect_exit(0);
+    assert!(
+        script.contains("vault policy delete") && script.contains("config reset ward"),
+        "{script}"
+    );
+    assert_eq!(remembered(), Value::Null);
+    assert_eq!(person.run_line("data setup trial --remove").expect_exit(0), script);
+}
+
+#[test]
+fn setup_warns_of_an_issuer_that_aws_cannot_use() {
+    let (_scratch, _node, person) = with_policy();
+    person.run_json(AWS_STORE);
+    for (host, is_usable) in [
+        ("127.0.0.1", false),
+        ("tokens.example:8443", false),
+        ("tokens.example", true),
+    ] {
+        person.decide(&format!("oidc issuer set https://{host}/cgs"));
+        let said = person.run_line("data setup trial").expect_exit(0);
+        assert_ne!(said.contains("AWS cannot use the issuer URL"), is_usable, "{said}");
+    }
+}
+
+#[test]
+fn role_can_use_only_the_kms_key_of_the_store() {
+    let (_scratch, _node, person) = with_policy();
+    person.decide("oidc issuer set https://tokens.example/cgs");
+    let store = |value: &str| person.run_line(&AWS_STORE.replace("/cgs", &format!("/cgs?sse={value}")));
+    for invalid in [
+        "",
+        "aes",
+        "arn:aws:kms:eu-west-1:1:key/*",
+        "arn:aws:kms:eu-west-1:1:alias/data",
+    ] {
+        assert!(store(invalid).expect_exit(2).contains("?sse=AES256"));
+    }
+    let key = "arn:aws:kms:eu-west-1:111122223333:key/1234";
+    store(key).expect_exit(0);
+    let statements = person.run_json("data setup trial")["aws"]["policy"]["Statement"].take();
+    assert_eq!(statements[0]["Resource"], json!(["arn:aws:s3:::ada-data/cgs/*"]));
+    assert_eq!(statements[1]["Action"], json!(["kms:Decrypt"]));
+    assert_eq!(statements[1]["Resource"], json!([key]));
 }

@@ -11,6 +11,8 @@ pub(super) struct AcceptedTokens {
     pub(super) issuer: String,
     /// The subject of attested clean rooms, followed by that of trusted hosts if they are allowed.
     pub(super) subjects: Vec<String>,
+    /// The subjects of attested clean rooms and of trusted hosts, both of which a previous setup may have allowed.
+    pub(super) possible_subjects: [String; 2],
     pub(super) allows_trusted_host: bool,
     pub(super) pins: Pins,
     /// A name for the roles and policies that belong to this owner and contract.
@@ -19,6 +21,7 @@ pub(super) struct AcceptedTokens {
 
 impl AcceptedTokens {
     pub(super) fn new(issuer: &str, identity: &OwnerIdentity, pins: Pins, allows_trusted_host: bool) -> Result<Self> {
+        let possible_subjects = [identity.subject.clone(), identity.trusted_host_subject.clone()];
         let mut subjects = vec![identity.subject.clone()];
         subjects.extend(allows_trusted_host.then(|| identity.trusted_host_subject.clone()));
         // Other members choose these values. Shell quoting alone is not enough, because IAM expands `${…}` in a policy
@@ -33,7 +36,7 @@ impl AcceptedTokens {
                  special characters or a final slash: cgs oidc issuer set URL --vote"
             ));
         }
-        if let Some(subject) = subjects.iter().find(|subject| !is_plain(subject)) {
+        if let Some(subject) = possible_subjects.iter().find(|subject| !is_plain(subject)) {
             return Err(usage!(
                 "the service reported the subject {subject:?}, which cgs never issues. Check the service with `cgs \
                  service verify`"
@@ -42,6 +45,7 @@ impl AcceptedTokens {
         Ok(Self {
             issuer: issuer.to_owned(),
             subjects,
+            possible_subjects,
             allows_trusted_host,
             pins,
             name: name_for(&identity.subject),

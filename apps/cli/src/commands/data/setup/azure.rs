@@ -1,15 +1,16 @@
 //! The configuration of Azure: federated credentials in Microsoft Entra, role assignments and a key release policy.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use owner_services::{BlobStore, Endpoint, EntraApplication, OUTPUT_FOLDER, ReleasableKey};
-use protocol::owner_access::AZURE_AUDIENCE;
+use owner_services::{BlobStore, EntraApplication, Kek, OUTPUT_FOLDER, ReleasableKey, Store};
 use serde_json::{Value, json};
 use toolkit::error::{Result, usage};
 
 use super::{
     accepted_tokens::AcceptedTokens,
-    script::{Section, words},
+    azure_roles::{ResourceKind, RoleAssignment, vault_name},
+    entra,
+    script::{Section, fail, words},
 };
 
 /// The resource type of blobs, which is the prefix of their actions and attributes.
@@ -19,7 +20,8 @@ const BLOBS: &str = "Microsoft.Storage/storageAccounts/blobServices/containers/b
 pub(super) struct AzureSetup<'a> {
     tokens: &'a AcceptedTokens,
     section: Section,
-    applications: BTreeSet<String>,
+    /// The client ID of the identity that the script has last looked up.
+    client_id: Option<String>,
     credentials: Vec<Value>,
     assignments: Vec<Value>,
 }
@@ -29,15 +31,18 @@ impl<'a> AzureSetup<'a> {
         Self {
             tokens,
             section: Section::new("azure"),
-            applications: BTreeSet::new(),
+            client_id: None,
             credentials: Vec::new(),
             assignments: Vec::new(),
         }
     }
 
     pub(super) fn add_key(&mut self, key: &ReleasableKey, host_data: &BTreeSet<String>) -> Result {
+        let assignments = RoleAssignment::for_key(key)?;
+        self.require_rbac(&assignments);
         self.trust_issuer(&key.application);
-        let (vault, name) = (vault_name(&key.key), key.name()?);
+        let vault = vault_name(&key.key);
+        let name = key.name()?;
         let place = if key.is_managed_hsm() {
             "--hsm-name"
         } else {
@@ -57,27 +62,10 @@ impl<'a> AzureSetup<'a> {
         self.section.field("releasePolicy", policy);
 
         self.section
-            .comment("Let the application request the release of that key, and read the wrapped data keys.");
-        let client_id = &key.application.client_id;
-        let scope = format!("/keys/{name}");
-        if key.is_managed_hsm() {
-            let role = "Managed HSM Crypto Service Release User";
-            let options = words(&[place, vault, "--assignee", client_id, "--role", role, "--scope", &scope]);
-            self.section
-                .command(format!("az keyvault role assignment create {options}"));
-            self.note_assignment(client_id, role, vault, &scope);
-        } else {
-            self.assign(
-                client_id,
-                "Key Vault Crypto Service Release User",
-                ("keyvault", vault),
-                &scope,
-            );
+            .comment("Let the identity request the release of that key, and read the wrapped data keys.");
+        for assignment in &assignments {
+            self.assign(&key.application, assignment);
         }
-        let secret = key.secret_url()?;
-        let scope = format!("/secrets/{}", secret.rsplit('/').next().unwrap_or_default());
-        let secret_vault = vault_name(key.secret_vault.as_ref().unwrap_or(&key.key));
-        self.assign(client_id, "Key Vault Secrets User", ("keyvault", secret_vault), &scope);
         Ok(())
     }
 
@@ -85,13 +73,8 @@ impl<'a> AzureSetup<'a> {
         self.trust_issuer(&store.application);
         self.section.ignores_pins = Some("Microsoft Entra");
         self.section
-            .comment("Let the application read the container with your encrypted files.");
-        self.assign(
-            &store.application.client_id,
-            "Storage Blob Data Reader",
-            ("storage account", store.account()),
-            &format!("/blobServices/default/containers/{}", store.container()),
-        );
+            .comment("Let the identity read the container with your encrypted files.");
+        self.assign(&store.application, &RoleAssignment::for_reading(store));
     }
 
     /// Lets the application write blobs in the folder for job outputs. This needs a custom role, because Storage Blob
@@ -108,18 +91,14 @@ impl<'a> AzureSetup<'a> {
             "((!(ActionMatches{{'{BLOBS}/write'}})) OR (@Resource[{BLOBS}:path] StringStartsWith \
              '{prefix}{slash}{OUTPUT_FOLDER}/'))"
         );
-        let account = store.account();
-        let client_id = &store.application.client_id;
-        let role = format!("cgs job output writer for {account}");
-        let scope = format!("/blobServices/default/containers/{}", store.container());
+        let mut assignment = RoleAssignment::for_outputs(store);
+        assignment.condition = Some(condition);
+        let role = &assignment.role;
         self.section.comment(
-            "Let the application write blobs, but only in the folder for job outputs.\n\
-             A new role can take a few minutes to appear. If the assignment fails, repeat it.",
+            "Let the identity write blobs, but only in the folder for job outputs.\n\
+             A new role can take a few minutes to appear. If the assignment fails, repeat the script.",
         );
-        self.section.command(format!(
-            "resource=$(az storage account show --name {} --query id --output tsv)",
-            words(&[account])
-        ));
+        self.section.command(assignment.find_resource());
         // The shell inserts the account's resource ID between the two halves of the definition.
         let definition_start = format!(
             r#"{{"Name": {}, "Description": "Writes blobs", "Actions": [], "DataActions": ["{BLOBS}/write"], "#,
@@ -128,18 +107,10 @@ impl<'a> AzureSetup<'a> {
         self.section.command(format!(
             "[ -n \"$(az role definition list --name {} --scope \"${{resource:?}}\" --query '[].id' --output tsv)\" ] \
              ||\n    az role definition create --role-definition {}\"${{resource:?}}\"'\"]}}'",
-            words(&[&role]),
+            words(&[role]),
             words(&[&definition_start])
         ));
-        self.section.command(format!(
-            "az role assignment create {} \\\n    --scope \"${{resource:?}}\"{} \\\n    {}",
-            words(&["--assignee", client_id, "--role", &role]),
-            words(&[&scope]),
-            words(&["--condition-version", "2.0", "--condition", &condition])
-        ));
-        self.assignments.push(json!({
-            "clientId": client_id, "role": role, "resource": account, "scope": scope, "condition": condition,
-        }));
+        self.assign(&store.application, &assignment);
         Ok(())
     }
 
@@ -147,64 +118,63 @@ impl<'a> AzureSetup<'a> {
     pub(super) fn finish(mut self) -> Option<Section> {
         self.section.field("federatedCredentials", self.credentials);
         self.section.field("roleAssignments", self.assignments);
-        (!self.applications.is_empty()).then_some(self.section)
+        self.client_id.is_some().then_some(self.section)
     }
 
-    /// Adds a federated credential for each subject, because a credential matches exactly one.
     fn trust_issuer(&mut self, application: &EntraApplication) {
         let client_id = &application.client_id;
-        if !self.applications.insert(client_id.clone()) {
+        if self.client_id.replace(client_id.clone()).as_ref() == Some(client_id) {
             return;
         }
-        self.section.comment(
-            "Azure: let the clean rooms of this contract sign in as your application. Run az login first,\n\
-             and publish the token signing keys at the issuer URL. An existing credential is kept.\n\
-             For a managed identity, give the same values to az identity federated-credential create.",
-        );
-        for (subject, suffix) in self.tokens.subjects.iter().zip(["", "-trusted-host"]) {
-            let name = format!("{}{suffix}", self.tokens.name);
-            let credential = json!({
-                "name": name,
-                "issuer": self.tokens.issuer,
-                "subject": subject,
-                "audiences": [AZURE_AUDIENCE],
-            });
-            let options = words(&["--id", client_id, "--parameters", &format!("{credential:#}")]);
-            self.section.command(format!(
-                "az ad app federated-credential show {} >/dev/null 2>&1 ||\n    az ad app federated-credential create \
-                 {options}",
-                words(&["--id", client_id, "--federated-credential-id", &name])
-            ));
+        entra::find_identity(&mut self.section, client_id);
+        for credential in entra::trust_issuer(&mut self.section, self.tokens) {
             self.credentials
                 .push(json!({ "tenant": application.tenant, "clientId": client_id, "credential": credential }));
         }
     }
 
-    /// Assigns a role at `scope` within a resource. `az` looks up the resource's ID, which contains its subscription
-    /// and resource group.
-    fn assign(&mut self, client_id: &str, role: &str, (kind, resource): (&str, &str), scope: &str) {
-        self.section.command(format!(
-            "resource=$(az {kind} show --name {} --query id --output tsv)",
-            words(&[resource])
-        ));
-        self.section.command(format!(
-            "az role assignment create {} \\\n    --scope \"${{resource:?}}\"{}",
-            words(&["--assignee", client_id, "--role", role]),
-            words(&[scope])
-        ));
-        self.note_assignment(client_id, role, resource, scope);
+    fn require_rbac(&mut self, assignments: &[RoleAssignment<'_>]) {
+        self.section
+            .comment("Azure: a key vault with access policies would accept the roles below, but ignore them.");
+        let in_vaults = assignments
+            .iter()
+            .filter(|assignment| assignment.kind == ResourceKind::KeyVault);
+        for vault in in_vaults.map(|assignment| assignment.resource).collect::<BTreeSet<_>>() {
+            self.section.command(format!(
+                "rbac=$(az keyvault show --name {} --query properties.enableRbacAuthorization --output tsv)",
+                words(&[vault])
+            ));
+            let problem = format!("The key vault {vault} uses access policies. Use a vault with Azure RBAC.");
+            self.section
+                .command(format!("[ \"$rbac\" = true ] ||\n    {}", fail(&problem)));
+        }
     }
 
-    fn note_assignment(&mut self, client_id: &str, role: &str, resource: &str, scope: &str) {
-        self.assignments
-            .push(json!({ "clientId": client_id, "role": role, "resource": resource, "scope": scope }));
+    fn assign(&mut self, application: &EntraApplication, assignment: &RoleAssignment<'_>) {
+        for command in assignment.create() {
+            self.section.command(command);
+        }
+        self.assignments.push(assignment.to_json(&application.client_id));
     }
 }
 
-/// Returns the name of a vault or HSM, which is the first label of its host name.
-fn vault_name(endpoint: &Endpoint) -> &str {
-    let host = endpoint.url().host_str().unwrap_or_default();
-    host.split('.').next().unwrap_or_default()
+/// Returns `None` if the owner uses no Azure service.
+pub(super) fn removal(kek: Option<&Kek>, store: Option<&Store>, tokens: &AcceptedTokens) -> Result<Option<Section>> {
+    let mut by_identity: BTreeMap<&str, Vec<RoleAssignment<'_>>> = BTreeMap::new();
+    if let Some(Kek::Azure(key)) = kek {
+        by_identity.insert(&key.application.client_id, RoleAssignment::for_key(key)?.into());
+    }
+    if let Some(Store::AzureBlob(store)) = store {
+        let assignments = by_identity.entry(&store.application.client_id).or_default();
+        assignments.extend([RoleAssignment::for_reading(store), RoleAssignment::for_outputs(store)]);
+    }
+    let mut section = Section::new("azure");
+    for (client_id, assignments) in &by_identity {
+        entra::find_identity(&mut section, client_id);
+        let unassign: Vec<String> = assignments.iter().flat_map(RoleAssignment::delete).collect();
+        entra::distrust_issuer(&mut section, tokens, &unassign);
+    }
+    Ok((!by_identity.is_empty()).then_some(section))
 }
 
 /// Returns a release policy with one alternative for each accepted combination of host data and measurement.

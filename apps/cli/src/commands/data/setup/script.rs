@@ -3,6 +3,8 @@
 use crypto::shell_word;
 use serde_json::{Map, Value};
 
+use super::accepted_tokens::AcceptedTokens;
+
 const HEADER: &str = "# Review this script, then run it as an administrator of the services below.\n";
 
 /// The commands run in their own shell, so that a failed check stops them even if they are pasted into a terminal. That
@@ -51,9 +53,9 @@ impl Section {
         let problem = format!("Another source of token signing keys is already configured. {fix}");
         self.command(format!("current=$({find_source})"));
         self.command(format!(
-            "[ -z \"$current\" ] || [ \"$current\" = {} ] ||\n    {{ echo {} >&2; false; }}",
+            "[ -z \"$current\" ] || [ \"$current\" = {} ] ||\n    {}",
             shell_word(expected),
-            shell_word(&problem)
+            fail(&problem)
         ));
     }
 
@@ -61,7 +63,7 @@ impl Section {
         self.fields.insert(name.to_owned(), value.into());
     }
 
-    pub(super) fn to_json(&self) -> (String, Value) {
+    fn to_json(&self) -> (String, Value) {
         let mut fields = self.fields.clone();
         fields.insert("commands".into(), self.commands.clone().into());
         (self.name.to_owned(), fields.into())
@@ -71,6 +73,46 @@ impl Section {
 pub(super) fn join(sections: &[Section]) -> String {
     let texts = sections.iter().map(|section| section.text.as_str());
     [HEADER, START].into_iter().chain(texts).chain([END]).collect()
+}
+
+pub(super) fn to_json(sections: &[Section], tokens: &AcceptedTokens) -> Map<String, Value> {
+    let common = [
+        ("issuer".to_owned(), tokens.issuer.as_str().into()),
+        ("subjects".to_owned(), tokens.subjects.clone().into()),
+        ("script".to_owned(), join(sections).into()),
+    ];
+    sections.iter().map(Section::to_json).chain(common).collect()
+}
+
+/// Returns a command that stops the script with a message.
+pub(super) fn fail(message: &str) -> String {
+    format!("{{ echo {} >&2; false; }}", shell_word(message))
+}
+
+/// Returns an `if` command. Lines are indented, so a value can span lines only if it is JSON or JMESPath.
+pub(super) fn branch(condition: &str, then: &[String], otherwise: &[String]) -> String {
+    let block = |commands: &[String]| commands.join("\n").replace('\n', "\n    ");
+    match otherwise {
+        [] => format!("if {condition}; then\n    {}\nfi", block(then)),
+        _ => format!(
+            "if {condition}; then\n    {}\nelse\n    {}\nfi",
+            block(then),
+            block(otherwise)
+        ),
+    }
+}
+
+/// Returns a condition that holds if a shell variable contains `text`.
+pub(super) fn contains(variable: &str, text: &str) -> String {
+    format!("printf %s \"${variable}\" | grep -qF -e {}", shell_word(text))
+}
+
+/// Returns the `--query` option of `az` and `aws`. JMESPath has single quotes, so double quotes are easier to review.
+pub(super) fn query(expression: &str) -> String {
+    match expression.contains(['"', '$', '`', '\\', '!']) {
+        true => format!("--query {}", shell_word(expression)),
+        false => format!("--query \"{expression}\""),
+    }
 }
 
 /// Quotes each word, and joins them with spaces.

@@ -2,12 +2,12 @@
 
 use client::TokenKeys;
 use owner_services::{Kek, TransitKey};
-use protocol::owner_access::TOKEN_SECONDS;
+use protocol::owner_access::{TOKEN_SECONDS, claim};
 use serde_json::{Map, Value, json};
 
 use super::{
     accepted_tokens::AcceptedTokens,
-    script::{Section, with_input, words},
+    script::{Section, branch, contains, with_input, words},
 };
 
 /// The source of Vault's token signing keys.
@@ -34,12 +34,7 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
         transit_mount,
         ..
     } = key;
-    let mut section = Section::new("vault");
-    section.comment("Vault: select the server. Set VAULT_TOKEN first, and VAULT_CACERT if it has a private CA.");
-    section.command(format!("export VAULT_ADDR={}", words(&[key.vault.base()])));
-    if let Some(namespace) = &key.namespace {
-        section.command(format!("export VAULT_NAMESPACE={}", words(&[namespace])));
-    }
+    let mut section = select_server(key);
 
     section.comment("Create the key-encryption key. An existing key is kept.");
     section.command(enable("secrets", transit_mount, "transit"));
@@ -93,12 +88,9 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
     section.command(write(&path, &config));
 
     section.comment("Let the clean rooms of this contract unwrap data keys, with a token that lasts five minutes.");
-    let decrypt = format!("{transit_mount}/decrypt/{}", key.key);
-    // The name depends on the key, so that a setup for another key and role gives an existing role no new access.
-    let digest = hex::encode(crypto::sha256(decrypt.as_bytes()));
-    let policy_name = format!("{}-{digest:.8}", tokens.name);
+    let policy_name = policy_name(key, tokens);
     let policy = json!({ "path": {
-        decrypt: { "capabilities": ["update"] },
+        decrypt_path(key): { "capabilities": ["update"] },
         "auth/token/revoke-self": { "capabilities": ["update"] },
     }});
     section.command(with_input(
@@ -119,6 +111,57 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
     section.field("roleName", role.as_str());
     section.field("role", settings);
     section
+}
+
+pub(super) fn removal(key: &TransitKey, tokens: &AcceptedTokens) -> Section {
+    let mut section = select_server(key);
+    section.comment(
+        "Delete the policy and the role of this contract, and the auth method if it has no other role.\n\
+         The key-encryption key is kept, because other data can depend on it.",
+    );
+    section.command(words(&["vault", "policy", "delete", &policy_name(key, tokens)]));
+    let mount = &key.auth_mount;
+    let roles = words(&[&format!("auth/{mount}/role")]);
+    let role = words(&[&format!("auth/{mount}/role/{}", key.role)]);
+    let list = format!("roles=$(vault list -format=json {roles}) || [ \"$roles\" = '{{}}' ]");
+    let [subject, _] = &tokens.possible_subjects;
+    // A later setup with the same --vault-role can have given the role to another contract.
+    let delete_own_role = [
+        format!("role=$(vault read -format=json {role})"),
+        branch(
+            &contains("role", &format!("\"{subject}\"")),
+            &[format!("vault delete {role}"), list.clone()],
+            &[],
+        ),
+    ];
+    let commands = [
+        list,
+        branch(&contains("roles", &format!("\"{}\"", key.role)), &delete_own_role, &[]),
+        format!("[ \"$roles\" != '{{}}' ] || vault auth disable {}", words(&[mount])),
+    ];
+    section.command("methods=$(vault auth list -format=json)".into());
+    section.command(branch(&contains("methods", &format!("\"{mount}/\"")), &commands, &[]));
+    section
+}
+
+fn select_server(key: &TransitKey) -> Section {
+    let mut section = Section::new("vault");
+    section.comment("Vault: select the server. Set VAULT_TOKEN first, and VAULT_CACERT if it has a private CA.");
+    section.command(format!("export VAULT_ADDR={}", words(&[key.vault.base()])));
+    if let Some(namespace) = &key.namespace {
+        section.command(format!("export VAULT_NAMESPACE={}", words(&[namespace])));
+    }
+    section
+}
+
+fn decrypt_path(key: &TransitKey) -> String {
+    format!("{}/decrypt/{}", key.transit_mount, key.key)
+}
+
+/// The name depends on the key, so that a setup for another key and role gives an existing role no new access.
+fn policy_name(key: &TransitKey, tokens: &AcceptedTokens) -> String {
+    let digest = hex::encode(crypto::sha256(decrypt_path(key).as_bytes()));
+    format!("{}-{digest:.8}", tokens.name)
 }
 
 /// Returns a command that enables an engine or auth method unless its path is already in use.
@@ -169,6 +212,8 @@ fn role_settings(key: &TransitKey, policy: &str, tokens: &AcceptedTokens) -> Val
         "bound_audiences": [Kek::Vault(key.clone()).audience()],
         "bound_claims_type": "string",
         "bound_claims": claims,
+        // Vault copies these claims to its audit log, where they identify the ledger's record of the access.
+        "claim_mappings": { claim::TRANSACTION: claim::TRANSACTION, claim::CONTRACT: claim::CONTRACT },
         "token_policies": [policy],
         "token_no_default_policy": true,
         "token_ttl": TOKEN_SECONDS,
