@@ -87,19 +87,12 @@ wait_for https://127.0.0.1:19000/minio/health/cluster
 # Ada's file goes to her bucket, and the service receives only her wrapped key.
 echo person,readmitted > patients.csv
 seq 1000 | awk '{ print $1 "," ($1 % 10 < 3 ? "yes" : "no") }' >> patients.csv
-cgs data keygen ada.key
-cgs data encrypt patients.csv --key ada.key
-cgs --profile ada data upload patients.csv.age
-cgs --profile ada data grant trial patients --key ada.key --allow-trusted-host \
-    --vault $VAULT_ADDR --vault-ca "$VAULT_CACERT" --transit-key hospital
+cgs --profile ada data provide trial patients.csv --allow-trusted-host
 
 # Birch gives its key to the service, and its file to Cedar.
 echo person,plan > claims.csv
 seq 1000 | awk '{ print $1 "," ($1 % 2 ? "premium" : "basic") }' >> claims.csv
-mkdir delivered
-cgs data keygen birch.key
-cgs data encrypt claims.csv --key birch.key --to delivered/claims.csv.age
-cgs --profile birch data grant trial claims --key birch.key --allow-trusted-host
+cgs --profile birch data provide trial claims.csv --to delivered --allow-trusted-host
 
 # Cedar runs the clean room.
 cgs --profile cedar room run trial --trusted-host-key operator.key --data-dir delivered \
@@ -117,6 +110,6 @@ cgs --profile ada key-release list trial
 vault operator seal
 
 cgs --profile cedar room run trial --trusted-host-key operator.key --data-dir delivered \
-    -- true || echo "The clean room did not start (exit code $?)."
+    --wait 0 -- true || echo "The clean room did not start (exit code $?)."
 
 kill $(jobs -p) && wait

@@ -15,6 +15,14 @@ pub fn remembered(profiles: &Profiles, profile: &str, contract: &str) -> client:
     Ok(load(profiles, profile)?.remove(contract))
 }
 
+/// Returns whether the owner has set up a key service for any contract.
+///
+/// # Errors
+/// Fails if the profile's file cannot be read.
+pub fn has_any(profiles: &Profiles, profile: &str) -> client::Result<bool> {
+    Ok(!load(profiles, profile)?.is_empty())
+}
+
 /// Saves a contract's key-encryption key, in place of any previous key.
 ///
 /// # Errors

@@ -129,6 +129,7 @@ pub(crate) enum DataCommand {
     ///
     ///   cgs data setup trial > setup.sh
     ///   cgs data setup trial --vault https://vault.example:8200 --transit-key trial --pin-software
+    ///   cgs data setup trial --remove > remove.sh
     #[command(verbatim_doc_comment)]
     #[allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
     Setup(Box<setup::SetupArgs>),

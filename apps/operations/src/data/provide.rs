@@ -22,6 +22,7 @@ use toolkit::{
     new_file::make_directory,
 };
 use workflows::{
+    key_services,
     owner_store::ProfileStore,
     tables::{PublishedTable, replaced_contracts},
 };
@@ -106,7 +107,7 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
     Box::pin(async move {
         let Request { contract, name, .. } = request;
         let service = owner.service;
-        lineage(contract, service).await?;
+        let versions = lineage(contract, service).await?;
         // A deletion during a long upload must not be undone by the grant.
         let read_at = service.precondition(contract).await?;
         let mut journal = Journal::open(contract, name, owner)?;
@@ -132,7 +133,7 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
         };
         let store = &request.store;
         let choices = ServiceChoices {
-            key: with_earlier_choices(request.key, contract, &journal, owner)?,
+            key: with_earlier_choices(request.key, &versions, &journal, owner)?,
             location: LocationChoices {
                 placement: Placement::Upload(store.stored_file(&object)),
                 job_outputs: request.job_outputs,
@@ -188,14 +189,17 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
 /// Completes the owner's choices with those for the previous version, and with the key service that it has set up.
 fn with_earlier_choices(
     mut key: KeyChoices,
-    contract: &str,
+    versions: &[String],
     journal: &Journal<'_>,
     owner: &Owner<'_>,
 ) -> Result<KeyChoices> {
     if key.kek.is_none() {
         key.in_service |= journal.granted().is_some_and(|granted| granted.key_in_service);
         if let Some((profiles, name)) = owner.profile.filter(|_| !key.in_service) {
-            key.kek = workflows::key_services::remembered(profiles, name, contract)?;
+            // All versions of a contract share one setup.
+            for contract in versions {
+                key.kek = key.kek.or(key_services::remembered(profiles, name, contract)?);
+            }
         }
     }
     Ok(key)

@@ -202,7 +202,11 @@ pub fn token_error(why: OwnerTokenError, reporter: &Reporter) -> CliError {
 
 /// Returns whether the owner keeps other keys in a key service, and so may not expect the service to hold a new one.
 pub(super) async fn uses_key_service(contract: &str, owner: &Owner<'_>) -> Result<bool> {
+    let has_setup = owner
+        .profile
+        .map(|(profiles, name)| workflows::key_services::has_any(profiles, name));
     Ok(previous::has_used_key_service(owner)?
+        || has_setup.transpose()? == Some(true)
         || current_grants(contract, owner.service)
             .await?
             .iter()

@@ -4,7 +4,7 @@ use std::fs;
 
 use suites::{Minio, Result};
 
-use super::owner::{BUCKET, text};
+use super::owner::{BUCKET, text, vault_options};
 use super::proxy::Request;
 use super::scene::{Scene, get, read};
 use super::service::{APPROVED, CONTRACT};
@@ -85,6 +85,12 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
     assert_eq!(uploads() - before, 2, "the part and the index");
     assert_eq!(read(&room, "birch/claims?part=7").await?, "changed");
     assert!(read(&room, "birch/claims?open=all&part=7").await? == content(7));
+    // The omitted role is the one from the setup.
+    birch.cgs(
+        service,
+        &[&provide[..], &vault_options(&birch.vault_proxy)[..6]].concat(),
+    )?;
+    assert_eq!(read(&room, "birch/claims?part=7").await?, "changed");
     let sidecar = format!("127.0.0.1:{}", room.port());
     assert!(
         birch

@@ -86,6 +86,27 @@ impl KekOptions {
         Ok(Some(kek))
     }
 
+    /// Like [`Self::read`], but takes omitted options from the `setup` of the same transit key, and not from the defaults.
+    pub(super) fn read_after(&self, setup: Option<Kek>, identity: Option<&OwnerIdentity>) -> Result<Option<Kek>> {
+        let mut kek = self.read(identity)?;
+        if let (Some(Kek::Vault(key)), Some(Kek::Vault(setup))) = (&mut kek, setup)
+            && key.vault.url() == setup.vault.url()
+            && key.key == setup.key
+        {
+            for (given, value, saved) in [
+                (&self.vault_auth_mount, &mut key.auth_mount, setup.auth_mount),
+                (&self.transit_mount, &mut key.transit_mount, setup.transit_mount),
+                (&self.vault_role, &mut key.role, setup.role),
+            ] {
+                if given.is_none() {
+                    *value = saved;
+                }
+            }
+            key.namespace = key.namespace.take().or(setup.namespace);
+        }
+        Ok(kek)
+    }
+
     /// Like [`Self::read`], but also applies the variables that the printed `vault` commands would inherit, unless they
     /// are meant for another server.
     pub(super) fn read_for_setup(&self, identity: Option<&OwnerIdentity>) -> Result<Option<Kek>> {

@@ -93,9 +93,10 @@ impl KeyOptions {
         let mut kek = None;
         if self.kek.is_given() {
             let identity = require_owner_tokens(session, contract).await;
+            let setup = workflows::key_services::remembered(context.profiles()?, &session.profile, contract)?;
             kek = self
                 .kek
-                .read(identity.map_err(|why| token_error(why, context))?.as_ref())?;
+                .read_after(setup, identity.map_err(|why| token_error(why, context))?.as_ref())?;
         }
         Ok(KeyChoices {
             trusted_host: switch(self.allow_trusted_host, self.no_trusted_host),

@@ -7,7 +7,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::ClientError;
+
 use crypto::{
     Zeroizing,
     streaming_aead::{self, Plaintext},
@@ -142,19 +142,11 @@ pub(crate) async fn post_to_sidecar(sidecar: &str, path: &str, body: Option<&Val
     if answer.status == 200 {
         return Ok(answer);
     }
-    let status = answer.status;
-    let code = answer.text("/error/code").to_owned();
-    let message = answer.text("/error/message").to_owned();
-    if (400..500).contains(&status) {
-        return Err(ClientError::Refused { status, code, message }.into());
-    }
-    Err(usage!("{status} {code}: {message}"))
+    Err(answer.to_error())
 }
 
 async fn send(sidecar: &str, method: Method, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
-    // Accept an `http://` URL as well, because users copy the sidecar's location from their workload's configuration.
-    let address = sidecar.strip_prefix("http://").unwrap_or(sidecar).trim_end_matches('/');
-    let answer = local_api::send_request(address, method, path, body).await;
+    let answer = local_api::send_request(sidecar, method, path, body).await;
     answer.map_err(|why| unexpected(sidecar, &format!("{why}. Is `cgs sidecar` running there?")))
 }
 

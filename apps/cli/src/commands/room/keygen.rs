@@ -36,7 +36,8 @@ pub(super) fn run(args: &KeygenArgs, context: &Context) -> Result {
     context.show(&json!({ "keyFile": private, "publicKeyFile": public, "key": id }), || {
         format!(
             "wrote the private key to {private} and the public key to {public}\nkey: {id}\nthe parties should compare \
-             this value with the key in the proposal\nnext: cgs policy propose CONTRACT --trusted-host {} --operator \
+             this value with the key in the proposal\nnext: cgs contract propose CONTRACT --trusted-host {0} \
+             --operator NAME\nor, for an accepted contract: cgs policy propose CONTRACT --trusted-host {0} --operator \
              NAME",
             crypto::shell_word(&public)
         )
