@@ -20,7 +20,12 @@ pub(super) struct InboxRow {
 impl From<&Reminder> for InboxRow {
     fn from(Reminder { contract, task }: &Reminder) -> Self {
         let text = match contract {
-            Some(contract) => format!("Your turn in {}: {}", name(contract), escape(task.action.instruction())),
+            // A headline can wrap after a name, so keep the colon inside it.
+            Some(contract) => format!(
+                "Your turn in {} {}",
+                name(&format!("{contract}:")),
+                escape(task.action.instruction())
+            ),
             None => format!(
                 "{} has not joined yet. Check that it has its invitation",
                 name(&task.who)
