@@ -99,7 +99,7 @@ def test_a_signature_takes_two_lawyers(people: People) -> None:
     check(lou)
     # It is what awaits the second person, and no longer the first one.
     lea.goto("/ui")
-    expect(lea.get_by_role("heading", level=1)).to_have_text("You're all caught up.")
+    expect(lea.get_by_role("heading", level=1)).to_contain_text("Your turn in an-idea: read the draft")
     expect(lea.get_by_role("link", name="You want to approve falls")).to_be_visible()
     lou.goto("/ui")
     expect(lou.get_by_role("link", name="Inbox 1")).to_be_visible()
