@@ -117,6 +117,7 @@ def admit_partner(pilot: Pilot) -> None:
     assert fingerprint
     ada.get_by_label("Drop your invitation file here").set_input_files(invitation)
     expect(ada.get_by_role("region", name="Compare by telephone")).to_contain_text(fingerprint)
+    expect(ada.get_by_role("region", name="Compare by telephone")).to_contain_text(code)
     ada.get_by_role("link", name="Choose another file").click()
     ada.wait_for_load_state()
     join(ada, "ada", invitation)

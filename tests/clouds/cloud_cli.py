@@ -116,7 +116,9 @@ class Azure:
         self.definitions[definition["Name"]] = definition["AssignableScopes"]
 
     def role_assignment_create(self, assignee_object_id: str, role: str, scope: str, **more: str) -> None:
-        require(set(more) <= {"assignee_principal_type", "condition", "condition_version"}, "unknown option")
+        require(
+            set(more) <= {"assignee_principal_type", "condition", "condition_version", "description"}, "unknown option"
+        )
         require(assignee_object_id == self.state["principal"], "PrincipalNotFound")
         require(role in BUILT_IN_ROLES or scope.startswith(tuple(self.definitions[role])), "unknown role")
         assignment = {"principalId": assignee_object_id, "roleDefinitionName": role, "scope": scope, **more}

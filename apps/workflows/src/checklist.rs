@@ -38,7 +38,7 @@ impl Checklist {
         let steps = steps::evaluate(&progress, names);
         let (obstacle, next) = match steps::obstacle(&progress, names) {
             Some((why, task)) => (Some(why), task),
-            None => (None, steps.iter().find_map(|step| step.task.clone())),
+            None => (None, next_task(&steps, &progress, service)),
         };
         Ok(Self {
             contract: contract.to_owned(),
@@ -53,6 +53,20 @@ impl Checklist {
     pub fn is_current(&self, step: &Step) -> bool {
         step.task.is_some() && step.task == self.next
     }
+}
+
+/// Returns the first open task. A member that has joined need not wait for the others before it votes.
+fn next_task(steps: &[Step], progress: &Progress, service: &Service) -> Option<Task> {
+    let tasks = || steps.iter().filter_map(|step| step.task.as_ref());
+    let me = service
+        .connection()
+        .identity()
+        .ok()
+        .map(client::Identity::id)
+        .filter(|me| !progress.invited.iter().any(|id| id == me));
+    let own_vote =
+        tasks().find(|task| matches!(task.action, TaskAction::Vote { .. }) && me.is_some_and(|me| task.is_for(me)));
+    own_vote.or(tasks().next()).cloned()
 }
 
 /// A task for an inbox.

@@ -15,12 +15,12 @@ pub fn remembered(profiles: &Profiles, profile: &str, contract: &str) -> client:
     Ok(load(profiles, profile)?.remove(contract))
 }
 
-/// Returns whether the owner has set up a key service for any contract.
+/// Returns whether the owner has ever set up a key service, even if it has since printed the script that removes it.
 ///
 /// # Errors
 /// Fails if the profile's file cannot be read.
 pub fn has_any(profiles: &Profiles, profile: &str) -> client::Result<bool> {
-    Ok(!load(profiles, profile)?.is_empty())
+    Ok(profiles.recall::<BTreeMap<String, Kek>>(profile, FILE)?.is_some())
 }
 
 /// Saves a contract's key-encryption key, in place of any previous key.

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use client::{Invitation, Member, Profile};
+use client::{Invitation, Member, Profile, custody::RecoveryKey};
 use crypto::Certificate;
 use operations::admission::registered_code;
 use serde_json::json;
@@ -12,6 +12,7 @@ use toolkit::{
     members::name_in_column,
     output::{Table, confirmation, one_line},
 };
+use workflows::join_request::RequestCode;
 
 use crate::{
     commands::{
@@ -31,7 +32,8 @@ use crate::{
 ///
 /// With --name, this command creates your keys, writes the request NAME.pem and prints its code. Send
 /// the file to a member, and read the code to them by telephone. In the same call, note the service's
-/// fingerprint. The private keys stay in the .keys folder of your profile directory.
+/// fingerprint and each member's code. The private keys stay in the .keys folder of your
+/// profile directory.
 ///
 ///   cgs join --name ada
 ///
@@ -50,7 +52,7 @@ pub(crate) struct JoinArgs {
     #[arg(required_unless_present = "name")]
     invitation: Option<PathBuf>,
     /// Create keys and a request under this name
-    #[arg(long, conflicts_with_all = ["invitation", "fingerprint", "accept", "image", "expect_host_data"])]
+    #[arg(long, conflicts_with_all = ["invitation", "fingerprint", "code", "accept", "image", "expect_host_data"])]
     name: Option<String>,
     /// Encrypt the new private keys with a passphrase
     #[arg(long, conflicts_with = "invitation")]
@@ -58,6 +60,9 @@ pub(crate) struct JoinArgs {
     /// Require this service fingerprint instead of asking for confirmation
     #[arg(long, value_name = "HEX", value_parser = cli_support::arguments::hex::<64>)]
     fingerprint: Option<String>,
+    /// The code of another member, instead of asking for confirmation; repeat this for each of them
+    #[arg(long)]
+    code: Vec<RequestCode>,
     #[command(flatten)]
     programs: ProgramArgs,
     #[command(flatten)]
@@ -79,6 +84,9 @@ fn request(name: &str, with_passphrase: bool, context: &Context) -> Result {
         bail!("{name}.pem already exists and is not your request. Move it, or choose another --name");
     }
     me.generate_keys(with_passphrase)?;
+    if let Ok(profile) = context.profiles()?.load(name) {
+        context.note(format!("warning: {name} already has a profile for {}. Another service needs new keys, so choose another --name for it", one_line(&profile.url)));
+    }
     if !file.exists() {
         key_files::write_new(&file, me.public_keys()?.concat().as_bytes(), 0o644)?;
     }
@@ -128,13 +136,14 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
     let checks = Box::pin(async {
         let login = LoginArgs::strict(&me.profile, me.credentials(), &invitation.url, None);
         login::run_with(&login, Some(&invitation), &expected, &quiet).await?;
+        let [_, recovery_key] = me.public_keys()?;
+        context
+            .profiles()?
+            .check_recovery_key_is_unshared(&me.profile, &RecoveryKey::from_public_pem(&recovery_key)?)?;
         let reporting = context.for_step(&me.profile, Results::AsNotes);
         let (assessment, _) = verify::accepting(args.risks.risks(), &expected, &reporting).await?;
         context.note(format!("\n{}", codes(&assessment.members)));
-        if args.fingerprint.is_none() && confirmation::ask("Join this service with these members?")? != Some(true) {
-            bail!("you have not joined. To join later, run this command again");
-        }
-        Ok(())
+        check_members(&assessment.members, &invitation.member_id, &args.code)
     });
     me.keep_profile_if(checks, context).await?;
     let joining = quiet.online(async |session| {
@@ -178,6 +187,30 @@ fn check_fingerprint(found: &str, given: Option<&str>, context: &Context) -> Res
          that invited you, and ask for the file again"
             .into(),
     ))
+}
+
+/// Authenticates the other members. The inviter could otherwise register its own keys under their names.
+fn check_members(members: &[Member], me: &str, given: &[RequestCode]) -> Result {
+    if given.is_empty() {
+        if !confirmation::has_terminal() {
+            return Err(argument!(
+                "there is no terminal to confirm the members on. Pass --code with the code that each other member gave you"
+            ));
+        }
+        if confirmation::ask("Do these codes match the ones that the members gave you?")? != Some(true) {
+            bail!("you have not joined. To join later, run this command again");
+        }
+        return Ok(());
+    }
+    let is_known =
+        |member: &&Member| member.id == me || registered_code(member).is_some_and(|code| given.contains(&code));
+    match members.iter().find(|member| !is_known(member)) {
+        None => Ok(()),
+        Some(other) => Err(CliError::NotAsExpected(format!(
+            "you have not joined, because {} has none of the given codes. Call that member, and compare its code",
+            one_line(&name_in_column(other))
+        ))),
+    }
 }
 
 /// Lists each member's code, with which the members can recognise each other without relying on the inviter.

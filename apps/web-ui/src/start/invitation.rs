@@ -54,6 +54,8 @@ struct AssessmentPage<'a> {
     transaction: &'a str,
     /// The service certificate's fingerprint.
     fingerprint: &'a str,
+    /// Each member's name and the code of its keys.
+    codes: Vec<(String, String)>,
     seen: String,
 }
 
@@ -143,8 +145,19 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
         needs_spare_key: verification.is_strict && !is_member,
         transaction: &assessment.judged.transaction_id,
         fingerprint: &assessment.judged.service,
+        codes: codes(&assessment.members),
         seen: seen(&verification.shown()),
     }))
+}
+
+fn codes(members: &[client::Member]) -> Vec<(String, String)> {
+    let names = crate::names::display_names(members);
+    let code =
+        |member| operations::admission::registered_code(member).map_or_else(|| "none".into(), |code| code.to_string());
+    members
+        .iter()
+        .map(|member| (names.of(&member.id).to_owned(), code(member)))
+        .collect()
 }
 
 /// Serves the spare key that joining will register.

@@ -27,6 +27,7 @@ pub(super) struct Progress {
     /// The owners that allow trusted hosts to receive a secret.
     pub(super) trusting_owners: Vec<String>,
     pub(super) has_run: bool,
+    pub(super) has_released_keys: bool,
     pub(super) results: usize,
     pub(super) pending: Vec<CleanRoomResult>,
     pub(super) withdrawn_by: Vec<String>,
@@ -104,6 +105,7 @@ impl Progress {
         // `cgs room run` also obtains keys for checks that can fail, so a result is the better sign of a run. However, the
         // query engine runs before it has any question to answer.
         let expects_result = self.terms.results.is_some() && !self.is_for_questions();
+        self.has_released_keys = !releases.is_empty();
         self.has_run = self.results > 0 || (!expects_result && !releases.is_empty());
         if self.needs_trusted_host() {
             self.trusting_owners = owners(&service.trusted_host_secrets(id).await?);

@@ -150,7 +150,11 @@ fn data(progress: &Progress, names: &Names) -> Step {
         format!("Provided by {}", list_members(owners, names))
     };
     if progress.has_run {
-        return kind.done(provided);
+        return if owners.is_empty() {
+            kind.open(provided, None)
+        } else {
+            kind.done(provided)
+        };
     }
     let trusted_host = progress.needs_trusted_host();
     let withholding = without(owners, &progress.trusting_owners);
@@ -196,7 +200,12 @@ fn clean_room(progress: &Progress, names: &Names) -> Step {
             .retain(|id| operators.iter().any(|name| name.eq_ignore_ascii_case(names.of(id))));
         task.who = operators.join(" or ");
     }
-    StepKind::CleanRoom.open("No run yet", Some(task))
+    let summary = if progress.has_released_keys {
+        "Has received keys, but submitted no result"
+    } else {
+        "No run yet"
+    };
+    StepKind::CleanRoom.open(summary, Some(task))
 }
 
 fn review(progress: &Progress, names: &Names) -> Step {

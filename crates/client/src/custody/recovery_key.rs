@@ -162,7 +162,12 @@ impl Service {
             && self.is_strict()?
         {
             let mut keys = profiles.confirmed_keys(name)?;
-            if keys.insert(digest.clone()) {
+            let key = RecoveryKey { digest: digest.clone() };
+            // The digest comes from the service, which must not be able to block another service's key.
+            if keys.insert(digest.clone())
+                && (profiles.check_recovery_key_is_unshared(name, &key).is_ok()
+                    || self.local_recovery_key(false)? == Some(key))
+            {
                 profiles.remember(name, CONFIRMED_FILE, &keys)?;
             }
         }

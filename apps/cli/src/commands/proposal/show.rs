@@ -432,6 +432,7 @@ mod tests {
                 "effects": ["rekeyLedger", "somethingNew"],
                 "waitingFor": ["aaaa1111", "bbbb"],
             })),
+            &[],
             &people(),
             Some("aaaa1111"),
             &[],
@@ -456,6 +457,7 @@ mod tests {
                 {"table": "public:ccf.gov.constitution", "format": "json", "before": "a\nb\n", "after": "a\nc\n"},
                 {"table": "public:ccf.gov.users.info", "key": "u", "format": "json", "before": {"user_data": 1}},
             ]})),
+            &[],
             &people(),
             None,
             &[],
@@ -479,12 +481,14 @@ mod tests {
                 "effects": [forged],
                 "waitingFor": ["aaaa1111"],
             })),
+            &[],
             &people(),
             None,
             &[],
             |_| false,
         ) + &format_effect(
             &effect(json!({"failure": {"reason": forged}})),
+            &[],
             &people(),
             None,
             &[],
@@ -499,7 +503,7 @@ mod tests {
 
     #[test]
     fn failures_and_missing_effects_are_reported() {
-        let say = |value| format_effect(&effect(value), &people(), None, &[], |_| false);
+        let say = |value| format_effect(&effect(value), &[], &people(), None, &[], |_| false);
         assert!(say(json!({})).contains("nothing would change"));
         assert!(say(json!({})).contains("No more approvals are needed"));
         let failed = say(json!({"failure": {"reason": "Error: no such member"}, "wouldBe": "Failed"}));

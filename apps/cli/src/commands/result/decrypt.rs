@@ -6,12 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::{CleanRoomResult, ResultState};
+use client::{CleanRoomResult, ResultDescription, ResultState};
 use crypto::streaming_aead;
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result, argument, usage},
     new_file::{refuse_existing, write_new},
+    output::one_line,
 };
 use workflows::{jobs::Run, policy_lint::describe_trusted_host_result, results::is_inline};
 
@@ -83,6 +84,7 @@ pub(super) async fn run_open(
         check_content(id, description, &read)
     })?;
     if is_review {
+        show_description(description, context);
         session.remember_review(contract, &result)?;
     }
     let shown = json!({ "resultId": id, "file": to, "size": description.size, "digest": description.digest });
@@ -150,6 +152,7 @@ async fn open_inline(
         None => text.clone(),
     })?;
     if is_review {
+        show_description(description, context);
         session.remember_review(contract, result)?;
     }
     Ok(())
@@ -176,6 +179,23 @@ async fn open_answer(
         }
         None if is_review => answer::review(contract, result, session, context).await,
         None => answer::show(contract, result, session, context).await,
+    }
+}
+
+/// Shows the clean room's other texts, because an approval releases them together with the content.
+fn show_description(description: &ResultDescription, context: &Context) {
+    let location = description
+        .location
+        .as_deref()
+        .filter(|location| *location != protocol::INLINE_LOCATION);
+    for (label, text) in [
+        ("name", description.name.as_str()),
+        ("summary", &description.summary),
+        ("location", location.unwrap_or_default()),
+    ] {
+        if !text.is_empty() {
+            context.note(format!("recipients also see the {label}: {}", one_line(text)));
+        }
     }
 }
 

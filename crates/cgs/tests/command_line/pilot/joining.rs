@@ -16,14 +16,16 @@ fn create_command(port: u16) -> String {
     format!("service create --name helio --address 127.0.0.1:{port}")
 }
 
+fn from_the_call(created: &serde_json::Value) -> String {
+    let [fingerprint, code] = ["fingerprint", "code"].map(|field| created[field].as_str().unwrap());
+    format!("--fingerprint {fingerprint} --code {code}")
+}
+
 /// Returns a founder, and the options with which others join its service.
 fn founder() -> (Organisation, String) {
     let helio = Organisation::new();
     let created = helio.run_json(&format!("{} {TRUST}", create_command(free_port())));
-    (
-        helio,
-        format!("{TRUST} --fingerprint {}", created["fingerprint"].as_str().unwrap()),
-    )
+    (helio, format!("{TRUST} {}", from_the_call(&created)))
 }
 
 /// Returns a partner that has sent its request, and the request's code.
@@ -147,8 +149,8 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
         2
     );
 
-    let (birch, code) = partner("birch", &helio);
-    let invite = format!("member invite birch.pem --code {code}");
+    let (birch, own_code) = partner("birch", &helio);
+    let invite = format!("member invite birch.pem --code {own_code}");
     let waiting = helio.run_json(&invite);
     assert_eq!(waiting["invitations"], json!([]));
     assert_eq!(waiting["openProposals"][0]["waitingFor"], json!(["ada"]));
@@ -157,8 +159,23 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     ada.run_json("proposal vote --accept");
     helio.run_json("member invite birch.pem");
     helio.send("birch-invitation.json", &birch);
-    birch.run_json(&format!("join birch-invitation.json {options}"));
+    let join = format!("join birch-invitation.json {options}");
+    birch.expect(join.split_once(" --code").unwrap().0, 2, "--code");
+    birch.expect(&join, 13, "ada has none of the given codes");
+    birch.run_json(&format!("{join} --code {code}"));
     helio.expect("service info", 0, "3 of 3 active");
+
+    let (second, options) = founder();
+    ada.expect("join --name ada", 0, "another --name");
+    ada.send("ada.pem", &second);
+    second.run_json(&format!("member invite ada.pem --code {code}"));
+    second.send("ada-invitation.json", &ada);
+    ada.expect(
+        &format!("--profile second join ada-invitation.json {options}"),
+        13,
+        "Use new keys",
+    );
+    assert!(!ada.profiles.join("second").exists());
 }
 
 /// Gives an organisation a node image that contains this build, and returns its launch measurement.
@@ -207,11 +224,11 @@ fn only_the_start_of_the_node_differs_in_a_tee() {
     assert!(is_stopped);
 
     let _node = start("host", true);
-    let fingerprint = helio.run_json(&create)["fingerprint"].as_str().unwrap().to_owned();
+    let options = from_the_call(&helio.run_json(&create));
     let (ada, code) = partner("ada", &helio);
     install_image(&ada);
     helio.run_json(&format!("member invite ada.pem --code {code}"));
     helio.send("ada-invitation.json", &ada);
-    let join = format!("join ada-invitation.json --image node.guest.json --fingerprint {fingerprint}");
+    let join = format!("join ada-invitation.json --image node.guest.json {options}");
     ada.expect(&join, 0, "protection: program attested");
 }

@@ -131,6 +131,7 @@ fn pilot_takes_20_commands_6_files_and_4_waits() {
     pilot.expect("contract vote", "waiting for birch to join and vote");
     pilot.expect("result review", "patients in both data sets: 2");
     pilot.expect("result open", "patients in both data sets: 2");
+    pilot.expect("result review", "recipients also see the name: count.txt");
     pilot.expect("audit report", "no inconsistencies found");
     let run = "room run pilot --trusted-host-key operator.key --data-dir . -- true";
     pilot.homes[PROVIDER].expect(run, 13, "✗ consent");

@@ -9,6 +9,9 @@ use super::{
     script::{query, words},
 };
 
+/// Distinguishes the assignments that a setup has created from those that the identity already had.
+const MARK: &str = "cgs";
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ResourceKind {
     KeyVault,
@@ -81,7 +84,7 @@ impl<'a> RoleAssignment<'a> {
             .map(|condition| format!(" \\\n    --condition-version 2.0 --condition {}", words(&[condition])));
         // With the principal's type, Azure accepts an identity that has not been replicated yet.
         let create = format!(
-            "az role assignment create {ASSIGNEE} --assignee-principal-type ServicePrincipal \\\n    --role {} {}{}",
+            "az role assignment create {ASSIGNEE} --assignee-principal-type ServicePrincipal \\\n    --description {MARK} --role {} {}{}",
             words(&[&self.role]),
             self.scope_option(),
             condition.unwrap_or_default()
@@ -98,7 +101,10 @@ impl<'a> RoleAssignment<'a> {
             "found=$(az role assignment list {ASSIGNEE} --fill-principal-name false \\\n    {} \\\n    {} \
              --output tsv)",
             self.scope_option(),
-            query(&format!("[?roleDefinitionName=='{}'].id", self.role))
+            query(&format!(
+                "[?roleDefinitionName=='{}' && description=='{MARK}'].id",
+                self.role
+            ))
         );
         vec![
             self.find_resource(),
