@@ -147,7 +147,6 @@ def provide_data(pilot: Pilot) -> Path:
     ada, rows = pilot.ada, pilot.directory / "visits.csv"
     rows.write_text(ROWS)
     follow_inbox(ada, "Your turn in pilot: provide data that the host's operator may read.")
-    ada.get_by_text("Provide data", exact=True).click()
     form = ada.locator("form", has=ada.get_by_label("Data file"))
     form.get_by_label("Data file").set_input_files(rows)
     form.get_by_label("Data set name").fill("visits")

@@ -135,9 +135,7 @@ impl Context {
         let directory = profiles.directory().display();
         Err(CliError::usage(match profiles.names()?.as_slice() {
             [] => {
-                format!(
-                    "no profiles found in {directory}. To create one, run `cgs login NAME --strict --url … --service-cert …`"
-                )
+                format!("no profiles found in {directory}. To create one, run `cgs join INVITATION` or `cgs login`")
             }
             names => format!(
                 "no profile is selected. Run `cgs profile use NAME` to select one of: {}",

@@ -37,7 +37,7 @@ pub(crate) fn task_url(task: &Task, contract: &str) -> String {
         TaskAction::Review { result } => format!("{page}/results/{}", segment(result)),
         TaskAction::ProposeText => page + "#text",
         TaskAction::ProposePolicy => page + "#policy",
-        TaskAction::ProvideData { .. } | TaskAction::AllowTrustedHost => page + "#secrets",
+        TaskAction::ProvideData { .. } | TaskAction::AllowTrustedHost => page + "/data",
         TaskAction::PublishTable => page + "#tables",
         TaskAction::RunCleanRoom { .. } => page + "#progress",
         TaskAction::GiveConsent => page + "#consent",

@@ -3,7 +3,7 @@
 
 use askama::filters::Safe;
 
-use client::{PolicyStatus, Service};
+use client::{ContractState, PolicyStatus, Service};
 use operations::data::trusted_hosts::TrustedHosts;
 
 use crate::{
@@ -34,9 +34,17 @@ impl HostPermission {
         TrustedHosts::read(service, contract).await.map(Self::new)
     }
 
-    /// Lists the operators of the current policy and of a scheduled policy, because the permission applies to both.
-    pub(crate) fn from_policy(policy: &PolicyStatus) -> Self {
-        Self::new(TrustedHosts::from_policy(policy))
+    /// Like [`Self::read`], for a page that already has the policy. Only a proposed contract needs more requests.
+    pub(crate) async fn for_page(
+        service: &Service,
+        contract: &str,
+        state: ContractState,
+        policy: &PolicyStatus,
+    ) -> client::Result<Self> {
+        match state {
+            ContractState::Proposed => Self::read(service, contract).await,
+            _ => Ok(Self::new(TrustedHosts::from_policy(policy))),
+        }
     }
 
     pub(crate) fn new(hosts: TrustedHosts) -> Self {

@@ -153,6 +153,8 @@ struct MemberPage<'a> {
     fields: ProposalFields,
     /// The service certificate's fingerprint.
     fingerprint: String,
+    /// The code by which a newcomer recognises the member's keys.
+    code: Option<String>,
     /// The service URL to put in the invitation.
     address: &'a str,
     /// Whether the viewer has a spare key, or `None` on another member's page.
@@ -164,6 +166,7 @@ async fn show_member(visit: PageContext, Path(id): Path<String>) -> Result {
     let changed = last_change_times(visit.service().changes(ChangeKind::Members).await)?;
     let certificate = Certificate::from_pem(&member.certificate).ok();
     Ok(page(&MemberPage {
+        code: operations::admission::registered_code(member).map(|code| code.to_string()),
         fingerprint: visit.service().connection().service().id(),
         frame: visit.frame(Section::Members),
         row: MemberRow::new(member, &visit, changed.get(&member.id).copied()),

@@ -189,7 +189,7 @@ async fn send(
     let failed = |why| to_client_error(why, FAILED);
     let store = match agent.data_store() {
         Some(shared) => ProfileStore::Folder(shared.to_owned()),
-        None => match provide::default_store(contract, name, &owner.on(visit.service()))
+        None => match provide::default_store(contract, name, file.is_replacing, &owner.on(visit.service()))
             .await
             .map_err(failed)?
         {

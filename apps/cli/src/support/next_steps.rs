@@ -104,11 +104,15 @@ fn command(action: &TaskAction, contract: &str) -> String {
         }
         TaskAction::PublishTable => "table publish --help".into(),
         TaskAction::RunCleanRoom { trusted_host, answers } => {
-            let key = if *trusted_host { " --trusted-host-key KEY" } else { "" };
+            let key = if *trusted_host {
+                " --trusted-host-key KEY --data-dir DIR"
+            } else {
+                ""
+            };
             let workload = if *answers { "--answers" } else { "-- PROGRAM" };
             format!("room run {contract}{key} {workload}")
         }
-        TaskAction::Review { result } => format!("result show {contract} {}", shell_word(result)),
+        TaskAction::Review { result } => format!("result review {contract} {}", shell_word(result)),
         TaskAction::GiveConsent => format!("consent give {contract}"),
     }
 }

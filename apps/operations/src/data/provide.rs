@@ -78,17 +78,24 @@ pub struct Provided {
     pub missing: Vec<String>,
 }
 
-/// Returns the profile's store, or otherwise the store that has the data set's previous version.
-pub async fn default_store(contract: &str, name: &str, owner: &Owner<'_>) -> Result<Option<ProfileStore>> {
-    if let Some(store) = owner.store()? {
-        return Ok(Some(store));
-    }
+/// Returns the store that has the data set's previous version, or otherwise the profile's store. The profile's store may
+/// have been set for another contract, so the data moves there only if the owner `is_replacing` it.
+pub async fn default_store(
+    contract: &str,
+    name: &str,
+    is_replacing: bool,
+    owner: &Owner<'_>,
+) -> Result<Option<ProfileStore>> {
+    let own = owner.store()?;
     for holder in lineage(contract, owner.service).await? {
         if let Some(data) = provided(&holder, owner)?.into_iter().find(|data| data.name == name) {
-            return Ok(Some(data.store));
+            // For the same address, the profile has the current role and certificate.
+            return Ok(own
+                .filter(|own| is_replacing || own.to_string() == data.store.to_string())
+                .or(Some(data.store)));
         }
     }
-    Ok(None)
+    Ok(own)
 }
 
 /// Returns a contract and the contracts whose grants it has inherited. Fails if it has been replaced itself.
@@ -140,7 +147,8 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
             },
         };
         let services = choices.choose(&data, owner).await?;
-        check_choices(&services, choices.key.in_service, contract, owner).await?;
+        let is_custody_chosen = choices.key.in_service || journal.granted().is_some();
+        check_choices(&services, is_custody_chosen, contract, owner).await?;
         let missing = services.missing_steps(contract, service).await?;
         prepare_store(store, &source, owner)?;
 
@@ -206,13 +214,18 @@ fn with_earlier_choices(
 }
 
 /// Refuses a grant that no clean room could use, or that would bypass the owner's key service unasked.
-async fn check_choices(services: &ChosenServices, in_service: bool, contract: &str, owner: &Owner<'_>) -> Result {
+async fn check_choices(
+    services: &ChosenServices,
+    is_custody_chosen: bool,
+    contract: &str,
+    owner: &Owner<'_>,
+) -> Result {
     if let Some(obstacle) = services.hosts.obstacle().filter(|_| !services.allows_trusted_host) {
         return Err(usage!("nothing was provided, because {obstacle}"));
     }
-    if services.grant.key.is_none() && !in_service && uses_key_service(contract, owner).await? {
+    if services.grant.key.is_none() && !is_custody_chosen && uses_key_service(contract, owner).await? {
         return Err(usage!(
-            "nothing was provided, because you use a key service for other data, but have not set one up for {contract}. \
+            "nothing was provided, because you have used a key service before, but have none set up for {contract}. \
              Run `cgs data setup {contract}` with its options. To store this key in the service instead, run `cgs data \
              provide` with --key-in-service"
         ));

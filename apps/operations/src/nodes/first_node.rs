@@ -15,7 +15,7 @@ use toolkit::{
 
 use super::{
     init::{CONFIG_FILE, FounderName, NewNode, SERVICE_CERT_FILE},
-    node_config::certificate_file,
+    node_config::{admin_address, certificate_file},
 };
 use crate::local_service::{LocalNode, write};
 
@@ -37,8 +37,10 @@ pub fn is_configured(node: &NewNode<'_>, founder: &FounderName, own_certificate:
     }
     let file = node.directory.join(CONFIG_FILE);
     if !file.exists() {
-        if !node.require_tee && is_in_use(node.address)? {
-            return Err(address_in_use(node));
+        for address in [node.address, &admin_address(node.address)] {
+            if !node.require_tee && is_in_use(address)? {
+                return Err(address_in_use(address));
+            }
         }
         return Ok(false);
     }
@@ -73,7 +75,11 @@ pub async fn start(node: &NewNode<'_>) -> Result {
     if is_in_use(node.address)? {
         // The login that follows checks that the listener is this service.
         let has_started = node.directory.join(SERVICE_CERT_FILE).exists();
-        return if has_started { Ok(()) } else { Err(address_in_use(node)) };
+        return if has_started {
+            Ok(())
+        } else {
+            Err(address_in_use(node.address))
+        };
     }
     let process = Process::spawn(&NODE_ARGS, &node.directory.join("node.log"), None, true)?;
     if let Some(id) = process.id() {
@@ -106,9 +112,6 @@ fn is_in_use(address: &str) -> Result<bool> {
     }
 }
 
-fn address_in_use(node: &NewNode<'_>) -> CliError {
-    usage!(
-        "another program is listening on {}. Stop it, or choose another --address",
-        node.address
-    )
+fn address_in_use(address: &str) -> CliError {
+    usage!("another program is listening on {address}, which the node needs. Stop it, or choose another --address")
 }

@@ -118,7 +118,7 @@ fn is_unspecified(host: &str) -> bool {
 }
 
 /// Returns the admin address: the loopback interface, on the port after the client port.
-fn admin_address(address: &str) -> String {
+pub(super) fn admin_address(address: &str) -> String {
     let port = address
         .rsplit_once(':')
         .and_then(|(_, port)| port.parse::<u16>().ok())

@@ -246,7 +246,7 @@ pub(super) async fn show(
         whole: read.render_text(&now, &discussions.beside, &signatures),
         annexes: annexes?,
         ended: read.ended,
-        host: HostPermission::from_policy(&policy),
+        host: HostPermission::for_page(service, &id, now.state, &policy).await?,
         policy: AgreedPolicy::from_status(policy, is_agreed, visit.site.runs_without_tee(service).await?)?,
         outputs,
         changes,

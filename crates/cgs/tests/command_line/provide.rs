@@ -94,6 +94,8 @@ fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
     let earlier = site.objects("claims.trial.parts");
 
     site.write("claims/a.csv", "later");
+    // A store that is set for another contract does not move this data.
+    site.owner.run_json("data store .");
     assert_eq!(provide(), 1);
     compare().unwrap();
     let changed = site
@@ -112,10 +114,10 @@ fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
     assert_eq!(provide(), 1);
     compare().unwrap();
     assert_eq!(
-        site.owner.run_json("data provide trial claims --replace")["parts"]["uploaded"],
+        site.owner.run_json("data provide trial claims --replace --to store")["parts"]["uploaded"],
         3
     );
-    site.owner.run_json("data remove trial claims");
+    site.owner.run_json("data remove trial member0/claims");
     assert!(site.objects("").is_empty());
 }
 

@@ -32,12 +32,12 @@ pub(crate) struct ProvideArgs {
     #[arg(long)]
     name: Option<String>,
 
-    /// Write the encrypted files to this directory [default: your profile's store, or else the directory that you used last for
-    /// this data, or the current directory]
+    /// Write the encrypted files to this directory [default: where the previous version is, or else your profile's
+    /// store, or the current directory]
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
 
-    /// Replace any other data or secret with this name, and upload all files again
+    /// Replace any other data or secret with this name, and upload all files again to your profile's store
     #[arg(long)]
     replace: bool,
 
@@ -89,7 +89,7 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
     };
     let store = match &args.to {
         Some(to) => folder(to)?,
-        None => provide::default_store(contract, name, &owner)
+        None => provide::default_store(contract, name, args.replace, &owner)
             .await?
             .map_or_else(|| folder(Path::new(".")), Ok)?,
     };
@@ -113,6 +113,14 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
         )),
         _ => why,
     })?;
+    if let ProfileStore::Remote(store) = &store
+        && !super::setup::is_set_up(store, contract, session, context).await?
+    {
+        context.remark(&format!(
+            "warning: this profile has not set up {store} for {contract}, so clean rooms may be unable to sign in \
+             there. To fix this, run: cgs data setup {contract}"
+        ));
+    }
     let mut value = json!({
         "secretId": provided.secret_id,
         "contractId": contract,
@@ -164,6 +172,9 @@ fn describe(provided: &Provided, store: &ProfileStore) -> String {
 
 pub(super) async fn remove(args: &RemoveArgs, session: &Session, context: &Context) -> Result {
     let RemoveArgs { contract, name } = args;
+    let people = MemberDirectory::new(session.members().await?);
+    let own = format!("{}/", people.name(session.me().unwrap_or_default()));
+    let name = name.strip_prefix(&own).unwrap_or(name);
     let deleted = provide::remove(contract, name, &context.owner(session)?).await?;
     context.show(
         &json!({ "contractId": contract, "name": name, "deletedObjects": deleted }),

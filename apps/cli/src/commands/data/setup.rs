@@ -181,3 +181,16 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
     value.insert("missing".to_owned(), json!(missing));
     context.show(&value, || script::join(&sections))
 }
+
+/// Returns whether the profile has printed a setup of `store` for any version of a contract.
+pub(super) async fn is_set_up(store: &Store, contract: &str, session: &Session, context: &Context) -> Result<bool> {
+    let replaced = workflows::tables::replaced_contracts(session, contract).await?;
+    for version in replaced.iter().map(String::as_str).chain([contract]) {
+        if SetupRecord::load(context.profiles()?, &session.profile, version)?
+            .is_some_and(|setup| setup.store.as_ref() == Some(store))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

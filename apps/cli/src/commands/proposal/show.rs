@@ -396,11 +396,9 @@ fn describe_missing_approvals(effect: &Effect, people: &MemberDirectory, me: Opt
             "The proposal needs more approvals, but the service cannot list the members who must give them.".into()
         }
         ("Rejected", _) => "With the current votes, the constitution rejects the proposal.".into(),
-        _ => "The proposal would not pass even if all remaining members voted yes, because the constitution has \
-             another requirement. For example, it may require that no member has voted no, or that an invited member \
-             becomes active first (a contract between all members waits up to 7 days for this). Votes cannot be \
-             changed, so create a new proposal if you need to vote again."
-            .into(),
+        _ => "The remaining members' votes are not enough yet. The proposal may be waiting for an invited member to join \
+             (a contract between all members waits up to 7 days for this). If it is blocked by a vote against it, \
+             create a new proposal, because votes cannot be changed.".into(),
     }
 }
 
@@ -514,7 +512,7 @@ mod tests {
             ballot.contains("the ballot script from ada fails and would not count: no such name\n"),
             "{ballot}"
         );
-        assert!(say(json!({"wouldBe": "Open"})).contains("another requirement"));
+        assert!(say(json!({"wouldBe": "Open"})).contains("not enough yet"));
         assert!(say(json!({"wouldBe": "Rejected"})).contains("reject"));
     }
 }

@@ -16,6 +16,8 @@ use toolkit::{
     output::{indent_continuation_lines, one_line, visible},
 };
 
+use workflows::checklist::{Checklist, TaskAction};
+
 use crate::{
     commands::attestation,
     context::{Context, Session},
@@ -73,6 +75,7 @@ impl Checks<'_> {
             self.session.require_accepted(self.contract).await?;
             people = MemberDirectory::new(self.session.members().await?);
             secrets = self.secrets(&people, context).await?;
+            self.warn_of_missing_data(&people, context).await;
         } else {
             context.note(
                 "warning: the data sets are not checked, because only members and users can list them, and the \
@@ -114,6 +117,17 @@ impl Checks<'_> {
             return Ok(());
         }
         Err(CliError::NotAsExpected(report(self.contract, &obstacles, &next)))
+    }
+
+    /// The terms list no data owners, so the checklist's view is only a warning, and a failure to read it is ignored.
+    async fn warn_of_missing_data(&self, people: &MemberDirectory, context: &Context) {
+        let members: Vec<_> = people.iter().cloned().collect();
+        if let Ok(checklist) = Checklist::read(self.session, self.contract, &members, people.names()).await
+            && let Some(task) = checklist.next
+            && matches!(task.action, TaskAction::ProvideData { .. })
+        {
+            context.note(format!("warning: no data has been provided by {}", one_line(&task.who)));
+        }
     }
 
     /// Returns the secrets to check. The service does not tell members which of them are data grants.

@@ -24,7 +24,7 @@ use crate::data::{owner::Owner, record::fingerprints};
 
 pub(super) const CONCURRENT_REQUESTS: usize = 4;
 
-/// An interrupted upload repeats the parts that it finished within this time.
+/// A killed upload repeats the parts that it finished within this time.
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -248,6 +248,15 @@ impl<'a> Journal<'a> {
         objects.retain(|(_, objects)| !objects.is_empty());
         self.save()?;
         failure.map_or(Ok(count), Err)
+    }
+}
+
+impl Drop for Journal<'_> {
+    /// Saves the progress of a failed upload. If that fails too, the next attempt only uploads some parts again.
+    fn drop(&mut self) {
+        if self.next.is_some() {
+            let _ = self.save();
+        }
     }
 }
 
