@@ -99,11 +99,16 @@ fn credential_in(response: &[u8]) -> Option<AwsCredential> {
 
 #[cfg(test)]
 mod tests {
-    use super::role_fix;
+    use super::{S3Store, role_fix};
+
+    fn store(role: &str) -> S3Store {
+        let store = serde_json::json!({"bucket": "records", "region": "eu-west-1", "role": role});
+        serde_json::from_value(store).unwrap()
+    }
 
     #[test]
     fn refused_role_names_the_likely_option() {
-        assert!(role_fix("arn:minio:iam:home::role/x").contains("--region"));
-        assert!(role_fix("arn:aws:iam::1:role/room").contains("--allow-trusted-host"));
+        assert!(role_fix(&store("arn:minio:iam:home::role/x")).contains("--region"));
+        assert!(role_fix(&store("arn:aws:iam::1:role/room")).contains("--allow-trusted-host"));
     }
 }
