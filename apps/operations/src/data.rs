@@ -10,6 +10,7 @@ pub mod provide;
 pub mod record;
 pub mod secret;
 pub mod services;
+pub mod setups;
 pub mod trusted_hosts;
 
 pub use owner::Owner;

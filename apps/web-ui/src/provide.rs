@@ -47,7 +47,11 @@ pub(crate) fn routes() -> Routes {
             receive,
         )
         .page("/ui/contracts/{id}/data/{name}/file", encrypted_file)
-        .form("/ui/contracts/{id}/data/{name}/remove", FormPermission::Keys, remove)
+        .form(
+            "/ui/contracts/{id}/data/{name}/remove-data",
+            FormPermission::Keys,
+            remove,
+        )
         .with_extension(PendingUploads::default())
 }
 
@@ -72,7 +76,7 @@ impl<'a> DataPage<'a> {
     async fn read(visit: &PageContext, contract: &'a str, host: HostPermission) -> Result<Self> {
         let secrets = visit.service().secrets(contract).await?;
         let me = visit.session.member_id().unwrap_or_default();
-        let mut data_sets = data_sets(visit, contract)?;
+        let mut data_sets = data_sets(visit, contract).await?;
         data_sets.retain(|data| secrets.contains(&format!("{me}_{}", data.name)));
         Ok(Self {
             frame: visit.frame(Section::Contracts),
@@ -96,7 +100,7 @@ impl ApprovalPage for DataPage<'_> {
     fn actions(&self) -> Vec<FormAction> {
         let page = page_url(self.contract);
         let remove = |ProvidedData { name, .. }: &ProvidedData| {
-            FormAction::from_label(format!("{page}/{name}/remove"), &format!("remove {name}"))
+            FormAction::from_label(format!("{page}/{name}/remove-data"), &format!("remove {name}"))
         };
         self.data_sets
             .iter()
@@ -240,7 +244,10 @@ async fn remove(visit: PageContext, Path((contract, name)): Path<(String, String
 }
 
 async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
-    let data = data_sets(&visit, &contract)?.into_iter().find(|data| data.name == name);
+    let data = data_sets(&visit, &contract)
+        .await?
+        .into_iter()
+        .find(|data| data.name == name);
     let (path, object) = data
         .and_then(|data| Some((data.local_file()?, data.object)))
         .ok_or_else(|| {
@@ -253,8 +260,9 @@ async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String
     download_file(&path, &object)
 }
 
-fn data_sets(visit: &PageContext, contract: &str) -> client::Result<Vec<ProvidedData>> {
+async fn data_sets(visit: &PageContext, contract: &str) -> client::Result<Vec<ProvidedData>> {
     provide::provided(contract, &AgentOwner::new(visit.site.agent()).on(visit.service()))
+        .await
         .map_err(|why| to_client_error(why, FAILED))
 }
 

@@ -73,6 +73,18 @@ impl Kek {
         }
     }
 
+    /// Checks with the owner's own credentials that clean rooms whose tokens have `subject` can sign in. The check
+    /// passes if those credentials cannot read the setting, which is always the case on Azure.
+    ///
+    /// # Errors
+    /// Fails if the vault's role is missing, or is bound to other subjects.
+    pub async fn check_role(&self, network: &Network, subject: &str) -> Result<()> {
+        match self {
+            Self::Vault(key) => key.check_role(network, &vault::owner_token()?, subject).await,
+            Self::Azure(_) => Ok(()),
+        }
+    }
+
     /// Wraps the keys in an age key file, with the owner's own credentials from this machine's environment.
     ///
     /// # Errors

@@ -90,6 +90,22 @@ impl Store {
         Ok(self.url_of(&self.endpoint()?, OUTPUT_FOLDER)?.into())
     }
 
+    /// Returns whether both stores are the same folder on the same server.
+    #[must_use]
+    pub fn has_same_location(&self, other: &Self) -> bool {
+        matches!((self.output_location(), other.output_location()), (Ok(own), Ok(other)) if own == other)
+    }
+
+    /// Returns whether clean rooms sign in to both stores with the same role or application.
+    #[must_use]
+    pub fn has_same_identity(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::S3(own), Self::S3(other)) => own.role == other.role,
+            (Self::AzureBlob(own), Self::AzureBlob(other)) => own.application.client_id == other.application.client_id,
+            _ => false,
+        }
+    }
+
     /// Checks the settings, and returns the address of the bucket, container or folder.
     fn endpoint(&self) -> Result<Endpoint> {
         match self {

@@ -4,11 +4,15 @@
 //! that clean rooms notice, so a failure before it leaves the previous version in use.
 
 mod journal;
+mod lineage;
 mod parts;
 mod source;
 mod upload;
 
-use std::{collections::BTreeSet, io};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+};
 
 use client::{ClientError, Service, with_precondition};
 use crypto::{
@@ -16,6 +20,7 @@ use crypto::{
     dataset::{DataLabel, GrantedFiles, InputVersion, format_of, format_of_parts, write_index},
 };
 use futures_util::future::BoxFuture;
+use owner_services::Network;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, usage},
@@ -23,8 +28,8 @@ use toolkit::{
 };
 use workflows::{
     key_services,
-    owner_store::ProfileStore,
-    tables::{PublishedTable, replaced_contracts},
+    owner_store::{ProfileStore, owner_tokens},
+    tables::PublishedTable,
 };
 
 use super::{
@@ -32,14 +37,16 @@ use super::{
     folder::copy_file,
     owner::Owner,
     record::version_now,
-    secret::{last_change, successor},
+    secret::last_change,
     services::{
         ChosenServices, GrantedData, KeyChoices, LocationChoices, Placement, ServiceChoices, forget_location,
-        uses_key_service,
+        token_error, uses_key_service,
     },
+    setups,
 };
 use journal::Journal;
-pub use journal::{ProvidedData, provided};
+pub use journal::ProvidedData;
+use lineage::Lineage;
 pub use parts::PartCounts;
 pub use source::{Source, check_content};
 use upload::Upload;
@@ -78,6 +85,17 @@ pub struct Provided {
     pub missing: Vec<String>,
 }
 
+/// Returns the data sets that the profile has provided to a contract or to the contracts that it replaced, sorted by name.
+pub async fn provided(contract: &str, owner: &Owner<'_>) -> Result<Vec<ProvidedData>> {
+    let mut found = BTreeMap::new();
+    for holder in Lineage::read(contract, owner.service).await?.contracts() {
+        for data in journal::granted(holder, owner)? {
+            found.entry(data.name.clone()).or_insert(data);
+        }
+    }
+    Ok(found.into_values().collect())
+}
+
 /// Returns the store that has the data set's previous version, or otherwise the profile's store. The profile's store may
 /// have been set for another contract, so the data moves there only if the owner `is_replacing` it.
 pub async fn default_store(
@@ -87,26 +105,22 @@ pub async fn default_store(
     owner: &Owner<'_>,
 ) -> Result<Option<ProfileStore>> {
     let own = owner.store()?;
-    for holder in lineage(contract, owner.service).await? {
-        if let Some(data) = provided(&holder, owner)?.into_iter().find(|data| data.name == name) {
-            // For the same address, the profile has the current role and certificate.
-            return Ok(own
-                .filter(|own| is_replacing || own.to_string() == data.store.to_string())
-                .or(Some(data.store)));
+    let previous = provided(contract, owner)
+        .await?
+        .into_iter()
+        .find(|data| data.name == name);
+    let Some(ProvidedData { store: previous, .. }) = previous else {
+        return Ok(own);
+    };
+    let prefers_own = match (&own, &previous) {
+        _ if is_replacing => true,
+        // The profile has the server's current certificate, but its role may trust only another contract.
+        (Some(ProfileStore::Remote(own)), ProfileStore::Remote(previous)) if own.has_same_location(previous) => {
+            own.has_same_identity(previous) || setups::includes(own, contract, owner).await?
         }
-    }
-    Ok(own)
-}
-
-/// Returns a contract and the contracts whose grants it has inherited. Fails if it has been replaced itself.
-async fn lineage(contract: &str, service: &Service) -> Result<Vec<String>> {
-    service.contract(contract).await?;
-    if let Some(next) = successor(contract, service).await? {
-        return Err(usage!(
-            "{contract} has been replaced, so manage its data under {next} instead"
-        ));
-    }
-    Ok([vec![contract.to_owned()], replaced_contracts(service, contract).await?].concat())
+        _ => false,
+    };
+    Ok(own.filter(|_| prefers_own).or(Some(previous)))
 }
 
 /// Encrypts, uploads and grants `source`. Repeating the call refreshes the data, or continues after a failure.
@@ -114,11 +128,12 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
     Box::pin(async move {
         let Request { contract, name, .. } = request;
         let service = owner.service;
-        let versions = lineage(contract, service).await?;
+        let lineage = Lineage::read_current(contract, service).await?;
         // A deletion during a long upload must not be undone by the grant.
         let read_at = service.precondition(contract).await?;
-        let mut journal = Journal::open(contract, name, owner)?;
-        let is_replacing = check_name(&request, &source, &journal, owner).await?;
+        let holder = lineage.holders(name, owner)?.first().copied().unwrap_or(contract);
+        let mut journal = Journal::open(holder, name, owner)?;
+        let is_replacing = check_name(&request, &source, &lineage, &journal, owner).await?;
 
         let key = Identity::generate()?;
         let mut label = DataLabel::new(name, version_now());
@@ -140,7 +155,7 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
         };
         let store = &request.store;
         let choices = ServiceChoices {
-            key: with_earlier_choices(request.key, &versions, &journal, owner)?,
+            key: with_key_service(request.key, &lineage, owner)?,
             location: LocationChoices {
                 placement: Placement::Upload(store.stored_file(&object)),
                 job_outputs: request.job_outputs,
@@ -158,10 +173,13 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
             object: object.clone(),
             parts: BTreeSet::new(),
             source: source.file_name(),
-            key_in_service: choices.key.in_service,
             transaction: None,
         };
-        journal.begin(next, &readers(&services, service).await?, !request.is_replacing)?;
+        journal.begin(
+            next,
+            &readers(&services, contract, service).await?,
+            !request.is_replacing,
+        )?;
         let upload = Upload {
             store,
             object: &object,
@@ -194,20 +212,13 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
     })
 }
 
-/// Completes the owner's choices with those for the previous version, and with the key service that it has set up.
-fn with_earlier_choices(
-    mut key: KeyChoices,
-    versions: &[String],
-    journal: &Journal<'_>,
-    owner: &Owner<'_>,
-) -> Result<KeyChoices> {
-    if key.kek.is_none() {
-        key.in_service |= journal.granted().is_some_and(|granted| granted.key_in_service);
-        if let Some((profiles, name)) = owner.profile.filter(|_| !key.in_service) {
-            // All versions of a contract share one setup.
-            for contract in versions {
-                key.kek = key.kek.or(key_services::remembered(profiles, name, contract)?);
-            }
+/// Completes the owner's choices with the key service that it has set up. An earlier choice to let the service hold a
+/// key is not inherited, because it cannot be undone.
+fn with_key_service(mut key: KeyChoices, lineage: &Lineage, owner: &Owner<'_>) -> Result<KeyChoices> {
+    if let Some((profiles, name)) = owner.profile.filter(|_| !key.in_service) {
+        // All versions of a contract share one setup.
+        for contract in lineage.contracts() {
+            key.kek = key.kek.or(key_services::remembered(profiles, name, contract)?);
         }
     }
     Ok(key)
@@ -229,6 +240,18 @@ async fn check_choices(
              Run `cgs data setup {contract}` with its options. To store this key in the service instead, run `cgs data \
              provide` with --key-in-service"
         ));
+    }
+    if let Some(key) = &services.grant.key
+        && let (Some(identity), _) = owner_tokens(owner.service, contract)
+            .await
+            .map_err(|why| token_error(why, owner.reporter))?
+    {
+        let subject = if services.hosts.is_permission_needed() {
+            identity.trusted_host_subject
+        } else {
+            identity.subject
+        };
+        key.kek().check_role(&Network::for_owner(), &subject).await?;
     }
     Ok(())
 }
@@ -278,12 +301,12 @@ async fn send(
 }
 
 /// Identifies those who can obtain a grant's key. When they change, the earlier ones must not keep the parts' keys.
-async fn readers(services: &ChosenServices, service: &Service) -> Result<Value> {
+async fn readers(services: &ChosenServices, contract: &str, service: &Service) -> Result<Value> {
     let chain = service.custody().await?.chain;
     let quorum = chain.current_epoch().map(|epoch| (epoch.threshold, &epoch.holders));
     let is_bound = chain.origins().any(|(_, origin)| origin.binding.is_some());
     let kek = services.grant.key.as_ref().map(|key| key.kek());
-    Ok(json!([kek, services.allows_trusted_host, quorum, is_bound]))
+    Ok(json!([contract, kek, services.allows_trusted_host, quorum, is_bound]))
 }
 
 async fn finish(journal: Journal<'_>, contract: &str, secret_id: &str, owner: &Owner<'_>) -> Result {
@@ -314,7 +337,13 @@ fn prepare_store(store: &ProfileStore, source: &Source, owner: &Owner<'_>) -> Re
 }
 
 /// Checks that the data can be provided under its name, and returns whether the grant replaces a secret.
-async fn check_name(request: &Request<'_>, source: &Source, journal: &Journal<'_>, owner: &Owner<'_>) -> Result<bool> {
+async fn check_name(
+    request: &Request<'_>,
+    source: &Source,
+    lineage: &Lineage,
+    journal: &Journal<'_>,
+    owner: &Owner<'_>,
+) -> Result<bool> {
     let Request { contract, name, .. } = *request;
     let service = owner.service;
     refuse_table(contract, name, owner).await?;
@@ -322,7 +351,7 @@ async fn check_name(request: &Request<'_>, source: &Source, journal: &Journal<'_
     if !service.secrets(contract).await?.contains(&id) {
         return Ok(false);
     }
-    let written = last_change(contract, &id, service).await?;
+    let written = lineage.last_change(&id, service).await?;
     let own = journal
         .granted()
         .filter(|granted| written.is_some() && granted.transaction == written);
@@ -361,16 +390,17 @@ fn contract_in_name(contract: &str) -> String {
 pub fn remove<'a>(contract: &'a str, name: &'a str, owner: &'a Owner<'a>) -> BoxFuture<'a, Result<usize>> {
     Box::pin(async move {
         let service = owner.service;
-        let mut holders = Vec::new();
-        for holder in lineage(contract, service).await? {
-            if journal::has_objects(&holder, name, owner)? {
-                holders.push(holder);
-            }
-        }
+        let lineage = Lineage::read_current(contract, service).await?;
+        let holders = lineage.holders(name, owner)?;
         if holders.is_empty() {
+            let names: Vec<String> = provided(contract, owner)
+                .await?
+                .into_iter()
+                .map(|data| data.name)
+                .collect();
             return Err(usage!(
-                "you have not provided {name:?} to {contract} from this profile. To delete any other grant, use `cgs \
-                 secret delete`"
+                "you have not provided {name:?} to {contract} from this profile, whose data sets there are {names:?}. To \
+                 delete any other grant, use `cgs secret delete`"
             ));
         }
         refuse_table(contract, name, owner).await?;
@@ -382,10 +412,18 @@ pub fn remove<'a>(contract: &'a str, name: &'a str, owner: &'a Owner<'a>) -> Box
         }
         let mut count = 0;
         for holder in holders {
-            let deleted = async { Journal::open(&holder, name, owner)?.delete_all().await }.await;
-            count += deleted.map_err(|why| CliError::done(format!("the grant is deleted, but some encrypted files remain: {why}\nRemove the data again to delete them"), &why))?;
+            let deleted = async { Journal::open(holder, name, owner)?.delete_all().await }.await;
+            count += deleted.map_err(|why| {
+                let advice = "Remove the data again to delete them";
+                CliError::done(
+                    format!("the grant is deleted, but some encrypted files remain: {why}\n{advice}"),
+                    &why,
+                )
+            })?;
         }
-        forget_location(contract, name, owner)?;
+        for contract in lineage.contracts() {
+            forget_location(contract, name, owner)?;
+        }
         Ok(count)
     })
 }

@@ -21,6 +21,7 @@ use toolkit::{
 use workflows::{
     TextKind,
     owner_store::{OwnerTokenError, require_owner_tokens},
+    tables::replaced_contracts,
 };
 
 use super::{
@@ -71,7 +72,7 @@ impl ServiceChoices {
         let service = owner.service;
         // A refusal must come before the owner's key service is asked, and before anything is uploaded or proposed.
         service.check_deposit(data.contract).await?;
-        let previous = PreviousGrant::load(data, owner)?;
+        let previous = self.previous_grant(data, owner).await?;
         let previous = previous.as_ref();
         let same_key = previous.filter(|previous| previous.keys == fingerprints(data.keys));
         let store = self.location.store(previous, owner)?;
@@ -134,6 +135,19 @@ impl ServiceChoices {
             has_previous: previous.is_some(),
             hosts: TrustedHosts::read(service, data.contract).await?,
         })
+    }
+
+    /// Returns the data's previous grant. An upload repeats no options, so it also continues an inherited grant.
+    async fn previous_grant(&self, data: &GrantedData<'_>, owner: &Owner<'_>) -> Result<Option<PreviousGrant>> {
+        let own = PreviousGrant::load(data, owner)?;
+        if own.is_none() && matches!(self.location.placement, Placement::Upload(_)) {
+            for contract in &replaced_contracts(owner.service, data.contract).await? {
+                if let Some(inherited) = PreviousGrant::load(&GrantedData { contract, ..*data }, owner)? {
+                    return Ok(Some(inherited));
+                }
+            }
+        }
+        Ok(own)
     }
 
     /// Protects a grant that was made on another machine, and whose options are therefore unknown here.

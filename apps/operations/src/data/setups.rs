@@ -6,26 +6,31 @@ use client::Profiles;
 use owner_services::{Kek, Store};
 use protocol::owner_access::OwnerIdentity;
 use serde::{Deserialize, Serialize};
+use toolkit::error::Result;
+use workflows::tables::replaced_contracts;
+
+use super::owner::Owner;
 
 const FILE: &str = "setups.json";
 
 /// A contract's setup. The record outlasts `--remove`, because printing a script does not show that it has been run.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct SetupRecord {
-    pub(super) identity: OwnerIdentity,
-    pub(super) kek: Option<Kek>,
-    pub(super) store: Option<Store>,
-    pub(super) minio_alias: Option<String>,
+pub struct SetupRecord {
+    pub identity: OwnerIdentity,
+    pub kek: Option<Kek>,
+    pub store: Option<Store>,
+    pub minio_alias: Option<String>,
 }
 
 impl SetupRecord {
-    pub(super) fn load(profiles: &Profiles, profile: &str, contract: &str) -> client::Result<Option<Self>> {
+    /// Returns a contract's latest setup.
+    pub fn load(profiles: &Profiles, profile: &str, contract: &str) -> client::Result<Option<Self>> {
         Ok(load_all(profiles, profile)?.remove(contract))
     }
 
     /// Saves the record. A setup of only the store or only the key service keeps the other part of the previous record.
-    pub(super) fn save(mut self, profiles: &Profiles, profile: &str, contract: &str) -> client::Result<()> {
+    pub fn save(mut self, profiles: &Profiles, profile: &str, contract: &str) -> client::Result<()> {
         let mut records = load_all(profiles, profile)?;
         if let Some(previous) = records.remove(contract) {
             self.kek = self.kek.or(previous.kek);
@@ -38,6 +43,18 @@ impl SetupRecord {
         records.insert(contract.to_owned(), self);
         profiles.remember(profile, FILE, &records)
     }
+}
+
+/// Returns whether the profile has printed a setup of `store` for any version of a contract.
+pub async fn includes(store: &Store, contract: &str, owner: &Owner<'_>) -> Result<bool> {
+    let records: BTreeMap<String, SetupRecord> = owner.recall(FILE)?;
+    let replaced = replaced_contracts(owner.service, contract).await?;
+    let mut versions = replaced.iter().map(String::as_str).chain([contract]);
+    Ok(versions.any(|version| {
+        records
+            .get(version)
+            .is_some_and(|setup| setup.store.as_ref() == Some(store))
+    }))
 }
 
 fn load_all(profiles: &Profiles, profile: &str) -> client::Result<BTreeMap<String, SetupRecord>> {

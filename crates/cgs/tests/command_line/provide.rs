@@ -122,6 +122,30 @@ fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
 }
 
 #[test]
+fn replacement_contract_refreshes_and_removes_inherited_data() {
+    let site = Site::new(&["trial"]);
+    site.write("rows.csv", "first");
+    site.owner.run_json("data provide trial rows.csv --allow-trusted-host");
+    site.owner
+        .run_json("contract create next --file text.json --replaces trial");
+    site.owner.decide("contract propose next");
+    site.owner
+        .decide("policy propose next --trusted-host operator.key.pub --operator Elm");
+    site.owner.run_json("data store .");
+    assert_eq!(site.read("next", "rows").unwrap(), "first");
+    site.owner.run_line("data provide trial rows.csv").expect_exit(1);
+
+    for content in ["second", "third"] {
+        site.write("rows.csv", content);
+        site.owner.run_json("data provide next rows.csv");
+        assert_eq!(site.read("next", "rows").unwrap(), content);
+        assert_eq!(site.objects("").len(), 2);
+    }
+    site.owner.run_json("data remove next rows");
+    assert!(site.read("next", "rows").is_err() && site.objects("").is_empty());
+}
+
+#[test]
 fn wrong_input_is_refused_and_changes_nothing() {
     let site = Site::new(&["trial"]);
     site.write("claims/a.csv", "rows");

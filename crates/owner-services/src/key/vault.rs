@@ -79,6 +79,23 @@ impl TransitKey {
         Ok(ciphertext.ok_or_else(|| call.unexpected("a ciphertext"))?.to_string())
     }
 
+    /// Fails if the owner's `token` shows that the role is missing, or that it does not accept `subject`.
+    pub(super) async fn check_role(&self, network: &Network, token: &str, subject: &str) -> Result<()> {
+        let api = Api::new(self, network)?;
+        let secrets = [token];
+        let call = api.call(Step::Settings, &secrets);
+        let path = format!("auth/{}/role/{}", self.auth_mount, self.role);
+        let reply = call.send(|| api.request(Method::GET, &path, Some(token))).await?;
+        let problem = match reply.status {
+            StatusCode::NOT_FOUND => "does not exist",
+            StatusCode::OK if excludes_subject(&reply.json(), subject) => "does not accept this contract's clean rooms",
+            _ => return Ok(()),
+        };
+        let fix = "Run the script that `cgs data setup` prints for this contract. For a trusted host, that command needs \
+                   --allow-trusted-host.";
+        Err(call.error(Cause::Refused, format!("{path} in {} {problem}", self.vault), fix))
+    }
+
     /// Signs in with a clean room's ID token, and decrypts `ciphertext`.
     pub(super) async fn unwrap(
         &self,
@@ -98,6 +115,13 @@ impl TransitKey {
     fn path(&self, operation: &str) -> String {
         format!("{}/{operation}/{}", self.transit_mount, self.key)
     }
+}
+
+/// Returns whether a role lists its subjects literally, and `subject` is not among them.
+fn excludes_subject(role: &Value, subject: &str) -> bool {
+    let is_literal = role.pointer("/data/bound_claims_type").and_then(Value::as_str) == Some("string");
+    let listed = role.pointer("/data/bound_claims/sub").and_then(Value::as_array);
+    is_literal && listed.is_some_and(|listed| listed.iter().all(|allowed| allowed != subject))
 }
 
 /// A connection to the vault that holds a transit key.
@@ -208,8 +232,8 @@ impl<'a> Api<'a> {
             }
             StatusCode::FORBIDDEN => format!("Give the role {role} a policy with the capability update on {path}."),
             _ => format!(
-                "The transit key {key} was deleted or replaced, or its version is disabled. Restore the key, or grant \
-                 the data again with `cgs data grant`."
+                "The transit key {key} was deleted or replaced, or its version is disabled. Restore the key, or repeat \
+                 `cgs data provide`, or `cgs data grant` with the key service options."
             ),
         };
         Err(rejected(call, &reply, fix))

@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use serde_json::{Value, json};
 use suites::{Minio, Result};
 
-use super::owner::{BUCKET, text, vault_options};
+use super::owner::{AUTH_MOUNT, BUCKET, VAULT_ROLE, text, vault_options};
 use super::proxy::Request;
 use super::scene::{Scene, get, read};
 use super::service::{APPROVED, CONTRACT};
@@ -19,11 +20,11 @@ fn content(part: usize) -> String {
 
 pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Result<()> {
     let Scene { service, birch, .. } = scene;
-    let folder = birch.home.join("claims");
+    let folder = birch.home.join("invoices");
     fs::create_dir(&folder)?;
     (0..PARTS).try_for_each(|part| fs::write(folder.join(format!("{part:04}.csv")), content(part)))?;
     let size: usize = (0..PARTS).map(|part| content(part).len()).sum();
-    let provide = ["data", "provide", CONTRACT, "claims"];
+    let provide = ["data", "provide", CONTRACT, "invoices"];
     birch.cgs(service, &provide)?;
 
     // Another profile knows nothing of the setup, and must not bypass the vault.
@@ -47,17 +48,20 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
     for is_archive in [false, true] {
         let before = (service.releases().await?.len(), sign_ins(), fetched());
         if is_archive {
-            assert_eq!(read(&room, "birch/claims").await?.len(), size + (PARTS + 4) * 512);
+            assert_eq!(read(&room, "birch/invoices").await?.len(), size + (PARTS + 4) * 512);
         } else {
             for start in (0..content(0).len()).step_by(RANGE_BYTES) {
                 let range = format!("{start}-{}", start + RANGE_BYTES - 1);
                 assert_eq!(
-                    get(&room, "birch/claims?open=all&part=0", Some(&range)).await?.1.len(),
+                    get(&room, "birch/invoices?open=all&part=0", Some(&range))
+                        .await?
+                        .1
+                        .len(),
                     RANGE_BYTES
                 );
             }
             for part in 1..PARTS {
-                assert!(read(&room, &format!("birch/claims?open=all&part={part}")).await? == content(part));
+                assert!(read(&room, &format!("birch/invoices?open=all&part={part}")).await? == content(part));
             }
         }
         assert_eq!(service.releases().await?.len() - before.0, 1);
@@ -83,14 +87,14 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
     fs::write(folder.join("0007.csv"), "changed")?;
     birch.cgs(service, &provide)?;
     assert_eq!(uploads() - before, 2, "the part and the index");
-    assert_eq!(read(&room, "birch/claims?part=7").await?, "changed");
-    assert!(read(&room, "birch/claims?open=all&part=7").await? == content(7));
+    assert_eq!(read(&room, "birch/invoices?part=7").await?, "changed");
+    assert!(read(&room, "birch/invoices?open=all&part=7").await? == content(7));
     // The omitted role is the one from the setup.
     birch.cgs(
         service,
         &[&provide[..], &vault_options(&birch.vault_proxy)[..6]].concat(),
     )?;
-    assert_eq!(read(&room, "birch/claims?part=7").await?, "changed");
+    assert_eq!(read(&room, "birch/invoices?part=7").await?, "changed");
     let sidecar = format!("127.0.0.1:{}", room.port());
     assert!(
         birch
@@ -110,31 +114,75 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
             .starts_with(" birch,")
     );
 
-    birch.cgs(service, &["data", "remove", CONTRACT, "claims"])?;
+    birch.cgs(service, &["data", "remove", CONTRACT, "invoices"])?;
     let left = birch
         .minio
         .mc(&["ls", "--recursive", &format!("{}/{BUCKET}", Minio::ALIAS)])?;
-    assert!(left.contains("patients") && !left.contains("claims"), "{left}");
+    assert!(left.contains("patients") && !left.contains("invoices"), "{left}");
     // The later cases copy the recorded requests many times.
     birch.store_proxy.forget(|request| request.target.contains(".parts/"));
     Ok(fs::remove_dir_all(folder)?)
 }
 
+pub async fn refresh_follows_the_setup_and_checks_the_vault_role(scene: &Scene) -> Result<()> {
+    let Scene { service, birch, .. } = scene;
+    let provide = |content: &str, more: &[&str]| -> Result<Value> {
+        fs::write(birch.home.join("referrers.csv"), content)?;
+        let command = ["data", "provide", CONTRACT, "referrers.csv", "--output", "json"];
+        Ok(serde_json::from_str(
+            &birch.cgs(service, &[&command[..], more].concat())?,
+        )?)
+    };
+    assert!(provide("one", &["--key-in-service"])?.get("keyService").is_none());
+
+    // This store has the same address, but a role that was set for another contract.
+    let address = format!("s3://{BUCKET}/{CONTRACT}");
+    let server = [
+        "--endpoint",
+        &birch.store_proxy.url,
+        "--ca",
+        text(&birch.store_proxy.ca_file),
+    ];
+    let other_role = ["data", "store", &address, "--minio", "--region", "other"];
+    birch.cgs(service, &[&other_role[..], &server].concat())?;
+    assert!(provide("two", &[])?.get("keyService").is_some());
+    assert_eq!(scene.read("birch/referrers").await?, "two");
+    birch.use_store(service, "birch", &birch.store_proxy)?;
+
+    let role = format!("{AUTH_MOUNT}/role/{VAULT_ROLE}");
+    let mut settings = birch.setup(service, &[])?["vault"]["role"].take();
+    settings["bound_claims"]["sub"] = json!(["urn:cgs:owner:birch:another"]);
+    birch.write_vault(&role, &settings).await?;
+    let refused = provide("three", &[]).unwrap_err().to_string();
+    assert!(refused.contains("does not accept this contract's"), "{refused}");
+    birch.delete_in_vault(&role).await?;
+    let refused = provide("three", &[]).unwrap_err().to_string();
+    assert!(
+        refused.contains("does not exist") && refused.contains("data setup"),
+        "{refused}"
+    );
+    birch.write_vault_role(service, &[]).await?;
+    assert_eq!(scene.read("birch/referrers").await?, "two");
+    birch.cgs(service, &["data", "remove", CONTRACT, "referrers"]).map(drop)
+}
+
 pub async fn upload_for_another_key_leaves_the_granted_object(scene: &Scene) -> Result<()> {
     let Scene { service, birch, .. } = scene;
-    birch.publish(service, "stays", "granted")?;
-    fs::write(birch.home.join("stays.csv"), "for another key")?;
-    fs::remove_file(birch.home.join("stays.csv.age"))?;
-    birch.cgs(service, &["data", "keygen", "stays.key"])?;
-    birch.cgs(service, &["data", "encrypt", "stays.csv", "--key", "stays.key"])?;
-    birch.cgs(service, &["data", "upload", "stays.csv.age"])?;
-    assert_eq!(scene.read("birch/stays").await?, "granted");
+    birch.publish(service, "referrals", "granted")?;
+    fs::write(birch.home.join("referrals.csv"), "for another key")?;
+    fs::remove_file(birch.home.join("referrals.csv.age"))?;
+    birch.cgs(service, &["data", "keygen", "referrals.key"])?;
+    birch.cgs(service, &["data", "encrypt", "referrals.csv", "--key", "referrals.key"])?;
+    birch.cgs(service, &["data", "upload", "referrals.csv.age"])?;
+    assert_eq!(scene.read("birch/referrals").await?, "granted");
     birch.grant(
         service,
-        "stays",
+        "referrals",
         &birch.vault_proxy,
-        &["--key", "stays.key", "--replace"],
+        &["--key", "referrals.key", "--replace"],
     )?;
-    assert_eq!(scene.read("birch/stays").await?, "for another key");
-    birch.cgs(service, &["secret", "delete", CONTRACT, "stays"]).map(drop)
+    assert_eq!(scene.read("birch/referrals").await?, "for another key");
+    birch
+        .cgs(service, &["secret", "delete", CONTRACT, "referrals"])
+        .map(drop)
 }

@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use operations::data::provide::{self, Provided, Request, Source};
+use operations::data::{
+    provide::{self, Provided, Request, Source},
+    setups,
+};
 use process::signals::stop_requested;
 use serde_json::json;
 use toolkit::{
@@ -104,8 +107,8 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
         is_replacing: args.replace,
     };
     let provided = tokio::select! {
-     provided = provide::provide(request, source, &owner) => provided,
-     () = interrupted() => Err(CliError::Interrupted),
+        provided = provide::provide(request, source, &owner) => provided,
+        () = interrupted() => Err(CliError::Interrupted),
     };
     let provided = provided.map_err(|why| match why.code() {
         Some(provide::NAME_TAKEN) => CliError::Conflict(format!(
@@ -114,7 +117,7 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
         _ => why,
     })?;
     if let ProfileStore::Remote(store) = &store
-        && !super::setup::is_set_up(store, contract, session, context).await?
+        && !setups::includes(store, contract, &owner).await?
     {
         context.remark(&format!(
             "warning: this profile has not set up {store} for {contract}, so clean rooms may be unable to sign in \

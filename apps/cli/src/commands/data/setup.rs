@@ -9,13 +9,13 @@ mod entra;
 mod keys;
 mod minio;
 mod pins;
-mod record;
 mod removal;
 mod s3;
 mod script;
 mod vault;
 mod warnings;
 
+use operations::data::setups::SetupRecord;
 use owner_services::{Kek, Store};
 use serde_json::json;
 use toolkit::error::{Result, argument};
@@ -33,7 +33,6 @@ use accepted_tokens::AcceptedTokens;
 use keys::{KeyOptions, Verifiers};
 pub(super) use minio::minio_role;
 use pins::PinOptions;
-use record::SetupRecord;
 
 /// Arguments of `cgs data setup`.
 #[derive(Debug, clap::Args)]
@@ -180,17 +179,4 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
     let mut value = script::to_json(&sections, &tokens);
     value.insert("missing".to_owned(), json!(missing));
     context.show(&value, || script::join(&sections))
-}
-
-/// Returns whether the profile has printed a setup of `store` for any version of a contract.
-pub(super) async fn is_set_up(store: &Store, contract: &str, session: &Session, context: &Context) -> Result<bool> {
-    let replaced = workflows::tables::replaced_contracts(session, contract).await?;
-    for version in replaced.iter().map(String::as_str).chain([contract]) {
-        if SetupRecord::load(context.profiles()?, &session.profile, version)?
-            .is_some_and(|setup| setup.store.as_ref() == Some(store))
-        {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }

@@ -19,6 +19,8 @@ use workflows::owner_store::ProfileStore;
 use super::{kek_options::read_ca, setup::minio_role};
 use crate::context::Context;
 
+const KEEP_APART: &str = "To keep contracts' data apart, use `cgs data provide`";
+
 /// Arguments of `cgs data store`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct StoreArgs {
@@ -195,7 +197,10 @@ pub(super) async fn upload(args: &UploadArgs, context: &Context) -> Result {
     let profile = context.profile()?;
     let target = match &store {
         ProfileStore::Remote(store) => Some(UploadTarget::choose(store, name, file, context.profiles()?, &profile)?),
-        ProfileStore::Folder(_) => None,
+        ProfileStore::Folder(folder) => {
+            check_replacement(&folder.join(name), context.profiles()?.is_strict(&profile)?, context)?;
+            None
+        }
     };
     let object = target.as_ref().map_or(name, |target| &target.object);
     if let Some(target) = &target {
@@ -230,10 +235,30 @@ pub(super) async fn upload(args: &UploadArgs, context: &Context) -> Result {
     })
 }
 
+/// Grants do not name a directory, so any existing file in one may be some contract's data.
+fn check_replacement(target: &Path, is_strict: bool, context: &Context) -> Result {
+    if target.exists() {
+        let problem = format!(
+            "{} already exists, and clean rooms may be reading it",
+            shell_path(target)
+        );
+        if is_strict {
+            return Err(CliError::Conflict(format!(
+                "nothing was uploaded, because {problem}. To replace it, delete it first. {KEEP_APART}"
+            )));
+        }
+        context.note(format!("warning: {problem}. This upload replaces it. {KEEP_APART}"));
+    }
+    Ok(())
+}
+
 /// Says how an upload affects the existing grants.
 fn announce(target: &UploadTarget, context: &Context) {
     if !target.replaced.is_empty() {
-        context.note(format!("warning: this replaces the file that you granted as {}. To keep contracts' data apart, use `cgs data provide`", target.replaced.join(", ")));
+        context.note(format!(
+            "warning: this replaces the file that you granted as {}. {KEEP_APART}",
+            target.replaced.join(", ")
+        ));
     }
     if !target.kept.is_empty() {
         context.note(format!(

@@ -58,8 +58,6 @@ pub struct ProvidedData {
     pub parts: BTreeSet<String>,
     /// The name of the owner's file or folder.
     pub(super) source: String,
-    /// Whether the owner has chosen that the service holds the key.
-    pub(super) key_in_service: bool,
     /// The transaction that stored the grant.
     pub(super) transaction: Option<String>,
 }
@@ -78,8 +76,8 @@ impl ProvidedData {
     }
 }
 
-/// Returns the data sets that the profile has provided to a contract, sorted by name.
-pub fn provided(contract: &str, owner: &Owner<'_>) -> Result<Vec<ProvidedData>> {
+/// Returns the current version of each data set that is recorded under a contract.
+pub(super) fn granted(contract: &str, owner: &Owner<'_>) -> Result<Vec<ProvidedData>> {
     let Some((profiles, profile)) = owner.profile else {
         return Ok(Vec::new());
     };
@@ -95,7 +93,6 @@ pub fn provided(contract: &str, owner: &Owner<'_>) -> Result<Vec<ProvidedData>> 
             found.extend(owner.recall::<Record>(file)?.granted);
         }
     }
-    found.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(found)
 }
 

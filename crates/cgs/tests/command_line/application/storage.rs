@@ -32,6 +32,11 @@ fn only_encrypted_files_are_uploaded_and_grants_omit_a_folder() {
         fs::read(file("share/patients.csv.age")).unwrap(),
         fs::read(file("patients.csv.age")).unwrap()
     );
+    let replaced = person.run_line("data upload patients.csv.age");
+    assert!(
+        replaced.code == 0 && replaced.err.contains("replaces it"),
+        "{replaced:?}"
+    );
 
     let granted = person.run_json("data grant trial patients --allow-trusted-host");
     assert_eq!(
@@ -44,6 +49,8 @@ fn only_encrypted_files_are_uploaded_and_grants_omit_a_folder() {
     assert_eq!(allowed(), [granted["secretId"].as_str().unwrap()]);
     person.run_json("data grant trial patients --no-trusted-host");
     assert!(allowed().is_empty());
+    person.run_json("profile strict");
+    person.run_line("data upload patients.csv.age").expect_exit(5);
     assert_eq!(person.run_json("data store --remove")["store"], Value::Null);
     person.run_line("data upload patients.csv.age").expect_exit(1);
 }

@@ -1,10 +1,11 @@
 //! `cgs data setup --remove`, which prints the script that undoes a setup.
 
+use operations::data::setups::SetupRecord;
 use owner_services::{Kek, Store};
 use toolkit::error::{Result, argument};
 use workflows::{key_services, owner_store::ProfileStore};
 
-use super::{accepted_tokens::AcceptedTokens, aws, azure, minio, pins::Pins, record::SetupRecord, script, vault};
+use super::{accepted_tokens::AcceptedTokens, aws, azure, minio, pins::Pins, script, vault};
 use crate::{commands::data::kek_options::KekOptions, context::Context};
 
 /// The options of a removal, which override what the profile has saved.

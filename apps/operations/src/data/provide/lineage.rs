@@ -1,0 +1,57 @@
+//! The versions of a contract, through which a data set's grant is inherited.
+
+use client::Service;
+use toolkit::error::{Result, usage};
+use workflows::tables::replaced_contracts;
+
+use super::journal;
+use crate::data::{
+    owner::Owner,
+    secret::{last_change, successor},
+};
+
+/// A contract, followed by the contracts whose grants it has inherited.
+pub(super) struct Lineage(Vec<String>);
+
+impl Lineage {
+    pub(super) async fn read(contract: &str, service: &Service) -> Result<Self> {
+        let replaced = replaced_contracts(service, contract).await?;
+        Ok(Self([vec![contract.to_owned()], replaced].concat()))
+    }
+
+    /// Like [`Self::read`], but fails if the contract has been replaced itself.
+    pub(super) async fn read_current(contract: &str, service: &Service) -> Result<Self> {
+        service.contract(contract).await?;
+        if let Some(next) = successor(contract, service).await? {
+            return Err(usage!(
+                "{contract} has been replaced, so manage its data under {next} instead"
+            ));
+        }
+        Self::read(contract, service).await
+    }
+
+    pub(super) fn contracts(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
+    }
+
+    /// Returns the contracts under which the profile has recorded objects for a data set, latest first.
+    pub(super) fn holders(&self, name: &str, owner: &Owner<'_>) -> Result<Vec<&str>> {
+        let mut holders = Vec::new();
+        for contract in self.contracts() {
+            if journal::has_objects(contract, name, owner)? {
+                holders.push(contract);
+            }
+        }
+        Ok(holders)
+    }
+
+    /// Returns the transaction that wrote the secret which the contract's clean rooms receive.
+    pub(super) async fn last_change(&self, secret_id: &str, service: &Service) -> Result<Option<String>> {
+        for contract in self.contracts() {
+            if let Some(transaction) = last_change(contract, secret_id, service).await? {
+                return Ok(Some(transaction));
+            }
+        }
+        Ok(None)
+    }
+}
