@@ -106,7 +106,7 @@ fn take(step: Step, site: &Site, browser: Option<&Client>) -> Option<String> {
         (Step::Remove(contract), Some(browser)) => {
             let url = format!("/ui/contracts/{contract}/data");
             browser.post(
-                &format!("{url}/rows/remove"),
+                &format!("{url}/rows/remove-data"),
                 &[("form_token", browser.get(&url).field("form_token"))],
             )
         }
@@ -190,6 +190,7 @@ fn profile_records_a_bare_key_however_it_was_stored() {
     };
     for line in [
         "data keygen web.key",
+        "data keygen strict.key",
         "data keygen put.key",
         "secret put first put --file put.key --base64",
     ] {
@@ -200,20 +201,26 @@ fn profile_records_a_bare_key_however_it_was_stored() {
     let server = Server::start(Interface::WebUi, &site.owner, "me");
     let browser = server.client("kim");
     let page = browser.get("/ui/contracts/first");
-    let file = format!("@{}", site.path("web.key").display());
-    let store = |any| {
+    let store = |name: &str, any| {
+        let file = format!("@{}", site.path(&format!("{name}.key")).display());
         browser
             .upload(
                 "/ui/contracts/first/secrets",
                 &[
                     ("form_token", page.field("form_token")),
-                    ("name", "web"),
+                    ("name", name),
                     ("any", any),
                     ("file", &file),
                 ],
             )
             .status
     };
-    assert_eq!((store(""), is_held("web.key")), (422, false));
-    assert_eq!((store("yes"), is_held("web.key")), (303, true));
+    assert_eq!((store("web", ""), is_held("web.key")), (303, true));
+
+    // A strict profile must confirm that the key allows any file.
+    for line in ["service verify --accept virtual-platform", "profile strict"] {
+        site.owner.run_line(line).expect_exit(0);
+    }
+    assert_eq!((store("strict", ""), is_held("strict.key")), (422, false));
+    assert_eq!((store("strict", "yes"), is_held("strict.key")), (303, true));
 }
