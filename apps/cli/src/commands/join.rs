@@ -12,7 +12,7 @@ use toolkit::{
     members::name_in_column,
     output::{Table, confirmation, one_line},
 };
-use workflows::join_request::RequestCode;
+use workflows::join_request::{InvalidCode, RequestCode};
 
 use crate::{
     commands::{
@@ -60,13 +60,34 @@ pub(crate) struct JoinArgs {
     /// Require this service fingerprint instead of asking for confirmation
     #[arg(long, value_name = "HEX", value_parser = cli_support::arguments::hex::<64>)]
     fingerprint: Option<String>,
-    /// The code of another member, instead of asking for confirmation; repeat this for each of them
-    #[arg(long)]
-    code: Vec<RequestCode>,
+    /// The name and code of another member, instead of asking for confirmation; repeat this for each of them
+    #[arg(long, value_name = "NAME=CODE", value_parser = named_code)]
+    code: Vec<NamedCode>,
     #[command(flatten)]
     programs: ProgramArgs,
     #[command(flatten)]
     risks: AcceptArgs,
+}
+
+/// A member's code, and the name under which contracts refer to that member.
+#[derive(Debug, Clone)]
+struct NamedCode {
+    name: String,
+    code: RequestCode,
+}
+
+impl NamedCode {
+    fn identifies(&self, member: &Member) -> bool {
+        member.name() == Some(&self.name) && registered_code(member).as_ref() == Some(&self.code)
+    }
+}
+
+fn named_code(text: &str) -> Result<NamedCode, String> {
+    let (name, code) = text.rsplit_once('=').ok_or("write the member's name, = and its code")?;
+    Ok(NamedCode {
+        name: name.to_owned(),
+        code: code.parse().map_err(|why: InvalidCode| why.to_string())?,
+    })
 }
 
 pub(crate) async fn run(args: &JoinArgs, context: &Context) -> Result {
@@ -190,11 +211,11 @@ fn check_fingerprint(found: &str, given: Option<&str>, context: &Context) -> Res
 }
 
 /// Authenticates the other members. The inviter could otherwise register its own keys under their names.
-fn check_members(members: &[Member], me: &str, given: &[RequestCode]) -> Result {
+fn check_members(members: &[Member], me: &str, given: &[NamedCode]) -> Result {
     if given.is_empty() {
         if !confirmation::has_terminal() {
             return Err(argument!(
-                "there is no terminal to confirm the members on. Pass --code with the code that each other member gave you"
+                "there is no terminal to confirm the members on. Pass --code NAME=CODE for each other member"
             ));
         }
         if confirmation::ask("Do these codes match the ones that the members gave you?")? != Some(true) {
@@ -202,13 +223,22 @@ fn check_members(members: &[Member], me: &str, given: &[RequestCode]) -> Result 
         }
         return Ok(());
     }
-    let is_known =
-        |member: &&Member| member.id == me || registered_code(member).is_some_and(|code| given.contains(&code));
-    match members.iter().find(|member| !is_known(member)) {
-        None => Ok(()),
-        Some(other) => Err(CliError::NotAsExpected(format!(
-            "you have not joined, because {} has none of the given codes. Call that member, and compare its code",
+    let is_known = |member: &&Member| member.id == me || given.iter().any(|code| code.identifies(member));
+    if let Some(other) = members.iter().find(|member| !is_known(member)) {
+        return Err(CliError::NotAsExpected(format!(
+            "you have not joined, because no --code matches the member {}. Call that member, and compare its code",
             one_line(&name_in_column(other))
+        )));
+    }
+    match given
+        .iter()
+        .find(|code| !members.iter().any(|member| code.identifies(member)))
+    {
+        None => Ok(()),
+        Some(absent) => Err(CliError::NotAsExpected(format!(
+            "you have not joined, because the service has no member {} with the given code. Ask your inviter to admit \
+             that member first",
+            one_line(&absent.name)
         ))),
     }
 }

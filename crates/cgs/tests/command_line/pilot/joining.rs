@@ -18,7 +18,7 @@ fn create_command(port: u16) -> String {
 
 fn from_the_call(created: &serde_json::Value) -> String {
     let [fingerprint, code] = ["fingerprint", "code"].map(|field| created[field].as_str().unwrap());
-    format!("--fingerprint {fingerprint} --code {code}")
+    format!("--fingerprint {fingerprint} --code helio={code}")
 }
 
 /// Returns a founder, and the options with which others join its service.
@@ -161,8 +161,17 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     helio.send("birch-invitation.json", &birch);
     let join = format!("join birch-invitation.json {options}");
     birch.expect(join.split_once(" --code").unwrap().0, 2, "--code");
-    birch.expect(&join, 13, "ada has none of the given codes");
-    birch.run_json(&format!("{join} --code {code}"));
+    birch.expect(&join, 13, "matches the member ada");
+    // The inviter must be unable to take a partner's name, or to leave a partner out.
+    let swapped = format!("{} --code helio={code}", join.replace("helio=", "ada="));
+    birch.expect(&swapped, 13, "no --code matches");
+    birch.expect(
+        &format!("{join} --code ada={code} --code cedar={code}"),
+        13,
+        "no member cedar",
+    );
+    assert!(!birch.profiles.join("birch").exists());
+    birch.run_json(&format!("{join} --code ada={code}"));
     helio.expect("service info", 0, "3 of 3 active");
 
     let (second, options) = founder();
