@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::{ClientError, PinPolicy, Service, TxId};
+use client::{ClientError, PinPolicy, Service, TxId, custody::Risk};
 use toolkit::error::{Result, usage};
 
 use super::{
@@ -22,6 +22,8 @@ pub struct ContributionRequest<'a> {
     pub encryption_key: Option<&'a Path>,
     /// Whether to wait for the other members' votes, and for the service to open once it has enough shares.
     pub waits: bool,
+    /// The risks that the member accepts for this recovery.
+    pub accepted: &'a [Risk],
 }
 
 /// The state of a recovery after a member has done its part.
@@ -37,7 +39,8 @@ pub struct Contribution {
 /// Checks the recovered ledger, votes to open the service, submits the member's share and acknowledges the open
 /// service. Steps that are already done are skipped, so the call can be repeated.
 pub async fn contribute(request: ContributionRequest<'_>, profile: &ActiveProfile<'_>) -> Result<Contribution> {
-    let recovery = Recovery::connect(profile.clone(), request.url).await?;
+    let mut recovery = Recovery::connect(profile.clone(), request.url).await?;
+    recovery.recovering = recovery.recovering.accepting(request.accepted);
     let mut state = recovery.state().await?;
     if state.is_open() {
         approve_key(&recovery, profile).await?;
@@ -49,6 +52,7 @@ pub async fn contribute(request: ContributionRequest<'_>, profile: &ActiveProfil
             is_share_submitted: false,
         });
     }
+    recovery.recovering.check_recipient().await?;
     let pin = recovery.check_pin().await?;
     describe_recovery(&state, pin, &recovery, profile).await?;
     approve_key(&recovery, profile).await?;

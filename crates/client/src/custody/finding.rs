@@ -102,9 +102,6 @@ pub struct RiskFinding {
     /// Whether the owner has accepted all the causes.
     #[serde(rename = "accepted")]
     pub is_accepted: bool,
-    /// Whether the finding is only a warning, because the profile used the service before cgs refused it.
-    #[serde(skip)]
-    pub(crate) is_tolerated: bool,
 }
 
 impl RiskFinding {
@@ -127,7 +124,6 @@ impl RiskFinding {
             text: text.into(),
             causes: causes.into_iter().collect(),
             is_accepted: false,
-            is_tolerated: false,
         }
     }
 
@@ -135,7 +131,7 @@ impl RiskFinding {
     #[must_use]
     pub fn is_blocking(&self) -> bool {
         let is_advice = matches!(self.concern, Concern::NoSay | Concern::UnconfirmedRecoveryKey);
-        !is_advice && !self.is_tolerated && !self.is_accepted
+        !is_advice && !self.is_accepted
     }
 }
 

@@ -70,10 +70,7 @@ impl Survey {
         findings.extend(self.setup.iter().cloned());
         let mut concerns = findings.iter().map(|found| found.concern);
         let nodes = concerns.find(|concern| matches!(concern, Concern::VirtualPlatform | Concern::UnattestedProgram));
-        findings.extend(self.keys.findings(nodes).into_iter().map(|finding| RiskFinding {
-            is_tolerated: finding.concern == Concern::TransferableKey && self.state.tolerates_transferable_key,
-            ..finding
-        }));
+        findings.extend(self.keys.findings(nodes));
         if self.custody.head().is_some() {
             findings.extend(self.check_decryptors());
         }

@@ -27,13 +27,6 @@ pub(crate) struct GateState {
     pub(super) accepted: Option<AcceptedRisks>,
     /// The cause that identifies the version last shown, for each contract and each policy.
     pub(super) shown: BTreeMap<String, String>,
-    /// Whether the profile used its service before keys could be bound, in which case the field is absent.
-    #[serde(default = "absent")]
-    pub(super) tolerates_transferable_key: bool,
-}
-
-fn absent() -> bool {
-    true
 }
 
 /// The result of a profile's last verification.
@@ -75,9 +68,6 @@ impl Profiles {
     /// See [`Self::load`] and [`Self::remember`].
     pub fn make_strict(&self, name: &str) -> Result<()> {
         self.load(name)?;
-        if !self.is_strict(name).unwrap_or(false) {
-            self.update_gate_state(name, |state| state.tolerates_transferable_key = false)?;
-        }
         self.remember(name, STRICT_FILE, &true)
     }
 

@@ -3,7 +3,7 @@
 use protocol::handover::{KeyApproval, Offer, Successors, WaitingSuccessor};
 
 use super::new_key::KeyRequirements;
-use crate::{ClientError, Result, Service, Witnesses, witnesses::key_id};
+use crate::{ClientError, Result, Service, Witnesses, custody::RequiredProof, witnesses::key_id};
 
 impl Service {
     /// Returns the nodes that offer to take over the service. Their evidence has not been verified.
@@ -37,10 +37,14 @@ impl Service {
         }
         let custody = self.custody().await?.head();
         let pinned = Witnesses::of(self).await?.binding;
+        let proof = self
+            .gate_profile()
+            .map(|(profiles, name)| profiles.required_proof(name, &[]));
         let requirements = KeyRequirements {
             pinned: pinned.as_ref(),
             trusted: &self.gate_programs()?,
             policy,
+            proof: proof.transpose()?.unwrap_or(RequiredProof::Pinned),
         };
         requirements.check(Some(&offer.key)).map_err(refusal)?;
         self.send_approval(&KeyApproval { origin, custody }).await

@@ -11,8 +11,10 @@ use text_diff::one_line;
 
 use super::Recovery;
 use crate::{
-    API_VERSION, Body, NodePolicy, Result, Service, Witness, Witnesses, custody::is_trusted,
-    protection::TrustedPrograms, witnesses::key_id,
+    API_VERSION, Body, NodePolicy, Result, Service, Witness, Witnesses,
+    custody::{RequiredProof, is_trusted},
+    protection::TrustedPrograms,
+    witnesses::key_id,
 };
 
 const NOT_BOUND: &str = "its new key is not bound to a program, although the previous key was";
@@ -23,6 +25,7 @@ pub(crate) struct KeyRequirements<'a> {
     pub(crate) pinned: Option<&'a Binding>,
     pub(crate) trusted: &'a TrustedPrograms,
     pub(crate) policy: Option<&'a NodePolicy>,
+    pub(crate) proof: RequiredProof,
 }
 
 impl KeyRequirements<'_> {
@@ -41,11 +44,13 @@ impl KeyRequirements<'_> {
         };
         let program = &binding.program;
         let meets_policy = self.policy.map(|policy| matches!(policy.check(&proven), Ok(Ok(()))));
-        let is_known = self.pinned.is_none_or(|pinned| {
-            // A member that has not identified the previous program relies on the values that it expects.
+        // The service or its founder may have supplied both the pinned program and the policy.
+        let is_familiar = |pinned: &Binding| {
             let is_expected = !is_trusted(&pinned.program, self.trusted) && meets_policy == Some(true);
-            is_trusted(program, self.trusted) || pinned.program.admits(program) || is_expected
-        });
+            pinned.program.admits(program) || is_expected
+        };
+        let is_known = is_trusted(program, self.trusted)
+            || (self.proof == RequiredProof::Pinned && self.pinned.is_none_or(is_familiar));
         if !is_known || meets_policy == Some(false) {
             return Err(format!(
                 "its new key is bound to {program}, which your profile does not trust"

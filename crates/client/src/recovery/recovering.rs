@@ -2,7 +2,10 @@ use base64::prelude::*;
 use crypto::{Certificate, Zeroizing};
 use kv::TxId;
 use ledger::continuity::Continuity;
-use protocol::{custody::Origin, handover::KeyApproval};
+use protocol::{
+    custody::{Binding, CustodyChain, Origin, Risk},
+    handover::KeyApproval,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -12,12 +15,17 @@ use super::{
 };
 use crate::{
     API_VERSION, Body, ClientError, PinPolicy, Profile, Profiles, Result, Service,
+    custody::{KeyHistory, RequiredProof, refuse_retired_program, require_bound_history},
     endpoint::base_url,
     error::NodeFailures,
+    known_service::KnownService,
     pin::{Fork, Pin, PinFile},
     rollback_file::RollbackFile,
     witnesses::key_id,
 };
+
+const OUTDATED_BACKUP: &str = "A backup from before the last handover or recovery has this effect, so ask the operator \
+     to recover from a later one, or from the node that handed over";
 
 /// A member's connection to a service that is being recovered.
 ///
@@ -33,6 +41,7 @@ pub struct Recovering {
     rollback_file: RollbackFile,
     profiles: Profiles,
     name: String,
+    accepted: Vec<Risk>,
 }
 
 /// The service's response to a submitted recovery share.
@@ -135,9 +144,19 @@ impl Recovering {
                 rollback_file,
                 profiles: profiles.clone(),
                 name: name.to_owned(),
+                accepted: Vec::new(),
             });
         }
         Err(failures.into_error())
+    }
+
+    /// Accepts these risks for this recovery, in addition to those that the profile has accepted.
+    #[must_use]
+    pub fn accepting(self, risks: &[Risk]) -> Self {
+        Self {
+            accepted: risks.to_vec(),
+            ..self
+        }
     }
 
     /// Returns the service under its new identity, for governance API requests.
@@ -207,22 +226,17 @@ impl Recovering {
         let profile = self.profiles.load(&self.name)?;
         let known = self.profiles.known_service(&self.name, &profile)?;
         let chain = self.profiles.verified_chain(&self.name)?;
-        let verified = chain
-            .origins()
-            .find(|(_, origin)| origin.service_key == known.service_key);
-        let pinned = known
-            .witnesses
-            .as_ref()
-            .and_then(|witnesses| witnesses.binding.as_ref());
         let requirements = KeyRequirements {
-            pinned: pinned.or(verified.and_then(|(_, origin)| origin.binding.as_ref())),
+            pinned: pinned_binding(&known, &chain),
             trusted: &self.profiles.trusted_programs(&self.name)?,
             policy: profile.nodes.as_ref(),
+            proof: self.profiles.required_proof(&self.name, &self.accepted)?,
         };
         let recoveries = self.recoveries().await?;
         let last = recoveries.recoveries.last().cloned();
         if requirements.pinned.is_some() {
-            for recovery in link_recoveries(recoveries, &known.service_key, connection.service()).map_err(refusal)? {
+            let linked = link_recoveries(recoveries, &known.service_key, connection.service());
+            for recovery in linked.map_err(|why| refusal(format!("{why}. {OUTDATED_BACKUP}")))? {
                 recovery
                     .linked_key()
                     .and_then(|key| requirements.check(key))
@@ -243,11 +257,34 @@ impl Recovering {
         Ok(Some(key.origin.clone()))
     }
 
+    /// Runs every check of the programs that would receive the member's share: [`Self::check_key`], that the service has
+    /// not returned to a program that it replaced and, in a strict profile, that all its keys were bound (D96).
+    ///
+    /// # Errors
+    /// [`ClientError::NotProven`], or [`ClientError::Blocked`] for a risk that can be [accepted](Self::accepting).
+    pub async fn check_recipient(&self) -> Result<()> {
+        let origin = self.check_key().await?;
+        let known = self
+            .profiles
+            .known_service(&self.name, &self.profiles.load(&self.name)?)?;
+        let verified = self.profiles.verified_chain(&self.name)?;
+        if let Some((pinned, new)) = pinned_binding(&known, &verified).zip(origin.and_then(|origin| origin.binding)) {
+            refuse_retired_program(&verified, &pinned.program, &new.program, &self.accepted)?;
+        }
+        if self.profiles.required_proof(&self.name, &self.accepted)? == RequiredProof::WholeHistory {
+            let chain = self.service.custody().await?.chain;
+            let current = key_id(self.service.connection().service())?;
+            let trusted = self.profiles.trusted_programs(&self.name)?;
+            require_bound_history(&KeyHistory::verify(&chain, &current, &trusted))?;
+        }
+        Ok(())
+    }
+
     /// Approves the recovered service's key, if it has an origin and the caller is a voting member. Clients follow the
     /// recovery of a bound key only once a majority has done so. Returns the approved origin.
     ///
     /// # Errors
-    /// See [`Self::check_key`] and, with [`PinPolicy::Enforce`], [`Self::check_pin`].
+    /// See [`Self::check_recipient`] and, with [`PinPolicy::Enforce`], [`Self::check_pin`].
     pub async fn approve_key(&self, policy: PinPolicy) -> Result<Option<Origin>> {
         let Some(origin) = self.check_key().await?.filter(|origin| !origin.is_handover()) else {
             return Ok(None);
@@ -263,6 +300,7 @@ impl Recovering {
             return Ok(None);
         }
         self.service.check_predecessor().await?;
+        self.check_recipient().await?;
         if policy == PinPolicy::Enforce {
             self.check_pin().await?;
         }
@@ -311,12 +349,12 @@ impl Recovering {
     /// ledger, including an older one.
     ///
     /// # Errors
-    /// See [`Self::check_key`] and [`Self::check_pin`].
+    /// See [`Self::check_recipient`] and [`Self::check_pin`].
     /// Returns [`ClientError::ServiceLives`] if the original service is responding again, or
     /// [`ClientError::Refused`] if the share is wrong or the service is not waiting for shares.
     pub async fn submit_share(&self, share: &[u8], policy: PinPolicy) -> Result<ShareReceipt> {
         self.service.check_predecessor().await?;
-        self.check_key().await?;
+        self.check_recipient().await?;
         if policy == PinPolicy::Enforce {
             self.check_pin().await?;
             self.service.report_rollback().await?;
@@ -336,4 +374,16 @@ impl Recovering {
             .await?
             .json("the response to the recovery share submission")
     }
+}
+
+/// Returns the binding of the key that a profile has pinned, if the profile knows that key to be bound.
+fn pinned_binding<'a>(known: &'a KnownService, verified: &'a CustodyChain) -> Option<&'a Binding> {
+    let reported = known
+        .witnesses
+        .as_ref()
+        .and_then(|witnesses| witnesses.binding.as_ref());
+    let origin = verified
+        .origins()
+        .find(|(_, origin)| origin.service_key == known.service_key);
+    reported.or(origin.and_then(|(_, origin)| origin.binding.as_ref()))
 }

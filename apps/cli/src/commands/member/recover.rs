@@ -7,7 +7,7 @@ use toolkit::{
     files::extend,
 };
 
-use crate::context::Context;
+use crate::{context::Context, support::gate::AcceptArgs};
 
 /// Vote to open a recovered service and submit your recovery share
 ///
@@ -21,7 +21,9 @@ use crate::context::Context;
 ///
 /// If the service key was bound to its program, the new key must be bound to a program that your profile
 /// trusts, even with --accept-rollback. The command then signs the new key, and otherwise exits with
-/// code 13. Clients follow the recovery once a majority of the voting members have signed.
+/// code 13. Clients follow the recovery once a majority of the voting members have signed. A strict
+/// profile also exits with code 12 unless all the service's keys were bound to programs that it trusts,
+/// or you have accepted that risk.
 ///
 /// If these checks pass, the command shows the last recovered transaction, votes to open the service if
 /// the vote is still pending, and then decrypts and submits your share. Neither the share nor its key
@@ -48,6 +50,8 @@ pub(crate) struct MemberRecoverArgs {
     /// Exit with code 6 instead of waiting for other members' votes
     #[arg(long)]
     no_wait: bool,
+    #[command(flatten)]
+    risks: AcceptArgs,
 }
 
 pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
@@ -55,6 +59,7 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
         url: args.url.as_deref(),
         encryption_key: args.encryption_key.as_deref(),
         waits: !args.no_wait,
+        accepted: args.risks.risks(),
     };
     let contribution = contribute(request, &context.active_profile()?).await?;
     show(&contribution, context)?;
