@@ -41,12 +41,12 @@ pub(super) struct Settings {
     service_cert_base64: Option<String>,
     #[command(flatten)]
     discovery: DiscoverySettings,
-    /// Require nodes to attest to this launch measurement, as in `cgs login`
-    #[arg(long, env = "ccrgovNodeMeasurement", value_name = "HEX", value_parser = hex::<96>)]
-    expect_measurement: Option<String>,
-    /// Require nodes to attest to this host data, as in `cgs login`
-    #[arg(long, env = "ccrgovNodeHostData", value_name = "HEX", value_parser = hex::<64>)]
-    expect_host_data: Option<String>,
+    /// Require nodes to attest to this launch measurement, as in `cgs login`. Separate alternatives with commas
+    #[arg(long, env = "ccrgovNodeMeasurement", value_name = "HEX", value_parser = hex::<96>, value_delimiter = ',')]
+    expect_measurement: Vec<String>,
+    /// Require nodes to attest to this host data, as in `cgs login`. Separate alternatives with commas
+    #[arg(long, env = "ccrgovNodeHostData", value_name = "HEX", value_parser = hex::<64>, value_delimiter = ',')]
+    expect_host_data: Vec<String>,
     /// How the clean room authenticates: SnpAttestation or LocalIdp
     #[arg(long, env = "ccrgovAuthMode", default_value = "SnpAttestation", value_name = "MODE")]
     auth_mode: String,
@@ -185,7 +185,10 @@ impl Settings {
 
     /// Returns the attestation policy that the service's nodes must meet, if one is configured.
     fn nodes(&self) -> Option<NodePolicy> {
-        NodePolicy::promised(self.expect_measurement.as_deref(), self.expect_host_data.as_deref())
+        NodePolicy::promised_any(
+            self.expect_measurement.iter().map(String::as_str),
+            self.expect_host_data.iter().map(String::as_str),
+        )
     }
 
     pub(super) fn credentials(&self) -> Result<Credentials> {

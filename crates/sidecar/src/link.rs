@@ -22,7 +22,7 @@ use client::{
 use crypto::Certificate;
 use futures_util::future::BoxFuture;
 use http::Method;
-use protocol::{consent::code::CUSTODY_CHANGED, custody::CustodyHead};
+use protocol::{codes::NONCE_UNKNOWN, consent::code::CUSTODY_CHANGED, custody::CustodyHead};
 use tokio::sync::Notify;
 
 use crate::{Discovery, Result, Secret, SidecarError};
@@ -272,6 +272,7 @@ impl Link {
     ) -> Result<(Answer, CustodyHead)> {
         let is_repeated = AtomicBool::new(false);
         let reported = &Mutex::new(CustodyHead::default());
+        let unavailable = &Mutex::new(None);
         let request = |service: Arc<Service>| {
             let method = method.clone();
             let body = body.clone();
@@ -291,10 +292,22 @@ impl Link {
             async move {
                 let (answer, head) = with_custody_head(known, sending).await;
                 *reported.lock().unwrap_or_else(PoisonError::into_inner) = head;
+                if let Some(refusal) = answer.as_ref().ok().filter(|answer| answer.status == 503) {
+                    *unavailable.lock().unwrap_or_else(PoisonError::into_inner) = Some(refusal.clone());
+                }
                 answer
             }
         };
-        let answer = self.live.send(retry == Retry::Idempotent, request).await?;
+        let mut answer = self.live.send(retry == Retry::Idempotent, request).await?;
+        // A temporary refusal can use up the request's nonce, so that the retry fails for that reason instead.
+        if let Some(cause) = unavailable.lock().unwrap_or_else(PoisonError::into_inner).take()
+            && answer
+                .clone()
+                .success()
+                .is_err_and(|why| why.code() == Some(NONCE_UNKNOWN))
+        {
+            answer = cause;
+        }
         Ok((answer, *reported.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 

@@ -415,9 +415,15 @@ impl CleanRoom {
                 )
                 .await
         };
+        let may_have_spent_nonce = |why: &SidecarError| {
+            matches!(why, SidecarError::Service(why @ ClientError::Refused { status: 503, .. })
+                if retry == Retry::Idempotent || !why.is_outcome_unknown())
+        };
         for _ in 0..MAX_NONCES {
             match send(body).await {
-                Err(why) if why.needs_nonce() => body.extend(self.credentials.fresh_proof(&self.nonce().await?).await?),
+                Err(why) if why.needs_nonce() || (body.contains_key("nonce") && may_have_spent_nonce(&why)) => {
+                    body.extend(self.credentials.fresh_proof(&self.nonce().await?).await?)
+                }
                 settled => return settled,
             }
         }

@@ -12,8 +12,8 @@ use crate::sidecar::place::Sidecar;
 
 const CLEAN_ROOM: &str = "kvm --certificates chain";
 
-/// Deposits a key, and returns a running clean room with the key's path in its API.
-async fn clean_room_with_key(host: &Host, strict: &StrictService<'_>) -> Result<(Sidecar, String)> {
+/// Deposits a key for clean rooms with fresh evidence, and returns the key's path in the sidecar's API.
+pub async fn deposit_key(strict: &StrictService<'_>) -> Result<String> {
     let service = &strict.service;
     let api = service.api()?;
     api.put("/app/contracts/c", &json!({"data": "text"}))
@@ -25,24 +25,33 @@ async fn clean_room_with_key(host: &Host, strict: &StrictService<'_>) -> Result<
         "x-ms-sevsnpvm-launchmeasurement": "22".repeat(48),
         "x-ms-sevsnpvm-hostdata": "00".repeat(32),
         "x-ms-sevsnpvm-is-debuggable": false,
+        "container-nonce-bound": true,
     });
     let policy = json!({"contractId": "c", "type": "add", "claims": claims});
     service.pass(&[action("set_clean_room_policy", &policy)]).await?;
     let stored = api
         .put("/app/contracts/c/secrets/key", &json!({"value": "the key"}))
         .await?;
-    let path = format!(
+    Ok(format!(
         "/secrets/{}",
         stored.expect_status(200)?.json()?["secretId"].as_str().ok_or("no ID")?
-    );
-    let sidecar = Sidecar::spawn_in(
+    ))
+}
+
+/// Starts a clean room that requires the nodes to run one of the trusted images.
+pub fn start_clean_room(host: &Host, strict: &StrictService<'_>) -> Result<Sidecar> {
+    let measurements = [OLD, NEW]
+        .map(|image| strict.images[image].measurement.as_str())
+        .join(",");
+    let options = ["--contract", "c", "--expect-measurement", &measurements];
+    Sidecar::spawn_in(
         &host.launcher(CLEAN_ROOM),
-        &service.node,
+        &strict.service.node,
         "sidecar",
-        &["--contract", "c"],
+        &options,
         &[],
-    )?;
-    Ok((sidecar.ready()?, path))
+    )?
+    .ready()
 }
 
 pub async fn add_node(strict: &mut StrictService<'_>, image: usize) -> Result<Node> {
@@ -66,7 +75,8 @@ fn d81_cluster_hands_over_and_its_profiles_and_sidecars_follow() -> Result<()> {
         strict.add_member().await?;
         let backup = add_node(&mut strict, OLD).await?;
         strict.log_in("absent", 1, &[OLD, NEW])?;
-        let (sidecar, key) = clean_room_with_key(&host, &strict).await?;
+        let key = deposit_key(&strict).await?;
+        let sidecar = start_clean_room(&host, &strict)?;
         assert_eq!(sidecar.post(&key)?.json(200)?["value"], "the key");
 
         let mut previous = strict.hand_over(NEW).await?;

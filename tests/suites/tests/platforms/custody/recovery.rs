@@ -3,8 +3,10 @@
 use serde_json::json;
 use suites::{API_VERSION, Member, Result, action};
 
+use super::handover::{deposit_key, start_clean_room};
 use super::strict_service::{NEW, OLD, StrictService, UNTRUSTED};
 use crate::platforms::host::isolated;
+use crate::rekey::founded::{Founded, RecoveryKey};
 
 #[test]
 #[ignore = "needs user namespaces, /dev/fuse"]
@@ -69,5 +71,91 @@ fn d82_members_follow_and_give_shares_only_to_a_program_that_they_trust() -> Res
             .expect_success("cgs member list")?;
         assert_ne!(pinned()?, before);
         strict.assert_keys(&[OLD, NEW], &["bound", "bound"])
+    })
+}
+
+/// Requires `cgs member recover` to exit with `code`, before it has voted or sent a share.
+async fn assert_refused(strict: &StrictService<'_>, profile: &str, code: i32, reason: &str) -> Result<()> {
+    let refused = strict.cgs(profile, &["member", "recover", "--accept-rollback"])?;
+    assert!(refused.code == code && refused.stderr.contains(reason), "{refused:?}");
+    assert_eq!(strict.service.node.status().await?, "Recovering");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d96_strict_profile_without_a_pinned_key_sends_no_share() -> Result<()> {
+    isolated(async |host| {
+        let mut strict = StrictService::found(&host).await?;
+        // Without an image, a profile adopts the join policy, which the founder has chosen.
+        strict.admit(UNTRUSTED).await?;
+        strict.log_in("adopting", 0, &[])?;
+        strict.service.node = strict.recovering_node(strict.launcher(UNTRUSTED))?;
+        strict.service.node.start().await?;
+        assert_refused(&strict, "adopting", 13, "does not trust").await?;
+        strict.service.node.kill()?;
+
+        // The founder can put any encrypted share into the ledger of a service without a TEE.
+        let directory = host.directory.join("forged");
+        std::fs::create_dir(&directory)?;
+        let key = RecoveryKey::generate()?;
+        std::fs::write(directory.join("founder_enc_privk.pem"), &key.private)?;
+        let forged = Founded::start_in(directory, &key, Vec::new(), "auto").await?;
+        forged.consortium.open(&forged.node).await?;
+        strict.service = forged;
+        let mut genuine = strict.recovering_node(strict.launcher(OLD))?;
+        genuine.start().await?;
+        let mut earlier = std::mem::replace(&mut strict.service.node, genuine);
+        strict.log_in_only("attesting", 0, &[OLD])?;
+        assert_refused(&strict, "attesting", 12, "--accept unproven-custody").await?;
+        strict.service.node.kill()?;
+
+        std::mem::swap(&mut strict.service.node, &mut earlier);
+        strict.service.node = strict.recovering_node(Vec::new())?;
+        strict.service.node.start().await?;
+        strict.log_in_only("new", 0, &[])?;
+        assert_refused(&strict, "new", 12, "--accept unproven-custody").await?;
+        let accepting = ["member", "recover", "--accept-rollback", "--accept", "unproven-custody"];
+        strict.cgs("new", &accepting)?.expect_success("cgs member recover")?;
+        suites::wait_until_recovered(&strict.service.node).await
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d96_recovery_with_a_replaced_program_needs_acceptance() -> Result<()> {
+    isolated(async |host| {
+        let mut strict = StrictService::found(&host).await?;
+        strict.hand_over(NEW).await?.kill()?;
+        strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
+        strict.service.node.start().await?;
+        assert_refused(&strict, "founder", 12, "have since replaced").await?;
+        strict.everyone(&["member", "recover", "--accept", "unproven-custody"])?;
+        suites::wait_until_recovered(&strict.service.node).await?;
+        strict.assert_keys(&[OLD, NEW], &["bound", "bound", "bound"])
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn clean_room_with_fresh_evidence_learns_that_a_member_has_not_confirmed() -> Result<()> {
+    isolated(async |host| {
+        let mut strict = StrictService::found(&host).await?;
+        strict.add_member().await?;
+        strict.add_member().await?;
+        let key = deposit_key(&strict).await?;
+        strict.everyone(&["member", "list"])?;
+        let late = strict.service.consortium.members.pop().ok_or("no member")?;
+        strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
+        strict.service.node.start().await?;
+        strict.everyone(&["member", "recover"])?;
+
+        let sidecar = start_clean_room(&host, &strict)?;
+        assert_eq!(sidecar.post(&key)?.json(503)?["error"]["code"], "RecoveryNotConfirmed");
+        strict
+            .cgs(&late.name, &["member", "recover"])?
+            .expect_success("cgs member recover")?;
+        assert_eq!(sidecar.post(&key)?.json(200)?["value"], "the key");
+        Ok(())
     })
 }

@@ -59,17 +59,22 @@ impl<'a> StrictService<'a> {
 
     /// Creates a strict profile that trusts `images`. Each profile has its own directory.
     pub fn log_in(&self, profile: &str, member: usize, images: &[usize]) -> Result<()> {
+        self.log_in_only(profile, member, images)?;
+        // A profile learns the members with its first request.
+        self.cgs(profile, &["member", "list"])?
+            .expect_success("cgs member list")
+            .map(drop)
+    }
+
+    /// Like [`Self::log_in`], but the profile learns nothing about the service.
+    pub fn log_in_only(&self, profile: &str, member: usize, images: &[usize]) -> Result<()> {
         let options = [self.options(images), vec!["--strict"]].concat();
         let member = &self.service.consortium.members[member];
         let login = self
             .service
             .node
             .log_in(&self.profiles(profile), profile, member, &options)?;
-        login.expect_success("cgs login")?;
-        // A profile learns the members with its first request.
-        self.cgs(profile, &["member", "list"])?
-            .expect_success("cgs member list")
-            .map(drop)
+        login.expect_success("cgs login").map(drop)
     }
 
     pub fn profiles(&self, profile: &str) -> PathBuf {
@@ -143,7 +148,8 @@ impl<'a> StrictService<'a> {
 
     /// Kills the node, and prepares a node that recovers its ledger through `launcher`.
     pub fn recovering_node(&mut self, launcher: Vec<OsString>) -> Result<Node> {
-        let directory = self.host.directory.join(self.service.unique("recovered"));
+        let name = self.service.unique("recovered");
+        let directory = self.service.directory.join(name);
         let lost = &mut self.service.node;
         lost.kill()?;
         let settings = Settings {
