@@ -47,6 +47,9 @@ const CHUNK_LEN: usize = 256 << 10;
 pub(crate) const NOT_FOUND: &str = "DataNotFound";
 
 const DAMAGED: &str = "DataDamaged";
+const INVALID: &str = "DataInvalid";
+
+const ASK_FOR_LATEST: &str = "If the owner has refreshed the data, ask for its latest encrypted file.";
 
 /// Parses the data keys from the secret in which the owner stored them, either as a key file or as its base64 encoding.
 ///
@@ -182,6 +185,13 @@ impl OpenData {
                     names.join(", ")
                 );
                 Err(SidecarError::input(NOT_FOUND, message))
+            }
+            (None, Some(SidecarError::Input { code: INVALID, .. })) if names.len() > 1 => {
+                let message = format!(
+                    "The granted key decrypts none of {}. {ASK_FOR_LATEST}",
+                    names.join(", ")
+                );
+                Err(SidecarError::input(INVALID, message))
             }
             (None, why) => Err(why.unwrap_or_else(|| SidecarError::input(NOT_FOUND, "No data file was found."))),
         }
@@ -332,7 +342,10 @@ pub(crate) fn read_error(file: &str, why: &io::Error) -> SidecarError {
         None if why.kind() == io::ErrorKind::NotFound => {
             return SidecarError::input(NOT_FOUND, format!("The file {file} was not found."));
         }
-        _ => "DataInvalid",
+        Some(AgeError::OtherKey) => {
+            return SidecarError::input(INVALID, format!("{file} cannot be decrypted: {why}. {ASK_FOR_LATEST}"));
+        }
+        _ => INVALID,
     };
     SidecarError::input(code, format!("{file} cannot be decrypted: {why}."))
 }

@@ -175,6 +175,19 @@ async fn requested_version_opens_only_the_file_that_was_granted_last() {
 }
 
 #[tokio::test]
+async fn outdated_files_are_all_named_with_advice() {
+    let earlier = Store::new();
+    let files = [earlier.put("one", 1, b"a"), earlier.put("two", 2, b"b")];
+    let grant = Store::new().grant(&GrantedFiles::Any);
+    for count in [1, 2] {
+        let given: Vec<&Path> = files.iter().take(count).map(PathBuf::as_path).collect();
+        let why = read(&grant, &given).await.unwrap_err().to_string();
+        assert!(why.contains(ASK_FOR_LATEST), "{why}");
+        assert!(given.iter().all(|file| why.contains(file.to_str().unwrap())), "{why}");
+    }
+}
+
+#[tokio::test]
 async fn damaged_file_is_reported_as_damaged() {
     let store = Store::new();
     let file = store.put("t", 1, &vec![7; 300_000]);
