@@ -28,3 +28,22 @@ pub fn check_firmware(model: &str, version: &str) -> Result<(), String> {
         )),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::check_firmware;
+
+    #[test]
+    fn every_component_must_meet_the_minimum_of_a_known_model() {
+        for (model, version, is_accepted) in [
+            ("00a00f11", "db18000000000000", true),
+            ("00a00f11", "dc18000000000004", true),
+            ("00a00f11", "da18000000000004", false),
+            ("00a00f11", "ff17000000000004", false),
+            ("00a00f11", "db18", false),
+            ("00c00f00", "ffffffffffffffff", false),
+        ] {
+            assert_eq!(check_firmware(model, version).is_ok(), is_accepted, "{model} {version}");
+        }
+    }
+}

@@ -101,6 +101,27 @@ pub fn read(ledger: &Path) -> Result<Vec<Entry>> {
     Ok(entries)
 }
 
+/// Returns the entries that follow `committed` in the same view, which a host can find in a node's Raft log by their IVs.
+///
+/// # Errors
+/// Fails if a file cannot be read, or if an entry does not follow the documented format.
+pub fn read_raft_log(log: &Path, committed: &Entry) -> Result<Vec<Entry>> {
+    let mut bytes = Vec::new();
+    for file in std::fs::read_dir(log)? {
+        bytes.extend(std::fs::read(file?.path())?);
+    }
+    let mut entries = Vec::new();
+    for seqno in committed.seqno + 1.. {
+        let iv = [&seqno.to_le_bytes()[..], &committed.view.to_le_bytes()].concat();
+        let found = bytes.windows(IV).position(|window| window == iv);
+        let Some(start) = found.and_then(|at| at.checked_sub(HEADER + TAG)) else {
+            break;
+        };
+        entries.push(Cursor { rest: &bytes[start..] }.entry()?);
+    }
+    Ok(entries)
+}
+
 fn read_chunk(bytes: &[u8], entries: &mut Vec<Entry>) -> Result<()> {
     let mut cursor = Cursor { rest: bytes };
     let table = usize::try_from(cursor.u64()?)?;
@@ -108,13 +129,7 @@ fn read_chunk(bytes: &[u8], entries: &mut Vec<Entry>) -> Result<()> {
         cursor.rest = bytes.get(HEADER..table).ok_or("the position table lies outside")?;
     }
     while !cursor.rest.is_empty() {
-        let whole = cursor.rest;
-        let header = cursor.bytes(HEADER)?;
-        let mut size = [0; 8];
-        size[..6].copy_from_slice(&header[2..]);
-        let size = usize::try_from(u64::from_le_bytes(size))?;
-        let body = cursor.bytes(size)?;
-        entries.push(read_entry(&whole[..HEADER + size], body)?);
+        entries.push(cursor.entry()?);
     }
     Ok(())
 }
@@ -158,6 +173,16 @@ impl<'a> Cursor<'a> {
     fn sized(&mut self) -> Result<&'a [u8]> {
         let size = usize::try_from(self.u64()?)?;
         self.bytes(size)
+    }
+
+    fn entry(&mut self) -> Result<Entry> {
+        let whole = self.rest;
+        let header = self.bytes(HEADER)?;
+        let mut size = [0; 8];
+        size[..6].copy_from_slice(&header[2..]);
+        let size = usize::try_from(u64::from_le_bytes(size))?;
+        let body = self.bytes(size)?;
+        read_entry(&whole[..HEADER + size], body)
     }
 
     fn table(&mut self) -> Result<Table> {

@@ -11,7 +11,7 @@ use suites::{
     wait_until_recovered,
 };
 
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A recovery key pair, in PEM.
 #[derive(Clone)]

@@ -24,12 +24,13 @@ enum Step {
     Deposit,
     Recover,
     Restart,
+    FailOver,
     CopyDisk,
     StartOldDisk,
 }
 
 /// Every history contains these steps, in a random order.
-const STEPS: [(Step, usize); 9] = [
+const STEPS: [(Step, usize); 10] = [
     (Step::Join, 3),
     (Step::Renew, 2),
     (Step::Remove, 2),
@@ -37,6 +38,7 @@ const STEPS: [(Step, usize); 9] = [
     (Step::Deposit, 7),
     (Step::Recover, 1),
     (Step::Restart, 1),
+    (Step::FailOver, 1),
     (Step::CopyDisk, 3),
     (Step::StartOldDisk, 2),
 ];
@@ -67,6 +69,8 @@ struct History<'a> {
     /// Disks that have not been started yet, each with the founder's identity at the time.
     old_disks: Vec<(Node, Member)>,
     stopped: Vec<Node>,
+    /// The entries that primaries ordered, but did not commit.
+    uncommitted: Vec<Entry>,
     /// The program that the founder tries to admit to each old disk.
     other: Option<&'a OtherProgram>,
 }
@@ -125,6 +129,7 @@ impl<'a> History<'a> {
             deposits: Vec::new(),
             old_disks: Vec::new(),
             stopped: Vec::new(),
+            uncommitted: Vec::new(),
         };
         history.copy_disk()?;
         if joins_before_opening {
@@ -166,6 +171,7 @@ impl<'a> History<'a> {
                 self.service.node.kill()?;
                 self.service.node.start().await?;
             }
+            Step::FailOver => self.fail_over(member).await?,
             Step::CopyDisk => self.copy_disk()?,
             Step::StartOldDisk if !self.old_disks.is_empty() => {
                 self.start_old_disk(index(random, self.old_disks.len())).await?;
@@ -230,6 +236,19 @@ impl<'a> History<'a> {
         self.service.complete_recovery(&keys).await
     }
 
+    /// Changes the primary during a rekey, and has `member` deposit under a higher threshold. A recovery then returns the
+    /// service to one node.
+    async fn fail_over(&mut self, member: usize) -> Result<()> {
+        let mut remains = self.service.fail_over().await?;
+        self.uncommitted.extend(remains.uncommitted);
+        self.service.pass(&[set_threshold(self.held.len())]).await?;
+        self.note_quorums().await?;
+        self.deposit(member).await?;
+        remains.other.kill()?;
+        self.stopped.extend([remains.old_primary, remains.other]);
+        self.recover(None).await
+    }
+
     fn copy_disk(&mut self) -> Result<()> {
         let current = self.service.consortium.first();
         let mut founder = suites::KeyFolder::existing(&self.service.directory).member(&current.name)?;
@@ -270,6 +289,7 @@ impl<'a> History<'a> {
         for node in &self.stopped {
             entries.extend(chunks::read(&node.ledger())?);
         }
+        entries.extend(self.uncommitted.iter().cloned());
         let mut seen = BTreeSet::new();
         entries.retain(|entry| seen.insert(entry.tag));
         let decryption = Decryption::new(&entries, self.keys)?;

@@ -2,6 +2,7 @@
 
 mod circle;
 mod decryption;
+mod failover;
 pub(crate) mod founded;
 pub(crate) mod histories;
 mod strict;

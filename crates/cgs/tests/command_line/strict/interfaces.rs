@@ -6,9 +6,11 @@ mod servers;
 
 use std::fs;
 
+use client::custody::Risk;
 use serde_json::{Value, json};
 
 use super::{Consortium, succeed};
+use crate::support::Node;
 use servers::{Client, Interface, Response, Server};
 
 const SECRET: &str = "synthetic-secret-of-birch";
@@ -220,6 +222,29 @@ fn unattested_program_stops_every_interface() {
     succeed(&consortium.birch, &["service verify", "member activate"]);
     consortium.show_study();
     consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "unattested-program", "Unverified program");
+}
+
+#[test]
+#[ignore = "needs CGS_SIMULATED_GUEST_BIN, user namespaces, /dev/fuse"]
+fn transferable_key_stops_every_interface() {
+    let start = |node: &mut Node| {
+        // Only a strict service binds its key.
+        node.configure(|node| node["command"]["start"]["strict"] = false.into());
+        node.start_in_guest();
+    };
+    let consortium = Consortium::found_by(start, Risk::UnattestedProgram);
+    consortium.decide_study_alone();
+    consortium.invite("");
+    consortium.log_in("--strict");
+    succeed(
+        &consortium.birch,
+        &[
+            "service verify --accept unattested-program --accept sole-decryptor",
+            "member activate",
+        ],
+    );
+    consortium.show_study();
+    consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "unproven-custody", "Service key");
 }
 
 #[test]

@@ -482,3 +482,43 @@ fn tee_restart_survives_power_loss_at_every_disk_operation() {
     let wrong: Vec<_> = wrong.into_iter().filter_map(Result::err).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
+
+#[tokio::test]
+async fn d80_joining_node_accepts_only_a_key_that_its_own_program_generated() {
+    let config = config::Config::parse(&Fixture::new().config.to_string()).unwrap();
+    let guest = Guest::new();
+    let attest = async |guest: &Guest| {
+        guest
+            .direct_access()
+            .unwrap()
+            .attest(&config, None, None)
+            .await
+            .unwrap()
+    };
+    let founder = attest(&guest).await;
+    let attester = new_key::Attester {
+        guest: &guest.direct_access().unwrap(),
+        node: &founder,
+        config: &config,
+    };
+    let node_key = founder.node_key().unwrap();
+    let key = new_key::NewKey::generate().unwrap();
+    let key = key.with_origin(Some(attester), node_key.public(), None).await.unwrap();
+    let id = key.key().public().id();
+    let mut origin = key.origin.unwrap();
+
+    let same = attest(&guest).await;
+    let other = attest(&guest.changed(|guest| guest.claims.measurement[0] ^= 1)).await;
+    assert_eq!(join::check_origin(&origin, &id, Some(&same)), Ok(()));
+    for (key, node, reason) in [
+        (id.as_str(), Some(&other), "does not admit this node"),
+        (id.as_str(), None, "no TEE"),
+        ("another", Some(&same), "another key"),
+    ] {
+        let why = join::check_origin(&origin, key, node).unwrap_err();
+        assert!(why.contains(reason), "{why}");
+    }
+    origin.origin.service_key = "another".into();
+    let why = join::check_origin(&origin, "another", Some(&same)).unwrap_err();
+    assert!(why.contains("something other than this origin"), "{why}");
+}
