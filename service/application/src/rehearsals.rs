@@ -32,7 +32,8 @@ fn last_drill_time(tx: &mut Tx, member: &str) -> Result<Option<i64>> {
 /// epoch.
 pub(crate) fn is_due(tx: &mut Tx, member: &str, now: i64) -> Result<bool> {
     let issued = tx.get(tables::RECOVERY_SHARES, &UNIT_KEY);
-    let issued = issued.and_then(|issued| RecoveryShares::from_json(&issued).ok());
+    let issued = issued.map(|issued| RecoveryShares::from_json(&issued)).transpose();
+    let issued = issued.map_err(|why| records::invalid_record(tables::RECOVERY_SHARES, why))?;
     if !issued.is_some_and(|issued| issued.encrypted_shares.contains_key(member)) {
         return Ok(false);
     }
@@ -65,6 +66,13 @@ mod tests {
         let record = json!({ "at": 0, "key": hex::encode(sha256(b"a key")), "request": "" });
         tx.put(RECOVERY_REHEARSALS, HOLDER, record.to_string());
         tx
+    }
+
+    #[test]
+    fn d78_unreadable_shares_do_not_count_as_none() {
+        let mut tx = with_completed_drill();
+        tx.put(tables::RECOVERY_SHARES, UNIT_KEY.to_vec(), "{");
+        assert_eq!(is_due(&mut tx, HOLDER, 0).unwrap_err().status, 500);
     }
 
     #[test]

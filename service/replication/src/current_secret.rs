@@ -28,7 +28,7 @@ pub fn current_secret<'a>(state: &State, secrets: &'a LedgerSecrets) -> Result<&
         (version, previous) = (record.introduces(stored.written.seqno), record.previous_ledger_secret);
     }
     // A recovery records its secret only when it completes.
-    if let Some(start) = recovery_start_seqno(state) {
+    if let Some(start) = recovery_start_seqno(state)? {
         (version, previous) = (start, None);
     }
     let fits = |secret: &&Secret| previous.is_none_or(|previous| previous.open(secret.key()).is_ok());

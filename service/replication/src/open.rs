@@ -72,7 +72,9 @@ pub fn open(options: Options, secrets: &LedgerSecrets, candidates: &[AesKey]) ->
     checkpoint.check(log.purged(), log.last_log_id())?;
     let (last_applied, membership) = loader.load_log(&log, &checkpoint)?;
     loader.check_end()?;
-    if let Some(since) = service::recovery_start_seqno(&loader.replay.state) {
+    let state = &loader.replay.state;
+    let unreadable = |why| ReplicationError::ledger("chunk files", state.tx_id().seqno, why);
+    if let Some(since) = service::recovery_start_seqno(state).map_err(unreadable)? {
         return Err(ReplicationError::RecoveryUnfinished { since });
     }
     check_format(&loader.replay.state)?;

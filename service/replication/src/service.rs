@@ -55,15 +55,18 @@ impl ServiceInfo {
 }
 
 /// Returns the first seqno of the disaster recovery that is in progress in `state`, if any.
-pub(crate) fn recovery_start_seqno(state: &State) -> Option<u64> {
-    let written = state.get(tables::SERVICE_INFO, &UNIT_KEY)?.written.seqno;
-    let service = ServiceInfo::from_state(state)
-        .ok()?
-        .filter(ServiceInfo::is_recovering)?;
+pub(crate) fn recovery_start_seqno(state: &State) -> Result<Option<u64>, LedgerError> {
+    let Some(stored) = state.get(tables::SERVICE_INFO, &UNIT_KEY) else {
+        return Ok(None);
+    };
+    let service = ServiceInfo::from_json(&stored.value)?;
+    if !service.is_recovering() {
+        return Ok(None);
+    }
     let created = service
         .current_service_create_txid
         .and_then(|created| created.parse::<TxId>().ok());
-    Some(created.map_or(written, |created| created.seqno))
+    Ok(Some(created.unwrap_or(stored.written).seqno))
 }
 
 /// Checks that `state`, which must end with a signature, belongs to the service with the `expected` certificate. An

@@ -80,7 +80,7 @@ pub(crate) fn add_claims(
         refusal: None,
         has_release: false,
     };
-    let voted = VotedLedgers::read(tx);
+    let voted = VotedLedgers::read(tx)?;
     let attestation = request.field("attestation").filter(|_| !voted.records.is_empty());
     if let Some(endorsement) = attestation.and_then(endorsement_in)
         && let Ok(verified) = voted.verify(context, &endorsement)?
@@ -136,20 +136,19 @@ struct VotedLedgers {
 }
 
 impl VotedLedgers {
-    fn read(tx: &mut Tx) -> Self {
+    fn read(tx: &mut Tx) -> Result<Self> {
         let records = tx.entries(LEDGERS);
         let recoveries = if records.is_empty() {
             Vec::new()
         } else {
             tx.entries(RECOVERIES)
         };
-        let mut numbered: Vec<(u64, Value)> = recoveries
-            .iter()
-            .filter_map(|(number, record)| {
-                let number = records::lossy(number).parse().ok()?;
-                Some((number, records::parse(RECOVERIES, record).ok()?))
-            })
-            .collect();
+        let mut numbered: Vec<(u64, Value)> = Vec::new();
+        for (number, record) in &recoveries {
+            let number = records::lossy(number).parse::<u64>();
+            let number = number.map_err(|why| records::invalid_record(RECOVERIES, why))?;
+            numbered.push((number, records::parse(RECOVERIES, record)?));
+        }
         numbered.sort_by_key(|(number, _)| *number);
         let key = |record: &Value, name: &str| {
             let certificate = Certificate::from_pem(record.text(name)?).ok()?;
@@ -158,10 +157,10 @@ impl VotedLedgers {
         let succession = |(_, record): &(u64, Value)| {
             Some((key(record, "previousServiceIdentity")?, key(record, "serviceIdentity")?))
         };
-        Self {
+        Ok(Self {
             own: numbered.iter().filter_map(succession).collect(),
             records,
-        }
+        })
     }
 
     /// Returns the verification result for a signed statement.

@@ -28,7 +28,7 @@ use crate::{
         release_with_transaction,
     },
     authorisation::authorise,
-    records::{self, ACCEPTED_CONTRACTS, JsonFields, SecretRecord, add_some, invalid},
+    records::{self, ACCEPTED_CONTRACTS, JsonFields, add_some, invalid},
     secrets::{
         self,
         grants::{OwnerService, is_data_grant, key_service, output_location, owner_of, owner_service},
@@ -145,13 +145,18 @@ fn own_grants(tx: &mut Tx, contract: &str, owner: &str) -> Result<Vec<OwnGrant>>
     let prefix = SecretId::prefix(owner);
     let mut own = BTreeMap::new();
     for contract in terms::lineage(tx, contract)?.iter().rev() {
-        let entries = tx.entries(&secrets::table(contract)).into_iter();
-        own.extend(entries.filter(|(id, _)| id.starts_with(prefix.as_bytes())));
+        let table = secrets::table(contract);
+        for (id, record) in tx.entries(&table) {
+            if id.starts_with(prefix.as_bytes()) {
+                own.insert(
+                    id,
+                    secrets::stored_value(&table, &records::parse(&table, &record)?)?.to_owned(),
+                );
+            }
+        }
     }
-    let grants = own.iter().filter_map(|(id, record)| {
+    let grants = own.iter().filter_map(|(id, grant)| {
         let id = records::lossy(id);
-        let record: Value = serde_json::from_slice(record).ok()?;
-        let grant = SecretRecord::new(&record).value?;
         let stored = grant_line(grant, STORE_LINE).and_then(|line| serde_json::from_str::<Value>(line).ok());
         Some(OwnGrant {
             name: id.strip_prefix(&prefix)?.to_owned(),

@@ -182,9 +182,8 @@ pub(crate) struct PreviousIdentity {
 pub(crate) fn previous_identity(context: &NodeContext, _: &Input) -> HandlerResult<PreviousIdentity> {
     let mut tx = context.committed_tx();
     let stored = tx.get(tables::SERVICE_PREVIOUS_SERVICE_IDENTITY, &kv::UNIT_KEY);
-    let stored = stored.and_then(|stored| serde_json::from_slice(&stored).ok());
-    let missing = || not_found("This service is not a recovery of a previous service.");
-    let previous_service_identity = stored.ok_or_else(missing)?;
+    let stored = stored.ok_or_else(|| not_found("This service is not a recovery of a previous service."))?;
+    let previous_service_identity = serde_json::from_slice(&stored).map_err(ApiError::internal)?;
     with_tx_id(
         json(&PreviousIdentity {
             previous_service_identity,

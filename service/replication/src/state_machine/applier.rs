@@ -278,7 +278,12 @@ impl Applier {
                 log_id,
             )?;
         }
-        if self.store.is_recovering() && service::recovery_start_seqno(&batch.committed.state).is_none() {
+        let unreadable = |why| ReplicationError::ledger("chunk files", last.seqno, why);
+        if self.store.is_recovering()
+            && service::recovery_start_seqno(&batch.committed.state)
+                .map_err(unreadable)?
+                .is_none()
+        {
             self.store.end_recovery()?;
         }
         self.shared.set_chunk_bytes(self.store.chunk_bytes());

@@ -166,6 +166,13 @@ fn the_subject_survives_a_new_contract_version() {
 }
 
 #[test]
+fn d78_unreadable_grant_is_not_hidden_from_its_owner() {
+    let mut tx = service();
+    tx.put(&secrets::table("c"), "ada_both", "{");
+    assert_eq!(own_grants(&mut tx, "c", "ada").unwrap_err().status, 500);
+}
+
+#[test]
 fn an_owner_sees_only_its_own_grants_and_no_address() {
     let mut tx = service();
     tx.put(ACCEPTED_CONTRACTS, "c", r#"{"data":1}"#);
