@@ -7,6 +7,7 @@ mod log;
 mod phrase;
 mod proof;
 mod receipt;
+mod runs;
 
 use askama::{Template, filters::Safe};
 use axum::extract::Path;
