@@ -37,6 +37,7 @@ pub mod check;
 pub mod checklist;
 mod consequences;
 pub mod consortium;
+pub mod execution;
 pub mod jobs;
 pub mod join_request;
 pub mod key_services;

@@ -7,10 +7,11 @@ use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
 use client::{CleanRoomResult, Event, Events, LogEntry, LogFilter, Names, Range, ReleaseDetails, ResultState};
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::{
     phrase::{self, LogPhrase},
-    runs::{Run, RunsBuilder, seqno},
+    runs::{EntryDetails, Run, RunsBuilder, seqno},
 };
 use crate::{
     context::{ContractContext, PageContext, PartContext},
@@ -121,6 +122,13 @@ struct LogRecords {
     results: BTreeMap<String, CleanRoomResult>,
 }
 
+impl LogRecords {
+    fn event_data(&self, entry: &LogEntry) -> Value {
+        let sealed = seqno(&entry.transaction_id).and_then(|seqno| self.events.get(&seqno));
+        phrase::event_data(entry, sealed.map(|event| &event.data))
+    }
+}
+
 /// Returns the latest runs up to sequence number `to`, newest first, and the URL of the page with older runs.
 async fn load(view: ContractContext<'_>, to: Option<u64>) -> Result<(Vec<Run>, Option<String>)> {
     let service = view.service();
@@ -147,7 +155,13 @@ async fn load(view: ContractContext<'_>, to: Option<u64>) -> Result<(Vec<Run>, O
     let mut runs = RunsBuilder::default();
     for entry in &entries {
         if let Some((phrase, result)) = describe(entry, &records, &view.names) {
-            runs.add(entry, phrase, result);
+            let event = (entry.kind == "event").then(|| records.event_data(entry));
+            let details = EntryDetails {
+                result,
+                release: records.releases.get(&entry.transaction_id),
+                execution: event.and_then(|data| serde_json::from_value(data).ok()),
+            };
+            runs.add(entry, phrase, details);
         }
     }
     let before = first.filter(|first| !is_complete && *first > 1);
@@ -246,10 +260,7 @@ fn describe(entry: &LogEntry, records: &LogRecords, names: &Names) -> Option<(Lo
             kind => phrase::release(kind, subject, records.releases.get(&entry.transaction_id)),
         },
         "charge" => phrase::charge(entry),
-        "event" => {
-            let event = seqno(&entry.transaction_id).and_then(|seqno| records.events.get(&seqno));
-            phrase::describe_event(entry, event.map(|event| &event.data))
-        }
+        "event" => phrase::event(&records.event_data(entry)),
         _ => LogPhrase::Fact(format!(
             "policy for {subject}: {}",
             entry.text.as_deref().unwrap_or_default()

@@ -100,18 +100,18 @@ pub(super) fn entry(entry: &LogEntry, names: &Names) -> Option<LogPhrase> {
     Some(LogPhrase::Act(actor_name(entry, names), log::activity_summary(entry)?))
 }
 
-/// Describes an event that a clean room logged. If the event's text is sealed, the log entry omits it, and the caller
-/// passes the event's data in `sealed`.
-pub(super) fn describe_event(entry: &LogEntry, sealed: Option<&Value>) -> LogPhrase {
+/// Returns the data of an event that a clean room logged. If the event's text is sealed, the log entry omits it, and the
+/// caller passes the event's data in `sealed`.
+pub(super) fn event_data(entry: &LogEntry, sealed: Option<&Value>) -> Value {
     match &entry.text {
         // The log stores the event's data as serialised JSON.
-        Some(text) => event(&serde_json::from_str(text).unwrap_or_else(|_| Value::from(text.as_str()))),
-        None => event(sealed.unwrap_or(&Value::Null)),
+        Some(text) => serde_json::from_str(text).unwrap_or_else(|_| Value::from(text.as_str())),
+        None => sealed.cloned().unwrap_or_default(),
     }
 }
 
 /// Extracts the message from an event's data.
-fn event(data: &Value) -> LogPhrase {
+pub(super) fn event(data: &Value) -> LogPhrase {
     let text = match (data, data.get("message")) {
         (Value::String(text), _) | (_, Some(Value::String(text))) => text.clone(),
         (Value::Null, _) => return LogPhrase::Fact("recorded an event that only the parties can read".into()),

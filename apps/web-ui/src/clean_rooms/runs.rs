@@ -2,12 +2,13 @@
 //!
 //! The ledger does not identify runs, and a clean room renews its evidence while it works. A run therefore ends where
 //! the next must have begun: when a key or consent check is requested again, a party changes its consent, or nothing
-//! happens for a day.
+//! happens for a day. `cgs room run` also records its workload's start and end, and requests each key twice.
 
 use std::collections::BTreeSet;
 
-use client::{LogEntry, ResultState};
+use client::{LogEntry, ReleaseDetails, ResultState};
 use protocol::owner_access::RENEWAL_KIND;
+use workflows::execution::ExecutionEvent;
 
 use super::phrase::LogPhrase;
 
@@ -22,6 +23,15 @@ pub(super) struct LogLine {
     pub(super) phrase: LogPhrase,
 }
 
+/// What the service's other records add to a log entry.
+#[derive(Debug, Default)]
+pub(super) struct EntryDetails<'a> {
+    /// The state of the result that the entry announces.
+    pub(super) result: Option<ResultState>,
+    pub(super) release: Option<&'a ReleaseDetails>,
+    pub(super) execution: Option<ExecutionEvent>,
+}
+
 /// The log lines from the start of one clean room until the start of the next.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Run {
@@ -29,12 +39,17 @@ pub(super) struct Run {
     /// Whether the clean room's evidence is known to have satisfied the attestation policy, because the clean room
     /// received a key release or charged a budget during this run.
     pub(super) is_proven: bool,
+    /// Whether any key went to a trusted host, or `None` if the details of no key release are known.
+    pub(super) is_on_trusted_host: Option<bool>,
     /// Names of the parties whose consent was withdrawn when the run began.
     pub(super) withdrawn: Vec<String>,
     /// The state of the run's most recent result.
     pub(super) result: Option<ResultState>,
     /// The items released to the clean room during this run.
     items: BTreeSet<String>,
+    /// The digest of the evidence for the latest key release.
+    evidence: Option<String>,
+    is_executing: bool,
     is_over: bool,
 }
 
@@ -59,8 +74,7 @@ pub(super) struct RunsBuilder {
 }
 
 impl RunsBuilder {
-    /// Adds a log line. `result` is the state of the result that the entry announces, if any.
-    pub(super) fn add(&mut self, entry: &LogEntry, phrase: LogPhrase, result: Option<ResultState>) {
+    pub(super) fn add(&mut self, entry: &LogEntry, phrase: LogPhrase, details: EntryDetails<'_>) {
         if let (true, LogPhrase::Act(party, _)) = (entry.kind == "consent" && entry.subject.is_none(), &phrase) {
             self.withdrawn.retain(|other| other != party);
             if entry.text.as_deref() == Some("withdrawn") {
@@ -76,12 +90,15 @@ impl RunsBuilder {
         // One run can renew its tokens for an owner's services any number of times.
         let is_renewal = entry.kind == "release" && entry.text.as_deref() == Some(RENEWAL_KIND);
         let item = (entry.kind == "release" && !is_renewal).then(|| format!("{:?} {:?}", entry.text, entry.subject));
+        let evidence = details.release.map(|details| &details.release.evidence_digest);
         let is_next = self.runs.last().is_none_or(|run| {
             let last = run.lines.iter().rev().find_map(|line| line.at);
             let has_paused = last
                 .zip(line.at)
                 .is_some_and(|(last, at)| at.saturating_sub(last) > RUN_GAP_SECONDS);
-            run.is_over || has_paused || item.as_ref().is_some_and(|item| run.items.contains(item))
+            let is_same_room = run.is_executing && evidence.is_some() && evidence == run.evidence.as_ref();
+            let is_repeated = item.as_ref().is_some_and(|item| run.items.contains(item));
+            run.is_over || has_paused || (is_repeated && !is_same_room)
         });
         if is_next && !is_of_member {
             self.runs.push(Run {
@@ -94,9 +111,21 @@ impl RunsBuilder {
         run.is_over |= entry.kind == "consent";
         run.is_proven |= item.is_some() || is_renewal || entry.kind == "charge";
         run.items.extend(item);
+        if let Some(ReleaseDetails {
+            release, trusted_host, ..
+        }) = details.release
+        {
+            run.evidence = Some(release.evidence_digest.clone());
+            run.is_on_trusted_host = run.is_on_trusted_host.max(Some(trusted_host.is_some()));
+        }
+        match details.execution {
+            Some(ExecutionEvent::Started { .. }) => run.is_executing = true,
+            Some(ExecutionEvent::Ended { .. }) => run.is_over = true,
+            None => {}
+        }
         // Only clean room entries set the run's result state, because a member's entry can be about reviewing or
         // opening the result of a previous run.
-        run.result = result.filter(|_| !is_of_member).or(run.result);
+        run.result = details.result.filter(|_| !is_of_member).or(run.result);
         run.lines.push(line);
     }
 
@@ -125,7 +154,7 @@ mod tests {
                 "consent" => LogPhrase::Act("Ada".into(), (*text).into()),
                 _ => LogPhrase::Fact((*text).into()),
             };
-            runs.add(&serde_json::from_value(entry).unwrap(), phrase, None);
+            runs.add(&serde_json::from_value(entry).unwrap(), phrase, EntryDetails::default());
         }
         runs.finish()
     }
@@ -149,6 +178,41 @@ mod tests {
     }
 
     #[test]
+    fn recorded_execution_is_one_run_and_shows_its_trusted_host() {
+        let mut runs = RunsBuilder::default();
+        // The second clean room is killed, and the third finds no data.
+        for (evidence, steps) in [
+            ("a", &["consent", "key", "started", "key", "ended"][..]),
+            ("b", &["consent", "key", "started", "key"]),
+            ("c", &["consent", "started", "ended"]),
+        ] {
+            for step in steps {
+                let execution = serde_json::from_value(json!({ "execution": step, "workload": "sh" })).ok();
+                let kind = if execution.is_some() { "event" } else { "release" };
+                let entry = json!({ "transactionId": "2.1", "kind": kind, "text": step });
+                let release = json!({
+                    "seqno": 1, "transactionId": "2.1", "kind": step, "item": "", "evidenceDigest": evidence,
+                    "policy": "contract", "policyVersion": "", "trustedHost": "Elm",
+                });
+                let release: ReleaseDetails = serde_json::from_value(release).unwrap();
+                let details = EntryDetails {
+                    result: None,
+                    release: execution.is_none().then_some(&release),
+                    execution,
+                };
+                runs.add(
+                    &serde_json::from_value(entry).unwrap(),
+                    LogPhrase::Fact(String::new()),
+                    details,
+                );
+            }
+        }
+        let runs = runs.finish();
+        assert_eq!(lengths(&runs), [3, 4, 5]);
+        assert!(runs.iter().all(|run| run.is_on_trusted_host == Some(true)));
+    }
+
+    #[test]
     fn token_renewals_continue_the_run() {
         let renewal = ("release", RENEWAL_KIND, 900);
         assert_eq!(lengths(&runs(&[("release", "secret", 0), renewal, renewal])), [3]);
@@ -158,11 +222,19 @@ mod tests {
     fn opening_earlier_result_keeps_current_run_state() {
         let entry: LogEntry = serde_json::from_value(json!({ "transactionId": "2.1", "kind": "result" })).unwrap();
         let mut runs = RunsBuilder::default();
-        runs.add(&entry, LogPhrase::Fact("announced".into()), Some(ResultState::Pending));
+        let with_state = |state| EntryDetails {
+            result: Some(state),
+            ..EntryDetails::default()
+        };
+        runs.add(
+            &entry,
+            LogPhrase::Fact("announced".into()),
+            with_state(ResultState::Pending),
+        );
         runs.add(
             &entry,
             LogPhrase::Act("Birch".into(), "opened".into()),
-            Some(ResultState::Approved),
+            with_state(ResultState::Approved),
         );
         assert_eq!(runs.finish()[0].result, Some(ResultState::Pending));
     }

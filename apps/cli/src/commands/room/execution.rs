@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use sidecar::CleanRoom;
 use toolkit::error::{CliError, Result};
+use workflows::execution::ExecutionEvent;
 
 use crate::context::Context;
 
@@ -22,7 +23,9 @@ pub(super) struct Execution {
 impl Execution {
     /// Records the start. The workload must not run if this fails.
     pub(super) async fn record_start(room: &CleanRoom, workload: &str, context: &Context) -> Result<Self> {
-        let event = json!({ "execution": "started", "workload": workload });
+        let event = json!(ExecutionEvent::Started {
+            workload: workload.to_owned()
+        });
         let recorded = room.event(&event, None, None).await.inspect_err(|_| {
             context.note("✗ ledger: the execution could not be recorded, so the workload was not started");
         })?;
@@ -39,10 +42,13 @@ impl Execution {
     pub(super) async fn record_end(self, room: &CleanRoom, outcome: &Result, context: &Context) {
         let code = match outcome {
             Ok(()) => Some(0),
-            Err(CliError::Program { code, .. }) => Some(*code),
+            Err(CliError::Program { code, .. }) => Some(i32::from(*code)),
             Err(_) => None,
         };
-        let event = json!({ "execution": "ended", "start": self.transaction, "exitCode": code });
+        let event = json!(ExecutionEvent::Ended {
+            start: self.transaction,
+            exit_code: code
+        });
         let why = match tokio::time::timeout(END_TIMEOUT, room.event(&event, Some(END_EVENT), None)).await {
             Ok(Ok(_)) => return,
             Ok(Err(why)) => why.to_string(),
