@@ -143,9 +143,9 @@ fn permanent_cause(error: &(dyn Error + 'static)) -> Option<(Cause, &'static str
         return Some((Cause::Invalid, fix));
     }
     match error.downcast_ref() {
-        // rustls has no variant for this webpki error, and passes on its name.
+        // rustls has no variant for this webpki error, and passes it on.
         Some(rustls::Error::InvalidCertificate(CertificateError::Other(why)))
-            if why.to_string() == "CaUsedAsEndEntity" =>
+            if why.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity) =>
         {
             let fix = "The server presents a CA certificate (CA:TRUE) as its own. Give it a certificate with \
                        basicConstraints=CA:FALSE, which can be self-signed.";
