@@ -135,7 +135,9 @@ impl Context {
         let directory = profiles.directory().display();
         Err(CliError::usage(match profiles.names()?.as_slice() {
             [] => {
-                format!("no profiles found in {directory}. To create one, run `cgs join INVITATION` or `cgs login`")
+                format!(
+                    "no profiles found in {directory}. To create one, run `cgs join INVITATION` once you have an invitation, or `cgs login`"
+                )
             }
             names => format!(
                 "no profile is selected. Run `cgs profile use NAME` to select one of: {}",
@@ -406,12 +408,12 @@ impl Context {
         } in recoveries
         {
             let change = if *is_handover {
-                "handed over to a successor that was approved".to_owned()
+                "handed over to a successor".to_owned()
             } else {
-                format!("recovered up to transaction {last_transaction_id} and reopened")
+                format!("recovered up to transaction {last_transaction_id}")
             };
             self.output.remark(format!(
-                "the service was {change} by {}. This profile now trusts the new service certificate.",
+                "the service was {change}, with the approval of {}. This profile now trusts the new service certificate.",
                 one_line(&opened_by.join(", "))
             ));
         }
@@ -439,7 +441,7 @@ impl Session {
         let next = match state {
             ContractState::Accepted => return Ok(()),
             ContractState::Draft => format!("cgs contract propose {contract}"),
-            ContractState::Proposed => format!("cgs contract vote {contract} --accept"),
+            ContractState::Proposed => format!("cgs status {contract}, which shows whose vote is missing"),
         };
         Err(usage!(
             "{contract} is {state}, but this command requires an accepted contract. First run: {next}"

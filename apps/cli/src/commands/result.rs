@@ -319,7 +319,7 @@ async fn print(contract: &str, result: &CleanRoomResult, session: &Session, cont
     };
     context.show(result, || match &run {
         Some(run) => run_text(run, result, &people, session, context),
-        None => context.complete(&text(contract, result, &people)),
+        None => context.complete(&text(contract, result, session.me(), &people)),
     })
 }
 
@@ -440,7 +440,7 @@ fn add_review(table: &mut Table, result: &CleanRoomResult, people: &MemberDirect
 }
 
 /// Formats a result, followed by the suggested next command.
-fn text(contract: &str, result: &CleanRoomResult, people: &MemberDirectory) -> String {
+fn text(contract: &str, result: &CleanRoomResult, me: Option<&str>, people: &MemberDirectory) -> String {
     let CleanRoomResult { id, state, .. } = result;
     let mut table = Table::pairs();
     table.pair("result", id);
@@ -465,7 +465,7 @@ fn text(contract: &str, result: &CleanRoomResult, people: &MemberDirectory) -> S
         table.pair("location", location);
     }
     let next = match state {
-        ResultState::Pending => "review",
+        ResultState::Pending if !result.approvals.iter().any(|reviewer| Some(reviewer.as_str()) == me) => "review",
         ResultState::Approved => "open",
         _ => return table.to_string(),
     };

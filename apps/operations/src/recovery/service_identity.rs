@@ -25,8 +25,8 @@ pub fn wrong_service(wrong: &WrongService, file: &Path, given: &Certificate, dir
     let name = file.display();
     if matches!(wrong, WrongService::Earlier { .. }) {
         return CliError::Argument(format!(
-            "{name}: {wrong}. Pass the current certificate's ID with --successor, or run `cgs audit report` to check \
-             that the members voted for each new identity"
+            "{name}: {wrong}. With this certificate, `cgs audit report` can check that the members voted for each new \
+             identity, and `cgs ledger verify` needs the current certificate's ID in --successor"
         ));
     }
     match owner(directory, given) {

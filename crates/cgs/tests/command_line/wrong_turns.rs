@@ -203,10 +203,7 @@ fn unaccepted_contract_is_explained() {
         "option enable logging --contract trial",
     ] {
         let said = founder.run_line(command).expect_exit(1);
-        assert_contains_all(
-            &said,
-            &["trial is Proposed", "First run: cgs contract vote trial --accept"],
-        );
+        assert_contains_all(&said, &["trial is Proposed", "First run: cgs status trial"]);
     }
     assert_contains_all(
         &founder.run_line("consent withdraw trial").expect_exit(4),

@@ -323,12 +323,16 @@ pub(super) fn compare_invitation(
     caller: Option<&str>,
 ) -> Result<Vec<Finding>> {
     let service = Certificate::from_pem(&invitation.service_certificate)?;
+    let mut key = Finding::from_comparison(
+        INVITED_SERVICE,
+        &service.public_key()?.id(),
+        &connection.service().public_key()?.id(),
+    );
+    if key.level == Level::Failure {
+        key.text += ". A recovery or handover changes the service key, so ask for a new invitation after one";
+    }
     let mut findings = vec![
-        Finding::from_comparison(
-            INVITED_SERVICE,
-            &service.public_key()?.id(),
-            &connection.service().public_key()?.id(),
-        ),
+        key,
         Finding::from_comparison(
             "invitation: constitution",
             &invitation.constitution_digest,

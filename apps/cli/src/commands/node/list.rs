@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use toolkit::{
     error::Result,
     files::extend,
+    members::MemberDirectory,
     output::{Table, one_line, short},
 };
 
@@ -36,9 +37,16 @@ pub(super) async fn run(_: &NodeListArgs, context: &Context) -> Result {
                 let successors = tokio::time::timeout(SUCCESSORS_TIMEOUT, session.successors()).await;
                 for successor in successors.into_iter().flatten().flatten() {
                     let node = handover::describe(&successor.offer);
-                    let missing = successor.awaited.len();
+                    let people = MemberDirectory::new(session.members().await?);
+                    let missing: Vec<&str> = successor.awaited.iter().map(|id| people.name(id)).collect();
+                    let missing = if missing.is_empty() {
+                        "none".into()
+                    } else {
+                        missing.join(", ")
+                    };
                     context.note(format!(
-                        "{node} waits as a successor. Missing approvals: {missing} (see `cgs node replace --help`)"
+                        "{node} waits as a successor. Missing approvals: {} (see `cgs node replace --help`)",
+                        one_line(&missing)
                     ));
                 }
             }

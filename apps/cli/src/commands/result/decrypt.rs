@@ -119,8 +119,10 @@ async fn open_inline(
     }
     let Some(description) = &result.description else {
         return Err(argument!(
-            "you cannot read {id} now. To see its approvals, run `cgs result show {contract} {id}`. Unless it was \
-             submitted inline, you will also need to specify ENCRYPTED_FILE --to FILE"
+            "you cannot read {id} now, with {} of {} approvals. To see its approvals, run `cgs result show {contract} {id}`. Unless it was \
+             submitted inline, you will also need to specify ENCRYPTED_FILE --to FILE",
+            result.approvals.len(),
+            result.needs
         ));
     };
     if !is_inline(result) {

@@ -297,7 +297,7 @@ impl ProposalOutcome {
                     let vote = if self.awaits_me {
                         context.command(&vote)
                     } else {
-                        format!("cgs {vote}")
+                        format!("cgs proposal show {short} && cgs {vote}")
                     };
                     format!(
                         "; waiting for votes from {}\nthey can vote with: {vote}",
