@@ -199,7 +199,9 @@ def test_folder_is_one_input_for_jobs_and_libraries(parties: Consortium, install
     assert said.splitlines() == ["320", "321", "year=2025 year=2026"]
 
     (directory / "stays.sql").write_text("SELECT sum(cost) AS cost FROM stays WHERE year = '2026'")
-    ada("job try stays.sql --input ada/stays=stays --to tried-stays")
+    # Unlike `ada`, this finds the installed libraries, so that cgs does not download them.
+    trying = ["job", "try", "stays.sql", "--input", "ada/stays=stays", "--to", "tried-stays"]
+    tools.run([tools.CGS, *trying], directory, parties.trial.settings)
     ada("job propose trial stays.sql --input ada/stays")
     ada("job approve trial stays")
     run = ada("job run trial stays --wait").strip()

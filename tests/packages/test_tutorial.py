@@ -46,4 +46,4 @@ at_the_end
     settings = {"project": str(tools.REPOSITORY), "world": str(tmp_path), "TMPDIR": str(tmp_path)}
     tools.run([*NAMESPACES, "bash", "-c", script], tmp_path, settings)
     events = json.loads((tmp_path / "events.json").read_text())
-    assert [event["data"] for event in events] == [{"rows": 48211}]
+    assert [event["data"] for event in events] == [{"execution": "started", "workload": "python"}, {"rows": 48211}]

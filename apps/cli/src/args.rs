@@ -249,9 +249,9 @@ mod tests {
     }
 
     #[test]
-    fn vote_requires_exactly_one_of_accept_and_reject() {
+    fn contract_vote_takes_at_most_one_of_accept_and_reject() {
         let vote = |rest: &[&str]| Cli::try_parse_from([&["cgs", "contract", "vote", "c"], rest].concat()).is_ok();
-        assert!(vote(&["--accept"]) && vote(&["--reject"]));
-        assert!(!vote(&[]) && !vote(&["--accept", "--reject"]));
+        assert!(vote(&["--accept"]) && vote(&["--reject"]) && vote(&[]));
+        assert!(!vote(&["--accept", "--reject"]));
     }
 }

@@ -438,7 +438,6 @@ mod tests {
                 "patients/device",
                 "neither a regular file nor a directory",
             ),
-            (EntryType::Regular, "patients/missing/file", "No such file"),
             (EntryType::Regular, "patients", "data"),
         ] {
             let said = unpacked(&room, kind, name).unwrap_err();
@@ -446,9 +445,10 @@ mod tests {
             assert_eq!(fs::read_dir(&room).unwrap().count(), 0, "{name:.40}");
         }
         assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 1);
-        unpacked(&room, EntryType::Regular, "patients/file").unwrap();
+        // The archive of a data set with parts has no entries for directories.
+        unpacked(&room, EntryType::Regular, "patients/implied/file").unwrap();
         assert_eq!(
-            room.join("data/file").metadata().unwrap().permissions().mode() & 0o7777,
+            room.join("data/implied/file").metadata().unwrap().permissions().mode() & 0o7777,
             0o700
         );
     }

@@ -179,7 +179,15 @@ fn node_runs_scripts_after_its_executable_is_deleted() {
     let (scratch, mut node, me) = open_service();
     node.kill();
     let program = scratch.path().join("cgs");
-    fs::copy(CGS, &program).unwrap();
+    // If this process wrote the copy, another test's child could inherit the open file, and keep it from being executed.
+    assert!(
+        std::process::Command::new("cp")
+            .arg(CGS)
+            .arg(&program)
+            .status()
+            .unwrap()
+            .success()
+    );
     let process = node.spawn_from(&program);
     node.wait_until_open();
     fs::remove_file(program).unwrap();

@@ -193,7 +193,7 @@ mod tests {
             ("try a.py --parameter a=1..3 --set a=4", "from 1 to 3, but is 4"),
             ("try a.py --parameter a=1..3", "a is missing"),
             ("try a.py --memory-mib 1", "memory limit"),
-            ("try a.py --input ada/patients=src", "src is not a file"),
+            ("try a.py --input ada/patients=absent", "absent is not a file"),
         ] {
             let why = options(line).unwrap_err().to_string();
             assert!(why.contains(expected), "{why}");
