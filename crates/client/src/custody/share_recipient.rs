@@ -46,24 +46,60 @@ pub(crate) fn require_bound_history(keys: &KeyHistory) -> Result<()> {
     refuse(&keys.findings(None))
 }
 
-/// Refuses a recovery onto a program that the service has left, because the members may have left it for a vulnerability.
-/// `verified` is the chain that the profile knew before the recovery.
-pub(crate) fn refuse_retired_program(
-    verified: &CustodyChain,
-    pinned: &Program,
-    new: &Program,
-    accepted: &[Risk],
-) -> Result<()> {
-    let mut bindings = verified.origins().filter_map(|(_, origin)| origin.binding.as_ref());
-    if pinned.admits(new) || !bindings.any(|earlier| earlier.program.admits(new)) {
+/// Refuses a recovery onto a program that the members have replaced according to `chain`, because they may have replaced
+/// it for a vulnerability.
+pub(crate) fn refuse_retired_program(chain: &CustodyChain, new: &Program, accepted: &[Risk]) -> Result<()> {
+    let origins = chain.origins().map(|(_, origin)| origin);
+    let programs = origins.filter_map(|origin| Some((&origin.binding.as_ref()?.program, origin.is_handover())));
+    if !retired_programs(programs).iter().any(|retired| retired.admits(new)) {
         return Ok(());
     }
-    let text = format!("the recovering node runs {new}, which the members have since replaced with {pinned}");
+    let text = format!("the recovering node runs {new}, which the members have since replaced");
     let mut findings = [RiskFinding::new(Concern::UnprovenKey, text)];
     Acceptance::from_risks(accepted).mark(&mut findings, &BTreeSet::new());
     refuse(&findings)
 }
 
+/// Takes each key's program, and whether a handover introduced the key. Only a handover reinstates a retired program,
+/// because a host can record a recovery without any member.
+fn retired_programs<'a>(keys: impl Iterator<Item = (&'a Program, bool)>) -> Vec<&'a Program> {
+    let mut retired: Vec<&Program> = Vec::new();
+    let mut current: Option<&Program> = None;
+    for (program, is_handover) in keys {
+        if is_handover {
+            retired.retain(|earlier| !earlier.admits(program));
+        }
+        if !retired.iter().any(|earlier| earlier.admits(program)) {
+            retired.extend(current.replace(program).filter(|previous| !previous.admits(program)));
+        }
+    }
+    retired
+}
+
 fn refuse(findings: &[RiskFinding]) -> Result<()> {
     Refusal::from_findings(findings).map_or(Ok(()), |refusal| Err(ClientError::Blocked { refusal }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn d96_only_a_handover_reinstates_a_retired_program() {
+        let [old, new] = ["old", "new"].map(|name| Program::Image {
+            measurement: name.into(),
+            host_data: String::new(),
+        });
+        let retired = |later: &[(&Program, bool)]| {
+            let keys = [(&old, false)].into_iter().chain(later.iter().copied());
+            Vec::from_iter(retired_programs(keys).into_iter().cloned())
+        };
+        assert_eq!(retired(&[(&old, false)]), []);
+        assert_eq!(retired(&[(&new, false)]), std::slice::from_ref(&old));
+        assert_eq!(
+            retired(&[(&new, true), (&old, false), (&old, false)]),
+            std::slice::from_ref(&old)
+        );
+        assert_eq!(retired(&[(&new, true), (&old, true)]), std::slice::from_ref(&new));
+    }
 }

@@ -3,7 +3,7 @@ use crypto::{Certificate, Zeroizing};
 use kv::TxId;
 use ledger::continuity::Continuity;
 use protocol::{
-    custody::{Binding, CustodyChain, Origin, Risk},
+    custody::{Origin, Risk},
     handover::KeyApproval,
 };
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,6 @@ use crate::{
     custody::{KeyHistory, RequiredProof, refuse_retired_program, require_bound_history},
     endpoint::base_url,
     error::NodeFailures,
-    known_service::KnownService,
     pin::{Fork, Pin, PinFile},
     rollback_file::RollbackFile,
     witnesses::key_id,
@@ -226,8 +225,15 @@ impl Recovering {
         let profile = self.profiles.load(&self.name)?;
         let known = self.profiles.known_service(&self.name, &profile)?;
         let chain = self.profiles.verified_chain(&self.name)?;
+        let verified = chain
+            .origins()
+            .find(|(_, origin)| origin.service_key == known.service_key);
+        let pinned = known
+            .witnesses
+            .as_ref()
+            .and_then(|witnesses| witnesses.binding.as_ref());
         let requirements = KeyRequirements {
-            pinned: pinned_binding(&known, &chain),
+            pinned: pinned.or(verified.and_then(|(_, origin)| origin.binding.as_ref())),
             trusted: &self.profiles.trusted_programs(&self.name)?,
             policy: profile.nodes.as_ref(),
             proof: self.profiles.required_proof(&self.name, &self.accepted)?,
@@ -263,16 +269,19 @@ impl Recovering {
     /// # Errors
     /// [`ClientError::NotProven`], or [`ClientError::Blocked`] for a risk that can be [accepted](Self::accepting).
     pub async fn check_recipient(&self) -> Result<()> {
-        let origin = self.check_key().await?;
-        let known = self
-            .profiles
-            .known_service(&self.name, &self.profiles.load(&self.name)?)?;
-        let verified = self.profiles.verified_chain(&self.name)?;
-        if let Some((pinned, new)) = pinned_binding(&known, &verified).zip(origin.and_then(|origin| origin.binding)) {
-            refuse_retired_program(&verified, &pinned.program, &new.program, &self.accepted)?;
+        let binding = self.check_key().await?.and_then(|origin| origin.binding);
+        let needs_history = self.profiles.required_proof(&self.name, &self.accepted)? == RequiredProof::WholeHistory;
+        if binding.is_none() && !needs_history {
+            return Ok(());
         }
-        if self.profiles.required_proof(&self.name, &self.accepted)? == RequiredProof::WholeHistory {
-            let chain = self.service.custody().await?.chain;
+        let chain = self.service.custody().await?.chain;
+        if let Some(binding) = &binding {
+            // A profile that is new or has accepted a rollback has no chain of its own.
+            for known in [&chain, &self.profiles.verified_chain(&self.name)?] {
+                refuse_retired_program(known, &binding.program, &self.accepted)?;
+            }
+        }
+        if needs_history {
             let current = key_id(self.service.connection().service())?;
             let trusted = self.profiles.trusted_programs(&self.name)?;
             require_bound_history(&KeyHistory::verify(&chain, &current, &trusted))?;
@@ -374,16 +383,4 @@ impl Recovering {
             .await?
             .json("the response to the recovery share submission")
     }
-}
-
-/// Returns the binding of the key that a profile has pinned, if the profile knows that key to be bound.
-fn pinned_binding<'a>(known: &'a KnownService, verified: &'a CustodyChain) -> Option<&'a Binding> {
-    let reported = known
-        .witnesses
-        .as_ref()
-        .and_then(|witnesses| witnesses.binding.as_ref());
-    let origin = verified
-        .origins()
-        .find(|(_, origin)| origin.service_key == known.service_key);
-    reported.or(origin.and_then(|(_, origin)| origin.binding.as_ref()))
 }

@@ -129,7 +129,10 @@ fn d96_recovery_with_a_replaced_program_needs_acceptance() -> Result<()> {
         strict.hand_over(NEW).await?.kill()?;
         strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
         strict.service.node.start().await?;
-        assert_refused(&strict, "founder", 12, "have since replaced").await?;
+        strict.log_in_only("new", 0, &[OLD, NEW])?;
+        for profile in ["founder", "new"] {
+            assert_refused(&strict, profile, 12, "have since replaced").await?;
+        }
         strict.everyone(&["member", "recover", "--accept", "unproven-custody"])?;
         suites::wait_until_recovered(&strict.service.node).await?;
         strict.assert_keys(&[OLD, NEW], &["bound", "bound", "bound"])
