@@ -293,7 +293,12 @@ impl Link {
                 let (answer, head) = with_custody_head(known, sending).await;
                 *reported.lock().unwrap_or_else(PoisonError::into_inner) = head;
                 if let Some(refusal) = answer.as_ref().ok().filter(|answer| answer.status == 503) {
-                    *unavailable.lock().unwrap_or_else(PoisonError::into_inner) = Some(refusal.clone());
+                    let mut kept = unavailable.lock().unwrap_or_else(PoisonError::into_inner);
+                    let is_uncertain =
+                        |kept: &Answer| kept.clone().success().is_err_and(|why| why.is_outcome_unknown());
+                    if !kept.as_ref().is_some_and(is_uncertain) {
+                        *kept = Some(refusal.clone());
+                    }
                 }
                 answer
             }

@@ -415,19 +415,28 @@ impl CleanRoom {
                 )
                 .await
         };
-        let may_have_spent_nonce = |why: &SidecarError| {
-            matches!(why, SidecarError::Service(why @ ClientError::Refused { status: 503, .. })
-                if retry == Retry::Idempotent || !why.is_outcome_unknown())
-        };
-        for _ in 0..MAX_NONCES {
-            match send(body).await {
-                Err(why) if why.needs_nonce() || (body.contains_key("nonce") && may_have_spent_nonce(&why)) => {
-                    body.extend(self.credentials.fresh_proof(&self.nonce().await?).await?)
+        let mut lost = None;
+        let attempts = async {
+            for _ in 0..MAX_NONCES {
+                match send(body).await {
+                    Err(why) if why.needs_nonce() => {}
+                    // A temporary refusal may have used up the nonce.
+                    Err(SidecarError::Service(why @ ClientError::Refused { status: 503, .. }))
+                        if body.contains_key("nonce") && (retry == Retry::Idempotent || !why.is_outcome_unknown()) =>
+                    {
+                        if why.is_outcome_unknown() {
+                            lost = Some(why);
+                        }
+                    }
+                    settled => return settled,
                 }
-                settled => return settled,
+                body.extend(self.credentials.fresh_proof(&self.nonce().await?).await?);
             }
-        }
-        send(body).await
+            send(body).await
+        };
+        let outcome = attempts.await;
+        // A later failure says nothing about an attempt that may have taken effect.
+        outcome.map_err(|why| lost.map_or(why, SidecarError::Service))
     }
 
     /// Requests a single-use nonce, which is valid for a few minutes.
