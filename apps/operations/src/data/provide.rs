@@ -133,7 +133,7 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
         let read_at = service.precondition(contract).await?;
         let holder = lineage.holders(name, owner)?.first().copied().unwrap_or(contract);
         let mut journal = Journal::open(holder, name, owner)?;
-        let is_replacing = check_name(&request, &source, &lineage, &journal, owner).await?;
+        let replaced = check_name(&request, &source, &lineage, &journal, owner).await?;
 
         let key = Identity::generate()?;
         let mut label = DataLabel::new(name, version_now());
@@ -150,7 +150,7 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
         };
         let key_file = key.to_key_file()?;
         let data = GrantedData {
-            is_replacing,
+            is_replacing: replaced.is_some(),
             ..GrantedData::with_new_key(contract, name, &key, &key_file, &since)
         };
         let store = &request.store;
@@ -162,7 +162,7 @@ pub fn provide<'a>(request: Request<'a>, source: Source, owner: &'a Owner<'a>) -
             },
         };
         let services = choices.choose(&data, owner).await?;
-        let is_custody_chosen = choices.key.in_service || journal.granted().is_some();
+        let is_custody_chosen = choices.key.in_service || replaced == Some(ReplacedSecret::PreviousVersion);
         check_choices(&services, is_custody_chosen, contract, owner).await?;
         let missing = services.missing_steps(contract, service).await?;
         prepare_store(store, &source, owner)?;
@@ -336,27 +336,37 @@ fn prepare_store(store: &ProfileStore, source: &Source, owner: &Owner<'_>) -> Re
     local.map_or(Ok(()), |path| make_directory(path))
 }
 
-/// Checks that the data can be provided under its name, and returns whether the grant replaces a secret.
+/// The secret that a new grant replaces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ReplacedSecret {
+    /// The grant that this profile stored for the data set's previous version.
+    PreviousVersion,
+    Unrelated,
+}
+
+/// Checks that the data can be provided under its name, and returns the secret that has this name.
 async fn check_name(
     request: &Request<'_>,
     source: &Source,
     lineage: &Lineage,
     journal: &Journal<'_>,
     owner: &Owner<'_>,
-) -> Result<bool> {
+) -> Result<Option<ReplacedSecret>> {
     let Request { contract, name, .. } = *request;
     let service = owner.service;
     refuse_table(contract, name, owner).await?;
     let id = owner.secret_id(name).ok_or(ClientError::NoIdentity)?;
     if !service.secrets(contract).await?.contains(&id) {
-        return Ok(false);
+        return Ok(None);
     }
     let written = lineage.last_change(&id, service).await?;
     let own = journal
         .granted()
         .filter(|granted| written.is_some() && granted.transaction == written);
     if request.is_replacing || own.is_some_and(|granted| request.is_named || granted.source == source.file_name()) {
-        return Ok(true);
+        return Ok(Some(
+            own.map_or(ReplacedSecret::Unrelated, |_| ReplacedSecret::PreviousVersion),
+        ));
     }
     let message = format!(
         "You already have other data or a secret named {name} in {contract}. Choose another name, or replace it."

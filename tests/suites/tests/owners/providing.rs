@@ -27,14 +27,6 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
     let provide = ["data", "provide", CONTRACT, "invoices"];
     birch.cgs(service, &provide)?;
 
-    // Another profile knows nothing of the setup, and must not bypass the vault.
-    service.log_in("birch-laptop", "birch")?;
-    let refused = service.cgs(
-        "birch-laptop",
-        &["data", "provide", CONTRACT, text(&folder), "--name", "other"],
-    );
-    assert!(refused.unwrap_err().to_string().contains("--key-in-service"));
-
     let sign_ins = || birch.requests().iter().filter_map(Request::id_token).count();
     let fetched = || {
         birch
@@ -122,6 +114,23 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
     // The later cases copy the recorded requests many times.
     birch.store_proxy.forget(|request| request.target.contains(".parts/"));
     Ok(fs::remove_dir_all(folder)?)
+}
+
+/// Another profile knows nothing of the setup, and must not bypass the vault.
+pub fn key_reaches_the_service_only_by_choice(scene: &Scene) -> Result<()> {
+    const PROFILE: &str = "birch-laptop";
+    let service = &scene.service;
+    service.log_in(PROFILE, "birch")?;
+    fs::write(service.home(PROFILE).join("other.csv"), "row")?;
+    let provide = |more: &[&str]| service.cgs(PROFILE, &[&["data", "provide", CONTRACT, "other.csv"], more].concat());
+    // The choice holds for a refresh, but not for new data under the name of a deleted grant.
+    for _ in 0..2 {
+        assert!(provide(&[]).unwrap_err().to_string().contains("--key-in-service"));
+        provide(&["--key-in-service"])?;
+        provide(&[])?;
+        service.cgs(PROFILE, &["secret", "delete", CONTRACT, "other"])?;
+    }
+    Ok(())
 }
 
 pub async fn refresh_follows_the_setup_and_checks_the_vault_role(scene: &Scene) -> Result<()> {
