@@ -383,6 +383,11 @@ impl Backup {
             .ok()
             .filter(|name| name.committed && name.seqno > newest);
         let name = name.ok_or_else(unexpected)?;
+        // The node took this snapshot after the chunks were fetched. A recovery from this backup would record another
+        // transaction in place of its evidence, so it must wait for the next update.
+        if self.last().is_none_or(|last| last.seqno <= name.evidence) {
+            return Ok(());
+        }
         let services = self.snapshot_signers(connection, name)?;
         loop {
             let path = format!("/node/snapshot/{name}");
