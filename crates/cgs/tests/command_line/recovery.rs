@@ -512,7 +512,8 @@ fn d88_new_strict_profile_cannot_confirm_a_recovery_without_review() {
     me.run_line(&format!("service recover --no-wait --url {url}"))
         .expect_exit(6);
     ada.run_line(&format!("member recover --url {url}")).expect_exit(0);
-    me.run_line(&format!("member recover --url {url}")).expect_exit(0);
+    me.run_line(&format!("member recover --url {url} --accept virtual-platform"))
+        .expect_exit(0);
     me.run_line("contract list").expect_exit(0);
     let certificate = me.online("me", async |service| Ok(service.connection().service().to_pem()));
     fs::write(me.directory.join("recovered.pem"), certificate).unwrap();

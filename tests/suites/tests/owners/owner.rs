@@ -104,7 +104,23 @@ impl Owner {
         shell.env("VAULT_CACERT", &self.vault_proxy.ca_file);
         shell.env("VAULT_TOKEN", Vault::ROOT_TOKEN);
         shell.envs(self.minio.mc_environment());
-        run(&mut shell)?.expect_success(script).map(drop)
+        run(&mut shell)?.expect_success(script)?;
+        self.wait_for_restarts()
+    }
+
+    /// `mc` can report a restart as complete while the old process is still shutting down.
+    fn wait_for_restarts(&self) -> Result<()> {
+        let started = Instant::now();
+        loop {
+            let log = self.minio.log();
+            if log.matches("Docs: ").count() > log.matches("Restarting on service signal").count() {
+                return self.minio.mc(&["ready", Minio::ALIAS]).map(drop);
+            }
+            if started.elapsed() > RESTART_TIMEOUT {
+                return Err(format!("MinIO did not restart:\n{log}").into());
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
     }
 
     /// Waits until MinIO has restarted with an OpenID provider, and has loaded its policies.

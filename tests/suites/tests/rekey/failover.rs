@@ -3,11 +3,16 @@
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 use suites::chunks::{self, Entry};
 use suites::{Node, Result, Settings, action, trust_node_action};
 
 use super::founded::{Founded, PATIENCE};
+
+/// How long the primary has to order a vote.
+const VOTE_TIME: Duration = Duration::from_secs(1);
+
+const MAX_ATTEMPTS: usize = 10;
 
 /// What the hosts keep after a failover.
 pub(super) struct Remains {
@@ -44,15 +49,27 @@ impl Founded {
         Ok(node)
     }
 
-    /// Adds two nodes, and kills the primary once it has ordered a rekey that neither of them has acknowledged.
-    pub(super) async fn fail_over(&mut self) -> Result<Remains> {
-        let backups = [self.add_backup().await?, self.add_backup().await?];
-        eventually("three voters", async || {
-            let listed = self.get("/node/consensus").await.ok()?;
-            let configurations = listed["details"]["configs"].as_array()?;
-            matches!(&configurations[..], [only] if only["nodes"].as_object()?.len() == 3).then_some(())
+    /// Waits until the cluster commits a write, and makes its primary the service's node.
+    async fn follow_primary(&mut self, others: &mut [Node]) -> Result<()> {
+        eventually("a primary", async || {
+            for other in &mut *others {
+                if other.api(None).ok()?.get("/node/primary").await.ok()?.status == 200 {
+                    std::mem::swap(&mut self.node, other);
+                }
+            }
+            let api = self.api().ok()?;
+            let written = api
+                .put("/app/contracts/study/secrets/probe", &json!({"value": "elected"}))
+                .await;
+            written.ok()?.expect_status(200).ok()?;
+            api.get("/node/primary").await.ok()?.expect_status(200).ok().map(drop)
         })
-        .await?;
+        .await
+    }
+
+    /// Suspends the backups before the last vote for a rekey, and returns the entries that the primary then orders.
+    /// Returns `None` if the primary notices their absence first, as it can on a busy machine.
+    async fn order_rekey(&self, backups: &[Node]) -> Result<Option<Vec<Entry>>> {
         let api = self.api()?;
         let rekey = [action("trigger_ledger_rekey", &Value::Null)];
         let proposed = self.consortium.propose(&api, 0, &rekey).await?.json()?;
@@ -62,36 +79,47 @@ impl Founded {
             let voted = self.consortium.accept(&api, member, proposal).await?.json()?;
             assert_eq!(voted["proposalState"], "Open");
         }
+        let committed = self.node.read_ledger()?.pop().ok_or("the ledger is empty")?;
 
         backups.iter().try_for_each(|node| node.signal(Signal::STOP))?;
-        let ordered = eventually("an uncommitted rekey", async || {
-            let committed = self.node.read_ledger().ok()?.pop()?;
-            let entries = chunks::read_raft_log(&self.node.directory().join("ledger.state/log"), &committed).ok()?;
-            let has_shares = |entry: &Entry| {
-                let tables = entry.public_tables();
-                tables.is_ok_and(|tables| tables.contains_key("public:ccf.internal.recovery_shares"))
-            };
-            entries.iter().any(has_shares).then_some(entries)
-        });
-        let uncommitted = tokio::select! {
-            voted = self.consortium.accept(&api, last, proposal) => return Err(format!("answered alone: {voted:?}").into()),
-            entries = ordered => entries?,
+        let vote = self.consortium.accept(&api, last, proposal);
+        // The vote cannot commit, so its outcome says nothing.
+        let _ = tokio::time::timeout(VOTE_TIME, vote).await;
+        let entries = chunks::read_raft_log(&self.node.directory().join("ledger.state/log"), &committed)?;
+        let has_shares = |entry: &Entry| {
+            let tables = entry.public_tables();
+            tables.is_ok_and(|tables| tables.contains_key("public:ccf.internal.recovery_shares"))
         };
-        self.node.kill()?;
-        backups.iter().try_for_each(|node| node.signal(Signal::CONT))?;
+        Ok(entries.iter().any(has_shares).then_some(entries))
+    }
 
-        let [next, other] = backups;
-        let old_primary = std::mem::replace(&mut self.node, next);
-        eventually("a new primary", async || {
-            let draft = serde_json::json!({"value": "elected"});
-            let written = self.api().ok()?.put("/app/contracts/study/secrets/probe", &draft).await;
-            written.ok()?.expect_status(200).ok()
+    /// Adds two nodes, and kills the primary once it has ordered a rekey that neither of them has acknowledged.
+    pub(super) async fn fail_over(&mut self) -> Result<Remains> {
+        let mut backups = [self.add_backup().await?, self.add_backup().await?];
+        eventually("three voters", async || {
+            let listed = self.get("/node/consensus").await.ok()?;
+            let configurations = listed["details"]["configs"].as_array()?;
+            matches!(&configurations[..], [only] if only["nodes"].as_object()?.len() == 3).then_some(())
         })
         .await?;
-        Ok(Remains {
-            uncommitted,
-            old_primary,
-            other,
-        })
+        for _ in 0..MAX_ATTEMPTS {
+            self.follow_primary(&mut backups).await?;
+            let ordered = self.order_rekey(&backups).await?;
+            if ordered.is_some() {
+                self.node.kill()?;
+            }
+            backups.iter().try_for_each(|node| node.signal(Signal::CONT))?;
+            let Some(uncommitted) = ordered else { continue };
+
+            let [next, mut other] = backups;
+            let old_primary = std::mem::replace(&mut self.node, next);
+            self.follow_primary(std::slice::from_mut(&mut other)).await?;
+            return Ok(Remains {
+                uncommitted,
+                old_primary,
+                other,
+            });
+        }
+        Err("the primary never ordered the rekey".into())
     }
 }

@@ -16,6 +16,14 @@ fn create_command(port: u16) -> String {
     format!("service create --name helio --address 127.0.0.1:{port}")
 }
 
+fn wait_until_free(port: u16) {
+    let is_free = (0..1000).any(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(10));
+        TcpListener::bind(("127.0.0.1", port)).is_ok()
+    });
+    assert!(is_free);
+}
+
 fn from_the_call(created: &serde_json::Value) -> String {
     let [fingerprint, code] = ["fingerprint", "code"].map(|field| created[field].as_str().unwrap());
     format!("--fingerprint {fingerprint} --code helio={code}")
@@ -54,6 +62,7 @@ fn creation_checks_its_options_first_and_resumes() {
     let created = helio.run_json(&create);
     assert_eq!(helio.run_json(&create), created);
     helio.kill_node();
+    wait_until_free(port);
     assert_eq!(helio.run_json(&create), created);
     assert!(helio.profiles.join("helio/strict.json").exists());
     helio.paste("grep -l PRIVATE service/*.pem").expect_exit(1);
@@ -226,11 +235,7 @@ fn only_the_start_of_the_node_differs_in_a_tee() {
         "unchanged configuration",
     );
     drop(altered);
-    let is_stopped = (0..1000).any(|_| {
-        std::thread::sleep(std::time::Duration::from_millis(10));
-        TcpListener::bind(("127.0.0.1", port)).is_ok()
-    });
-    assert!(is_stopped);
+    wait_until_free(port);
 
     let _node = start("host", true);
     let options = from_the_call(&helio.run_json(&create));
