@@ -1,8 +1,10 @@
 //! Jobs: scripts that read raw rows, and that the owners of their inputs approve.
 //!
-//! A job is an analysis in the language [`LANGUAGE`]. Its `text` is the script, and its `job` field is a [`Job`]. Each
+//! A job is an analysis in one of the [`LANGUAGES`]. Its `text` is the script, and its `job` field is a [`Job`]. Each
 //! run is a question, and the run's output is the result with the same ID.
 
+mod private_outputs;
+mod project;
 mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,10 +12,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{ResultTerms, SecretId};
+pub use private_outputs::{MAX_PRIVATE_OUTPUTS, PRIVATE_HEADER_BYTES, PrivateOutput};
+pub use project::{JobEnvironment, MAX_FILES, MAX_PACKAGES, MAX_PROJECT_BYTES, check_files};
 pub use validation::check_script;
 
-/// The analysis language of jobs.
+/// The analysis language of jobs that consist of one script, and that use whichever libraries the runner has.
 pub const LANGUAGE: &str = "job_1";
+
+/// The analysis language of jobs with a locked environment, which can also have several files and private outputs.
+pub const PROJECT_LANGUAGE: &str = "job_2";
+
+/// All analysis languages of jobs.
+pub const LANGUAGES: [&str; 2] = [LANGUAGE, PROJECT_LANGUAGE];
+
+/// The format level that introduces [`PROJECT_LANGUAGE`], leases and cancellation.
+pub const LEVEL: u64 = 5;
 
 /// Maximum size of a script, in bytes. Every owner has to read all of it.
 pub const MAX_SCRIPT_BYTES: usize = 64 << 10;
@@ -44,6 +57,18 @@ pub struct Job {
     #[serde(serialize_with = "serialize_result_terms")]
     pub results: ResultTerms,
     pub store: OutputStore,
+    /// The libraries that the script runs with. Present exactly in [`PROJECT_LANGUAGE`], which the fields below need.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub environment: Option<JobEnvironment>,
+    /// The file name of the script, which is required if the job has other files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub main: Option<String>,
+    /// The text of the job's other files, keyed by their paths relative to the script.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<String, String>,
+    /// The output files that only one party can read, keyed by file name.
+    #[serde(rename = "privateOutputs", default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub private_outputs: BTreeMap<String, PrivateOutput>,
 }
 
 /// The language of a job's script.
@@ -135,6 +160,15 @@ pub struct GrantedInput {
 }
 
 impl Job {
+    /// Returns the analysis language in which this job must be stored.
+    #[must_use]
+    pub fn language(&self) -> &'static str {
+        match self.environment {
+            Some(_) => PROJECT_LANGUAGE,
+            None => LANGUAGE,
+        }
+    }
+
     /// Returns the member IDs of the inputs' owners, who must all sign the job and review each result.
     #[must_use]
     pub fn owners(&self) -> BTreeSet<&str> {
@@ -166,6 +200,12 @@ impl Default for JobLimits {
             output_kib: 128,
         }
     }
+}
+
+/// Returns whether an analysis in `language` is a job.
+#[must_use]
+pub fn is_job_language(language: &str) -> bool {
+    LANGUAGES.contains(&language)
 }
 
 /// Returns the ID of the user document for a version of a job. Versions are numbered from 1.

@@ -91,6 +91,10 @@ impl NewJob {
         }
         let inputs = pin_inputs(options, grants)?;
         let job = Job {
+            environment: None,
+            main: None,
+            files: [].into(),
+            private_outputs: [].into(),
             kind: script.kind,
             store: choose_store(&options.store, &inputs, grants)?,
             inputs,

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use super::{Job, JobInput, JobLimits, MAX_INPUTS, MAX_RUNS, MAX_SCRIPT_BYTES, MAX_SERVICE_OUTPUT_KIB, OutputStore};
 use crate::SecretId;
 
-/// Maximum length of an input's identifier, in bytes.
+/// Maximum length of an input's identifier or a file name, in bytes.
 const MAX_IDENTIFIER_BYTES: usize = 64;
 
 /// Maximum length of a data set's name, an owner's ID or a storage address, in bytes.
@@ -36,7 +36,9 @@ impl Job {
         self.limits.check()?;
         check_range("runs", self.runs, 1..=MAX_RUNS)?;
         self.check_store()?;
-        self.check_reviewers()
+        self.check_reviewers()?;
+        self.check_project(script)?;
+        self.check_private_outputs()
     }
 
     fn check_store(&self) -> Result<(), String> {
@@ -84,8 +86,7 @@ impl JobInput {
         if self.format.len() > MAX_FORMAT_BYTES || !(self.format.is_empty() || self.format.split('.').all(is_part)) {
             return Err("format must be a file extension such as csv.gz".into());
         }
-        let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-        if self.version.len() != 64 || !self.version.bytes().all(is_digit) {
+        if !is_digest(&self.version) {
             return Err("version must be a SHA-256 digest in lower-case hex".into());
         }
         if self.is_code && self.later_versions {
@@ -124,12 +125,17 @@ pub fn check_script(script: &str) -> Result<(), String> {
     if script.trim().is_empty() {
         return Err("the script is empty".into());
     }
+    check_characters("the script", script)
+}
+
+/// Checks that reviewers see the same text as the interpreter. `what` identifies the text in the error.
+pub(super) fn check_characters(what: &str, text: &str) -> Result<(), String> {
     // Python starts a new line at a lone carriage return, which a viewer could show as part of a comment.
     let is_control = |c: &char| (c.is_control() && *c != '\t') || matches!(c, '\u{2028}' | '\u{2029}');
-    for (line, number) in script.lines().zip(1..) {
+    for (line, number) in text.lines().zip(1..) {
         if let Some(found) = line.chars().find(is_control) {
             return Err(format!(
-                "line {number} of the script contains the control character U+{:04X}. Write it as an escape sequence",
+                "line {number} of {what} contains the control character U+{:04X}. Write it as an escape sequence",
                 u32::from(found)
             ));
         }
@@ -137,7 +143,7 @@ pub fn check_script(script: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn check_range(what: &str, value: u64, range: RangeInclusive<u64>) -> Result<(), String> {
+pub(super) fn check_range(what: &str, value: u64, range: RangeInclusive<u64>) -> Result<(), String> {
     if range.contains(&value) {
         return Ok(());
     }
@@ -153,6 +159,16 @@ fn is_identifier(name: &str) -> bool {
     let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
     let starts_well = name.starts_with(|first: char| !first.is_ascii_digit());
     name.len() <= MAX_IDENTIFIER_BYTES && starts_well && name.bytes().all(is_allowed)
+}
+
+pub(super) fn is_digest(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+/// Returns whether `name` is a portable file name that is not hidden and cannot be mistaken for another name.
+pub(super) fn is_file_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
+    (1..=MAX_IDENTIFIER_BYTES).contains(&name.len()) && !name.starts_with(['.', '-']) && name.bytes().all(is_allowed)
 }
 
 fn is_text(text: &str) -> bool {
