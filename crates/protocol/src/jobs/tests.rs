@@ -95,3 +95,46 @@ fn each_job_version_has_exactly_one_document_id() {
         assert_eq!(contract_of(other), None, "{other}");
     }
 }
+
+fn project_json() -> Value {
+    let mut job = job_json();
+    job["environment"] = json!({"digest": "e".repeat(64), "packages": {"torch": "2.9.0+cpu"}});
+    job["main"] = json!("train.py");
+    job["files"] = json!({"lib/__init__.py": "", "lib/model.py": "pass"});
+    job
+}
+
+#[test]
+fn environment_determines_the_language() {
+    assert_eq!(check(project_json()), Ok(()));
+    let project = Job::deserialize(project_json()).unwrap();
+    assert_eq!(json!(project), project_json());
+    assert_eq!(project.language(), "job_2");
+    assert_eq!(Job::deserialize(job_json()).unwrap().language(), "job_1");
+}
+
+#[test]
+fn check_identifies_the_invalid_part_of_a_project() {
+    let too_many: BTreeMap<_, _> = (0..MAX_FILES).map(|at| (format!("f{at}.py"), "")).collect();
+    for (parent, field, value, message) in [
+        ("", "environment", Value::Null, "need an environment"),
+        ("/environment", "digest", json!("ml"), "digest must be"),
+        ("/environment/packages", "Torch", json!("1"), "normalised name"),
+        ("", "main", Value::Null, "in main"),
+        ("", "main", json!("lib/train.py"), "top directory"),
+        ("", "main", json!("train.sql"), "such as train.py"),
+        ("", "files", json!(too_many), "has 65 files"),
+        ("/files", "a.py", json!("#".repeat(MAX_PROJECT_BYTES)), "the limits are"),
+        ("/files", "train.py", json!(""), "unique name"),
+        ("/files", "../a.py", json!(""), "the path '../a.py'"),
+        ("/files", "\u{430}.py", json!(""), r"the path '\u{430}.py'"),
+        ("/files", "outputs/a", json!(""), "reserved"),
+        ("/files", "lib", json!(""), "both a file and a directory"),
+        ("/files", "a.py", json!("\n# \rx = 1"), "line 2 of a.py"),
+    ] {
+        let mut job = project_json();
+        job.pointer_mut(parent).unwrap()[field] = value;
+        let why = check(job).unwrap_err();
+        assert!(why.contains(message), "{field}: {why}");
+    }
+}
