@@ -6,6 +6,8 @@ import textwrap
 from dataclasses import dataclass
 
 import pytest
+from cgs.testing import FakeCleanRoom
+from fake_study import ROWS, Setup
 
 from cgs_jobs.execution import execute
 from cgs_jobs.model import Limits, RunRecord, Script
@@ -54,3 +56,9 @@ def run_script(sandbox):
         return Run(record, entries["stdout.txt"].decode(), entries["stderr.txt"].decode(), files)
 
     return run
+
+
+@pytest.fixture
+def setup(sandbox, tmp_path):
+    with FakeCleanRoom(data={"ada/patients": ROWS, "birch/claims": b"claims"}) as fake:
+        yield Setup(fake, sandbox, tmp_path)

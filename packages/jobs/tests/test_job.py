@@ -6,7 +6,7 @@ from functools import reduce
 import pytest
 from job_documents import ADA, NAME, job_analysis
 
-from cgs_jobs.answer import build_answer, leaf
+from cgs_jobs.answer import build_answer
 from cgs_jobs.approval import document_digest
 from cgs_jobs.archive import MAX_FILES
 from cgs_jobs.job import InvalidJobError, Job
@@ -22,7 +22,7 @@ VALUES = {"age": 10, "day": "2025-01-01", "ward": "heart"}
 
 def test_job_has_the_documents_inputs_and_limits():
     job = Job.parse(NAME, {"analysis": job_analysis()})
-    assert (job.name, job.store, job.limits.archive_bytes) == ("train", "service", 32 << 10)
+    assert (job.script.name, job.store, job.limits.archive_bytes) == ("train", "service", 32 << 10)
     assert [one.file_name for one in job.inputs] == ["patients.csv", "claims"]
     assert job.inputs[0].secret_id == f"{ADA}_patients"
 
@@ -78,7 +78,7 @@ def test_digest_is_that_of_compact_json_in_the_given_order():
 def test_leaf_is_keyed_with_the_files_salt():
     # printf '%s 3 é.csv' $(printf 'a%.0s' {1..64}) | openssl dgst -sha256 -mac HMAC -macopt hexkey:0101…01
     file = OutputFile(name="é.csv", size=3, sha256="a" * 64, salt="01" * 32)
-    assert leaf(file) == "56467a440b207ac375035956f4823c6e8fba74a3716fe8b315dca34c2a1fda47"
+    assert file.leaf == "56467a440b207ac375035956f4823c6e8fba74a3716fe8b315dca34c2a1fda47"
 
 
 def test_all_answers_of_a_job_have_one_length():

@@ -1,16 +1,11 @@
 """Inputs that consist of many files."""
 
-import io
-import tarfile
-
 import duckdb
 import pytest
 
-from cgs_jobs.workspace import stage
 
-
-@pytest.fixture
-def select(run_script, tmp_path):
+@pytest.fixture(params=["claims.{}.parts", "claims"], ids=["job_1", "job_2"])
+def select(run_script, tmp_path, request):
     def run(kind, files, query):
         for name, content in files.items():
             (tmp_path / name).parent.mkdir(exist_ok=True)
@@ -18,7 +13,7 @@ def select(run_script, tmp_path):
                 duckdb.sql(content).write_parquet(str(tmp_path / name))
             else:
                 (tmp_path / name).write_text(content)
-        done = run_script(query, kind="sql", inputs={f"claims.{kind}.parts": tmp_path})
+        done = run_script(query, kind="sql", inputs={request.param.format(kind): tmp_path})
         return done.files.get("result.csv", b"").decode().splitlines()[1:], done.stderr
 
     return run
@@ -52,13 +47,7 @@ def test_files_that_could_be_misread_get_no_view(select, kind, files):
     assert not rows and "claims has no view" in log
 
 
-@pytest.mark.parametrize(("name", "kind"), [("data/../x", tarfile.REGTYPE), ("data/x", tarfile.SYMTYPE)])
-def test_part_cannot_leave_its_directory(tmp_path, name, kind):
-    data = io.BytesIO()
-    entry = tarfile.TarInfo(name)
-    entry.type = kind
-    with tarfile.open(fileobj=data, mode="w") as archive:
-        archive.addfile(entry)
-    with pytest.raises(ValueError, match="invalid part"):
-        stage(io.BytesIO(data.getvalue()), tmp_path / "claims.csv.parts")
-    assert not list(tmp_path.rglob("x"))
+def test_directory_with_mixed_formats_gets_no_view(run_script, tmp_path):
+    (tmp_path / "a.csv").write_text("x\n1\n")
+    (tmp_path / "b.jsonl").write_text('{"x": 2}\n')
+    assert "differ in their format" in run_script("FROM claims", kind="sql", inputs={"claims": tmp_path}).stderr

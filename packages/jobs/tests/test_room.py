@@ -1,8 +1,5 @@
 """The runner's loop, with the real sandbox and the SDK's fake clean room."""
 
-import base64
-import hashlib
-import io
 import json
 import logging
 import os
@@ -10,91 +7,21 @@ import re
 import signal
 import subprocess
 import sys
-import tarfile
 import tempfile
 import time
 from pathlib import Path
 
 import pytest
 from cgs import CleanRoom, Question, Unavailable
-from cgs.results import HEADER, SALT, TAG, cipher, hkdf
-from cgs.testing import FakeCleanRoom
 from cgs.transport import Endpoint
-from job_documents import ADA, NAME, job_analysis
+from fake_study import COPY, HOST, OWNER, ROWS
+from job_documents import ADA, NAME
 
 from cgs_jobs import __main__ as program
 from cgs_jobs import room as runner
-from cgs_jobs.answer import leaf
 from cgs_jobs.model import OutputFile
 from cgs_jobs.sandbox import SandboxError
-from cgs_jobs.workspace import Workspace, is_in_memory
-
-ROWS = b"person,age\n1,71\n"
-COPY = "import cgs_job as job\n(job.outputs / 'copy').write_bytes(job.inputs['patients'].read_bytes())\n"
-HOST = {"kind": "host"}
-OWNER = {"kind": "owner", "input": "patients", "location": "https://store.example/outputs/"}
-
-
-class Setup:
-    """A fake clean room with two data sets, and the means to run its jobs."""
-
-    def __init__(self, fake, sandbox, directory):
-        self.fake = fake
-        # A dishonest service is simulated by changing the fake's state.
-        self.contract = fake._contract
-        self.directory = directory / "jobs-room"
-        self.outputs = directory / "outputs"
-        self.outputs.mkdir()
-        self._sandbox = sandbox
-
-    def approve(self, script=COPY, **options):
-        versions = {
-            "patients": self.fake.data_version("ada/patients"),
-            "claims": self.fake.data_version("birch/claims"),
-        }
-        self.contract.analyses[NAME] = job_analysis(script, **versions, **options)
-        return self.contract.analyses[NAME]
-
-    def replace_patients(self, rows):
-        self.contract.data[f"{ADA}_patients"] = ("patients.age", rows)
-
-    def serve(self, *, has_output_dir=True):
-        """Starts a new runner, which handles each open run once."""
-        outputs = self.outputs if has_output_dir else None
-        runner.JobRoom(CleanRoom(), self._sandbox, Workspace(self.directory), outputs).serve(wait=0)
-
-    def events(self, field):
-        return [event[field] for event in self.fake.events if field in event]
-
-    def archive(self, run):
-        """Returns the files in a run's archive."""
-        about = self.fake.answers[run]["archive"]
-        if "content" in about:
-            content = base64.b64decode(about["content"])
-        else:
-            content = decrypt(base64.b64decode(about["key"]), (self.outputs / about["file"]).read_bytes())
-            assert (about["size"], about["sha256"]) == (len(content), hashlib.sha256(content).hexdigest())
-        assert len(content) == 32 << 10
-        with tarfile.open(fileobj=io.BytesIO(content)) as archive:
-            return {entry.name: archive.extractfile(entry).read() for entry in archive}
-
-    def manifest(self, run):
-        return json.loads(self.fake.answers[run]["manifest"])
-
-
-def decrypt(key, file):
-    """Decrypts a file of one segment. GCM is a stream cipher, so encrypting the ciphertext gives the plaintext."""
-    seal = cipher(hkdf(key, file[1 : 1 + SALT]))
-    nonce = file[1 + SALT : HEADER] + bytes([0, 0, 0, 0, 1])
-    plain = seal(nonce, file[HEADER:-TAG])[:-TAG]
-    assert seal(nonce, plain) == file[HEADER:]
-    return plain
-
-
-@pytest.fixture
-def setup(sandbox, tmp_path):
-    with FakeCleanRoom(data={"ada/patients": ROWS, "birch/claims": b"claims"}) as fake:
-        yield Setup(fake, sandbox, tmp_path)
+from cgs_jobs.workspace import is_in_memory
 
 
 def after_execution(monkeypatch, action):
@@ -125,7 +52,7 @@ def test_answer_commits_to_the_job_its_inputs_and_its_output(setup, store):
     assert files["outputs/copy"] == ROWS
     assert manifest["job"] == setup.fake.member("ada").questions("trial")[0].digest
     assert (manifest["inputs"], manifest["outcome"]) == (versions, "succeeded")
-    assert manifest["files"] == [leaf(OutputFile(**file)) for file in json.loads(files["run.json"])["files"]]
+    assert manifest["files"] == [OutputFile(**file).leaf for file in json.loads(files["run.json"])["files"]]
     assert setup.fake.releases == ["ada/patients", "birch/claims"]
     assert setup.events("inputs") == [versions]
     assert [path for path in setup.directory.rglob("*") if path.parent != setup.directory] == []

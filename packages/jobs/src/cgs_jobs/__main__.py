@@ -9,12 +9,14 @@ import resource
 import sys
 import tempfile
 from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
-from . import __version__, local_run
+from . import __version__, local_check, local_run
+from .libraries import Libraries, LockError
 from .sandbox import SandboxError
 from .self_test import open_sandbox
-from .workspace import Workspace, is_in_memory
+from .workspace import Workspace, is_in_memory, lock
 
 log = logging.getLogger("cgs_jobs")
 
@@ -38,8 +40,9 @@ class EscapingFormatter(logging.Formatter):
 
 def main(arguments: Sequence[str]) -> int:
     """Runs the command line, and returns the exit code."""
-    if arguments and arguments[0] == "try":
-        return local_run.main(arguments[1:])
+    commands = {"try": local_run.main, "check": local_check.check, "modules": local_check.list_modules}
+    if arguments and arguments[0] in commands:
+        return commands[arguments[0]](arguments[1:])
     parser = argparse.ArgumentParser(
         prog="python3 -m cgs_jobs", description=DESCRIPTION, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -47,32 +50,47 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument(
         "--output-dir", type=Path, metavar="DIR", help="directory for the encrypted outputs of jobs with the host store"
     )
-    output_dir: Path | None = parser.parse_args(arguments).output_dir
+    local_check.add_environment_option(parser)
+    options = parser.parse_args(arguments)
+    output_dir: Path | None = options.output_dir
     if output_dir is not None and not (output_dir.is_dir() and os.access(output_dir, os.W_OK | os.X_OK)):
         parser.error(f"--output-dir: {output_dir} is not a writable directory")
     handler = logging.StreamHandler()
     handler.setFormatter(EscapingFormatter("%(asctime)s %(levelname)s %(message)s"))
     logging.basicConfig(level=logging.INFO, handlers=[handler])
     try:
-        return serve(output_dir)
+        return serve(output_dir, Libraries.load(options.environment))
+    except LockError as why:
+        log.error("the job runner cannot start: %s", why)
+        return 1
     except KeyboardInterrupt:
         return 130
 
 
-def serve(output_dir: Path | None) -> int:
+def serve(output_dir: Path | None, libraries: Libraries | None = None) -> int:
     """Runs jobs until the process is told to stop."""
+    # A core dump would write rows to the host's disk.
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    directory = Path.cwd() / "jobs-room"
+    with ExitStack() as resources:
+        try:
+            resources.enter_context(lock(directory))
+            workspace = Workspace(directory)
+        except BlockingIOError:
+            log.error("another job runner is using %s. Give each runner its own working directory", Path.cwd())
+            return 1
+        except OSError as why:
+            log.error("cannot store inputs in %s: %s. Mount a tmpfs there", Path.cwd(), why.strerror)
+            return 1
+        return _serve_in(workspace, output_dir, libraries)
+
+
+def _serve_in(workspace: Workspace, output_dir: Path | None, libraries: Libraries | None) -> int:
     # `try` works without the SDK.
     from cgs import CgsError, CleanRoom  # noqa: PLC0415
 
     from .room import JobRoom  # noqa: PLC0415
 
-    # A core dump would write rows to the host's disk.
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    try:
-        workspace = Workspace(Path.cwd() / "jobs-room")
-    except OSError as why:
-        log.error("cannot store inputs in %s: %s. Mount a tmpfs there", Path.cwd(), why.strerror)
-        return 1
     # The sandbox's temporary files must not reach another file system, or outlast a crash.
     tempfile.tempdir = str(workspace.private)
     try:
@@ -87,7 +105,7 @@ def serve(output_dir: Path | None) -> int:
             workspace.private,
         )
     try:
-        JobRoom(CleanRoom(), sandbox, workspace, output_dir).serve()
+        JobRoom(CleanRoom(), sandbox, workspace, output_dir, libraries).serve()
     except CgsError as why:
         log.error("cannot list the waiting runs: %s", why)
         return 1

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import hmac
 import json
 import secrets
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from .archive import MAX_FILES
-from .model import Outcome, OutputFile, RunRecord
+from .model import Outcome, RunRecord
 
 RANDOM_BYTES = 32
 MAX_FILE_NAME = 128
@@ -17,11 +16,16 @@ MAX_FILE_NAME = 128
 
 
 def build_answer(
-    job_digest: str, versions: Mapping[str, str], record: RunRecord, archive: Mapping[str, Any]
+    job_digest: str, versions: Mapping[str, str], record: RunRecord, archive: Mapping[str, Any], private_count: int = 0
 ) -> dict[str, Any]:
-    """Returns the answer for a run. `archive` is the archive's content, or the key and name of its encrypted file."""
-    manifest = manifest_text(job_digest, versions, record.outcome.value, [leaf(file) for file in record.files])
-    longest = manifest_text(job_digest, versions, max((one.value for one in Outcome), key=len), ["0" * 64] * MAX_FILES)
+    """Returns the answer for a run of a job that declares `private_count` private outputs.
+
+    `archive` is the archive's content, or the key and name of its encrypted file.
+    """
+    leaves = [file.leaf for file in record.files] + [file.leaf for file in record.private_files]
+    manifest = manifest_text(job_digest, versions, record.outcome.value, leaves)
+    most_leaves = ["0" * 64] * (MAX_FILES + private_count)
+    longest = manifest_text(job_digest, versions, max((one.value for one in Outcome), key=len), most_leaves)
     # The manifest is a string within the answer, so its quotation marks count twice.
     padding = len(json.dumps(longest)) - len(json.dumps(manifest))
     if "file" in archive:
@@ -36,8 +40,3 @@ def manifest_text(job_digest: str, versions: Mapping[str, str], outcome: str, le
     salt = secrets.token_hex(RANDOM_BYTES)
     manifest = {"salt": salt, "job": job_digest, "inputs": dict(versions), "outcome": outcome, "files": leaves}
     return json.dumps(manifest, separators=(",", ":"))
-
-
-def leaf(file: OutputFile) -> str:
-    """Returns a commitment to one output file, which reveals nothing without the file's salt."""
-    return hmac.digest(bytes.fromhex(file.salt), f"{file.sha256} {file.size} {file.name}".encode(), "sha256").hex()

@@ -1,9 +1,7 @@
 """Writes a run's archive: a tar file that always has exactly the approved size, so that its size reveals nothing."""
 
-import hashlib
 import io
 import json
-import secrets
 import tarfile
 from dataclasses import dataclass, replace
 from typing import BinaryIO
@@ -43,6 +41,9 @@ class Archive:
         for file in self.record.files:
             with self.outputs.open(file.name) as content:
                 written += _write_entry(destination, f"outputs/{file.name}", content, file.size)
+        for private in self.record.private_files:
+            with private.path.open("rb") as encrypted:
+                written += _write_entry(destination, f"private/{private.name}", encrypted, private.size)
         for offset in range(written, self.size, _CHUNK_BYTES):
             destination.write(bytes(min(_CHUNK_BYTES, self.size - offset)))
 
@@ -52,6 +53,7 @@ def plan(record: RunRecord, stdout: Log, stderr: Log, outputs: Outputs, limits: 
     record = replace(record, notes=(*record.notes, *outputs.notes))
     free = limits.archive_bytes - _END_MARKER_BYTES - 3 * _BLOCK
     free -= _padded(len(_encode(record.to_json())) + _RESERVED_NOTE_BYTES)
+    free -= sum(_BLOCK + _padded(file.size) for file in record.private_files)
     reserved = sum(_padded(min(log.size, _RESERVED_LOG_BYTES)) for log in (stdout, stderr))
 
     files: list[OutputFile] = []
@@ -60,18 +62,17 @@ def plan(record: RunRecord, stdout: Log, stderr: Log, outputs: Outputs, limits: 
         needed = _BLOCK + _padded(size) + len(_encode(vars(OutputFile(name, size, "0" * 64, "0" * 64)))) + 1
         if len(files) < MAX_FILES and needed <= free - reserved:
             free -= needed
-            files.append(_describe(outputs, name, size))
+            files.append(outputs.describe(name, size))
         else:
             omitted.append(name)
-    notes = list(record.notes)
     if omitted:
-        notes.append(
+        note = (
             f"The outputs have {sum(outputs.sizes.values())} bytes in total, but the archive holds {limits.output_kib} "
             f"KiB, including the logs and headers, and at most {MAX_FILES} files. "
             f'Files left out: {len(omitted)}, starting with "{omitted[0]}". For a larger archive, raise --output-kib.'
         )
-        if record.outcome is Outcome.SUCCEEDED:
-            record = replace(record, outcome=Outcome.OUTPUT_LIMIT)
+        record = record.with_fault(Outcome.OUTPUT_LIMIT, note)
+    notes = list(record.notes)
 
     # Each log can use half of the remaining blocks, and whatever the other log does not need.
     free -= free % _BLOCK
@@ -95,14 +96,6 @@ def write_failure(archive: BinaryIO, limits: Limits, note: str) -> RunRecord:
     failure = plan_failure(limits, note)
     failure.write(archive)
     return failure.record
-
-
-def _describe(outputs: Outputs, name: str, size: int) -> OutputFile:
-    digest = hashlib.sha256()
-    with outputs.open(name) as content:
-        while chunk := content.read(_CHUNK_BYTES):
-            digest.update(chunk)
-    return OutputFile(name, size, digest.hexdigest(), secrets.token_hex(32))
 
 
 def _write_entry(destination: BinaryIO, name: str, content: BinaryIO, size: int) -> int:

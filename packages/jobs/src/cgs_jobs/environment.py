@@ -21,9 +21,10 @@ def package_directories() -> list[Path]:
     """
     site_directories = {*site.getsitepackages(), site.getusersitepackages()}
     return [
-        Path(entry).resolve()
+        path
         for entry in sys.path
-        if Path(entry).is_dir() and (entry in site_directories or any(Path(entry).glob("duckdb-*.dist-info")))
+        if (path := Path(entry).resolve()).is_dir()
+        and (entry in site_directories or (path != Path.cwd() and any(path.glob("*.dist-info"))))
     ]
 
 
@@ -56,6 +57,8 @@ def variables(limits: Limits, launcher: Path, temporary: Path) -> dict[str, str]
         "OMP_WAIT_POLICY": "PASSIVE",
         "OPENBLAS_NUM_THREADS": threads,
         "ARROW_IO_THREADS": threads,
+        "RAYON_NUM_THREADS": threads,
+        "MPLBACKEND": "Agg",
         "LOKY_MAX_CPU_COUNT": threads,
         # DuckDB sizes every connection from these, including those that a Python script opens. It takes 80% of the
         # memory given here, and the rest of the limit is left for Python and for what DuckDB does not track.

@@ -8,10 +8,16 @@ from dataclasses import dataclass
 from datetime import date
 from typing import Any, Literal
 
-from .model import Limits
+from .model import Limits, Script, is_directory_format
 
 LANGUAGE = "job_1"
+PROJECT_LANGUAGE = "job_2"
 MAX_INPUTS = 16
+MAX_SOURCE_FILES = 64
+MAX_PRIVATE_OUTPUTS = 8
+FILE_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
+SOURCE_PATH = re.compile(rf"(?!(inputs|outputs)(/|$)){FILE_NAME.pattern}(/{FILE_NAME.pattern}){{0,7}}")
+AGE_KEY = re.compile(r"age1[0-9a-z]{58}")
 # An input's identifier and format become a file name.
 IDENTIFIER = re.compile(r"[a-z_][a-z0-9_]{0,63}")
 FORMAT = re.compile(r"(?=.{0,32}$)([A-Za-z0-9]+(\.[A-Za-z0-9]+)*)?")
@@ -38,6 +44,12 @@ class JobInput:
     format: str
     version: str
     allows_later_versions: bool
+    is_project: bool
+
+    @property
+    def is_directory(self) -> bool:
+        """Whether the input is an archive that the script gets as a directory."""
+        return is_directory_format(self.format, is_project=self.is_project)
 
     @property
     def secret_id(self) -> str:
@@ -47,7 +59,8 @@ class JobInput:
     @property
     def file_name(self) -> str:
         """The name under which the script finds the input."""
-        return f"{self.identifier}.{self.format}" if self.format else self.identifier
+        has_extension = self.format and not (self.is_project and self.is_directory)
+        return f"{self.identifier}.{self.format}" if has_extension else self.identifier
 
 
 @dataclass(frozen=True)
@@ -59,16 +72,25 @@ class OwnerStore:
 
 
 @dataclass(frozen=True)
+class PrivateOutputTerms:
+    """The largest size of a private output, and its recipient's public key."""
+
+    size_kib: int
+    key: str
+
+
+@dataclass(frozen=True)
 class Job:
     """One version of a job."""
 
-    name: str
-    kind: Literal["python", "sql"]
-    script: str
+    script: Script
     inputs: tuple[JobInput, ...]
     limits: Limits
     ranges: Mapping[str, Any]
     store: Literal["service", "host"] | OwnerStore
+    #: The approved libraries, in the form of `Libraries.to_json`. `job_1` does not specify any.
+    environment: Mapping[str, Any] | None
+    private_outputs: Mapping[str, PrivateOutputTerms]
 
     @classmethod
     def parse(cls, document_id: str, data: object) -> Job:
@@ -78,22 +100,23 @@ class Job:
             raise InvalidJobError("the document's ID does not have the form CONTRACT.NAME.job-N")
         analysis = fields(data, "data", ["analysis"])["analysis"]
         analysis = fields(analysis, "analysis", ["language", "text", "job"], ["title", "parameters", "askers", "until"])
-        require(analysis["language"] == LANGUAGE, f"the language is not {LANGUAGE}")
-        job = fields(analysis["job"], "job", ["kind", "inputs", "limits", "runs", "results", "store"])
-        require(job["kind"] in ("python", "sql"), "kind must be python or sql")
+        is_project = analysis["language"] == PROJECT_LANGUAGE
+        require(is_project or analysis["language"] == LANGUAGE, f"the language is not {LANGUAGE} or {PROJECT_LANGUAGE}")
+        optional = ["environment", "main", "files", "privateOutputs"] if is_project else []
+        job = fields(analysis["job"], "job", ["kind", "inputs", "limits", "runs", "results", "store"], optional)
         has_inputs = isinstance(job["inputs"], dict) and 1 <= len(job["inputs"]) <= MAX_INPUTS
         require(has_inputs, f"a job must have 1 to {MAX_INPUTS} inputs")
-        inputs = tuple(parse_input(identifier, value) for identifier, value in job["inputs"].items())
+        inputs = tuple(parse_input(identifier, value, is_project) for identifier, value in job["inputs"].items())
         ranges = analysis.get("parameters", {})
         require(isinstance(ranges, dict), "parameters must be an object")
         return cls(
-            name=named[1],
-            kind=job["kind"],
-            script=text(analysis["text"], "text"),
+            script=parse_script({**job, "text": analysis["text"]}, named[1]),
             inputs=inputs,
             limits=parse_limits(job["limits"]),
             ranges=ranges,
             store=parse_store(job["store"], inputs),
+            environment=fields(job.get("environment"), "environment", ["digest", "packages"]) if is_project else None,
+            private_outputs=parse_private_outputs(job.get("privateOutputs", {}), inputs),
         )
 
     def check_parameters(self, values: Mapping[str, Any]) -> None:
@@ -103,7 +126,32 @@ class Job:
             require(is_within(values[name], approved), f"the parameter {name} is outside its approved range")
 
 
-def parse_input(identifier: str, value: object) -> JobInput:
+def parse_script(job: Mapping[str, Any], name: str = "script") -> Script:
+    """Parses the fields `kind`, `text`, `main` and `files`."""
+    require(job.get("kind") in ("python", "sql"), "kind must be python or sql")
+    files = job.get("files", {})
+    require(isinstance(files, dict) and len(files) < MAX_SOURCE_FILES, f"a job has at most {MAX_SOURCE_FILES} files")
+    main = text(job.get("main"), "main", FILE_NAME) if files or job.get("main") is not None else None
+    for path, content in files.items():
+        require(text(path, "the path of a file", SOURCE_PATH) != main, f"{path} would replace the script")
+        require(isinstance(content, str), f"{path} must be text")
+    return Script(job["kind"], text(job.get("text"), "text"), name=name, main=main, files=files)
+
+
+def parse_private_outputs(value: Any, inputs: Collection[JobInput]) -> dict[str, PrivateOutputTerms]:
+    """Parses a job's private outputs. Only an input's owner signs the job, and so vouches for its own key."""
+    require(isinstance(value, dict) and len(value) <= MAX_PRIVATE_OUTPUTS, "privateOutputs is not valid")
+    outputs = {}
+    for name, entry in value.items():
+        where = f"private output {text(name, 'the name of a private output', FILE_NAME)}"
+        size = fields(entry, where, ["recipient", "key", "sizeKiB"])["sizeKiB"]
+        require(type(size) is int and size > 0, f"the size of {where} is not valid")
+        require(any(one.owner == entry["recipient"] for one in inputs), f"the recipient of {where} owns no input")
+        outputs[name] = PrivateOutputTerms(size, text(entry["key"], f"the key of {where}", AGE_KEY))
+    return outputs
+
+
+def parse_input(identifier: str, value: object, is_project: bool) -> JobInput:
     """Parses one entry of a job's inputs."""
     where = f"input {text(identifier, 'the identifier of an input', IDENTIFIER)}"
     entry = fields(value, where, ["owner", "data", "format", "version"], ["laterVersions", "isCode"])
@@ -118,6 +166,7 @@ def parse_input(identifier: str, value: object) -> JobInput:
         format=text(entry["format"], f"the format of {where}", FORMAT),
         version=text(entry["version"], f"the version of {where}", DIGEST),
         allows_later_versions=allows_later_versions,
+        is_project=is_project,
     )
 
 

@@ -8,41 +8,57 @@ import sys
 import tarfile
 import tempfile
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any, BinaryIO, cast
 
 from .execution import INPUT_NAME, execute
-from .model import Limits, Outcome, RunRecord, Script, has_parts
+from .job import parse_script
+from .local_check import add_environment_option, installed_modules
+from .model import MIB, Limits, Outcome, RunRecord, Script, is_directory_format
+from .private_outputs import HEADER_BYTES, PrivateOutput
 from .sandbox import Sandbox, SandboxError
 from .self_test import open_sandbox
+from .source_check import find_problems
+from .staging import stage_directory
 
 
 def main(argv: Sequence[str]) -> int:
     """Returns 0 if the script succeeded and 1 if it did not. Exits with 2 if the arguments are invalid."""
     parser = _parser()
     arguments = parser.parse_args(argv)
-    try:
-        script = _read_script(arguments.script, _read_object("--parameters", arguments.parameters))
-        inputs = _read_inputs(arguments.input)
-        limits = Limits.from_json(_read_object("--limits", arguments.limits))
-        _clear_directory(arguments.to)
-    except (OSError, ValueError) as error:
-        # The usage text would confuse users of `cgs job try`, which has other options.
-        parser.exit(2, f"error: {make_printable(str(error))}\n")
+    is_project = arguments.script.suffix == ".json"
+    with tempfile.TemporaryDirectory(prefix="cgs-inputs-") as unpacked:
+        try:
+            script, private_outputs = (
+                _read_project(arguments.script) if is_project else (_read_script(arguments.script), [])
+            )
+            script = replace(script, parameters=_read_object("--parameters", arguments.parameters))
+            limits = Limits.from_json(_read_object("--limits", arguments.limits))
+            problems = find_problems(script, installed_modules(arguments.environment)) if is_project else []
+            inputs = _read_inputs(arguments.input, Path(unpacked), is_project)
+            _clear_directory(arguments.to)
+        except (OSError, ValueError) as error:
+            # The usage text would confuse users of `cgs job try`, which has other options.
+            parser.exit(2, f"error: {make_printable(str(error))}\n")
 
-    sandbox = _sandbox_if_available()
-    try:
-        with tempfile.TemporaryFile() as archive:
-            record = execute(script, inputs, limits, cast(BinaryIO, archive), sandbox=sandbox)
-            archive.seek(0)
-            _unpack(archive, arguments.to)
-    except OSError as error:
-        _report(f"error: cannot write the outputs: {error}")
-        return 1
+        sandbox = _sandbox_if_available()
+        try:
+            with tempfile.TemporaryFile() as file:
+                archive = cast(BinaryIO, file)
+                record = execute(script, inputs, limits, archive, sandbox=sandbox, private_outputs=private_outputs)
+                archive.seek(0)
+                _unpack(archive, arguments.to)
+        except OSError as error:
+            _report(f"error: cannot write the outputs: {error}")
+            return 1
     if arguments.json:
-        print(json.dumps(record.to_json() | {"sandboxed": sandbox is not None, "directory": str(arguments.to)}))
+        local = {"sandboxed": sandbox is not None, "directory": str(arguments.to), "peakMemoryMiB": _peak_mib(record)}
+        print(json.dumps(record.to_json() | local))
     else:
         _print_run(script, record, arguments.to)
+    for problem in problems:
+        _report(f"warning: this job cannot be proposed: {problem}")
     return 0 if record.outcome is Outcome.SUCCEEDED else 1
 
 
@@ -58,7 +74,8 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m cgs_jobs try", description="Run a job script on local files, with a job's sandbox and limits."
     )
-    parser.add_argument("script", type=Path, metavar="SCRIPT", help="a .py or .sql file")
+    parser.add_argument("script", type=Path, metavar="SCRIPT", help="a .py or .sql file, or a project as a .json file")
+    add_environment_option(parser)
     parser.add_argument(
         "--input",
         action="append",
@@ -83,7 +100,7 @@ def _read_object(option: str, text: str) -> dict[str, Any]:
     return value
 
 
-def _read_script(path: Path, parameters: dict[str, Any]) -> Script:
+def _read_script(path: Path) -> Script:
     extension = path.suffix.lower()
     if extension not in (".py", ".sql"):
         raise ValueError(f"cannot tell the language of {path}: its name must end in .py or .sql")
@@ -91,24 +108,39 @@ def _read_script(path: Path, parameters: dict[str, Any]) -> Script:
         text = path.read_bytes().decode()
     except UnicodeDecodeError as error:
         raise ValueError(f"{path} is not UTF-8 text. Save it as UTF-8") from error
-    return Script("python" if extension == ".py" else "sql", text, parameters, path.stem)
+    return Script("python" if extension == ".py" else "sql", text, name=path.stem)
 
 
-def _read_inputs(options: Sequence[str]) -> dict[str, Path]:
+def _read_project(path: Path) -> tuple[Script, list[PrivateOutput]]:
+    """Reads the fields of a `job_2` document that a local run needs. Its private outputs stay unencrypted."""
+    project = _read_object(str(path), path.read_text(encoding="utf-8"))
+    declared = project.get("privateOutputs", {}).items()
+    private_outputs = [PrivateOutput(name, terms["sizeKiB"], shutil.copyfile) for name, terms in declared]
+    return parse_script(project, path.stem), private_outputs
+
+
+def _read_inputs(options: Sequence[str], unpacked: Path, is_project: bool) -> dict[str, Path]:
     inputs: dict[str, Path] = {}
     for option in options:
         name, _, file = option.partition("=")
         path = Path(file)
         if not file or not INPUT_NAME.fullmatch(name):
             raise ValueError(f"--input: expected a value such as patients=sample.csv, but got {option!r}")
-        if not (path.is_dir() if has_parts(name) else path.is_file()):
-            raise ValueError(f"--input {name}: {path} is not a file")
         identifier = name.partition(".")[0]
         if any(other.partition(".")[0] == identifier for other in inputs):
             raise ValueError(f"--input: {identifier} is given twice")
         if name == identifier:
             name += "".join(path.suffixes[-2:]) if path.suffix in (".gz", ".zst") else path.suffix
-        inputs[name] = path
+        is_directory = is_directory_format(name.partition(".")[2], is_project=is_project)
+        if path.is_dir() and (is_directory or is_project):
+            if link := next((entry for entry in path.rglob("*") if entry.is_symlink()), None):
+                raise ValueError(f"--input {identifier}: {link} is a symbolic link. Replace it with a copy")
+        elif not path.is_file():
+            raise ValueError(f"--input {identifier}: {path} is not a file")
+        elif is_directory:
+            with path.open("rb") as archive:
+                path = stage_directory(archive, unpacked / identifier)
+        inputs[identifier if is_project and path.is_dir() else name] = path
     return inputs
 
 
@@ -127,7 +159,8 @@ def _clear_directory(directory: Path) -> None:
     """Creates the directory, or empties it if it holds nothing but the files of an earlier run."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     try:
-        listed = [f"outputs/{file['name']}" for file in json.loads((directory / "run.json").read_bytes())["files"]]
+        record = json.loads((directory / "run.json").read_bytes())
+        listed = [f"outputs/{file['name']}" for file in (*record["files"], *record.get("privateFiles", ()))]
         earlier = {Path(name) for name in ("run.json", "stdout.txt", "stderr.txt", *listed)}
     except (OSError, ValueError, KeyError, TypeError):
         earlier = set()
@@ -148,10 +181,18 @@ def _unpack(archive: IO[bytes], directory: Path) -> None:
     """Unpacks an archive that `execute` has just written, and whose names are therefore safe."""
     with tarfile.open(fileobj=archive, mode="r:", encoding="utf-8") as tar:
         for entry in tar:
+            content = cast(IO[bytes], tar.extractfile(entry))
             path = directory / entry.name
+            size = entry.size
+            if entry.name.startswith("private/"):
+                if (header := json.loads(content.read(HEADER_BYTES))) is None:
+                    continue
+                path = directory / "outputs" / header["name"]
+                size = header["size"]
             path.parent.mkdir(parents=True, exist_ok=True)
             with path.open("xb") as destination:
-                shutil.copyfileobj(cast(IO[bytes], tar.extractfile(entry)), destination)
+                shutil.copyfileobj(content, destination)
+                destination.truncate(size)
 
 
 def _print_run(script: Script, record: RunRecord, directory: Path) -> None:
@@ -162,10 +203,19 @@ def _print_run(script: Script, record: RunRecord, directory: Path) -> None:
         _report(f"note: {note}")
     for file in record.files:
         _report(f"Wrote {directory / 'outputs' / file.name} ({file.size} bytes)")
-    if record.outcome is Outcome.SUCCEEDED and not record.files:
+    for path in (directory / "outputs" / private.name for private in record.private_files):
+        if path.exists():
+            _report(f"Wrote {path} ({path.stat().st_size} bytes, only for its recipient)")
+    if record.outcome is Outcome.SUCCEEDED and not (record.files or record.private_files):
         place = "cgs_job.outputs" if script.kind == "python" else "outputs/"
         _report(f"note: The script wrote no output files. Only files in {place} are kept.")
+    if record.peak_memory_bytes:
+        _report(f"Peak memory: about {_peak_mib(record)} MiB")
     _report(_summary(script, record))
+
+
+def _peak_mib(record: RunRecord) -> int:
+    return -(-record.peak_memory_bytes // MIB)
 
 
 def _summary(script: Script, record: RunRecord) -> str:
@@ -175,6 +225,8 @@ def _summary(script: Script, record: RunRecord) -> str:
         reason = record.outcome.replace("_", " ")
     elif record.signal is not None:
         reason = f"signal {record.signal} ({signal.strsignal(record.signal)})"
+    elif record.exit_status == 0:
+        reason = "a private output is missing"
     else:
         reason = f"exit status {record.exit_status}"
     return f"{script.file_name} failed after {record.seconds:.1f} s: {reason}"

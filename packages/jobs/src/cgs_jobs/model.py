@@ -1,9 +1,11 @@
 """What a run takes and what it reports."""
 
+import hmac
 import re
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
+from pathlib import Path
 from typing import Any, Literal, Self
 
 KIB = 1 << 10
@@ -21,6 +23,10 @@ _LIMIT_FIELDS = {
 }
 
 
+class RunStoppedError(Exception):
+    """The run must end without a result, for a reason that does not depend on its script."""
+
+
 @dataclass(frozen=True)
 class Script:
     """A job's code, and the parameter values of one run."""
@@ -30,11 +36,20 @@ class Script:
     parameters: Mapping[str, Any] = field(default_factory=dict)
     #: The job's name, which error messages show with the extension of the script's kind.
     name: str = "script"
+    #: The script's own file name, if the job gives one.
+    main: str | None = None
+    #: The text of the job's other files, by their paths relative to the script.
+    files: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def file_name(self) -> str:
         stem = re.sub(r"[^A-Za-z0-9_-]", "_", self.name)[:64] or "script"
-        return stem + (".py" if self.kind == "python" else ".sql")
+        return self.main or stem + (".py" if self.kind == "python" else ".sql")
+
+    @property
+    def sources(self) -> dict[str, str]:
+        """The text of every file, including the script."""
+        return {self.file_name: self.text, **self.files}
 
 
 @dataclass(frozen=True)
@@ -84,6 +99,25 @@ class OutputFile:
     sha256: str
     salt: str
 
+    @property
+    def leaf(self) -> str:
+        """A commitment to the file, which reveals nothing without the salt."""
+        return hmac.digest(bytes.fromhex(self.salt), f"{self.sha256} {self.size} {self.name}".encode(), "sha256").hex()
+
+
+@dataclass(frozen=True)
+class PrivateFile:
+    """An encrypted file in the archive. `leaf` commits to its plaintext, and `path` is valid until it is archived."""
+
+    name: str
+    size: int
+    sha256: str
+    leaf: str
+    path: Path
+
+    def to_json(self) -> dict[str, Any]:
+        return {"name": self.name, "size": self.size, "sha256": self.sha256, "leaf": self.leaf}
+
 
 @dataclass(frozen=True)
 class RunRecord:
@@ -95,8 +129,17 @@ class RunRecord:
     seconds: float = 0.0
     files: tuple[OutputFile, ...] = ()
     notes: tuple[str, ...] = ()
+    private_files: tuple[PrivateFile, ...] = ()
+    #: The largest sample of the script's memory, which only `cgs job try` reports.
+    peak_memory_bytes: int = 0
+
+    def with_fault(self, outcome: Outcome, note: str) -> Self:
+        """Adds a note, and gives `outcome` to a run that has otherwise succeeded."""
+        has_succeeded = self.outcome is Outcome.SUCCEEDED
+        return replace(self, outcome=outcome if has_succeeded else self.outcome, notes=(*self.notes, note))
 
     def to_json(self) -> dict[str, Any]:
+        private = [file.to_json() for file in self.private_files]
         return {
             "outcome": self.outcome.value,
             "exitStatus": self.exit_status,
@@ -104,9 +147,10 @@ class RunRecord:
             "seconds": self.seconds,
             "files": [asdict(file) for file in self.files],
             "notes": list(self.notes),
+            **({"privateFiles": private} if private else {}),
         }
 
 
-def has_parts(name: str) -> bool:
-    """Returns whether an input with this name, such as `claims.parquet.parts`, is a directory."""
-    return name.partition(".")[2].endswith(".parts")
+def is_directory_format(format: str, *, is_project: bool) -> bool:
+    """Returns whether an input in this format arrives as a directory. `job_1` gets a tar archive as a file."""
+    return format.endswith(".parts") or (is_project and format in ("tar", "parts"))

@@ -1,11 +1,15 @@
 """Finds the files that a script left in `outputs/`. No process of the script may be alive while this runs."""
 
+import hashlib
 import os
+import secrets
 import stat
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import BinaryIO
+
+from .model import KIB, OutputFile
 
 #: Maximum length of a path below `outputs/`. With that prefix, the path fits the name field of a tar header.
 MAX_NAME_BYTES = 90
@@ -25,6 +29,9 @@ class Outputs:
     scratch: int | None = None
     #: The files' sizes by their paths below `outputs/`.
     sizes: dict[str, int] = field(default_factory=dict)
+    #: The names that the job reserves for private outputs. Nothing at or below them is in `sizes` or in a note.
+    private_names: Collection[str] = ()
+    private_sizes: dict[str, int] = field(default_factory=dict)
     _skip_notes: list[str] = field(default_factory=list)
     _skipped: int = 0
 
@@ -53,6 +60,14 @@ class Outputs:
         with os.fdopen(descriptor, "rb") as file:
             yield file
 
+    def describe(self, name: str, size: int) -> OutputFile:
+        """Returns a file's digest, with a new salt."""
+        digest = hashlib.sha256()
+        with self.open(name) as content:
+            while chunk := content.read(64 * KIB):
+                digest.update(chunk)
+        return OutputFile(name, size, digest.hexdigest(), secrets.token_hex(32))
+
     def _visit(self, directory: str) -> None:
         """Visits a path whose components are all known to be directories, not links."""
         os.chmod(directory.encode(), 0o700, dir_fd=self.scratch)
@@ -69,12 +84,15 @@ class Outputs:
                 self._skip(path, problem)
                 continue
             status = os.lstat(path.encode(), dir_fd=self.scratch)
+            is_private = name in self.private_names
+            if is_private and not stat.S_ISREG(status.st_mode):
+                continue
             if stat.S_ISDIR(status.st_mode):
                 self._visit(path)
             elif stat.S_ISREG(status.st_mode):
                 if not status.st_mode & stat.S_IRUSR:
                     os.chmod(path.encode(), 0o400, dir_fd=self.scratch)
-                self.sizes[name] = status.st_size
+                (self.private_sizes if is_private else self.sizes)[name] = status.st_size
             else:
                 self._skip(path, "it is a link" if stat.S_ISLNK(status.st_mode) else "it is not a regular file")
 

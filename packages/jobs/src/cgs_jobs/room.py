@@ -1,4 +1,4 @@
-"""The runner's loop: takes the waiting runs in turn, and answers each once.
+"""The runner's loop: claims the waiting runs in turn, and answers each once.
 
 The host reads the log and sees the requests. Nothing here may therefore log, or choose a request, according to a
 script's outcome or output.
@@ -12,6 +12,8 @@ import traceback
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 
@@ -22,14 +24,19 @@ from .answer import build_answer
 from .approval import CONSENT_MISSING, NOT_UNDERSTOOD, RefusalError, approved_job
 from .archive import write_failure
 from .execution import execute
-from .job import LANGUAGE, Job, JobInput, OwnerStore
-from .model import RunRecord, Script
+from .job import LANGUAGE, PROJECT_LANGUAGE, Job, JobInput, OwnerStore
+from .lease import Lease
+from .model import KIB, RunRecord, RunStoppedError
+from .private_outputs import PrivateOutput
+from .source_check import shadowing_files
+from .staging import InvalidArchiveError, stage_directory, stage_file
 from .stores import store_in_answer, store_on_host, store_with_owner
-from .workspace import Workspace, stage
+from .workspace import Workspace
 
 if TYPE_CHECKING:
     from cgs.data import Data
 
+    from .libraries import Libraries
     from .sandbox import Sandbox
 
 log = logging.getLogger("cgs_jobs")
@@ -59,6 +66,10 @@ FAILURE_CODES = {
     "TrustedHostNotAllowed": CONSENT_MISSING,
 }
 """The failure code of a run, by the code with which the sidecar refused to open an input or to start the run."""
+TAKEN = ("QuestionClaimed", "QuestionCancelled", "QuestionAnswered")
+"""The codes with which a claim is refused if the run was taken or ended after it had been listed."""
+LIMIT_REACHED = "LimitReached"
+ATTEMPT_LIMIT_REACHED = "AttemptLimitReached"
 
 
 class ObstacleError(Exception):
@@ -70,40 +81,73 @@ class ObstacleError(Exception):
         self.problem = problem
 
 
+class AttemptLimitError(Exception):
+    """A run has used up its attempts, and must be answered without another execution."""
+
+
 class JobRoom:
     """Runs the jobs of one contract."""
 
-    def __init__(self, room: CleanRoom, sandbox: Sandbox, workspace: Workspace, output_dir: Path | None = None) -> None:
+    def __init__(
+        self,
+        room: CleanRoom,
+        sandbox: Sandbox,
+        workspace: Workspace,
+        output_dir: Path | None = None,
+        libraries: Libraries | None = None,
+    ) -> None:
         self._room = room
         self._sandbox = sandbox
         self._workspace = workspace
         self._output_dir = output_dir
+        self._libraries = libraries
+        self._languages = [LANGUAGE, PROJECT_LANGUAGE] if libraries else [LANGUAGE]
         self._reported: deque[tuple[str, str]] = deque(maxlen=REMEMBERED_REPORTS)
 
     def serve(self, *, wait: float | None = None) -> None:
         """Runs jobs until the process is told to stop, or until no run has arrived for `wait` seconds."""
         self._announce()
-        for question in self._room.questions(wait=wait, languages=[LANGUAGE], interval=POLL_SECONDS):
+        runner = self._workspace.runner_id
+        for question in self._room.questions(
+            wait=wait, languages=self._languages, interval=POLL_SECONDS, runner=runner
+        ):
             # A run that remains open is delivered again, after the other runs.
+            lease = None
             try:
-                self._settle(question)
-            except ObstacleError as why:
-                log.warning("run %s is waiting: %s", question.id, why)
-                self._report(question, why.code, why.problem)
-            except (CgsError, OSError) as why:
-                log.warning("run %s has no result yet: %s", question.id, why)
-                if isinstance(why, CgsError) and why.step:
-                    # The error's message can contain the addresses of private services, so the parties do not get it.
-                    problem = f"The run is waiting, because {why.step} failed. The data's owner must check its service."
-                    self._report(question, why.code, problem)
+                if lease := self._claim(question):
+                    with lease:
+                        self._settle(question, lease)
             except Exception as why:
-                log.error("run %s has no result yet. %s", question.id, describe_fault(why))
+                code = self._explain(question, why)
+                if lease:
+                    lease.release(code)
+
+    def _explain(self, question: Question, why: Exception) -> str | None:
+        """Logs why a run remains open. If the parties must be told, reports it and returns the code."""
+        if isinstance(why, CgsError) and why.step:
+            # The error's message can contain the addresses of private services, so the parties do not get it.
+            problem = f"The run is waiting, because {why.step} failed. The data's owner must check its service."
+            why = ObstacleError(why.code, problem, str(why))
+        if isinstance(why, ObstacleError):
+            log.warning("run %s is waiting: %s", question.id, why)
+            self._report(question, why.code, why.problem)
+            return why.code
+        if isinstance(why, RunStoppedError):
+            log.warning("run %s was stopped, and its files were deleted: %s", question.id, why)
+        elif isinstance(why, (CgsError, OSError, RefusalError)):
+            log.warning("run %s has no result yet: %s", question.id, why)
+        else:
+            log.error("run %s has no result yet. %s", question.id, describe_fault(why))
+        return why.code if isinstance(why, RefusalError) and why.code != CONSENT_MISSING else None
 
     def _announce(self) -> None:
+        about: dict[str, Any] = {"ready": "jobs", "version": __version__, "languages": self._languages}
+        if self._libraries:
+            about |= {"environment": self._libraries.to_json(), "modules": sorted(self._libraries.modules)}
         pause = FIRST_PAUSE
         while True:
             try:
-                self._room.event({"ready": "jobs", "version": __version__, "languages": [LANGUAGE]}, id="jobs")
+                self._room.event(about, id="jobs")
             except CgsError as why:
                 # A clean room can start before the parties have accepted the contract.
                 log.warning("not ready yet, retrying in %d s: %s", pause, why)
@@ -113,69 +157,116 @@ class JobRoom:
                 log.info("ready for jobs")
                 return
 
-    def _settle(self, question: Question) -> None:
+    def _claim(self, question: Question) -> Lease | None:
+        """Returns the lease of a run, unless the run is taken or cannot start."""
+        try:
+            return Lease(question)
+        except Refused as why:
+            if code := failure_code(why):
+                self._refuse(question, RefusalError(code, str(why)))
+            elif why.code not in TAKEN:
+                raise
+            return None
+
+    def _settle(self, question: Question, lease: Lease) -> None:
         """Answers a run, or reports why it cannot start."""
         try:
-            self._run(question, approved_job(self._room, question))
+            job = approved_job(self._room, question)
+            self._require_environment(job)
+            self._run(question, job, lease)
         except RefusalError as why:
-            if not question.is_begun:
-                log.warning("run %s cannot start: %s", question.id, why)
-                question.fail(why.code)
-                return
+            self._refuse(question, why)
+
+    def _refuse(self, question: Question, why: RefusalError) -> None:
+        if question.is_begun:
             # The run has been counted, and can still get its output if the consent or the data return.
-            log.warning("run %s has no result yet: %s", question.id, why)
             if why.code != CONSENT_MISSING:
                 self._workspace.count_attempt(question.id)
+            raise why
+        log.warning("run %s cannot start: %s", question.id, why)
+        question.fail(why.code)
 
-    def _run(self, question: Question, job: Job) -> None:
-        if question.is_begun:
+    def _require_environment(self, job: Job) -> None:
+        if job.environment is None:
+            return
+        if self._libraries is None or self._libraries.to_json() != job.environment:
+            problem = "The job needs other libraries than this runner has. Start a runner with the job's environment."
+            raise ObstacleError("EnvironmentMismatch", problem)
+        if shadowing := next(shadowing_files(job.script, self._libraries.modules), None):
+            raise RefusalError(NOT_UNDERSTOOD, str(shadowing))
+
+    def _run(self, question: Question, job: Job, lease: Lease) -> None:
+        if job.private_outputs and not lease.is_held:
+            raise ObstacleError("SidecarOutdated", "The operator must upgrade the sidecar to encrypt private outputs.")
+        if question.is_begun and not lease.is_held:
             # While consent is withdrawn, the run must wait without using up its attempts.
             begin(question, job)
         with self._workspace.run_directory() as directory:
             archive = directory / "archive.tar"
-            store = self._store(question, job, archive)
+            store = self._store(question, job, lease, archive)
             with archive.open("xb") as file:
-                if question.is_begun and self._workspace.attempts(question.id) >= MAX_ATTEMPTS:
+                try:
+                    versions, record = self._attempt(question, job, lease, file)
+                except AttemptLimitError:
                     log.warning("run %s is abandoned after %d attempts", question.id, MAX_ATTEMPTS)
                     versions = {one.identifier: one.version for one in job.inputs}
                     record = write_failure(file, job.limits, ABANDONED)
-                else:
-                    versions, record = self._attempt(question, job, file)
-            answer = build_answer(question.digest, versions, record, despite_outage(store))
+            answer = build_answer(question.digest, versions, record, despite_outage(store), len(job.private_outputs))
         despite_outage(lambda: question.answer(answer))
         self._workspace.forget_attempts(question.id)
         log.info("answered run %s", question.id)
 
-    def _store(self, question: Question, job: Job, archive: Path) -> Callable[[], dict[str, Any]]:
+    def _store(self, question: Question, job: Job, lease: Lease, archive: Path) -> Callable[[], dict[str, Any]]:
         """Returns the function that stores the archive once it is complete."""
         store = job.store
         directory = self._output_dir
         if store == "service":
             return lambda: store_in_answer(archive)
         if isinstance(store, OwnerStore):
-            return with_consent(question, lambda: store_with_owner(archive, question.id, store, self._room))
+            return with_consent(lease, lambda: store_with_owner(archive, question.id, store, self._room))
         if directory is None:
             problem = "The job stores its output on the host. The operator must restart the runner with --output-dir."
             raise ObstacleError("OutputDirMissing", problem)
-        return with_consent(question, lambda: store_on_host(archive, question.id, directory))
+        return with_consent(lease, lambda: store_on_host(archive, question.id, directory))
 
-    def _attempt(self, question: Question, job: Job, archive: BinaryIO) -> tuple[dict[str, str], RunRecord]:
+    def _attempt(
+        self, question: Question, job: Job, lease: Lease, archive: BinaryIO
+    ) -> tuple[dict[str, str], RunRecord]:
         """Starts the run and executes the script. Returns the versions of the inputs, and what became of the script."""
+        if question.is_begun and self._workspace.attempts(question.id) >= MAX_ATTEMPTS:
+            raise AttemptLimitError
         with self._workspace.run_directory() as directory:
             with ExitStack() as files:
                 opened = {one: files.enter_context(self._open(one)) for one in job.inputs}
                 versions = {one.identifier: str(data.granted_version) for one, data in opened.items()}
                 self._require_space(job, opened)
                 begin(question, job)
-                # The host can reset the count of attempts, but it cannot hide an execution from the ledger.
                 about = {"run": question.id, "job": question.analysis, "inputs": versions}
                 self._room.event({**about, "message": "The clean room is executing the script."}, id="jobs-run")
-                self._workspace.count_attempt(question.id)
+                if not lease.is_held:
+                    self._workspace.count_attempt(question.id)
                 log.info("executing run %s of %s", question.id, question.analysis)
-                inputs = {one.file_name: stage(data, directory / one.file_name) for one, data in opened.items()}
-            script = Script(job.kind, job.script, question.parameters, job.name)
+                try:
+                    inputs = {one.file_name: stage(one, data, directory, lease) for one, data in opened.items()}
+                except InvalidArchiveError as why:
+                    return versions, write_failure(archive, job.limits, str(why))
+            script = replace(job.script, parameters=question.parameters)
+            private_outputs = [
+                PrivateOutput(name, terms.size_kib, partial(self._room.encrypt, recipient=terms.key))
+                for name, terms in job.private_outputs.items()
+            ]
             try:
-                return versions, execute(script, inputs, job.limits, archive, sandbox=self._sandbox)
+                return versions, execute(
+                    script,
+                    inputs,
+                    job.limits,
+                    archive,
+                    sandbox=self._sandbox,
+                    private_outputs=private_outputs,
+                    checkpoint=lease.checkpoint,
+                )
+            except RunStoppedError:
+                raise
             except Exception as why:
                 # A script may have provoked the fault, so only the reviewers can learn of it.
                 archive.seek(0)
@@ -195,12 +286,17 @@ class JobRoom:
                 raise ObstacleError(why.code, problem, str(why)) from None
             if not isinstance(why, Refused):
                 raise
+            if why.code == LIMIT_REACHED:
+                problem = f"The contract's limit on key releases does not allow the input {one.identifier} to be read."
+                raise ObstacleError(why.code, problem, str(why)) from None
             code = failure_code(why) or ("DataMissing" if isinstance(why, NotFound) else "KeyDoesNotOpen")
             raise RefusalError(code, f"input {one.identifier}: {why}") from None
 
     def _require_space(self, job: Job, opened: Mapping[JobInput, Data]) -> None:
         archives = 2 if isinstance(job.store, OwnerStore) else 1
         needed = sum(data.size or 0 for data in opened.values()) + archives * job.limits.archive_bytes
+        # A private output is padded and then encrypted before it is archived.
+        needed += sum(2 * terms.size_kib * KIB for terms in job.private_outputs.values())
         if not self._workspace.has_space_for(needed):
             problem = "The inputs and the output do not fit into the runner's directory. The operator must enlarge it."
             raise ObstacleError("SpaceMissing", problem, f"The run needs {needed} bytes in {self._workspace.private}.")
@@ -213,16 +309,23 @@ class JobRoom:
                 self._reported.append((question.id, code))
 
 
+def stage(one: JobInput, data: BinaryIO, directory: Path, lease: Lease) -> Path:
+    """Copies an input into `directory`, unless the run is stopped first."""
+    return (stage_directory if one.is_directory else stage_file)(data, directory / one.file_name, lease.checkpoint)
+
+
 def begin(question: Question, job: Job) -> None:
     """Has the service count the run, unless an earlier attempt has. No row is read before this."""
     try:
         counted = question.begin()
     except Refused as why:
+        if why.code == ATTEMPT_LIMIT_REACHED:
+            raise AttemptLimitError from None
         code = failure_code(why)
         if code is None:
             raise
         raise RefusalError(code, str(why)) from None
-    if (counted.digest, counted.text, counted.parameters) != (question.digest, job.script, question.parameters):
+    if (counted.digest, counted.text, counted.parameters) != (question.digest, job.script.text, question.parameters):
         raise RefusalError(NOT_UNDERSTOOD, "the service started a different job than the one that the runner checked")
 
 
@@ -237,12 +340,11 @@ def describe_fault(why: Exception) -> str:
     return f"Internal error in the job runner: {type(why).__name__} in {place.name}, line {place.lineno}."
 
 
-def with_consent(question: Question, store: Callable[[], T]) -> Callable[[], T]:
+def with_consent(lease: Lease, store: Callable[[], T]) -> Callable[[], T]:
     """Returns a function that calls `store` only if nobody has withdrawn consent during the run."""
 
     def checked() -> T:
-        # A repeated `begin` counts nothing, and checks the consent to the contract, the job and each input.
-        question.begin()
+        lease.confirm()
         return store()
 
     return checked

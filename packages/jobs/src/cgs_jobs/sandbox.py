@@ -20,7 +20,7 @@ from typing import Any, Self
 
 from . import environment, filesystem, seccomp
 from .model import MAX_SCRATCH_FILES, MIB, Limits, Script
-from .workspace import make_readable
+from .staging import make_readable
 
 #: The script's user and group ID. If the runner is root, the script also has this ID on the host.
 NOBODY = 65534
@@ -112,7 +112,7 @@ class Sandbox:
         }
         launcher = _write_launcher(launch, _WORK, confinement)
         variables = environment.variables(launch.limits, _LAUNCHER, _WORK / ".tmp")
-        # Without /proc, the dynamic loader cannot expand `$ORIGIN` in the interpreter's library path.
+        # Without procfs, the dynamic loader cannot expand `$ORIGIN` in the interpreter's library path.
         if libraries := filesystem.private_library_directories():
             variables["LD_LIBRARY_PATH"] = os.pathsep.join(map(str, libraries))
         options = [*_isolation(changes_user), *self.runtime_mounts, *_job_mounts(launch, launcher, changes_user)]
@@ -188,13 +188,25 @@ def _job_mounts(launch: Launch, launcher: Path, changes_user: bool) -> list[str]
     for name, path in launch.inputs.items():
         source = _world_readable(path.resolve(), launch.directory / f"input-{name}") if changes_user else path.resolve()
         options += ["--ro-bind", str(source), str(_INPUTS / name)]
-    # The C library reads these files for `os.cpu_count()` and its equivalents, from which libraries size their pools.
-    cores = launch.directory / "cores"
-    cores.write_text(f"0-{environment.thread_count(launch.limits) - 1}\n")
-    cores.chmod(0o444)
-    for name in ("online", "possible"):
-        options += filesystem.mount("--ro-bind", cores, f"/sys/devices/system/cpu/{name}")
-    return [*options, "--remount-ro", "/", "--chdir", "/"]
+    return [*options, *_processor_mounts(launch), "--remount-ro", "/", "--chdir", "/"]
+
+
+def _processor_mounts(launch: Launch) -> list[str]:
+    """Returns synthetic descriptions of the processors, from which libraries size their pools.
+
+    PyTorch and ONNX Runtime detect vector instructions with CPUID, but use them only if they can parse these files.
+    """
+    count = environment.thread_count(launch.limits)
+    files = {f"/sys/devices/system/cpu/{name}": f"0-{count - 1}\n" for name in ("online", "possible", "present")}
+    files["/sys/devices/system/cpu/kernel_max"] = f"{count - 1}\n"
+    files["/proc/cpuinfo"] = "".join(f"processor\t: {number}\napicid\t\t: {number}\n\n" for number in range(count))
+    options = []
+    for path, text in files.items():
+        source = launch.directory / Path(path).name
+        source.write_text(text)
+        source.chmod(0o444)
+        options += filesystem.mount("--ro-bind", source, path)
+    return options
 
 
 def _prepare_process(pid: int, changes_user: bool) -> None:
@@ -224,7 +236,7 @@ def _write_launcher(launch: Launch, work: Path, confinement: Mapping[str, Any] |
     settings = {
         "kind": launch.script.kind,
         "file_name": launch.script.file_name,
-        "text": launch.script.text,
+        "sources": launch.script.sources,
         "parameters": dict(launch.script.parameters),
         "inputs": list(launch.inputs),
         "work": str(work),

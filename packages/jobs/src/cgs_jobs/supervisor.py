@@ -7,6 +7,7 @@ import selectors
 import signal
 import socket
 import time
+from collections.abc import Callable
 from dataclasses import replace
 
 from .logs import Log
@@ -35,10 +36,10 @@ class Supervisor:
         for pipe in self._pipes:
             os.set_blocking(pipe.fileno(), False)
 
-    def wait(self) -> RunRecord:
+    def wait(self, checkpoint: Callable[[], None]) -> RunRecord:
         """Returns how the script ended, once all its processes are dead. The record lists no files yet."""
         try:
-            record = self._watch() if self._receive_scratch() else None
+            record = self._watch(checkpoint) if self._receive_scratch() else None
         finally:
             self._tree.kill()
             for pipe, log in self._pipes.items():
@@ -65,7 +66,7 @@ class Supervisor:
             os.set_inheritable(self.scratch, False)
         return bool(descriptors)
 
-    def _watch(self) -> RunRecord:
+    def _watch(self, checkpoint: Callable[[], None]) -> RunRecord:
         assert self.scratch is not None  # noqa: S101
         started = time.monotonic()
         monitor = UsageMonitor(self._tree, self.scratch, self._limits)
@@ -76,13 +77,16 @@ class Supervisor:
             for pipe, log in self._pipes.items():
                 selector.register(pipe, selectors.EVENT_READ, log)
             while exceeded is None and not report.endswith(b"\n"):
+                checkpoint()
                 report += self._read(selector, time.monotonic() + _SAMPLE_SECONDS)
                 exceeded = monitor.exceeded_limit()
                 seconds = time.monotonic() - started
                 if not report and seconds > self._limits.seconds:
                     exceeded = exceeded or Outcome.TIME_LIMIT
 
-        record = RunRecord(Outcome.FAILED, signal=int(signal.SIGKILL), seconds=round(seconds, 2))
+        record = RunRecord(
+            Outcome.FAILED, signal=int(signal.SIGKILL), seconds=round(seconds, 2), peak_memory_bytes=monitor.peak_bytes
+        )
         if report.endswith(b"\n"):
             ending = json.loads(report)
             status = ending["status"]

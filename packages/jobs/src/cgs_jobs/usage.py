@@ -38,6 +38,8 @@ class UsageMonitor:
     def __init__(self, tree: ProcessTree, scratch: int, limits: Limits) -> None:
         #: The number of the script's processes at the last check.
         self.process_count = 0
+        #: The most memory at any check, with shared pages counted for each process.
+        self.peak_bytes = 0
         self._tree = tree
         self._scratch = scratch
         self._limits = limits
@@ -79,9 +81,10 @@ class UsageMonitor:
             return False
 
     def _exceeds_memory(self, processes: list[_Process]) -> bool:
-        available = self._limits.memory_mib * MIB - sum(process.kernel_bytes for process in processes)
-        available -= self._socket_count() * self._socket_bytes
+        kernel_bytes = sum(process.kernel_bytes for process in processes) + self._socket_count() * self._socket_bytes
+        available = self._limits.memory_mib * MIB - kernel_bytes
         resident = [process.resident_bytes for process in processes]
+        self.peak_bytes = max(self.peak_bytes, kernel_bytes + sum(resident))
         if self._memory_exceeded or max(resident, default=0) > available or sum(resident) > MAX_SHARING * available:
             return True
         if sum(resident) > available and not (self._measurement and self._measurement.is_alive()):

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
+import re
+import secrets
 import shutil
-import tarfile
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, BinaryIO
+from typing import IO
 
-from .model import has_parts
-
-COPY_BYTES = 1 << 20
-TAR_BUFFER_BYTES = 64 << 10
 MEMORY_FILE_SYSTEMS = ("tmpfs", "ramfs")
 
 
@@ -29,6 +27,8 @@ class Workspace:
         # A runner that was killed has left a run's files. `mkdir` fails if any of them remain.
         shutil.rmtree(self.private, ignore_errors=True)
         self.private.mkdir(mode=0o700)
+        self.runner_id = _runner_id(directory / "id")
+        """Lets a restarted runner take its run back without waiting for the lease to expire."""
 
     @contextmanager
     def run_directory(self) -> Iterator[Path]:
@@ -42,7 +42,7 @@ class Workspace:
         return usage.total == 0 or size <= usage.free
 
     def attempts(self, run: str) -> int:
-        """Returns the number of attempts at a run that has no answer yet."""
+        """Returns the number of attempts at an unanswered run that the service has not counted."""
         try:
             return (self._attempts / run).stat().st_size
         except FileNotFoundError:
@@ -58,36 +58,22 @@ class Workspace:
         (self._attempts / run).unlink(missing_ok=True)
 
 
-def stage(data: BinaryIO, file: Path) -> Path:
-    """Copies an input to a new read-only file, or its parts to a new directory, and returns `file`."""
-    if not has_parts(file.name):
-        return _copy(data, file)
-    file.mkdir()
-    with tarfile.open(fileobj=data, mode="r|", bufsize=TAR_BUFFER_BYTES) as archive:
-        for entry in archive:
-            # The owner chooses the format, so this can also be an archive that the sidecar has not built.
-            names = entry.name.split("/")[1:]
-            content = archive.extractfile(entry) if entry.isfile() else None
-            if content is None or not names or {"", ".", ".."} & set(names):
-                raise ValueError(f"the input {file.name} has an invalid part")
-            file.joinpath(*names[:-1]).mkdir(parents=True, exist_ok=True)
-            _copy(content, file.joinpath(*names))
-    make_readable(file)
+def lock(directory: Path) -> IO[bytes]:
+    """Reserves a workspace until the returned file is closed. Raises `BlockingIOError` if another runner uses it."""
+    directory.mkdir(parents=True, exist_ok=True)
+    file = (directory / "lock").open("ab")
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError:
+        file.close()
+        raise
     return file
 
 
-def make_readable(directory: Path) -> None:
-    """Lets a script that runs as another user read everything in a directory."""
-    for path in (directory, *directory.rglob("*")):
-        path.chmod(0o755 if path.is_dir() else 0o444)
-
-
-def _copy(data: IO[bytes], file: Path) -> Path:
-    with file.open("xb") as copy:
-        shutil.copyfileobj(data, copy, COPY_BYTES)
-    # The script can run as another user. The private directory keeps everybody else out.
-    file.chmod(0o444)
-    return file
+def _runner_id(file: Path) -> str:
+    if not (file.exists() and re.fullmatch(rb"[0-9a-f]{32}", file.read_bytes())):
+        file.write_text(secrets.token_hex(16))
+    return file.read_text()
 
 
 def is_in_memory(directory: Path) -> bool:

@@ -36,7 +36,7 @@ def _check_isolation() -> dict[str, bool]:
         "network sockets are allowed": not all(_fails(errno.EPERM, socket.socket, family) for family in families),
         "io_uring is allowed": libc.syscall(_IO_URING_SETUP, 0, None) != -1 or ctypes.get_errno() != errno.ENOSYS,
         "user namespaces are allowed": libc.unshare(_CLONE_NEWUSER) == 0,
-        "host processes are visible": os.getppid() != 1 or Path("/proc").exists(),
+        "host processes are visible": os.getppid() != 1 or list(Path("/proc").iterdir()) != [Path("/proc/cpuinfo")],
         "host files are visible": Path(cgs_job.parameters["host_file"]).exists(),
         "host devices are visible": {path.name for path in Path("/dev").iterdir()}
         != {"null", "random", "urandom", "shm"},

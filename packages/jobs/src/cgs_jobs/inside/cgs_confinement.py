@@ -24,9 +24,9 @@ _CAPABILITY_VERSION_3 = 0x20080522
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def confine(settings: dict[str, Any], work: Path, script_bytes: int) -> None:
+def confine(settings: dict[str, Any], work: Path, source_sizes: list[int]) -> None:
     """Mounts the scratch space on `work`, and then gives up every privilege."""
-    _mount_scratch(settings, work, script_bytes)
+    _mount_scratch(settings, work, source_sizes)
     # The device nodes belong to the host, and their timestamps would outlast the run.
     for device in settings["devices"]:
         _mount("", device, _MS_REMOUNT | _MS_BIND | _MS_RDONLY | _MS_NOSUID | _MS_NOEXEC)
@@ -59,9 +59,10 @@ def confine(settings: dict[str, Any], work: Path, script_bytes: int) -> None:
     _call("prctl", _PR_SET_SECCOMP, _SECCOMP_MODE_FILTER, program, 0, 0)
 
 
-def _mount_scratch(settings: dict[str, Any], work: Path, script_bytes: int) -> None:
-    # The size is rounded up to whole pages. A page remains free at the limit, so a full tmpfs has exceeded the limit.
-    size = settings["scratch_bytes"] + script_bytes + resource.getpagesize()
+def _mount_scratch(settings: dict[str, Any], work: Path, source_sizes: list[int]) -> None:
+    # Each file takes whole pages. A page remains free at the limit, so a full tmpfs has exceeded the limit.
+    page = resource.getpagesize()
+    size = settings["scratch_bytes"] + sum(-(-length // page) * page for length in source_sizes) + page
     options = f"size={size},nr_inodes={settings['scratch_files']},mode=0755"
     _mount("tmpfs", work, _MS_NOSUID | _MS_NODEV | _MS_NOEXEC, options)
     for name in ("inputs", ".tmp", ".shm"):

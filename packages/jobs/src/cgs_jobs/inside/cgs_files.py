@@ -7,15 +7,13 @@ from cgs_columns import literal
 
 
 class InputFiles:
-    """A single file, or the data files in a directory of parts."""
+    """A single file, or the data files in a directory."""
 
     def __init__(self, path: Path) -> None:
-        name = path.name.lower()
         paths = [path]
         #: The columns that directories such as `year=2026` define.
         self.partitions: list[str] = []
         if path.is_dir():
-            name = name.removesuffix(".parts")
             found = sorted(file for file in path.rglob("*") if file.is_file() and _is_data(file.relative_to(path)))
             # Spark writes an empty text file for a partition without rows.
             paths = [file for file in found if file.stat().st_size] or found or paths
@@ -23,7 +21,10 @@ class InputFiles:
             self.partitions = list(dict.fromkeys(folder.partition("=")[0] for folder in folders if "=" in folder))
         #: Whether a transaction log determines which of the files are current.
         self.has_log = any(folder.name in ("_delta_log", ".hoodie") for folder in path.rglob("*"))
-        self.format = name.removesuffix(".gz").removesuffix(".zst").partition(".")[2].split(".")[-1]
+        named = [path] if "." in path.name else paths
+        formats = {_format(file.name) for file in named}
+        #: The files' common format, or `None` if they differ.
+        self.format = formats.pop() if len(formats) == 1 else None
         #: Each file, and the file from which a layout is detected.
         self.each = [_exact(file) for file in paths]
         self.largest = _exact(max(paths, key=lambda file: file.stat().st_size))
@@ -32,6 +33,10 @@ class InputFiles:
         self.plain = f"{listed}, hive_partitioning = false"
         with_partitions = f"{listed}, hive_partitioning = true, hive_types_autocast = false"
         self.partitioned = with_partitions if self.partitions else self.plain
+
+
+def _format(name: str) -> str:
+    return name.lower().removesuffix(".parts").removesuffix(".gz").removesuffix(".zst").partition(".")[2].split(".")[-1]
 
 
 def _is_data(path: Path) -> bool:

@@ -8,7 +8,7 @@ __all__ = ["inputs", "outputs", "parameters"]
 
 _settings = json.loads(Path(__file__).with_name("job.json").read_bytes())
 
-#: The read-only input files, by identifier. A data set with parts is a directory.
+#: The read-only input files and directories, by identifier.
 inputs: dict[str, Path] = {
     name.partition(".")[0]: Path(_settings["work"], "inputs", name) for name in _settings["inputs"]
 }

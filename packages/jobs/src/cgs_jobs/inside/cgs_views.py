@@ -60,6 +60,9 @@ def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script:
                 view = _json_view(connection, files)
             case "parquet":
                 view = _parquet_view(connection, files)
+            case None:
+                print(f"The input {name} has no view, because its files differ in their format.", file=sys.stderr)
+                return
             case _:
                 return
         connection.execute(f"CREATE VIEW {identifier(name)} AS {view.query}")

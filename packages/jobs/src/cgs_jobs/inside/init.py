@@ -21,19 +21,23 @@ def main() -> None:
     control = socket.socket(fileno=int(sys.argv[1]))
     settings = json.loads(Path(__file__).with_name("job.json").read_bytes())
     work = Path(settings["work"])
-    source = cgs_launcher.encode_source(settings["text"])
+    sources = {work / path: cgs_launcher.encode_source(text) for path, text in settings["sources"].items()}
     os.umask(0o022)
     if settings["confinement"] is not None:
         import cgs_confinement  # noqa: PLC0415 (it needs Linux)
 
         os.closerange(3, control.fileno())
         os.closerange(control.fileno() + 1, os.sysconf("SC_OPEN_MAX"))
-        cgs_confinement.confine(settings["confinement"], work, len(source))
+        cgs_confinement.confine(settings["confinement"], work, [len(source) for source in sources.values()])
     os.chdir(work)
     os.environ["PWD"] = str(work)
     Path("outputs").mkdir()
-    script = work / settings["file_name"]
-    script.write_bytes(source)
+    for path, source in sources.items():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(source)
+    if len(sources) > 1:
+        # The job's files come last, so that they cannot replace a library.
+        sys.path.append(str(work))
 
     # This descriptor keeps the scratch space alive for the runner after the last process has gone.
     scratch = os.open(work, os.O_RDONLY | os.O_DIRECTORY)
@@ -47,7 +51,8 @@ def main() -> None:
         supervise(child, control)
     control.close()
     signal.pthread_sigmask(signal.SIG_SETMASK, [])
-    cgs_launcher.run(settings["kind"], script, settings["text"], init)
+    name = settings["file_name"]
+    cgs_launcher.run(settings["kind"], work / name, settings["sources"][name], init)
 
 
 def supervise(script: int, control: socket.socket) -> NoReturn:

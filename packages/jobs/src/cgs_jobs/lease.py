@@ -1,0 +1,71 @@
+"""A runner's exclusive claim to a run. Each renewal has the service check consent, which is how a run is stopped."""
+
+from __future__ import annotations
+
+import threading
+import time
+from contextlib import suppress
+from typing import TYPE_CHECKING, Self
+
+from cgs import CgsError, Refused
+
+from .model import RunStoppedError
+
+if TYPE_CHECKING:
+    from cgs import Question
+
+RENEWAL_SECONDS = 5.0
+MAX_OUTAGE_SECONDS = 600.0
+"""How long a script continues while the service cannot confirm consent."""
+
+
+class Lease:
+    """Claims a run, and renews the claim in a thread so that the script's supervisor never waits for the network."""
+
+    def __init__(self, question: Question) -> None:
+        self.is_held = question.claim() is not None
+        """False if the service or the sidecar predates leases. A run is then neither exclusive nor stoppable."""
+        self._question = question
+        self._confirmed = time.monotonic()
+        self._refusal: Refused | None = None
+        self._ended = threading.Event()
+
+    def __enter__(self) -> Self:
+        if self.is_held:
+            threading.Thread(target=self._keep, daemon=True).start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._ended.set()
+
+    def checkpoint(self) -> None:
+        """Raises `RunStoppedError` if the run must stop. It sends no request."""
+        if self._refusal is not None:
+            raise RunStoppedError(str(self._refusal))
+        if self.is_held and time.monotonic() - self._confirmed > MAX_OUTAGE_SECONDS:
+            raise RunStoppedError(f"the service has not confirmed consent for {MAX_OUTAGE_SECONDS:.0f} s")
+
+    def confirm(self) -> None:
+        """Has the service check the consent to the contract, the job and each input of a started run."""
+        if self.is_held:
+            self._question.renew()
+        else:
+            # A repeated `begin` counts nothing.
+            self._question.begin()
+
+    def release(self, code: str | None) -> None:
+        """Offers an unfinished run to the other runners. If this fails, the lease expires instead."""
+        if self.is_held:
+            with suppress(CgsError):
+                self._question.release(code)
+
+    def _keep(self) -> None:
+        while not self._ended.wait(RENEWAL_SECONDS):
+            try:
+                self._question.renew()
+            except Refused as why:
+                self._refusal = why
+                return
+            except CgsError:
+                continue
+            self._confirmed = time.monotonic()

@@ -1,0 +1,93 @@
+"""Sharing runs between runners, and stopping a script."""
+
+import time
+
+import pytest
+from cgs import CleanRoom, Question, Refused, Unavailable
+from job_documents import NAME
+from test_room import die
+
+from cgs_jobs import lease
+from cgs_jobs import room as runner
+from cgs_jobs.workspace import lock
+
+
+def while_executing(monkeypatch, action):
+    execute = runner.execute
+    monkeypatch.setattr(lease, "RENEWAL_SECONDS", 0.2)
+    monkeypatch.setattr(runner, "execute", lambda *arguments, **options: action() or execute(*arguments, **options))
+
+
+def unreachable(_question):
+    raise Unavailable("ServiceUnreachable", "The service is down")
+
+
+@pytest.mark.parametrize("cause", ["withdrawal", "cancellation", "long outage"])
+def test_stopped_run_leaves_no_input_and_no_result(setup, monkeypatch, caplog, cause):
+    setup.approve("import time\ntime.sleep(60)")
+    run = setup.fake.ask(NAME)
+
+    def stop():
+        if cause == "withdrawal":
+            setup.contract.withdrawn.append("birch")
+        elif cause == "cancellation":
+            setup.fake.cancel(run)
+        else:
+            monkeypatch.setattr(Question, "renew", unreachable)
+            monkeypatch.setattr(lease, "MAX_OUTAGE_SECONDS", 0.5)
+
+    while_executing(monkeypatch, stop)
+    started = time.monotonic()
+    setup.serve()
+    assert time.monotonic() - started < 50 and "was stopped" in caplog.text
+    assert (setup.fake.answers, list((setup.directory / "run").iterdir())) == ({}, [])
+
+
+def test_short_outage_does_not_stop_the_script(setup, monkeypatch):
+    setup.approve("import time\ntime.sleep(0.6)")
+    run = setup.fake.ask(NAME)
+    while_executing(monkeypatch, lambda: monkeypatch.setattr(Question, "renew", unreachable))
+    setup.serve()
+    assert setup.manifest(run)["outcome"] == "succeeded"
+
+
+def test_second_runner_takes_over_only_after_the_lease_expires(setup, monkeypatch, tmp_path):
+    setup.approve()
+    run = setup.fake.ask(NAME)
+    with monkeypatch.context() as patch, pytest.raises(SystemExit):
+        patch.setattr(runner, "execute", die)
+        setup.serve()
+    setup.serve(directory=tmp_path / "second")
+    assert setup.fake.answers == {}
+    setup.fake.expire_lease(run)
+    setup.serve(directory=tmp_path / "second")
+    assert (setup.manifest(run)["outcome"], len(setup.contract.charges)) == ("succeeded", 1)
+
+
+def test_runner_counts_attempts_itself_if_the_service_has_no_leases(setup, monkeypatch):
+    monkeypatch.setattr(Question, "claim", lambda _: None)
+    monkeypatch.setattr(runner, "execute", die)
+    setup.approve()
+    run = setup.fake.ask(NAME)
+    for _ in range(runner.MAX_ATTEMPTS):
+        with pytest.raises(SystemExit):
+            setup.serve()
+    setup.serve()
+    assert setup.manifest(run)["outcome"] == "runner_error"
+
+
+def test_run_waits_at_a_release_limit(setup, monkeypatch):
+    def refuse(*_arguments, **_options):
+        raise Refused("LimitReached", "The contract allows one release")
+
+    monkeypatch.setattr(CleanRoom, "open", refuse)
+    setup.approve()
+    run = setup.fake.ask(NAME)
+    setup.serve()
+    assert (setup.fake.obstacles, setup.fake.failures) == ({run: "LimitReached"}, {})
+
+
+def test_two_runners_cannot_share_a_directory(tmp_path):
+    with lock(tmp_path), pytest.raises(BlockingIOError):
+        lock(tmp_path)
+    lock(tmp_path).close()

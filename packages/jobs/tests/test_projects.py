@@ -1,0 +1,88 @@
+"""Runs of `job_2`: several files, directories, environments and private outputs."""
+
+import json
+
+import pytest
+from job_documents import BIRCH, NAME
+from test_staging import archive_of
+
+from cgs_jobs.libraries import Libraries
+from cgs_jobs.model import OutputFile
+
+LIBRARIES = Libraries("e" * 64, {"pandas": "3.0"}, frozenset({"pandas"}))
+KEY = "age1" + "q" * 58
+
+
+def approve_project(setup, script, **fields):
+    analysis = setup.approve(script)
+    analysis["language"] = "job_2"
+    analysis["job"] |= {"environment": LIBRARIES.to_json(), "main": "main.py", **fields}
+    return analysis["job"]
+
+
+def run_project(setup):
+    run = setup.fake.ask(NAME)
+    setup.serve(libraries=LIBRARIES)
+    return run
+
+
+def test_script_imports_its_files_as_reviewers_read_them(setup):
+    # In UTF-7, +AAo- is a line feed.
+    files = {"lib/__init__.py": "", "lib/a.py": "# coding: utf-7\nx = 1 #+AAo-x = 2\n", "size.txt": "3"}
+    approve_project(setup, "from lib.a import x\nprint(x, open('size.txt').read())", files=files)
+    assert setup.archive(run_project(setup))["stdout.txt"] == b"1 3\n"
+
+
+@pytest.mark.parametrize("path", ["../a.py", "/a.py", "outputs/a", "main.py", "json.py", "pandas.py"])
+def test_misleading_file_is_refused_before_any_key_release(setup, path):
+    approve_project(setup, "pass", files={path: ""})
+    run = run_project(setup)
+    assert (setup.fake.failures, setup.fake.releases) == ({run: "AnalysisNotUnderstood"}, [])
+
+
+@pytest.mark.parametrize("change", [{"digest": "f" * 64}, {"packages": {}}])
+def test_run_waits_uncounted_for_a_runner_with_its_environment(setup, change):
+    approve_project(setup, "pass")["environment"] |= change
+    run = run_project(setup)
+    assert (setup.fake.obstacles, setup.fake.releases, setup.contract.charges) == ({run: "EnvironmentMismatch"}, [], [])
+
+
+def test_tar_input_is_a_directory_only_in_job_2(setup):
+    setup.replace_patients(archive_of("wards/a.csv"))
+    script = "import glob\nprint(*sorted(glob.glob('inputs/pat*') + glob.glob('inputs/*/*')))"
+    setup.approve(script)["job"]["inputs"]["patients"]["format"] = "tar"
+    assert setup.archive(run_project(setup))["stdout.txt"] == b"inputs/patients.tar\n"
+    approve_project(setup, script)["inputs"]["patients"]["format"] = "tar"
+    assert setup.archive(run_project(setup))["stdout.txt"] == b"inputs/patients inputs/patients/a.csv\n"
+
+
+def test_invalid_archive_is_reported_to_the_reviewers(setup):
+    approve_project(setup, "pass")["inputs"]["patients"]["format"] = "tar"
+    record = json.loads(setup.archive(run_project(setup))["run.json"])
+    assert record["outcome"] == "runner_error" and "patients cannot be unpacked" in record["notes"][0]
+
+
+def test_reviewers_learn_neither_content_nor_size_of_a_private_output(setup):
+    cases = [
+        ("model.write_text('secret')", "succeeded", b"secret"),
+        ("model.write_text('secret00' * 512)", "succeeded", b"secret00" * 512),
+        ("model.write_text('secret' * 683)", "output_limit", None),
+        ("model.mkdir(); (model / 'secret').write_text('secret')", "failed", None),
+        ("pass", "failed", None),
+    ]
+    sizes = set()
+    for code, outcome, content in cases:
+        script = f"from cgs_job import outputs\nprint('x' * 99999)\nmodel = outputs / 'model'\n{code}"
+        job = approve_project(setup, script, privateOutputs={"model": {"recipient": BIRCH, "key": KEY, "sizeKiB": 4}})
+        job["limits"]["outputKiB"] = 40
+        run = run_project(setup)
+        files = setup.archive(run)
+        assert list(files) == ["run.json", "stdout.txt", "stderr.txt", "private/model"]
+        assert b"secret" not in b"".join(files.values())
+        plain = setup.fake.decrypt(files["private/model"], recipient=KEY)
+        header = json.loads(plain[:1024])
+        [leaf] = setup.manifest(run)["files"]
+        assert (setup.manifest(run)["outcome"], plain[1024:]) == (outcome, (content or b"").ljust(4096, b"\0"))
+        assert OutputFile(**header).leaf == leaf if content else header is None
+        sizes.add((len(files["private/model"]), len(json.dumps(setup.fake.answers[run]))))
+    assert len(sizes) == 1
