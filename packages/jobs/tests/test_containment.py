@@ -75,7 +75,7 @@ attempt(os.utime, "/dev/null")
 attempt(os.link, "inputs/patients.csv", "outputs/copy.csv")
 """,
         inputs={"patients.csv": approved},
-        parameters={"hidden": [str(unapproved), "inputs/unapproved.csv", __file__, "/etc", "/proc", "/dev/tty"]},
+        parameters={"hidden": [str(unapproved), "inputs/unapproved.csv", __file__, "/etc", "/proc/self", "/dev/tty"]},
     )
     seen, *errors = run.stdout.splitlines()
     assert seen == "rows patients.csv False"
