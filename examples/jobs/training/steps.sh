@@ -1,0 +1,28 @@
+set -e
+
+# Birch, the insurer, proposes the project and asks for the model.
+cgs --profile birch job propose trial project --main train.py --name training --environment ml \
+    --input ada/patients --input birch/claims --private-output model.json=birch:200KiB
+
+# Ada, the hospital, will never see the model, so she checks what the code writes to it.
+cgs --profile ada job show trial training
+cgs --profile ada job approve trial training
+cgs --profile birch job approve trial training
+
+run=$(cgs --profile birch job run trial training --wait)
+
+# Both review the metrics and the chart. Birch can read nothing until Ada has approved.
+for owner in ada birch; do
+    cgs --profile $owner result review trial "$run" --to $owner-review
+    cgs --profile $owner result approve trial "$run"
+done
+
+cgs --profile ada result open trial "$run" --to ada-result
+cgs --profile birch result open trial "$run" --to result
+
+# Birch can prove which code and which data produced the model.
+cgs --profile birch job statement trial "$run" model.json --file statement.json
+cgs receipt verify statement.json --output-file result/outputs/model.json
+
+cat result/outputs/metrics.json
+ls "$PWD/ada-result/outputs" "$PWD/result/outputs"
