@@ -155,6 +155,8 @@ pub enum InboxKind {
     Custody,
     /// The caller has not confirmed its recovery key, which can stop the deposits of strict profiles.
     RecoveryKey,
+    /// An owner has rejected a job that the caller proposed.
+    JobRejection,
 }
 
 impl InboxItem {
@@ -181,10 +183,11 @@ impl InboxItem {
         self.kind == InboxKind::Review && self.summary == format!("result {}", self.id)
     }
 
-    /// Returns the job's name and version number, if the item is a job that awaits the caller's approval.
+    /// Returns the job's name and version number, if the item is a job that awaits approval or was rejected.
     #[must_use]
     pub fn job(&self) -> Option<(&str, u32)> {
-        let contract = self.contract.as_ref().filter(|_| self.kind == InboxKind::UserDocument);
+        let is_document = matches!(self.kind, InboxKind::UserDocument | InboxKind::JobRejection);
+        let contract = self.contract.as_ref().filter(|_| is_document);
         protocol::jobs::parse_document_id(contract?, &self.id)
     }
 
@@ -197,7 +200,7 @@ impl InboxItem {
             InboxKind::Membership | InboxKind::Recovery | InboxKind::Date => "service verify".into(),
             InboxKind::Invitation => format!("user invitation show {id}"),
             InboxKind::Proposal => format!("proposal show {}", id.get(..SHORT_ID_CHARS).unwrap_or(&id)),
-            InboxKind::UserDocument => match self.job() {
+            InboxKind::UserDocument | InboxKind::JobRejection => match self.job() {
                 Some((name, version)) => format!("job show {contract} {name} --version {version}"),
                 None => format!("user-document show {id}"),
             },

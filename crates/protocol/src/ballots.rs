@@ -13,9 +13,15 @@ pub struct DocumentBallot {
     pub digest: String,
     /// `accepted` or `rejected`.
     pub ballot: String,
+    /// Why the member rejects a job. No other ballot can have a reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 impl DocumentBallot {
     /// The message type in the header of a signed ballot.
     pub const MESSAGE_TYPE: &str = "document_ballot";
+
+    /// Maximum size of a reason, in bytes.
+    pub const MAX_REASON_BYTES: usize = 4096;
 }

@@ -36,7 +36,7 @@ pub use deciders::{ActionView, Deciders, Matter, actions_in};
 pub use fields::{JsonFields, add_some};
 pub use members::{given_name, is_counted, is_truthy};
 pub use principals::{Approver, Principal, PrincipalKind};
-pub use questions::canonical_question;
+pub use questions::{RunCancellation, canonical_question};
 pub use record::RecordField;
 pub use rehearsal::{REHEARSAL_DAYS, Rehearsal};
 pub use secret_id::SecretId;

@@ -12,7 +12,7 @@ use super::{
     paging::{FULL_PAGE, ListPage, PageResponse, Pages},
     path,
 };
-use crate::{Body, ClientError, ContractState, Result, Service};
+use crate::{Body, ClientError, ContractState, Reason, Result, Service};
 
 /// Message type of a signed question.
 const MESSAGE_TYPE: &str = "result_question";
@@ -33,6 +33,8 @@ pub enum QuestionState {
     Failed,
     /// No clean room started or answered the question in time.
     Expired,
+    /// A member cancelled the job's run.
+    Cancelled,
     /// A state introduced by a newer service version.
     #[serde(other)]
     Unknown,
@@ -40,6 +42,7 @@ pub enum QuestionState {
 
 /// A member's request to run an approved analysis with specific parameter values.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Question {
     /// Question ID, unique among the contract's questions and results.
@@ -62,6 +65,19 @@ pub struct Question {
     /// Error code explaining why no clean room could start on the question, such as `DataMissing`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// Why a job's open run cannot continue: the error that a runner would receive, or `LeaseExpired` if the run has
+    /// started and no runner holds it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<Reason>,
+    /// The code with which a runner gave back a job's open run, such as `SpaceMissing`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release_code: Option<String>,
+    /// How often runners have started the job's script for this run. Runners without leases do not report this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub executions: Option<u32>,
+    /// ID of the member that cancelled the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cancelled_by: Option<String>,
 }
 
 impl Question {

@@ -4,11 +4,13 @@
 //! records an unsigned ballot.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use protocol::DocumentBallot;
+use protocol::{DocumentBallot, add_some};
 use serde::Deserialize;
-use serde_json::{Value, json, value::RawValue};
+use serde_json::{Map, Value, json, value::RawValue};
 
-use super::{UserBallot, UserDocument, UserProposal, documents::user_proposal_path, path};
+use super::{
+    UserBallot, UserDocument, UserProposal, documents::user_proposal_path, output_keys::check_output_keys, path,
+};
 use crate::{Body, ClientError, Result, Service};
 
 const PROPOSAL: &str = "the proposal";
@@ -58,7 +60,7 @@ impl Service {
     /// [`Self::application`]).
     pub async fn decide_user_proposal(&self, id: &str, ballot: UserBallot) -> Result<UserProposal> {
         let signed = self.sign_user_ballot(id, ballot).await?;
-        self.submit_user_ballot(id, ballot, signed).await
+        self.submit_user_ballot(id, ballot, None, signed).await
     }
 
     /// Like [`Self::decide_user_proposal`], but votes only if the proposal contains exactly `document`, which is the
@@ -67,14 +69,23 @@ impl Service {
     /// # Errors
     /// See [`Self::decide_user_proposal`]. Returns [`ClientError::Malformed`] if the proposal has different content.
     pub async fn decide_user_document(&self, document: &UserDocument, ballot: UserBallot) -> Result<UserProposal> {
+        self.decide_with_reason(document, ballot, None).await
+    }
+
+    pub(super) async fn decide_with_reason(
+        &self,
+        document: &UserDocument,
+        ballot: UserBallot,
+        reason: Option<&str>,
+    ) -> Result<UserProposal> {
         let id = &document.proposal_id;
         let proposed = self.proposed_document(id).await?;
         if !proposed.is_same_as(document) {
             let why = format!("its content differs from the document {:?} that was read", document.id);
             return Err(ClientError::malformed(PROPOSAL, why));
         }
-        let signed = self.sign_ballot_on(id, proposed, ballot).await?;
-        self.submit_user_ballot(id, ballot, signed).await
+        let signed = self.sign_ballot_on(id, proposed, ballot, reason).await?;
+        self.submit_user_ballot(id, ballot, reason, signed).await
     }
 
     /// Signs a ballot on a user document proposal without submitting it. Returns the value of the ballot's `request`
@@ -86,7 +97,8 @@ impl Service {
         if self.connection().identity().is_err() {
             return Ok(None);
         }
-        self.sign_ballot_on(id, self.proposed_document(id).await?, ballot).await
+        self.sign_ballot_on(id, self.proposed_document(id).await?, ballot, None)
+            .await
     }
 
     /// Returns the IDs of the members that signed their ballots on a user document proposal. All other ballots are
@@ -104,28 +116,46 @@ impl Service {
         Ok(self.read::<StoredProposal>(&path, PROPOSAL).await?.args)
     }
 
-    async fn sign_ballot_on(&self, id: &str, proposed: ProposedDocument, ballot: UserBallot) -> Result<Option<String>> {
+    async fn sign_ballot_on(
+        &self,
+        id: &str,
+        proposed: ProposedDocument,
+        ballot: UserBallot,
+        reason: Option<&str>,
+    ) -> Result<Option<String>> {
         let Ok(identity) = self.connection().identity() else {
             return Ok(None);
         };
+        if ballot == UserBallot::Accepted {
+            let ProposedContent { contract_id, data } = &proposed.document;
+            check_output_keys(identity, contract_id, data.get()).await?;
+        }
         let payload = DocumentBallot {
             digest: hex::encode(crypto::sha256(proposed.document.data.get().as_bytes())),
             contract_id: proposed.document.contract_id,
             document_id: proposed.document_id,
             proposal_id: id.to_owned(),
             ballot: json!(ballot).as_str().unwrap_or_default().to_owned(),
+            reason: reason.map(str::to_owned),
         };
         let payload = json!(payload).to_string();
         let signed = identity.sign_request(DocumentBallot::MESSAGE_TYPE, None, payload.as_bytes());
         Ok(Some(STANDARD.encode(signed.await?)))
     }
 
-    async fn submit_user_ballot(&self, id: &str, ballot: UserBallot, signed: Option<String>) -> Result<UserProposal> {
-        let body = match signed {
-            Some(request) => json!({ "ballot": ballot, "request": request }),
-            None => json!({ "ballot": ballot }),
-        };
-        self.post_to_user_proposal(id, "ballots/submit", Body::Json(body)).await
+    async fn submit_user_ballot(
+        &self,
+        id: &str,
+        ballot: UserBallot,
+        reason: Option<&str>,
+        signed: Option<String>,
+    ) -> Result<UserProposal> {
+        let mut body = Map::from_iter([("ballot".to_owned(), json!(ballot))]);
+        add_some(&mut body, "checksOutputKey", signed.is_some().then_some(true));
+        add_some(&mut body, "request", signed);
+        add_some(&mut body, "reason", reason);
+        self.post_to_user_proposal(id, "ballots/submit", Body::Json(body.into()))
+            .await
     }
 }
 

@@ -272,6 +272,7 @@ fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
         | InboxKind::Date
         | InboxKind::Rules
         | InboxKind::Rehearsal
+        | InboxKind::JobRejection
         | InboxKind::Rollback
         | InboxKind::Certificate
         | InboxKind::ServiceCertificate
@@ -296,7 +297,7 @@ impl InboxEntry {
             InboxKind::Membership => MEMBERSHIP_SUMMARY.to_owned(),
             InboxKind::Resume => RESUME_SUMMARY.to_owned(),
             InboxKind::Proposal => summarize_first_actions(&self.actions, self.action_count),
-            InboxKind::UserDocument => {
+            InboxKind::UserDocument | InboxKind::JobRejection => {
                 let contract = self.contract_id.as_deref().unwrap_or_default();
                 match protocol::jobs::parse_document_id(contract, &self.id) {
                     Some((name, version)) => format!("version {version} of the job {name}"),
@@ -384,6 +385,7 @@ impl InboxEntry {
             contract: self.contract_id,
             by: self.by,
             by_name,
+            since: self.since.filter(|_| kind == InboxKind::JobRejection),
             ..InboxItem::new(kind, self.id, summary)
         })
     }

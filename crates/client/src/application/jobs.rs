@@ -1,0 +1,124 @@
+//! Requests that apply only to jobs. Otherwise, a job is a user document, and each of its runs is a question.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use http::Method;
+use protocol::{RunCancellation, codes, jobs::LEVEL};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{Question, UserBallot, UserDocument, UserProposal, path};
+use crate::{Body, ClientError, Result, Service};
+
+/// An owner's rejection of a job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct JobRejection {
+    /// ID of the member that rejected the job.
+    pub by: String,
+    /// The member's explanation. Escape it before showing it in a terminal or web page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// ID of the rejected proposal.
+    pub proposal_id: String,
+}
+
+#[derive(Deserialize)]
+struct JobDraft {
+    rejection: Option<JobRejection>,
+}
+
+/// The fields of `/app/version` that older nodes omit.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ServiceFeatures {
+    format_level: Option<u64>,
+    accepts_simulated: Option<bool>,
+}
+
+impl Service {
+    /// Returns whether all nodes support jobs in the language `job_2`, cancellation and reasons for rejecting a job.
+    ///
+    /// # Errors
+    /// See [`Self::application`].
+    pub async fn supports_job_projects(&self) -> Result<bool> {
+        let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
+        Ok(features.format_level >= Some(LEVEL))
+    }
+
+    /// Returns whether the service says that it accepts evidence from simulated processors, or `None` if it is too old
+    /// to say.
+    ///
+    /// # Errors
+    /// See [`Self::application`].
+    pub async fn accepts_simulated_evidence(&self) -> Result<Option<bool>> {
+        let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
+        Ok(features.accepts_simulated)
+    }
+
+    /// Cancels a job's run, as the member that requested it or as an input's owner. A run that has started still counts
+    /// towards the approved number of runs. The call is idempotent and requires a member key.
+    ///
+    /// # Errors
+    /// See [`Self::application`]. Includes 400 `UpgradeIncomplete`, 403 `CancellationNotAllowed`, and 409 if the run has
+    /// already ended.
+    pub async fn cancel_run(&self, contract: &str, id: &str) -> Result<Question> {
+        let path = format!(
+            "{}/questions/{}/cancel",
+            path::contract(contract)?,
+            path::segment("question", id)?
+        );
+        self.require_job_projects("cancelling a run").await?;
+        let payload = RunCancellation {
+            contract_id: contract,
+            question_id: id,
+        };
+        let payload = json!(payload).to_string();
+        let identity = self.connection().identity()?;
+        let signed = identity
+            .sign_request(RunCancellation::MESSAGE_TYPE, None, payload.as_bytes())
+            .await?;
+        let body = Body::Json(json!({ "request": STANDARD.encode(signed) }));
+        self.connection()
+            .send_repeatable(Method::POST, &path, body)
+            .await?
+            .success()?
+            .json("the run")
+    }
+
+    /// Rejects the proposed job `document`. The reason is signed with the ballot, and is public in the ledger.
+    ///
+    /// # Errors
+    /// See [`Self::decide_user_document`]. With a reason, also 400 `UpgradeIncomplete` or `InvalidInput`.
+    pub async fn reject_job(&self, document: &UserDocument, reason: Option<&str>) -> Result<UserProposal> {
+        if let Some(reason) = reason {
+            ClientError::check_public(reason.as_bytes())?;
+            self.require_job_projects("a reason for rejecting a job").await?;
+        }
+        self.decide_with_reason(document, UserBallot::Rejected, reason).await
+    }
+
+    /// Returns the rejection of the job with this document ID, unless its draft has since been changed or proposed
+    /// again.
+    ///
+    /// # Errors
+    /// See [`Self::user_document`].
+    pub async fn job_rejection(&self, document: &str) -> Result<Option<JobRejection>> {
+        let path = format!("/app/userdocuments/{}", path::segment("document", document)?);
+        Ok(self.fetch::<JobDraft>(&path, "the document").await?.rejection)
+    }
+
+    /// Gives the same error as a current node, because an older node would report an unknown route or field.
+    async fn require_job_projects(&self, feature: &str) -> Result<()> {
+        if self.supports_job_projects().await? {
+            return Ok(());
+        }
+        Err(ClientError::Refused {
+            status: 400,
+            code: codes::UPGRADE_INCOMPLETE.into(),
+            message: format!(
+                "A node still runs a cgs version that does not support {feature}. Upgrade all nodes, then try again."
+            ),
+        })
+    }
+}
