@@ -22,7 +22,7 @@ use strict_input::amount::Amount;
 use crate::{
     authorisation::{Principal, PrincipalKind},
     drafts::USER_DOCUMENT,
-    format_level::{has_level_2, require_level_2},
+    format_level::{has_level_2, has_level_5, require_level_2, require_level_5},
     jobs, languages,
     principal::stored_approvers,
     records::{self, ACCEPTED_CONTRACTS, BallotRecord, DocumentRecord},
@@ -94,7 +94,7 @@ impl Analysis {
     /// field.
     fn from_stored_data(tx: &mut Tx, data: &Value) -> Result<Option<Self>> {
         let analysis = Self::from_document_data(data)?;
-        if analysis.as_ref().is_some_and(|analysis| analysis.job.is_none()) && jobs::is_job(tx, data) {
+        if analysis.as_ref().is_some_and(|analysis| analysis.job.is_none()) && jobs::is_script_job(tx, data) {
             return Err(invalid(format!(
                 "the language {} needs the field job",
                 job_format::LANGUAGE
@@ -104,8 +104,19 @@ impl Analysis {
     }
 
     fn check_job(&self, job: &Job, json: &Value) -> Result<(), String> {
-        if self.language != job_format::LANGUAGE {
-            return Err(format!("the field job needs the language {}", job_format::LANGUAGE));
+        if self.language != job.language() {
+            let kind = if job.environment.is_some() { "with" } else { "without" };
+            return Err(format!(
+                "a job {kind} an environment needs the language {}",
+                job.language()
+            ));
+        }
+        // Older nodes and runners refuse these fields even if they are null.
+        if job.environment.is_none() && ["environment", "main"].iter().any(|field| json.get(field).is_some()) {
+            return Err(format!(
+                "a job in the language {} cannot have environment or main",
+                job_format::LANGUAGE
+            ));
         }
         if !self.amounts.is_empty() || !self.tables.is_empty() || self.smallest_group.is_some() {
             return Err("a job reads raw rows, so it cannot have amounts, tables or smallestGroup".into());
@@ -343,6 +354,13 @@ fn check_document(tx: &mut Tx, analysis: &Analysis, document: &NewDocument<'_>) 
             require_level_2(tx, &format!("the field {field} in an analysis"))?;
         }
     }
+    if analysis.language == job_format::PROJECT_LANGUAGE {
+        let language = format!("the language {}", analysis.language);
+        require_level_5(tx, &language)?;
+        if analysis.job.is_none() {
+            return Err(invalid(format!("{language} needs the field job")));
+        }
+    }
     if languages::is_opt_in(&analysis.language) {
         require_level_2(tx, &format!("the language {}", analysis.language))?;
     }
@@ -447,6 +465,9 @@ impl ApprovedAnalysis {
         if analysis.job.is_some() && job_format::contract_of(document) != Some(contract) {
             return Err(other("it contains a job, but does not have the ID of a job."));
         }
+        if is_premature_project(tx, &accepted) {
+            return Err(other("it was proposed before the service supported its language."));
+        }
         let members = members_who_accepted(&accepted)?;
         let has_signed = |member: &&String| record.signers().any(|signer| signer == member.as_str());
         Ok(Self {
@@ -465,7 +486,7 @@ impl ApprovedAnalysis {
     /// Rejects a run unless every party whose data the analysis may read has approved it.
     ///
     /// # Errors
-    /// 403 `OwnerNotAsked` or `JobTermsChanged`.
+    /// 403 `OwnerNotAsked`, `JobTermsChanged` or `PrivateOutputsNotAllowed`.
     pub(crate) fn check_owners(&self, tx: &mut Tx, in_force: &EffectiveTerms) -> Result {
         if let Some(job) = &self.analysis.job {
             return jobs::check_approval(job, &self.signers, in_force);
@@ -512,8 +533,16 @@ pub(crate) fn job_of(tx: &mut Tx, document: &str) -> Result<Option<Job>> {
 
 fn find(tx: &mut Tx, document: &str) -> Result<Option<Analysis>> {
     let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
+    if is_premature_project(tx, &accepted) {
+        return Ok(None);
+    }
     // Older versions of cgs accepted documents with any data. Such a document is not an analysis, and cannot run.
     Ok(Analysis::from_document_data(DocumentRecord::new(&accepted).data).unwrap_or_default())
+}
+
+/// See [`jobs::PROJECT_MARK`].
+fn is_premature_project(tx: &mut Tx, accepted: &Value) -> bool {
+    jobs::is_project(DocumentRecord::new(accepted).data) && !(jobs::has_project_mark(accepted) && has_level_5(tx))
 }
 
 /// The fields of an accepted analysis that decide whether its questions are offered to a clean room.

@@ -30,9 +30,9 @@ pub mod release;
 mod request;
 pub(crate) mod statements;
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
-use attestation::{ParsedEvidence, Proven, Rejection};
+use attestation::{ParsedEvidence, Proven, Rejection, simulated, snp};
 use crypto::{AesKey, RsaKey, SigningKey, Zeroizing, hmac_sha256};
 use handler::{ApiError, Result};
 
@@ -64,6 +64,7 @@ use raw_evidence::Evidence;
 pub struct AttestedContext {
     now: u64,
     uptime: Option<Uptime>,
+    time_as_primary: Duration,
     seed: Zeroizing<[u8; 32]>,
     session_key: Option<Zeroizing<[u8; 32]>>,
     evidence: Option<Result<VerifiedEvidence>>,
@@ -121,6 +122,7 @@ impl AttestedContext {
         Self {
             now,
             uptime: None,
+            time_as_primary: Duration::MAX,
             seed: Zeroizing::new(seed),
             session_key: None,
             evidence: None,
@@ -138,6 +140,15 @@ impl AttestedContext {
             uptime: Some(uptime),
             ..self
         }
+    }
+
+    /// Sets how long this node has been serving clean rooms since the last election or restart.
+    pub fn set_time_as_primary(&mut self, time: Duration) {
+        self.time_as_primary = time;
+    }
+
+    pub(crate) fn time_as_primary(&self) -> Duration {
+        self.time_as_primary
     }
 
     /// Returns the request's point in time, combining the effective `date` with the machine's uptime.
@@ -290,6 +301,12 @@ impl AttestedContext {
             None => Err(HandlerError::Needs(Dependency::Evidence(parse()?, nonce))),
         }
     }
+}
+
+/// Returns whether this process accepts evidence from simulated processors.
+#[must_use]
+pub fn accepts_simulated() -> bool {
+    simulated::are_accepted() || snp::ACCEPTS_SIMULATED_PROCESSOR
 }
 
 impl fmt::Debug for AttestedContext {

@@ -22,7 +22,10 @@ use crate::{
     records::{self, DocumentRecord, RawObject, UserAction, UserProposalRecord, invalid},
     schemas::{ApproverBallot, Labels},
     table_documents::NewDocument,
-    user_proposals::open_proposal_for,
+    user_proposals::{
+        open_proposal_for,
+        rejections::{self, JobRejection},
+    },
 };
 
 /// Total size of the labels after which a page of user documents ends early, in bytes. Authors choose the labels, so a
@@ -239,6 +242,9 @@ pub struct DraftedUserDocument {
     proposal_id: String,
     /// Always empty.
     proposer_id: String,
+    /// Present if the document is a job, and an owner has rejected this version of the draft.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rejection: Option<JobRejection>,
 }
 
 /// A list of document IDs and labels.
@@ -429,6 +435,7 @@ fn read_user_document_draft(tx: &mut Tx, id: &str) -> Result<Option<DraftedUserD
         approvers: record.stored("approvers"),
         proposal_id: String::new(),
         proposer_id: String::new(),
+        rejection: rejections::find(tx, id)?,
     }))
 }
 

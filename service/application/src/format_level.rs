@@ -9,8 +9,17 @@ use crate::records::lossy;
 
 /// Returns whether every trusted node supports format level 2, which `replication::FORMAT_LEVEL` describes.
 pub(crate) fn has_level_2(tx: &mut Tx) -> bool {
+    has_level(tx, 2)
+}
+
+/// Like [`has_level_2`], but for format level 5.
+pub(crate) fn has_level_5(tx: &mut Tx) -> bool {
+    has_level(tx, protocol::jobs::LEVEL)
+}
+
+fn has_level(tx: &mut Tx, least: u64) -> bool {
     let level = tx.get(FORMAT, &UNIT_KEY);
-    level.and_then(|level| lossy(&level).parse::<u64>().ok()) >= Some(2)
+    level.and_then(|level| lossy(&level).parse::<u64>().ok()) >= Some(least)
 }
 
 /// Rejects a request that uses `feature` while a node does not support format level 2.
@@ -27,6 +36,14 @@ pub(crate) fn require_level_2(tx: &mut Tx, feature: &str) -> Result {
 /// 400 `UpgradeIncomplete`
 pub(crate) fn require_level_3(tx: &mut Tx, feature: &str) -> Result {
     require(protocol::custody::has_level(tx), feature)
+}
+
+/// Like [`require_level_2`], but for format level 5.
+///
+/// # Errors
+/// 400 `UpgradeIncomplete`
+pub(crate) fn require_level_5(tx: &mut Tx, feature: &str) -> Result {
+    require(has_level_5(tx), feature)
 }
 
 fn require(has_level: bool, feature: &str) -> Result {

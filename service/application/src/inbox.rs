@@ -45,7 +45,7 @@ pub struct InboxItem {
     #[schemars(extend("enum" = [
         "membership", "resume", "removal", "ownRemoval", "spareKey", "recovery", "budget", "limit", "software",
         "proposal", "userDocument", "review", "result", "date", "rules", "tokenIssuer", "withdrawal", "rehearsal",
-        "rollback", "blocked",
+        "rollback", "blocked", "jobRejection",
     ]))]
     pub kind: String,
     /// Identifies the item's subject. Depending on the kind, this is a member, proposal, document or result ID; the
@@ -70,7 +70,7 @@ pub struct InboxItem {
     pub per_seconds: Option<u64>,
     /// The contract that the item belongs to.
     pub contract_id: Option<String>,
-    /// The proposer, or the party that blocked the clean rooms.
+    /// The proposer, or the party that blocked the clean rooms or rejected the job.
     pub by: Option<String>,
     /// The result's name, or the ID of the deleted secret that blocks a contract.
     pub name: Option<String>,
@@ -86,7 +86,7 @@ pub struct InboxItem {
     /// When the removal or the replacement spare key takes effect, in Unix seconds. If the caller's last signed request
     /// is dated in the future, this is the date of that request.
     pub until: Option<i64>,
-    /// When fetching the token issuer's keys began to fail, in Unix seconds.
+    /// When fetching the token issuer's keys began to fail, or when the job was rejected, in Unix seconds.
     pub since: Option<i64>,
 }
 
@@ -107,6 +107,7 @@ pub struct InboxAction {
 /// - nearly exhausted key release limits;
 /// - software versions that clean rooms have recently started to run;
 /// - contracts whose clean rooms another party has blocked;
+/// - jobs that it proposed and that an owner has rejected;
 /// - open proposals that need its vote under the default constitution;
 /// - user documents for which it is an approver;
 /// - clean room results that it reviews or receives.
@@ -159,6 +160,7 @@ fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     let has_own_task = items
         .iter()
         .any(|item| matches!(item.text("kind"), Some("recovery" | "rollback" | "resume" | "date")));
+    items.extend(user_proposals::rejections::inbox_items(tx, me, clock)?);
     items.extend(blocked::member_items(tx, me, clock, has_own_task));
     items.extend(terms::low_budgets(tx, me, clock)?.into_iter().map(|(contract, budget)| {
         json!({ "kind": "budget", "id": budget.name, "contractId": contract, "share": budget.warn_at })

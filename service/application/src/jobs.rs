@@ -15,15 +15,31 @@ use handler::{ApiError, Result};
 use kv::Tx;
 use protocol::{
     Principal, PrincipalKind, ResultTerms, codes,
-    jobs::{Job, LANGUAGE},
+    jobs::{Job, LANGUAGE, PROJECT_LANGUAGE, PrivateOutput},
 };
 use serde_json::{Value, json};
 
 use crate::{format_level::has_level_2, terms::EffectiveTerms};
 
-/// Returns whether a user document's data is subject to the rules for jobs. Before format level 2, their language had
-/// no special meaning.
-pub(crate) fn is_job(tx: &mut Tx, data: &Value) -> bool {
+/// The field that marks a proposal's status record, and then its accepted document, as a job in [`PROJECT_LANGUAGE`].
+/// A document that was proposed before format level 5 never becomes such a job, because its approvers may have signed
+/// it as an ordinary document.
+pub(crate) const PROJECT_MARK: &str = "isProject";
+
+pub(crate) fn has_project_mark(record: &Value) -> bool {
+    record.get(PROJECT_MARK) == Some(&Value::Bool(true))
+}
+
+/// Returns whether a user document's data contains a job in [`PROJECT_LANGUAGE`].
+pub(crate) fn is_project(data: &Value) -> bool {
+    let language = data.pointer("/analysis/language");
+    language.is_some_and(|language| language == PROJECT_LANGUAGE)
+        && data.pointer("/analysis/job").is_some_and(Value::is_object)
+}
+
+/// Returns whether a user document's data is subject to the rules for jobs in [`LANGUAGE`]. Before format level 2, that
+/// language had no special meaning.
+pub(crate) fn is_script_job(tx: &mut Tx, data: &Value) -> bool {
     let language = data.pointer("/analysis/language");
     language.is_some_and(|language| language == LANGUAGE) && has_level_2(tx)
 }
@@ -48,7 +64,7 @@ fn is_same_apart_from_defaults(given: &Value, plain: &Value) -> bool {
 /// signed. `signers` holds the members with a signed accepting ballot, under the IDs with which they voted.
 ///
 /// # Errors
-/// 403 `OwnerNotAsked` or `JobTermsChanged`.
+/// 403 `OwnerNotAsked`, `JobTermsChanged` or `PrivateOutputsNotAllowed`.
 pub(crate) fn check_approval(job: &Job, signers: &BTreeSet<String>, in_force: &EffectiveTerms) -> Result {
     let missing = job.owners().into_iter().filter(|owner| !signers.contains(*owner));
     let missing: Vec<String> = missing.map(|owner| format!("m[{owner}]")).collect();
@@ -60,7 +76,33 @@ pub(crate) fn check_approval(job: &Job, signers: &BTreeSet<String>, in_force: &E
         );
         return Err(ApiError::forbidden(codes::OWNER_NOT_ASKED, message));
     }
+    check_private_outputs(job, in_force)?;
     check_result_terms(&with_current_ids(&job.results, in_force), in_force)
+}
+
+/// Rejects a job with private outputs unless the contract allows them (D66). The recipient must still have the member ID
+/// under which it bound its key, because a party may give up an ID after its keys were stolen. It also must not
+/// be able to read the output before the other reviewers approve.
+///
+/// # Errors
+/// 403 `PrivateOutputsNotAllowed` or `JobTermsChanged`.
+pub(crate) fn check_private_outputs(job: &Job, in_force: &EffectiveTerms) -> Result {
+    if !job.private_outputs.is_empty() && !in_force.terms.private_outputs {
+        let message = "The contract does not allow outputs that only one party can read (terms.privateOutputs). \
+             Propose the job without private outputs, or agree on a contract with --allow-private-outputs.";
+        return Err(ApiError::forbidden(codes::PRIVATE_OUTPUTS_NOT_ALLOWED, message));
+    }
+    for (name, PrivateOutput { recipient, .. }) in &job.private_outputs {
+        let reads_first = |results: &ResultTerms| results.looks_early(&Principal::member(recipient));
+        if in_force.current_id(recipient) != recipient || in_force.terms.results.as_ref().is_some_and(reads_first) {
+            let message = format!(
+                "The recipient of private output {name} has become a first reviewer, or has a new member ID. Cancel \
+                 the job's runs, and propose a new version."
+            );
+            return Err(ApiError::forbidden(codes::JOB_TERMS_CHANGED, message));
+        }
+    }
+    Ok(())
 }
 
 /// Rejects another run of the job `document`, of which `taken` runs have been started or are waiting.

@@ -14,7 +14,7 @@ pub(crate) const PEOPLE_2: &str = "people_2";
 
 /// The languages whose questions go only to clean rooms that ask for them. A clean room that predates a language would
 /// fail every such question, even if another clean room could answer it.
-const OPT_IN: [&str; 2] = [PEOPLE_2, protocol::jobs::LANGUAGE];
+const OPT_IN: [&str; 3] = [PEOPLE_2, protocol::jobs::LANGUAGE, protocol::jobs::PROJECT_LANGUAGE];
 
 pub(crate) fn is_opt_in(language: &str) -> bool {
     OPT_IN.contains(&language)

@@ -1,12 +1,13 @@
 //! Question records, and how a question's state changes over time.
 
 pub(crate) mod index;
+pub(crate) mod lease;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Digest, sha256};
 use handler::{ApiError, Result, to_js_text};
 use kv::{Tx, TxId};
-use protocol::codes;
+use protocol::{Reason, codes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -47,6 +48,8 @@ pub(crate) enum QuestionState {
     /// No clean room started or answered the question in time. This state is derived from the current time and is not
     /// recorded.
     Expired,
+    /// A member cancelled the job's run.
+    Cancelled,
 }
 
 /// The reason why a clean room cannot start work on a question. No data has been read at this point, and all members
@@ -100,6 +103,25 @@ pub(crate) struct QuestionRecord {
     /// The details of the clean room that started the question are in the budget charge record instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) room: Option<Map<String, Value>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cancelled: Option<Cancellation>,
+}
+
+/// A member's cancellation of a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Cancellation {
+    pub(crate) by: String,
+    /// The signed cancellation, in base64.
+    pub(crate) request: String,
+    pub(crate) time: Moment,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) uptime: Option<String>,
+}
+
+impl QuestionState {
+    pub(crate) fn is_open(self) -> bool {
+        matches!(self, Self::Asked | Self::Begun)
+    }
 }
 
 impl QuestionRecord {
@@ -117,6 +139,7 @@ impl QuestionRecord {
             begun: None,
             failure: None,
             room: None,
+            cancelled: None,
         })
     }
 
@@ -166,6 +189,10 @@ impl QuestionRecord {
             time: self.time.to_string(),
             begun: self.begun.map(|time| time.to_string()),
             failure: self.failure,
+            cancelled_by: self.cancelled.as_ref().map(|cancelled| cancelled.by.clone()),
+            blocked: None,
+            release_code: None,
+            executions: None,
         }
     }
 
@@ -224,7 +251,7 @@ impl QuestionRecord {
         let mut open = Vec::new();
         for id in QuestionIndex::read(tx, contract).open_candidates(now) {
             let question = Self::require(tx, contract, &id)?;
-            if matches!(question.state_at(now), QuestionState::Asked | QuestionState::Begun) {
+            if question.state_at(now).is_open() {
                 open.push((id, question));
             }
         }
@@ -264,7 +291,7 @@ pub(crate) fn table(contract: &str) -> String {
 #[schemars(rename = "Question")]
 pub struct QuestionStatus {
     id: String,
-    state: QuestionState,
+    pub(crate) state: QuestionState,
     /// The ID of the member who asked the question.
     by: String,
     /// The ID of the document that contains the analysis.
@@ -284,4 +311,17 @@ pub struct QuestionStatus {
     /// The reason why no clean room could start work on the question.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<FailureCode>,
+    /// The ID of the member who cancelled the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cancelled_by: Option<String>,
+    /// Why a job's open run cannot continue: the error that a runner would receive, or `LeaseExpired` if the run has
+    /// started and no runner holds it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) blocked: Option<Reason>,
+    /// The code with which a runner released a job's open run, until a runner next starts the script.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) release_code: Option<String>,
+    /// How often runners have started the job's script for this run. Absent if the runner does not use leases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) executions: Option<u32>,
 }

@@ -14,7 +14,7 @@
 //! second answer for the same charge.
 //!
 //! The run of a job is also a question. It charges no budget, and counts towards the job's approved number of runs in
-//! the transaction that starts it (see `jobs`).
+//! the transaction that starts it (see `jobs`). A runner can [`claim`] a run first, and members can [`cancel()`] it.
 //!
 //! Questions expire automatically (see `question_record`), using the same notion of time as the contract's terms.
 //! Consent and terms are checked when a question is asked, started and answered, so any withdrawal or expiry in between
@@ -25,9 +25,12 @@
 
 mod answer;
 pub mod audit;
+mod cancel;
+mod leases;
 mod list;
+mod progress;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map::Entry};
 
 use handler::{ApiError, Caller, Output, Request, Result};
 use kv::Tx;
@@ -44,13 +47,16 @@ use crate::{
     },
     authorisation::require_active_member,
     charges,
-    format_level::require_level_2,
+    format_level::{require_level_2, require_level_5},
     history::invalid_query_value,
     jobs, languages,
     option_status::require_consent,
     question_consent::{is_open_to, require_data_consent},
     question_record::{
-        self, FailureCode, QuestionRecord, QuestionState, QuestionStatus, index::QuestionIndex, is_asked,
+        self, FailureCode, QuestionRecord, QuestionState, QuestionStatus,
+        index::QuestionIndex,
+        is_asked,
+        lease::{Lease, LeaseClock},
     },
     records::{self, invalid},
     result_record, results, signed_message,
@@ -61,8 +67,11 @@ use crate::{
     },
     trusted_host,
     uptime::Instant,
+    user_proposals,
 };
 pub use answer::answer;
+pub use cancel::{SignedCancellation, cancel};
+pub use leases::{RunAttempt, claim, release, renew};
 pub use list::{QuestionList, get_question, list_questions};
 
 /// Maximum number of unanswered questions per contract. Runs of jobs are counted separately, because they wait for days
@@ -87,11 +96,12 @@ pub struct NewQuestion {
     pub request: String,
 }
 
-/// Registers the indexes of questions and results. A process that runs or audits these handlers calls this before it
-/// loads a state, because each question would otherwise read all earlier questions and results.
+/// Registers the indexes of questions, results and rejected jobs. A process that runs or audits these handlers calls
+/// this before it loads a state, because each request would otherwise read all earlier records.
 pub fn register_indexes() {
     question_record::index::INDEX.register();
     result_record::index::INDEX.register();
+    user_proposals::rejections::INDEX.register();
 }
 
 // Endpoints for the asker.
@@ -233,9 +243,9 @@ fn reserved_amounts(tx: &mut Tx, waiting: BTreeMap<String, usize>) -> Result<Amo
 
 // Endpoints for the clean room.
 
-/// `POST /app/contracts/{contractId}/questions?languages=`: lists the unanswered questions for a clean room that meets
-/// the contract's policy, in the languages that it understands (`languages::is_offered`). Nothing is written to the
-/// ledger, so clean rooms can poll frequently.
+/// `POST /app/contracts/{contractId}/questions?languages=&runner=`: lists the unanswered questions for a clean room
+/// that meets the contract's policy, in the languages that it understands (`languages::is_offered`), except for the runs
+/// that other runners hold. Nothing is written to the ledger, so clean rooms can poll frequently.
 ///
 /// # Errors
 /// Evidence errors; 400 `InvalidQueryParameterValue`.
@@ -255,13 +265,25 @@ pub fn list_open(
         let expected = "languages must be a comma-separated list of language names, such as people_1,people_2";
         return Err(invalid_query_value(expected).into());
     }
+    let parse_runner =
+        |runner: &str| leases::holder_of(runner).ok_or_else(|| invalid_query_value(leases::RUNNER_FORMAT));
+    let holder = input.query.get("runner").map(parse_runner).transpose()?;
+    let clock = LeaseClock::new(&now, context.time_as_primary());
+    let runs_jobs = understood.iter().copied().any(protocol::jobs::is_job_language);
+    let mut availability = BTreeMap::new();
     let mut value = Vec::new();
     for (id, question) in QuestionRecord::open(tx, contract, &now)? {
         // Scripts are large, so do not read them for every poll of a clean room that runs no jobs.
-        if question.is_job && !languages::is_offered(protocol::jobs::LANGUAGE, &understood) {
+        if question.is_job && !runs_jobs {
             continue;
         }
-        let analysis = analyses::AnalysisAvailability::read(tx, &question.analysis)?;
+        if question.is_job && !Lease::read(tx, contract, &id)?.is_available_to(holder.as_deref(), &question, clock) {
+            continue;
+        }
+        let analysis = match availability.entry(question.analysis.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(analyses::AnalysisAvailability::read(tx, &question.analysis)?),
+        };
         let is_too_late = question.state == QuestionState::Asked && analysis.has_expired(now.date);
         let is_offered = languages::is_offered(&analysis.language, &understood) && !is_too_late;
         if is_offered && !is_left_to_hardware(tx, &request, &question, context)? {
@@ -305,43 +327,47 @@ fn require_open_to(
 
 /// `POST /app/contracts/{contractId}/questions/{questionId}/begin`: starts a question by charging its budgets, and
 /// returns the same response as [`charges::run_analysis`]. A repeated request charges nothing and is marked as a
-/// repeat. The clean room signs `{}`.
+/// repeat. The clean room signs `{}`, or `{runner, attempt}` if it has claimed the run.
 ///
 /// # Errors
 /// Evidence and signature errors; 404 `QuestionNotFound`; 409 `QuestionAnswered`, `QuestionFailed` or
 /// `QuestionExpired`; the errors of [`ask`], whose checks are repeated against the current state; 403
-/// `TableKeyDeleted` or `TrustedHostNotAllowed`.
+/// `TableKeyDeleted` or `TrustedHostNotAllowed`. For a job's run, also 409 `QuestionCancelled`, `QuestionClaimed`,
+/// `LeaseLost` or `AttemptLimitReached`.
 pub fn begin(
     tx: &mut Tx,
     caller: &Caller,
     input: Request<'_, WithSignedData>,
     context: &mut AttestedContext,
 ) -> AttestedResult {
-    let (request, _) = charges::verify_signed_request(tx, caller, &input, context)?;
+    let (request, data) = charges::verify_signed_request(tx, caller, &input, context)?;
     let contract = request.contract();
     let id = input.param("questionId");
     let lineage = require_consent(tx, contract, context.now())?;
     let now = context.instant(terms::time(tx, contract, context.now())?);
     let question = QuestionRecord::require(tx, contract, id)?;
-    match question.state_at(&now) {
-        QuestionState::Asked => {
-            check_allowed(tx, &lineage, &question, &now)?;
-            require_data_consent(tx, contract, id)?;
-            require_open_to(tx, &request, &question, context)?;
-            if let Some(job) = analyses::job_of(tx, &question.analysis)? {
-                jobs::inputs::require_approved_versions(tx, contract, &job)?;
-            }
-            question.to_begun(now.date).write(tx, contract, id);
-            charges::begin_question(tx, &request, context, question.run(id))
-        }
-        QuestionState::Begun => {
-            require_data_consent(tx, contract, id)?;
-            require_open_to(tx, &request, &question, context)?;
-            let charged = QuestionRecord::written(tx, contract, id);
-            charges::repeat_question(tx, &lineage, question.run(id), charged)
-        }
-        over => Err(question_closed_error(id, over).into()),
+    require_open(id, &question, &now)?;
+    let clock = LeaseClock::new(&now, context.time_as_primary());
+    let lease = leases::fence(tx, (contract, id), &question, &data, clock)?;
+    let is_first = question.state == QuestionState::Asked;
+    if is_first {
+        check_allowed(tx, &lineage, &question, &now)?;
     }
+    require_data_consent(tx, contract, id)?;
+    require_open_to(tx, &request, &question, context)?;
+    if let Some(lease) = lease {
+        leases::count_execution(tx, &request, id, context, lease)?;
+    }
+    if !is_first {
+        check_private_outputs(tx, &lineage, &question)?;
+        let charged = QuestionRecord::written(tx, contract, id);
+        return charges::repeat_question(tx, &lineage, question.run(id), charged);
+    }
+    if let Some(job) = analyses::job_of(tx, &question.analysis)? {
+        jobs::inputs::require_approved_versions(tx, contract, &job)?;
+    }
+    question.to_begun(now.date).write(tx, contract, id);
+    charges::begin_question(tx, &request, context, question.run(id))
 }
 
 /// `POST /app/contracts/{contractId}/questions/{questionId}/fail`: records why a clean room cannot start a question, as
@@ -383,6 +409,8 @@ pub fn fail(
         }
         over => return Err(question_closed_error(id, over).into()),
     }
+    let clock = LeaseClock::new(&now, context.time_as_primary());
+    leases::fence(tx, (contract, id), &question, &data, clock)?;
     let failed = QuestionRecord {
         state: QuestionState::Failed,
         failure: Some(failure),
@@ -409,11 +437,52 @@ fn settle(
     Ok(output.into())
 }
 
-/// Builds the 409 error for a question that has been answered, has failed or has expired.
+/// Reads a job's run for a request that needs `feature`, which format level 5 introduces.
+///
+/// # Errors
+/// 400 `UpgradeIncomplete` or `InvalidInput`; 404 `QuestionNotFound`.
+fn require_run(tx: &mut Tx, contract: &str, id: &str, feature: &str) -> Result<QuestionRecord> {
+    require_level_5(tx, feature)?;
+    let question = QuestionRecord::require(tx, contract, id)?;
+    if !question.is_job {
+        return Err(invalid(format!(
+            "Question {id} is not a job's run, so it does not support {feature}."
+        )));
+    }
+    Ok(question)
+}
+
+/// Repeats the check of a run's private outputs after its start, because the terms at the time of the answer decide who
+/// can read the output first.
+fn check_private_outputs(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord) -> Result {
+    if question.is_job
+        && let Some(job) = analyses::job_of(tx, &question.analysis)?
+    {
+        jobs::check_private_outputs(&job, &lineage.in_force)?;
+    }
+    Ok(())
+}
+
+/// Checks the consent to a run's contract, job and inputs.
+fn require_run_consent(tx: &mut Tx, contract: &str, id: &str, clock: u64) -> Result<Lineage> {
+    let lineage = require_consent(tx, contract, clock)?;
+    require_data_consent(tx, contract, id)?;
+    Ok(lineage)
+}
+
+fn require_open(id: &str, question: &QuestionRecord, now: &Instant) -> Result {
+    match question.state_at(now) {
+        QuestionState::Asked | QuestionState::Begun => Ok(()),
+        over => Err(question_closed_error(id, over)),
+    }
+}
+
+/// Builds the 409 error for a question that is no longer open.
 fn question_closed_error(id: &str, state: QuestionState) -> ApiError {
     let (code, what) = match state {
         QuestionState::Answered => (codes::QUESTION_ANSWERED, "has already been answered"),
         QuestionState::Failed => (codes::QUESTION_FAILED, "has already failed"),
+        QuestionState::Cancelled => (codes::QUESTION_CANCELLED, "was cancelled"),
         _ => (
             codes::QUESTION_EXPIRED,
             "has expired. The member who asked it can ask again with a new ID",

@@ -49,8 +49,11 @@ pub const RESULTS: &str = "public:cgs.results-";
 pub const RESULT_STEPS: &str = "public:cgs.result_steps";
 
 /// Name prefix of the per-contract tables that map a question ID to `{state, by, analysis, digest, parameters, request,
-/// time, uptime?, begun?, failure?, room?}`.
+/// time, uptime?, begun?, failure?, room?, cancelled?}`.
 pub const QUESTIONS: &str = "public:cgs.questions-";
+
+/// Name prefix of the per-contract tables that map the ID of a job's run to its latest lease.
+pub const LEASES: &str = "public:cgs.leases-";
 
 /// Maps a user ID to `{accountType, invitationId?, data:{tenantId, …}}`. The user ID is the token's `oid`. For an
 /// issuer without `oid`, the user ID is `sub` and `tenantId` is the issuer.
@@ -231,6 +234,10 @@ pub struct Application {
     pub build_digest: String,
     /// The measurement of the responding node.
     pub node_measurement: String,
+    /// The format level in use, which all trusted nodes support.
+    pub format_level: u64,
+    /// Whether the responding node accepts evidence from simulated processors, which proves nothing.
+    pub accepts_simulated: bool,
 }
 
 /// `GET /app/version`: reports the application's name, version and build. Any caller can use it, even before the
@@ -295,8 +302,13 @@ mod tests {
             version: "0.1.0".into(),
             build_digest: "ab".into(),
             node_measurement: "m".into(),
+            format_level: 5,
+            accepts_simulated: false,
         };
-        let expected = r#"{"name":"cgs","version":"0.1.0","buildDigest":"ab","nodeMeasurement":"m"}"#;
+        let expected = concat!(
+            r#"{"name":"cgs","version":"0.1.0","buildDigest":"ab","nodeMeasurement":"m","#,
+            r#""formatLevel":5,"acceptsSimulated":false}"#
+        );
         assert_eq!(app_version(&application).unwrap().body, Body::Json(expected.into()));
     }
 }

@@ -11,8 +11,11 @@ use crate::signed_message;
 /// A phrase that completes the sentence "The signed ballot …".
 pub(crate) fn verify(message: &[u8], expected: &DocumentBallot, member: &str, certificate: &str) -> Result<(), String> {
     let payload = signed_message::verify(message, DocumentBallot::MESSAGE_TYPE, member, certificate)?;
-    let signed = DocumentBallot::deserialize(payload.ok_or("is not JSON")?);
-    if signed.map_err(|why| format!("is malformed: {why}"))? == *expected {
+    let payload = payload.ok_or("is not JSON")?;
+    // Serde also reads a null reason, which older versions and the second audit refuse.
+    let is_plain = payload.get("reason").is_some() == expected.reason.is_some();
+    let signed = DocumentBallot::deserialize(payload);
+    if signed.map_err(|why| format!("is malformed: {why}"))? == *expected && is_plain {
         return Ok(());
     }
     Err(format!(

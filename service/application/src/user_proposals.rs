@@ -8,6 +8,7 @@
 
 pub mod audit;
 mod ballots;
+pub(crate) mod rejections;
 
 use handler::{
     ApiError, Caller, Input, Nullable, Output, Request, Result, StoredJson, UncheckedField, is_truthy, to_js_text,
@@ -22,6 +23,7 @@ use crate::{
     analyses,
     authorisation::{Principal, authorise, authorise_write},
     drafts::{USER_DOCUMENT, check_version},
+    format_level::has_level_5,
     jobs,
     principal::{approvers, stored_approvers},
     records::{self, BallotRecord, DocumentRecord, UserAction, UserActionArguments, UserProposalRecord, invalid},
@@ -35,8 +37,9 @@ pub use ballots::{UserBallot, reconsider, submit_ballot};
 pub(crate) const PROPOSALS: &str = "public:user_proposals";
 
 /// Maps a proposal ID to its status record, `{proposerId, proposerIdType, state, ballots:[{approverId, approverIdType,
-/// ballot, request?}], present:[{approverId, approverIdType}]}`. `request` is a member's signed ballot, in base64.
-/// `present` lists the approvers that were registered members or users when the proposal was made.
+/// ballot, request?, reason?}], present:[{approverId, approverIdType}], isProject?}`. `request` is a member's signed
+/// ballot, in base64. `present` lists the approvers that were registered members or users when the proposal was
+/// made.
 pub(crate) const PROPOSALS_INFO: &str = "public:user_proposals_info";
 
 /// Maps a document ID to the ID of its Open proposal. This is only an index. The proposal records are authoritative.
@@ -134,10 +137,18 @@ pub fn put_proposal(
     let action = request.read()?.into_value();
     let document_id = check_action(tx, caller, &action)?;
     let proposer = caller.principal();
-    let info = json!({
+    let mut info = json!({
         "proposerId": proposer.id, "proposerIdType": proposer.kind.name(), "state": OPEN, "ballots": [],
         "present": ballots::registered_approvers(tx, &action)?,
     });
+    let document = UserActionArguments::new(UserAction::new(&action).args).document;
+    if jobs::is_project(DocumentRecord::new(document).data)
+        && has_level_5(tx)
+        && let Some(fields) = info.as_object_mut()
+    {
+        fields.insert(jobs::PROJECT_MARK.into(), true.into());
+    }
+    rejections::forget(tx, &document_id);
     tx.put(PROPOSALS, id.to_owned(), to_js_text(&json!({ "actions": [action] })));
     tx.put(PROPOSALS_INFO, id.to_owned(), to_js_text(&info));
     tx.put(OPEN_PROPOSALS, document_id, id.to_owned());
@@ -326,7 +337,7 @@ impl Proposal {
     }
 
     fn is_job(&self, tx: &mut Tx) -> bool {
-        jobs::is_job(tx, DocumentRecord::new(self.document()).data)
+        jobs::has_project_mark(&self.info) || jobs::is_script_job(tx, DocumentRecord::new(self.document()).data)
     }
 
     fn document_id(&self) -> &str {

@@ -22,7 +22,7 @@ use crate::{
 /// | Level | Formats |
 /// |---|---|
 /// | 1 | Version 1 of batches, messages and the Raft log; ledger and snapshots as in CCF |
-/// | 2 to 4 | The same formats, with the additional records and rules below |
+/// | 2 to 5 | The same formats, with the additional records and rules below |
 ///
 /// At level 2, token subjects that start with `urn:cgs:` are reserved for owner tokens and trusted hosts. Budgets can
 /// have a unit, analyses can use `title`, `tables` and the language `people_2`, ballots on user documents can be
@@ -32,7 +32,10 @@ use crate::{
 /// data of members that have left, and enforce signed consent and the conditions of deposits.
 ///
 /// At level 4, nodes keep a bound key within its program, and stop after a [handover](protocol::handover).
-pub const FORMAT_LEVEL: u64 = protocol::handover::LEVEL;
+///
+/// At level 5, a [job](protocol::jobs) can be a project and can be rejected with a reason, and its runs can be leased and
+/// cancelled.
+pub const FORMAT_LEVEL: u64 = protocol::jobs::LEVEL;
 
 /// Returns the format level in use. An unreadable level counts as newer than any version supports, so the node stops
 /// instead of dropping the rules of later levels.
@@ -108,12 +111,12 @@ mod tests {
 
     #[test]
     fn format_level_rises_once_all_trusted_nodes_support_it() {
-        let next = r#"{"status":"Trusted","format_level":5}"#;
+        let next = r#"{"status":"Trusted","format_level":6}"#;
         let old = r#"{"status":"Trusted"}"#;
         let retired = r#"{"status":"Retired"}"#;
         let mut tx = Tx::new(state(&[("a", next)]));
         assert!(raise_format(&mut tx));
-        assert_eq!(tx.get(FORMAT, &UNIT_KEY).unwrap(), "4", "this release supports no more");
+        assert_eq!(tx.get(FORMAT, &UNIT_KEY).unwrap(), "5", "this release supports no more");
         failpoints::enable(Failpoint::NextRelease);
         for (other, rises) in [(old, false), ("{", false), (retired, true), (next, true)] {
             let mut tx = Tx::new(state(&[("a", next), ("b", other)]));

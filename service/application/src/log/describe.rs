@@ -304,16 +304,17 @@ fn describe_contract_write(table: &str, id: String, is_written: bool, record: &V
     })
 }
 
-/// Builds the log entry for a change in a question's state. The asker is included only in the entry for asking the
-/// question.
+/// Builds the log entry for a change in a question's state. Only the entries for asking and cancelling identify a
+/// member.
 fn describe_question(contract: Option<String>, id: String, record: &Value) -> LogEntry {
     let text = |name: &str| record.text(name).map(truncate_text);
     let state = text("state").unwrap_or_default().to_lowercase();
     let asker = text("by").filter(|_| state == "asked");
+    let by = asker.or_else(|| record.get("cancelled")?.text("by").map(truncate_text));
     LogEntry {
         kind: "question",
-        by_type: asker.as_ref().map(|_| "member"),
-        by: asker,
+        by_type: by.as_ref().map(|_| "member"),
+        by,
         contract,
         subject: Some(id),
         text: Some(state),

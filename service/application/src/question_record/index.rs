@@ -57,7 +57,7 @@ fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
             keys.push(key(&with_fingerprint(&sha256(text.as_bytes())), asked));
             keys.push(ANSWERED.to_vec());
         }
-        QuestionState::Failed | QuestionState::Expired => {}
+        QuestionState::Failed | QuestionState::Expired | QuestionState::Cancelled => {}
     }
     if question.begun.is_some() {
         keys.push([CHARGED, question.by.as_bytes(), b" ", question.analysis.as_bytes()].concat());

@@ -9,13 +9,13 @@ use protocol::codes;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
-use super::{question_closed_error, require_open_to, settle};
+use super::{check_private_outputs, leases, question_closed_error, require_open_to, settle};
 use crate::{
     attested::{AttestedContext, AttestedResult, bodies::WithSignedData},
     charges::verify_signed_request,
     option_status::require_consent,
     question_consent::require_data_consent,
-    question_record::{QuestionRecord, QuestionState, QuestionStatus},
+    question_record::{QuestionRecord, QuestionState, QuestionStatus, lease::LeaseClock},
     records::{self, invalid},
     results, terms,
 };
@@ -40,12 +40,15 @@ pub fn answer(
     let content = parse_content(&data)?;
     let contract = request.contract();
     let id = input.param("questionId");
-    require_consent(tx, contract, context.now())?;
+    let lineage = require_consent(tx, contract, context.now())?;
     let now = context.instant(terms::time(tx, contract, context.now())?);
     let question = QuestionRecord::require(tx, contract, id)?;
     match question.state_at(&now) {
         QuestionState::Begun => {
+            let clock = LeaseClock::new(&now, context.time_as_primary());
+            leases::fence(tx, (contract, id), &question, &data, clock)?;
             require_data_consent(tx, contract, id)?;
+            check_private_outputs(tx, &lineage, &question)?;
             require_open_to(tx, &request, &question, context)?;
         }
         // The clean room is retrying the same answer after a lost response.

@@ -1,22 +1,28 @@
 //! Auditing of question records: checks that the service was allowed to write a record, given the state before the
 //! record's transaction.
 
+mod leases;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::Result;
 use kv::Tx;
 use serde_json::Value;
 
-use super::{check_allowed, check_new};
+use super::{cancel::cancelled_record, check_allowed, check_new, check_private_outputs};
 use crate::{
     attested::policy_difference,
     option_status::require_consent,
-    question_record::{QuestionRecord, QuestionState},
+    question_record::{
+        QuestionRecord, QuestionState,
+        lease::{Lease, LeaseClock},
+    },
     records::RecordedCharge,
     results, signed_message,
     signed_question::SignedQuestion,
     terms::{self, Lineage},
     uptime::Instant,
 };
+pub use leases::lease_inconsistency;
 
 /// The writes that one transaction made for a question.
 #[derive(Debug, Clone, Copy)]
@@ -29,6 +35,8 @@ pub struct QuestionStep<'a> {
     pub charge: Option<&'a Value>,
     /// Whether the transaction wrote a result record with the question's ID ([`crate::RESULTS`]).
     pub has_result: bool,
+    /// Whether the transaction wrote the question's lease ([`crate::LEASES`]).
+    pub has_lease: bool,
 }
 
 /// Checks a step of a question against the state before it. The asker must have signed the question and been allowed to
@@ -65,6 +73,7 @@ pub fn inconsistency(tx: &mut Tx, step: QuestionStep<'_>) -> Result<Option<Strin
             Ok(Some("the question was answered without a result".into()))
         }
         (QuestionState::Begun, QuestionState::Answered) => audit_settlement(tx, step, before, &after),
+        (from, QuestionState::Cancelled) if from.is_open() => audit_cancellation(tx, step, &after),
         (from, to) => Ok(Some(format!("the question's state changed from {from:?} to {to:?}"))),
     }
 }
@@ -120,6 +129,9 @@ fn audit_begin(
     if before.state_at(&now) != QuestionState::Asked {
         return Ok(Some("the question had expired".into()));
     }
+    if before.is_job && !step.has_lease && Lease::read(tx, step.contract, step.id)?.is_held(LeaseClock::at(&now)) {
+        return Ok(Some("the run was started without the lease that a runner held".into()));
+    }
     let charged = RecordedCharge::new(charge);
     let is_same = charged.analysis == Some(&before.analysis)
         && charged.digest == Some(&before.digest)
@@ -129,6 +141,25 @@ fn audit_begin(
     }
     let lineage = Lineage::read(tx, step.contract)?;
     Ok(check_allowed(tx, &lineage, before, &now).err().map(|why| why.message))
+}
+
+fn audit_cancellation(tx: &mut Tx, step: QuestionStep<'_>, after: &QuestionRecord) -> Result<Option<String>> {
+    let Some(cancellation) = &after.cancelled else {
+        return Ok(Some("the run was cancelled without a signed request".into()));
+    };
+    let now = Instant::from_date_and_uptime(cancellation.time, cancellation.uptime.as_deref());
+    if now.date != terms::time(tx, step.contract, to_clock_millis(&now))? {
+        return Ok(Some(
+            "the cancellation is dated before the latest signed request".into(),
+        ));
+    }
+    let message = STANDARD.decode(&cancellation.request).unwrap_or_default();
+    let expected = cancelled_record(tx, (step.contract, step.id), &cancellation.by, &message, &now);
+    Ok(match expected {
+        Ok(expected) if expected == *after => None,
+        Ok(_) => Some("the record contains changes that this step does not explain".into()),
+        Err(why) => Some(why.message),
+    })
 }
 
 /// Audits the step that closes a question with a failure or an answer.
@@ -161,7 +192,11 @@ fn audit_settlement(
             "the record contains changes that this step does not explain".into(),
         ));
     }
-    if !has_failed && let Err(why) = require_consent(tx, step.contract, clock) {
+    let mut could_answer = || {
+        let lineage = require_consent(tx, step.contract, clock)?;
+        check_private_outputs(tx, &lineage, after)
+    };
+    if !has_failed && let Err(why) = could_answer() {
         return Ok(Some(why.message));
     }
     policy_difference(tx, step.contract, &room, clock)

@@ -9,6 +9,7 @@ use kv::Tx;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::progress::StatusReader;
 use crate::{
     authorisation::authorise,
     history::{encode_url_component, invalid_query_value},
@@ -52,8 +53,8 @@ pub fn list_questions(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
     } else {
         QuestionIndex::read(tx, contract).page(&paging, fingerprint.as_ref())
     };
-    let status = |id: &String| QuestionRecord::require(tx, contract, id)?.listed_status(tx, id, &now);
-    let value = ids.iter().map(status).collect::<Result<_>>()?;
+    let mut reader = StatusReader::new(contract, &now, input.now);
+    let value = ids.iter().map(|id| reader.read(tx, id)).collect::<Result<_>>()?;
     let path = format!("/app/contracts/{}/questions", encode_url_component(contract));
     let filter = fingerprint.map(|fingerprint| format!("&fingerprint={}", hex::encode(fingerprint)));
     let wants_charged = input.query.get("charged") == Some("true");
@@ -71,9 +72,8 @@ pub fn list_questions(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
 pub fn get_question(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<QuestionStatus>> {
     authorise(tx, caller)?;
     let id = input.param("questionId");
-    let question = QuestionRecord::require(tx, input.param("contractId"), id)?;
     let now = now(tx, input)?;
-    Output::from_body(&question.listed_status(tx, id, &now)?)
+    Output::from_body(&StatusReader::new(input.param("contractId"), &now, input.now).read(tx, id)?)
 }
 
 fn now(tx: &mut Tx, input: &Input) -> Result<Instant> {

@@ -22,7 +22,7 @@ use super::*;
 use crate::{
     AttestedOutput,
     drafts::USER_DOCUMENT,
-    records::{CHARGES, QUESTIONS, RESULTS},
+    records::{CHARGES, LEASES, QUESTIONS, RESULTS},
     results::{announce, get_content},
     signed_question::MESSAGE_TYPE,
     terms::CONTRACT_TERMS,
@@ -36,6 +36,8 @@ const HOUR: u64 = 3_600_000;
 /// A service whose contract `c` has the parties Ada and Birch. Ada reviews results, and Birch receives them.
 struct World {
     tx: Tx,
+    /// The transaction that [`Self::call`] last committed.
+    last: Tx,
     now: u64,
     ada: TestMember,
     birch: TestMember,
@@ -88,6 +90,7 @@ impl World {
         });
         tx.put(USER_DOCUMENT.accepted, "counts", record.to_string());
         let mut world = Self {
+            last: tx.clone(),
             tx,
             now: NOW,
             ada,
@@ -133,6 +136,8 @@ impl World {
             handler(tx, caller, (&asked).into(), context)
         })?;
         assert_eq!(self.audit_tampered(id, |_| ()), None, "as an auditor sees it");
+        assert_eq!(self.audit_lease(id, |_| ()), None);
+        self.last = self.tx.clone();
         self.tx = commit(self.tx.clone());
         Ok(output)
     }
@@ -151,12 +156,27 @@ impl World {
             written: Some(record.as_bytes()),
             charge: charge.as_ref(),
             has_result: written(&format!("{RESULTS}c"), id).is_some(),
+            has_lease: written(&format!("{LEASES}c"), id).is_some(),
         };
         let before = || Tx::new(self.tx.base().clone());
         if let Some(charge) = &charge {
             assert_eq!(charges::inconsistency(&mut before(), "c", charge).unwrap(), None);
         }
         audit::inconsistency(&mut before(), step).unwrap()
+    }
+
+    /// Like [`Self::audit_tampered`], but for the lease that the open transaction writes.
+    fn audit_lease(&self, id: &str, change: impl Fn(&mut Value)) -> Option<String> {
+        let written = |prefix: &str| self.tx.writes().get(&format!("{prefix}c"), id.as_bytes()).flatten();
+        let mut lease: Value = serde_json::from_slice(written(LEASES)?).unwrap();
+        change(&mut lease);
+        let mut before = Tx::new(self.tx.base().clone());
+        audit::lease_inconsistency(
+            &mut before,
+            ("c", id),
+            Some(lease.to_string().as_bytes()),
+            written(QUESTIONS).is_some(),
+        )
     }
 
     /// Signs a question as the given member, and returns the caller and the request body.

@@ -88,6 +88,8 @@ json_record! {
         choice: Option<&'a str> = "ballot",
         /// The base64-encoded COSE message, if the ballot is signed.
         request: Option<&'a Value> = "request",
+        /// The signed reason for rejecting a job.
+        reason: Option<&'a Value> = "reason",
     }
 }
 

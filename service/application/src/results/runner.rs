@@ -3,11 +3,10 @@
 //! The runner's evidence must stay private (D48), and the public records contain only its digest. The service therefore
 //! copies the claims that identify the software into the result's description, which the commitment covers.
 
-use attestation::{simulated, snp};
 use crypto::Digest;
 use serde_json::{Map, Value, json};
 
-use crate::attested::AdmittedRequest;
+use crate::attested::{AdmittedRequest, accepts_simulated};
 
 /// A policy can omit this claim if it lists the utility VM's endorser, but an outsider may know only the measurement.
 const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
@@ -47,6 +46,6 @@ fn describe(request: &AdmittedRequest) -> Value {
         "platform": kind.name,
         "claims": disclosed,
         "fresh": kind.with_nonce(claims) == *claims,
-        "simulated": simulated::are_accepted() || snp::ACCEPTS_SIMULATED_PROCESSOR,
+        "simulated": accepts_simulated(),
     })
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{ENFORCED, Terms, replaced_contracts, spending};
 use crate::{
-    format_level::require_level_2,
+    format_level::{require_level_2, require_level_5},
     principal::is_voting_member,
     records::{self, CONSTITUTION, CONTRACTS, DocumentRecord, JsonFields, RawObject},
 };
@@ -116,6 +116,12 @@ fn check_enforced(tx: &mut Tx, terms: &Value) -> Result {
             return Err(not_supported(BUDGET_UNITS, NOT_IN_RULES));
         }
         require_level_2(tx, "budgets with a unit")?;
+    }
+    if terms.get(key::PRIVATE_OUTPUTS).is_some() {
+        if !mentions(key::PRIVATE_OUTPUTS) {
+            return Err(not_supported(key::PRIVATE_OUTPUTS, NOT_IN_RULES));
+        }
+        require_level_5(tx, "private outputs")?;
     }
     Ok(())
 }

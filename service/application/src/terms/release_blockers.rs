@@ -51,6 +51,7 @@ impl EffectiveTerms {
             // `replaces` needs no check here. It takes effect through `replaced_by`, which the constitution sets on the
             // replaced contract.
             replaces: _,
+            private_outputs: _,
         } = &self.terms;
         if let Some(successor) = &self.replaced_by {
             let message = format!("Contract '{contract}' has been replaced by contract '{successor}'.");
@@ -243,6 +244,7 @@ fn has_counters(terms: &Terms) -> bool {
         valid_until: _,
         results: _,
         replaces: _,
+        private_outputs: _,
     } = terms;
     !(limits.is_empty() && budgets.is_empty())
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{
     Proposal,
-    ballots::{accepted_record, verify_signature},
+    ballots::{accepted_record, parse_reason, verify_signature},
     find_proposal,
 };
 use crate::{
@@ -35,10 +35,18 @@ pub fn ballot_inconsistency(tx: &mut Tx, id: &str, info: &Value) -> Result<Optio
     let Some(proposal) = find_proposal(tx, id)? else {
         return Ok((!ballots.is_empty()).then(|| "ballots on a proposal that did not exist".to_owned()));
     };
+    if jobs::has_project_mark(info) != jobs::has_project_mark(&proposal.info) {
+        return Ok(Some("the proposal became a job, or stopped being a job".to_owned()));
+    }
     let Some(added) = ballots.strip_prefix(proposal.record().ballots) else {
         return Ok(Some("a previous ballot was changed or removed".to_owned()));
     };
     for ballot in added.iter().map(BallotRecord::new) {
+        let choice = ballot.choice.unwrap_or_default();
+        let reason = match parse_reason(tx, &proposal, (choice, ballot.reason), ballot.request.is_some()) {
+            Ok(reason) => reason,
+            Err(why) => return Ok(Some(why.message)),
+        };
         let Some(signed) = ballot.request else {
             if ballot.accepts() && proposal.is_job(tx) {
                 return Ok(Some("an unsigned approval of a job".to_owned()));
@@ -49,8 +57,7 @@ pub fn ballot_inconsistency(tx: &mut Tx, id: &str, info: &Value) -> Result<Optio
             return Ok(Some("a signed ballot whose approver is not a member".to_owned()));
         }
         let member = ballot.approver_id.unwrap_or_default();
-        let choice = ballot.choice.unwrap_or_default();
-        if let Err(why) = verify_signature(tx, &proposal, member, choice, signed) {
+        if let Err(why) = verify_signature(tx, &proposal, member, (choice, reason), signed) {
             return Ok(Some(why.message));
         }
     }
@@ -65,7 +72,7 @@ pub fn ballot_inconsistency(tx: &mut Tx, id: &str, info: &Value) -> Result<Optio
 /// 500 if a stored record is invalid.
 pub fn acceptance_inconsistency(tx: &mut Tx, id: &str, record: &Value, info: Option<&Value>) -> Result<Option<String>> {
     let document = DocumentRecord::new(record);
-    if jobs::is_job(tx, document.data) {
+    if jobs::has_project_mark(record) || jobs::is_script_job(tx, document.data) {
         let approvers = stored_approvers(record)?;
         let has_signed = |approver: &Principal| document.signers().any(|signer| approver.is_member(signer));
         if approvers.is_empty() || !approvers.iter().all(has_signed) {
@@ -88,7 +95,14 @@ pub fn acceptance_inconsistency(tx: &mut Tx, id: &str, record: &Value, info: Opt
         return Ok(Some("the ballots do not accept this document".to_owned()));
     }
     let expected = accepted_record(&proposal);
-    let fields = ["contractId", "data", "approvers", "finalVotes", "signedBy"];
+    let fields = [
+        "contractId",
+        "data",
+        "approvers",
+        "finalVotes",
+        "signedBy",
+        jobs::PROJECT_MARK,
+    ];
     let different = fields.into_iter().find(|name| record.get(name) != expected.get(name));
     Ok(different.map(|name| format!("{name} does not match the proposal and its ballots")))
 }

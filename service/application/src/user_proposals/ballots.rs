@@ -8,22 +8,22 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::{OPEN, OPEN_PROPOSALS, Proposal, UserProposalStatus};
+use super::{OPEN, OPEN_PROPOSALS, Proposal, UserProposalStatus, rejections};
 use crate::{
     analyses::digest_of,
     authorisation::{Principal, PrincipalKind, authorise_write},
     drafts::USER_DOCUMENT,
-    format_level::has_level_2,
+    format_level::{has_level_2, has_level_5, require_level_5},
     jobs,
     principal::{is_registered, stored_approvers},
-    records::{self, DocumentRecord, UserProposalRecord, add_some},
+    records::{self, DocumentRecord, JsonFields as _, UserProposalRecord, add_some, invalid},
     signed_ballot, signed_message, user_proposals,
 };
 
 const ACCEPTED: &str = "accepted";
 const REJECTED: &str = "rejected";
 
-/// Maximum size of a signed ballot, in bytes. Most of a ballot is its three IDs.
+/// Maximum size of a signed ballot without a reason, in bytes. Most of a ballot is its three IDs.
 const MAX_REQUEST_BYTES: usize = 16 << 10;
 
 /// A ballot on a proposal for a user document.
@@ -32,9 +32,16 @@ pub struct UserBallot {
     #[schemars(extend("enum" = [ACCEPTED, REJECTED]))]
     ballot: UncheckedField<String>,
     /// A base64-encoded COSE_Sign1 message of type `document_ballot` over `{contractId, documentId, proposalId, digest,
-    /// ballot}`, signed by the member who votes. It is ignored if the caller is a user, or while a node does not
-    /// support signed ballots.
+    /// ballot, reason?}`, signed by the member who votes. It is ignored if the caller is a user, or while a node does
+    /// not support signed ballots.
     request: Option<UncheckedField<String>>,
+    /// Why the member rejects a job, in at most 4,096 bytes. The reason must be signed, and is public in the ledger. It
+    /// is ignored for other documents.
+    reason: Option<UncheckedField<String>>,
+    /// Confirms that the client has compared the key of each private output for this member with the member's own key.
+    /// Required if the member approves a job with such an output.
+    #[serde(rename = "checksOutputKey")]
+    checks_output_key: Option<UncheckedField<bool>>,
 }
 
 /// `POST /app/users/proposals/{proposalId}/ballots/submit`: submits the caller's ballot to accept or reject a proposal.
@@ -43,7 +50,7 @@ pub struct UserBallot {
 /// # Errors
 /// Any error from [`authorise_write`]; 404 `ProposalNotFound`, 403 `NotProposalApprover`, 409 `ProposalNotOpen` or
 /// `BallotAlreadySubmitted`, 400 `InvalidInput` (D4), `InvalidBallotValue` or `BallotInvalid`. For a job, also 400
-/// `BallotNotSigned` or 403 `NotParty`.
+/// `BallotNotSigned`, `OutputKeyNotChecked` or `UpgradeIncomplete`, or 403 `NotParty`.
 pub fn submit_ballot(
     tx: &mut Tx,
     caller: &Caller,
@@ -71,13 +78,22 @@ pub fn submit_ballot(
     let signed = body
         .request
         .filter(|_| voter.kind == PrincipalKind::Member && has_level_2(tx));
+    let is_job = proposal.is_job(tx);
+    let reason = body.reason.as_deref().filter(|_| is_job);
+    let reason = parse_reason(tx, &proposal, (ballot, reason), signed.is_some())?;
     let signed = signed
-        .map(|signed| verify_signature(tx, &proposal, &voter.id, ballot, &signed))
+        .map(|signed| verify_signature(tx, &proposal, &voter.id, (ballot, reason), &signed))
         .transpose()?;
-    if ballot == ACCEPTED && proposal.is_job(tx) {
+    if ballot == ACCEPTED && is_job {
         check_job_approval(tx, &proposal, &voter, signed.is_some())?;
+        if body.checks_output_key.as_deref() != Some(&Value::Bool(true)) {
+            check_not_recipient(&proposal, &voter)?;
+        }
     }
-    add_ballot(&mut proposal.info, &voter, ballot, signed);
+    add_ballot(&mut proposal.info, &voter, (ballot, reason), signed);
+    if ballot == REJECTED && is_job && has_level_5(tx) {
+        rejections::record(tx, &proposal, request.now);
+    }
     let remaining = remaining_approvers(tx, &proposal.info, approvers);
     let state = decide(tx, &proposal, &remaining)?;
     conclude(tx, &mut proposal, state);
@@ -96,6 +112,48 @@ fn check_job_approval(tx: &mut Tx, proposal: &Proposal, voter: &Principal, is_si
     jobs::drafts::require_party(tx, contract, voter, "approve a job")
 }
 
+/// Stops an older client from approving a private output for its own member. It would sign the job as an ordinary
+/// document, and so bind a key that the job's author chose.
+fn check_not_recipient(proposal: &Proposal, voter: &Principal) -> Result {
+    let data = DocumentRecord::new(proposal.document()).data;
+    let outputs = data.pointer("/analysis/job/privateOutputs").and_then(Value::as_object);
+    if !outputs
+        .into_iter()
+        .flatten()
+        .any(|(_, output)| output.text("recipient") == Some(voter.id.as_str()))
+    {
+        return Ok(());
+    }
+    let message = "This job has a private output for you, but your client has not checked that it uses your key. \
+         Upgrade cgs, and approve the job with `cgs job approve`.";
+    Err(ApiError::bad_request(codes::OUTPUT_KEY_NOT_CHECKED, message))
+}
+
+/// Returns the text of a ballot's reason, which only the signed rejection of a job can have.
+///
+/// # Errors
+/// 400 `InvalidInput` or `UpgradeIncomplete`.
+pub(super) fn parse_reason<'a>(
+    tx: &mut Tx,
+    proposal: &Proposal,
+    (ballot, reason): (&str, Option<&'a Value>),
+    is_signed: bool,
+) -> Result<Option<&'a str>> {
+    let Some(reason) = reason else { return Ok(None) };
+    require_level_5(tx, "a reason for rejecting a job")?;
+    if ballot != REJECTED || !is_signed || !proposal.is_job(tx) {
+        return Err(invalid("Only the signed rejection of a job can have a reason."));
+    }
+    let reason = records::text(reason, "reason")?;
+    if reason.trim().is_empty() || reason.len() > DocumentBallot::MAX_REASON_BYTES {
+        return Err(invalid(format!(
+            "reason must not be blank, and must not exceed {} bytes.",
+            DocumentBallot::MAX_REASON_BYTES
+        )));
+    }
+    Ok(Some(reason))
+}
+
 /// Verifies a member's signed ballot, given in base64, and returns it in the form in which it is stored.
 ///
 /// # Errors
@@ -104,10 +162,11 @@ pub(super) fn verify_signature(
     tx: &mut Tx,
     proposal: &Proposal,
     member: &str,
-    ballot: &str,
+    (ballot, reason): (&str, Option<&str>),
     signed: &Value,
 ) -> Result<String> {
-    let message = signed_message::decode(signed, MAX_REQUEST_BYTES)?;
+    // JSON can take six bytes to escape one byte of the reason.
+    let message = signed_message::decode(signed, MAX_REQUEST_BYTES + 6 * reason.map_or(0, str::len))?;
     let document = DocumentRecord::new(proposal.document());
     let expected = DocumentBallot {
         contract_id: document.contract_id.unwrap_or_default().to_owned(),
@@ -115,6 +174,7 @@ pub(super) fn verify_signature(
         proposal_id: proposal.id.clone(),
         digest: digest_of(document.data),
         ballot: ballot.to_owned(),
+        reason: reason.map(str::to_owned),
     };
     let certificate = signed_message::member_certificate(tx, member);
     signed_ballot::verify(&message, &expected, member, &certificate)
@@ -212,10 +272,11 @@ fn parse_ballot(body: &UserBallot) -> Result<&'static str> {
         })
 }
 
-fn add_ballot(info: &mut Value, voter: &Principal, ballot: &str, signed: Option<String>) {
+fn add_ballot(info: &mut Value, voter: &Principal, (ballot, reason): (&str, Option<&str>), signed: Option<String>) {
     let mut ballot = json!({ "approverId": voter.id, "approverIdType": voter.kind.name(), "ballot": ballot });
     if let Some(fields) = ballot.as_object_mut() {
         add_some(fields, "request", signed);
+        add_some(fields, "reason", reason);
     }
     if let Some(ballots) = info.get_mut("ballots").and_then(Value::as_array_mut) {
         ballots.push(ballot);
@@ -269,7 +330,7 @@ pub(super) fn accepted_record(proposal: &Proposal) -> Value {
     };
     copy(proposal.document(), &["contractId", "data", "labels"]);
     copy(&json!({ "proposalId": proposal.id }), &["proposalId"]);
-    copy(&proposal.info, &["proposerId"]);
+    copy(&proposal.info, &["proposerId", jobs::PROJECT_MARK]);
     copy(&proposal.action, &["approvers"]);
     copy(&json!({ "finalVotes": proposal.ballots_summary() }), &["finalVotes"]);
     add_some(&mut record, "signedBy", proposal.signed_by());

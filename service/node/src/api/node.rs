@@ -72,6 +72,8 @@ pub(crate) fn app_version(context: &NodeContext, _: &Input) -> HandlerResult<App
         version: env!("CARGO_PKG_VERSION").into(),
         build_digest: node.build_digest.clone(),
         node_measurement: node.quote.measurement.clone(),
+        format_level: replication::format_level(&context.service.state()),
+        accepts_simulated: application::attested::accepts_simulated(),
     })?)
 }
 

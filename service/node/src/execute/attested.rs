@@ -2,10 +2,11 @@
 //! blocking threads. Each key release is committed to the ledger before anything is sent.
 
 mod nonces;
+mod view_timer;
 
 use std::{
     sync::{Arc, Mutex, PoisonError, TryLockError},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use application::{
@@ -29,6 +30,7 @@ use super::{
 };
 use crate::clock::{now_millis, uptime};
 use nonces::Nonces;
+use view_timer::ViewTimer;
 
 /// Limit on the slow steps of attested requests that are running or waiting for a thread.
 pub(crate) const ATTESTED_STEPS: Limit = Limit::slots("steps of attested requests", 512);
@@ -46,6 +48,7 @@ pub(crate) struct AttestedExecutor {
     executor: Executor,
     verifiers: Arc<Verifiers>,
     nonces: Nonces,
+    view_timer: ViewTimer,
     /// Rate limit on key releases per contract and piece of evidence (D33). Evidence is not secret and every release
     /// writes to the ledger, so without a limit anyone holding evidence could fill the disk.
     rates: CallerRateLimiter,
@@ -82,6 +85,7 @@ impl AttestedExecutor {
             executor,
             verifiers: Arc::new(Verifiers::new(threads)),
             nonces: Nonces::new(crypto::random_bytes()?),
+            view_timer: ViewTimer::default(),
             rates: CallerRateLimiter::new(releases_per_second, releases_per_second.saturating_mul(BURST_SECONDS)),
             steps: Limiter::new(ATTESTED_STEPS),
             threads: Semaphore::new(threads),
@@ -270,6 +274,8 @@ where
         loop {
             let mut tx = Tx::new(state);
             let seen = tx.base().tx_id();
+            let time_as_primary = self.shared.view_timer.time_in(seen.view, Instant::now());
+            self.context.set_time_as_primary(time_as_primary);
             let secrets = self.shared.executor.replica().secrets();
             if let Ok(current) = replication::current_secret(tx.base(), &secrets) {
                 self.context.derive_session_key(current.key());

@@ -96,6 +96,7 @@ impl World {
                 .map(|record| &record[..]),
             charge: None,
             has_result: false,
+            has_lease: false,
         };
         assert_eq!(audit::inconsistency(&mut auditing, step).unwrap(), None);
         let mut work = vec![

@@ -1,5 +1,10 @@
 //! Tests for jobs, from the draft and its signed approvals to the opened output.
 
+mod cancellation;
+mod leased_runs;
+mod projects;
+mod rejections;
+
 use protocol::{
     DocumentBallot,
     owner_access::{INPUT_LINE, OUTPUTS_FIELD, STORE_LINE},
@@ -16,6 +21,7 @@ use crate::{
 };
 
 const JOB: &str = "c.train.job-1";
+const RUNNER: &str = "0123456789abcdef0123456789abcdef";
 const STORE: &str = "https://store.example/outputs";
 const DISABLED: (u16, &str) = (403, "UserDocumentRuntimeOptionDisabled");
 const REPLACED: (u16, &str) = (403, "InputReplaced");
@@ -26,6 +32,14 @@ const ANALYST: &str = "active";
 
 fn approver(id: &str) -> Value {
     json!({"approverId": id, "approverIdType": "member"})
+}
+
+fn merged(mut first: Value, second: &Value) -> Value {
+    first
+        .as_object_mut()
+        .unwrap()
+        .extend(second.as_object().unwrap().clone());
+    first
 }
 
 fn output() -> Value {
@@ -57,6 +71,34 @@ impl World {
         world.vote(|world| &world.ada, true).unwrap();
         assert_eq!(world.vote(|world| &world.birch, true).unwrap(), "Accepted");
         world
+    }
+
+    fn switch_to_level(&mut self, level: u64) {
+        self.tx.put(FORMAT, kv::UNIT_KEY.to_vec(), level.to_string());
+        self.tx = commit(self.tx.clone());
+    }
+
+    /// Sets up the waiting run `r` at format level 5.
+    fn with_run() -> Self {
+        let mut world = Self::with_job(|_| ());
+        world.switch_to_level(5);
+        world.request_run("r").unwrap();
+        world
+    }
+
+    /// Returns the run `r` as members see it.
+    fn shown_run(&mut self) -> Value {
+        let request = Input {
+            now: self.now,
+            ..input("contractId", "c", "ids=r", b"")
+        };
+        body(&list_questions(&mut self.tx, &member(ANALYST), &request).unwrap())["value"][0].take()
+    }
+
+    /// Claims the run `r`, and returns what the runner signs in its later requests.
+    fn claim_as(&mut self, runner: &str) -> Result<Value> {
+        let claimed = self.send(claim, "r", &json!({"runner": runner}))?;
+        Ok(json!({"runner": runner, "attempt": claimed["attempt"]}))
     }
 
     fn owners(&self) -> [String; 2] {
@@ -143,14 +185,15 @@ impl World {
 
     /// Approves the proposal `p`, and returns its new state.
     fn vote(&mut self, person: fn(&Self) -> &TestMember, is_signed: bool) -> Result<Value> {
-        let payload = json!({
-            "contractId": "c", "documentId": JOB, "proposalId": "p", "digest": self.job_digest(), "ballot": "accepted",
-        });
-        let (caller, signed) = self.sign(person, DocumentBallot::MESSAGE_TYPE, &payload);
-        let mut ballot = json!({"ballot": "accepted"});
-        if is_signed {
-            ballot["request"] = signed.into();
-        }
+        let unsigned = if is_signed { json!({}) } else { json!({"request": null}) };
+        self.cast(person, &json!({"ballot": "accepted"}), &unsigned)
+    }
+
+    /// Signs `choice` for the proposal `p`, and submits it together with the fields `unsigned`.
+    fn cast(&mut self, person: fn(&Self) -> &TestMember, choice: &Value, unsigned: &Value) -> Result<Value> {
+        let payload = json!({"contractId": "c", "documentId": JOB, "proposalId": "p", "digest": self.job_digest()});
+        let (caller, signed) = self.sign(person, DocumentBallot::MESSAGE_TYPE, &merged(payload, choice));
+        let ballot = merged(merged(json!({"request": signed}), choice), unsigned);
         let request = input("proposalId", "p", "", ballot.to_string().as_bytes());
         let status = submit_ballot(&mut self.tx, &caller, (&request).into())?;
         self.tx = commit(self.tx.clone());
@@ -363,6 +406,7 @@ fn runs_are_counted_once_and_stop_at_the_approved_number() {
         written: Some(forged.as_bytes()),
         charge: Some(&charge),
         has_result: false,
+        has_lease: false,
     };
     let found = audit::inconsistency(&mut world.tx, step).unwrap().unwrap();
     assert!(found.contains("approved number of runs (2)"), "{found}");

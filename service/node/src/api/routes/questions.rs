@@ -19,7 +19,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
         get("/contracts/{contractId}/questions/{questionId}", questions::get_question)
             .summary("Returns a question and its status."),
         attested_body(Post, "/contracts/{contractId}/questions", questions::list_open)
-            .query(&["languages"])
+            .query(&["languages", "runner"])
             .with_proof()
             .summary("Returns the unanswered questions to an attested clean room."),
         attested_body(Put, "/contracts/{contractId}/questions/{questionId}", questions::ask)
@@ -59,6 +59,38 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             "Submits the answer to a question that a clean room has started. The answer becomes a result, which the \
              reviewers must approve.",
         ),
+        attested_body(
+            Post,
+            "/contracts/{contractId}/questions/{questionId}/claim",
+            questions::claim,
+        )
+        .errors(&[409])
+        .with_proof()
+        .summary("Leases a job's run to a runner, which signs `{runner}`. No run is counted."),
+        attested_body(
+            Post,
+            "/contracts/{contractId}/questions/{questionId}/renew",
+            questions::renew,
+        )
+        .errors(&[409])
+        .with_proof()
+        .summary("Checks consent to a run and extends its lease. The runner signs `{runner, attempt}`."),
+        attested_body(
+            Post,
+            "/contracts/{contractId}/questions/{questionId}/release",
+            questions::release,
+        )
+        .errors(&[409])
+        .with_proof()
+        .summary("Gives a leased run back. The runner signs `{runner, attempt, code?}`."),
+        attested_body(
+            Post,
+            "/contracts/{contractId}/questions/{questionId}/cancel",
+            questions::cancel,
+        )
+        .errors(&[409])
+        .auth(MEMBERS)
+        .summary("Cancels a job's run, at the signed request of its asker or of an input's owner."),
         get(
             "/contracts/{contractId}/results/{resultId}/content",
             results::get_content,

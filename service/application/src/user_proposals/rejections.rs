@@ -1,0 +1,139 @@
+//! Rejected jobs. A rejection turns a document back into a draft, which does not refer to its proposal, so this module
+//! keeps that link for the draft's readers and for the proposer's inbox.
+
+use handler::{
+    Result,
+    paging::{ordered_ids, ordered_key},
+    to_js_text,
+};
+use kv::{Index, Tx, Versioned};
+use protocol::jobs::{contract_of, document_id, parse_document_id};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{Proposal, find_proposal};
+use crate::{
+    drafts::USER_DOCUMENT,
+    records::{self, BallotRecord, DocumentRecord},
+};
+
+/// Maps a job's document ID to its [`RejectedProposal`]. This is only an index. The ballots are authoritative.
+const REJECTED_JOBS: &str = "public:cgs.rejected_jobs";
+
+/// How long a rejection stays in the proposer's inbox, in seconds.
+const INBOX_SECONDS: u64 = 7 * 86_400;
+
+/// Orders the rejected jobs by proposer and time.
+pub(crate) static INDEX: Index = Index {
+    maps: REJECTED_JOBS,
+    keys,
+};
+
+/// An owner's rejection of a job.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct JobRejection {
+    /// The ID of the member who rejected the job.
+    by: String,
+    /// The reason that the member signed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+    proposal_id: String,
+    /// When the job was rejected, in Unix seconds.
+    time: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RejectedProposal {
+    proposal_id: String,
+    proposer_id: String,
+    time: u64,
+}
+
+/// Returns the rejection of the job `document`, unless its draft has changed since it was proposed.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn find(tx: &mut Tx, document: &str) -> Result<Option<JobRejection>> {
+    let Some(stored) = tx.get(REJECTED_JOBS, document.as_bytes()) else {
+        return Ok(None);
+    };
+    let rejected: RejectedProposal =
+        serde_json::from_slice(&stored).map_err(|why| records::invalid_record(REJECTED_JOBS, why))?;
+    let proposal = find_proposal(tx, &rejected.proposal_id)?;
+    let proposal = proposal.ok_or_else(|| records::invalid_record(REJECTED_JOBS, "the proposal is missing"))?;
+    let proposed = DocumentRecord::new(proposal.document()).version.and_then(Value::as_str);
+    if records::version(tx, USER_DOCUMENT.drafts, document).as_deref() != proposed {
+        return Ok(None);
+    }
+    let ballot = proposal.record().ballots.last().map(BallotRecord::new);
+    Ok(ballot.filter(|ballot| !ballot.accepts()).map(|ballot| JobRejection {
+        by: ballot.approver_id.unwrap_or_default().to_owned(),
+        reason: ballot.reason.and_then(Value::as_str).map(str::to_owned),
+        proposal_id: rejected.proposal_id,
+        time: rejected.time,
+    }))
+}
+
+/// Returns inbox items for the member's recently rejected jobs that have no next version. `clock` is the node's clock,
+/// in milliseconds since the Unix epoch.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn inbox_items(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<Value>> {
+    let now = clock / 1000;
+    let index = tx.index(REJECTED_JOBS, &INDEX);
+    let mut items = Vec::new();
+    for id in ordered_ids(
+        &index,
+        &list_of(member),
+        now.saturating_sub(INBOX_SECONDS),
+        now + INBOX_SECONDS,
+    ) {
+        let contract = contract_of(&id).unwrap_or_default();
+        let next = parse_document_id(contract, &id).map(|(name, version)| document_id(contract, name, version + 1));
+        if next.is_none_or(|next| tx.has(USER_DOCUMENT.drafts, next.as_bytes())) {
+            continue;
+        }
+        if let Some(JobRejection { by, time, .. }) = find(tx, &id)?.filter(|rejection| rejection.by != member) {
+            items.push(json!({ "kind": "jobRejection", "id": id, "contractId": contract, "by": by, "since": time }));
+        }
+    }
+    Ok(items)
+}
+
+pub(super) fn record(tx: &mut Tx, proposal: &Proposal, clock: u64) {
+    let rejected = RejectedProposal {
+        proposal_id: proposal.id.clone(),
+        proposer_id: proposal
+            .record()
+            .proposer_id
+            .and_then(Value::as_str)
+            .unwrap_or_default()
+            .to_owned(),
+        time: clock / 1000,
+    };
+    tx.put(
+        REJECTED_JOBS,
+        proposal.document_id().to_owned(),
+        to_js_text(&json!(rejected)),
+    );
+}
+
+/// Drops the link when the document is proposed again.
+pub(super) fn forget(tx: &mut Tx, document: &str) {
+    if tx.has(REJECTED_JOBS, document.as_bytes()) {
+        tx.remove(REJECTED_JOBS, document.to_owned());
+    }
+}
+
+fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
+    let key = |rejected: RejectedProposal| ordered_key(&list_of(&rejected.proposer_id), rejected.time, id);
+    serde_json::from_slice(&stored.value).into_iter().map(key).collect()
+}
+
+fn list_of(member: &str) -> Vec<u8> {
+    format!("{member} ").into_bytes()
+}
