@@ -11,6 +11,7 @@ import { checkDocumentBallots } from "./document-ballots.mjs";
 import { flagEarlierRules } from "./earlier-rules.mjs";
 import { checkFrozenLedger } from "./handovers.mjs";
 import { Jobs } from "./jobs.mjs";
+import { checkLeases } from "./leases.mjs";
 import { checkKeyChange, isKeyChange } from "./key-changes.mjs";
 import { KeyHistory } from "./key-history.mjs";
 import { readLedger } from "./ledger.mjs";
@@ -93,6 +94,7 @@ export class Audit {
     // These checks apply to every kind of transaction, so that a forged approval or run cannot hide in another step.
     this.#runCheck(checkDocumentBallots, entry);
     this.#runCheck((...given) => this.#jobs.check(...given), entry);
+    this.#runCheck(checkLeases, entry);
     this.#runCheck((...given) => this.#custody.check(...given), entry);
     this.#runCheck((...given) => this.#keys.check(...given), entry);
     this.#runCheck(checkBoundNodes, entry);

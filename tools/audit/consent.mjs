@@ -38,6 +38,12 @@ export function checkConsent(entry, state, report) {
   }
 }
 
+// A runner that claims, renews or starts a run needs the same consent and admission as the run's charge.
+export function faultOfRunner(contract, analysis, room, state) {
+  const isAdmitted = policyOf(room, textOf(contract), state).length > 0;
+  return faultOf(contract, { ...room, analysis }, state) ?? (isAdmitted ? undefined : "one by a runner that no policy admitted");
+}
+
 // Every step of a run's result, except a rejection, also needs consent to the job.
 function withJob(contract, step, state) {
   const { job, analysis } = recordOf(QUESTIONS + contract, binaryOf(step.resultId ?? ""), state);

@@ -1,8 +1,8 @@
 // Ballots on user documents, such as analyses and table descriptions.
 //
 // A member's ballot can carry a signature over the contract, the document, the proposal, the digest of the document's data
-// and the choice. The accepted document lists the signers in `signedBy`. A ballot without a signature is valid, but only the
-// service vouches for it.
+// and the choice, and over the reason for rejecting a job. The accepted document lists the signers in `signedBy`. A ballot
+// without a signature is valid, but only the service vouches for it.
 
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
@@ -26,6 +26,8 @@ export function checkDocumentBallots(entry, state, report) {
     differ(subject, "the previous ballots", !isKept && "a previous ballot was changed or removed");
     for (const ballot of ballots.slice(before.length)) {
       const isSigned = ballot.request !== undefined;
+      const mayHaveReason = isSigned && ballot.ballot === "rejected";
+      differ(subject, "a reason only in a signed rejection", ballot.reason !== undefined && !mayHaveReason && "another reason");
       report.documentBallots[isSigned ? "signed" : "unsigned"] += 1;
       differ(subject, "the approver's own ballot", isSigned && faultOfSignature(textOf(key), ballot, state));
     }
@@ -40,13 +42,13 @@ function actionOf(proposalId, state) {
   return jsonOf(state.get(USER_PROPOSALS, binaryOf(proposalId)))?.actions?.[0];
 }
 
-function faultOfSignature(proposalId, { approverId, approverIdType, ballot, request }, state) {
+function faultOfSignature(proposalId, { approverId, approverIdType, ballot, request, reason }, state) {
   const { documentId, document } = actionOf(proposalId, state)?.args ?? {};
   if (document === undefined || approverIdType !== "member") {
     return "a signed ballot without a proposal, or from an approver that is not a member";
   }
   const digest = createHash("sha256").update(JSON.stringify(document.data)).digest("hex");
-  const payload = { contractId: document.contractId, documentId, proposalId, digest, ballot };
+  const payload = { contractId: document.contractId, documentId, proposalId, digest, ballot, ...(reason === undefined ? {} : { reason }) };
   const isValid = isSignedPayload(request, { member: approverId, type: "document_ballot", payload }, state);
   return isValid ? undefined : `member ${approverId} did not sign this vote`;
 }
@@ -61,6 +63,9 @@ function faultOfAcceptance(id, record, entry, state) {
   const { approvers, args } = actionOf(proposalId, state) ?? {};
   if (args?.documentId !== id || ballots.some(({ ballot }) => ballot !== "accepted")) {
     return "the ballots do not accept this document";
+  }
+  if (record.isProject !== jsonOf(state.get(USER_PROPOSALS_INFO, binaryOf(proposalId)))?.isProject) {
+    return "isProject does not match the proposal";
   }
   const finalVotes = ballots.map(({ approverId, ballot }) => ({ approverId, ballot }));
   const expected = { contractId: args.document.contractId, data: args.document.data, approvers, finalVotes, signedBy };

@@ -9,16 +9,24 @@ import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
 import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
-import { ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, FORMAT, QUESTIONS, RESULTS } from "./tables.mjs";
+import { ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, FORMAT, LEASES, QUESTIONS, RESULTS } from "./tables.mjs";
 
 const LANGUAGE = "job_1";
+const PROJECT_LANGUAGE = "job_2";
 // A run can wait this long to be started, and then as long again to be answered.
 const SECONDS_TO_WAIT = 7 * 86_400;
 
 // Returns the `job` field of a user document, or undefined if the document is not a job.
 export function jobOf(document) {
   const analysis = document?.data?.analysis;
-  return analysis?.language === LANGUAGE ? (analysis.job ?? undefined) : undefined;
+  // The service marks the projects that were proposed at format level 5 or later. No other project can run.
+  const isProject = analysis?.language === PROJECT_LANGUAGE && document.isProject === true;
+  return analysis?.language === LANGUAGE || isProject ? (analysis.job ?? undefined) : undefined;
+}
+
+// Whether the service supports projects, leases and cancellation.
+export function hasProjects(state) {
+  return (jsonOf(state.get(FORMAT, ONLY)) ?? 1) >= 5;
 }
 
 export function ownersOf({ inputs }) {
@@ -35,7 +43,7 @@ export class Jobs {
       // Before format level 2, a document could have this form without being a job.
       if (jobOf(document) !== undefined && hasJobs(state)) {
         this.#historyOf(textOf(key)).accepted ??= `${entry.view}.${entry.seqno}`;
-        const fault = faultOfApproval(document);
+        const fault = faultOfApproval(document) ?? faultOfLanguage(document, state);
         if (fault !== undefined) {
           report.difference(entry, undefined, `job ${textOf(key)}`, "a job that its owners can approve, and have signed", fault);
         }
@@ -84,13 +92,18 @@ export class Jobs {
       return "it is not marked as a run, or the service did not support jobs yet";
     }
     const late = before === undefined ? undefined : faultOfDelay(before, after, chargeIn(entry, contract));
-    if (late !== undefined || !["Asked", "Begun"].includes(after.state)) {
+    if (late !== undefined || !["Asked", "Begun", "Answered"].includes(after.state)) {
       return late;
+    }
+    const inForce = jsonOf(state.get(CONTRACT_TERMS, binaryOf(contract))) ?? {};
+    const exposed = faultOfPrivateOutputs(job, inForce);
+    if (exposed !== undefined || after.state === "Answered") {
+      return exposed;
     }
     if (!(startedBefore < job.runs)) {
       return `the approval of job ${after.analysis} allows ${job.runs} runs, and ${startedBefore} had been started`;
     }
-    return faultOfApproval(document) ?? faultOfTerms(job, jsonOf(state.get(CONTRACT_TERMS, binaryOf(contract))) ?? {});
+    return faultOfApproval(document) ?? faultOfTerms(job, inForce);
   }
 }
 
@@ -121,6 +134,30 @@ function faultOfApproval(document) {
   return needs >= reviewers.length ? undefined : `a result needs only ${needs} of ${reviewers.length} approvals`;
 }
 
+function faultOfLanguage(document, state) {
+  const { language, job } = document.data.analysis;
+  if (language === LANGUAGE) {
+    const field = ["environment", "main", "files", "privateOutputs"].find((name) => name in job);
+    return field && `${field} needs the language ${PROJECT_LANGUAGE}`;
+  }
+  return job.environment && hasProjects(state) ? undefined : `${PROJECT_LANGUAGE} needs an environment and format level 5`;
+}
+
+// The contract allows private outputs, and each goes to an owner that can read it only after the other reviewers approve.
+function faultOfPrivateOutputs(job, { terms, formerParties }) {
+  const outputs = Object.values(job.privateOutputs ?? {});
+  if (outputs.length > 0 && terms?.privateOutputs !== true) {
+    return "the contract does not allow private outputs";
+  }
+  const mayReceive = ({ recipient }) =>
+    ownersOf(job).includes(recipient) &&
+    job.results.recipients.some(({ id, idType }) => idType === "member" && id === recipient) &&
+    !terms.results?.firstReviewers?.includes(recipient) &&
+    (formerParties?.[recipient] ?? recipient) === recipient;
+  const wrong = outputs.find((output) => !mayReceive(output));
+  return wrong && `member ${wrong.recipient} may not receive a private output`;
+}
+
 // The contract's result terms are the ones that the owners signed. A party's new member ID takes its former ID's place.
 function faultOfTerms(job, { terms, formerParties }) {
   const current = (id) => formerParties?.[id] ?? id;
@@ -137,21 +174,26 @@ function faultOfTerms(job, { terms, formerParties }) {
 }
 
 function faultOfDelay(before, after, charge) {
+  const ended = after.cancelled ?? after.room;
   if (before.state === "Asked") {
-    const now = after.state === "Begun" ? { time: after.begun, uptime: charge?.uptime } : after.room;
+    const now = after.state === "Begun" ? { time: after.begun, uptime: charge?.uptime } : ended;
     return isInTime(before, now) ? undefined : "it had expired, because it had waited for seven days";
   }
-  const isLate = before.state === "Begun" && !isInTime({ time: before.begun }, after.room);
+  const isLate = before.state === "Begun" && !isInTime({ time: before.begun }, ended);
   return isLate ? "it had expired, because it was started seven days earlier" : undefined;
 }
 
-// Within one boot of a machine, its uptime counts instead of the date, which the host can set. An uptime is `BOOT SECONDS`.
 function isInTime(earlier, later) {
+  return secondsBetween(earlier, later) < SECONDS_TO_WAIT;
+}
+
+// Within one boot of a machine, its uptime counts instead of the date, which the host can set. An uptime is `BOOT SECONDS`.
+export function secondsBetween(earlier, later) {
   const [earlierBoot, earlierSeconds] = earlier.uptime?.split(" ") ?? [];
   const [laterBoot, laterSeconds] = later?.uptime?.split(" ") ?? [];
   const isSameBoot = earlierBoot !== undefined && earlierBoot === laterBoot;
   const byDate = (Date.parse(later?.time) - Date.parse(earlier.time)) / 1000;
-  return Math.abs(isSameBoot ? Number(laterSeconds) - Number(earlierSeconds) : byDate) < SECONDS_TO_WAIT;
+  return Math.abs(isSameBoot ? Number(laterSeconds) - Number(earlierSeconds) : byDate);
 }
 
 // A malformed job has been reported as a difference, and must not prevent the report.
@@ -166,7 +208,8 @@ function describeJob(id, document, { accepted, requested, started }, state) {
   const recordOf = (prefix, run) => jsonOf(state.get(prefix + binaryOf(document.contractId), binaryOf(run)));
   const runs = [...requested].map((run) => {
     const { by, parameters, state: progress } = recordOf(QUESTIONS, run) ?? {};
-    return { id: run, by, parameters, state: progress, result: recordOf(RESULTS, run)?.state };
+    const { executions } = recordOf(LEASES, run) ?? {};
+    return { id: run, by, parameters, state: progress, result: recordOf(RESULTS, run)?.state, ...(executions && { executions }) };
   });
   return {
     contract: document.contractId,
@@ -174,9 +217,14 @@ function describeJob(id, document, { accepted, requested, started }, state) {
     digest: createHash("sha256").update(JSON.stringify(document.data)).digest("hex"),
     accepted,
     inputs: job.inputs,
+    ...(job.environment && describeProject(job)),
     signedBy: document.signedBy ?? [],
     runsApproved: job.runs,
     runsStarted: started.size,
     runs,
   };
+}
+
+function describeProject({ main, files, environment, privateOutputs }) {
+  return { files: [...(main ? [main] : []), ...Object.keys(files ?? {})], environment, privateOutputs: privateOutputs ?? {} };
 }

@@ -136,3 +136,22 @@ test("a job's charge needs a question, and only the owners' approval", () => {
   assert.equal(chargeFault("r"), "");
   assert.match(chargeFault(undefined), /without a question/);
 });
+
+test("a project needs format level 5, and its private outputs need the contract's permission until the answer", () => {
+  const results = { ...TERMS, recipients: [{ id: "birch", idType: "member" }] };
+  const fields = { results, environment: { digest: "ab" }, main: "train.py", privateOutputs: { model: { recipient: "birch" } } };
+  const document = documentWith({ ...fields, files: { "lib.py": "" } });
+  document.data.analysis.language = "job_2";
+  const project = (isProject) => [[ACCEPTED_USER_DOCUMENTS, ID, { ...document, isProject }]];
+  const allow = (changed) => [[CONTRACT_TERMS, "trial", { terms: { results: { ...results, ...changed }, privateOutputs: true } }]];
+  const level = [[FORMAT, ONLY, 5]];
+  assert.match(faultOf(project(true)), /format level 5/);
+  assert.match(faultOf(level, accept(fields)), /needs the language job_2/);
+  assert.match(faultOf(project(), level, allow(), run(ASKED)), /is not a job/);
+  assert.match(faultOf(level, agree(results), project(true), run(ASKED)), /does not allow private outputs/);
+  const started = [level, allow(), project(true), run(ASKED), run(BEGUN)];
+  const { fault, listed } = audit(...started);
+  assert.deepEqual([fault, listed[0].files, listed[0].privateOutputs], ["", ["train.py", "lib.py"], fields.privateOutputs]);
+  assert.match(faultOf(...started, allow({ firstReviewers: ["birch"] }), run(ANSWERED)), /may not receive/);
+  assert.equal(faultOf(...started, run({ ...BEGUN, state: "Cancelled", cancelled: ANSWERED.room })), "");
+});

@@ -1,12 +1,14 @@
 // Questions to clean rooms: who has asked, what was charged for them, and that each has one answer.
 //
 // A question is recorded in a table of its contract. It is asked by a signed request, begun together with its charge, and
-// answered together with a new result of the same id; or it fails before anything was charged.
+// answered together with a new result of the same id; or it fails before anything was charged. A job's run can also be
+// cancelled by a signed request.
 
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
 import { faultOfValues, membersWhoDecide } from "./charges.mjs";
+import { hasProjects, jobOf, ownersOf } from "./jobs.mjs";
 import { isSignedPayload } from "./signed-payloads.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
 import { ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, MEMBERS_INFO, QUESTIONS, RESULTS } from "./tables.mjs";
@@ -22,6 +24,8 @@ const STEPS = {
   "Asked Begun": ["state", "begun"],
   "Asked Failed": ["state", "failure", "room"],
   "Begun Answered": ["state", "room"],
+  "Asked Cancelled": ["state", "cancelled"],
+  "Begun Cancelled": ["state", "cancelled"],
 };
 
 // Checks the questions that a transaction has changed, and that charges for questions and answers to them belong to one.
@@ -65,6 +69,9 @@ function faultOfStep({ contract, id }, value, entry, state) {
       return charge === undefined ? "it was begun without its charge" : faultOfCharge(charge, after);
     case "Asked Failed":
       return CAUSES.includes(after.failure) && charge === undefined ? undefined : `it failed with ${after.failure}`;
+    case "Asked Cancelled":
+    case "Begun Cancelled":
+      return faultOfCancellation({ contract, id }, after, state);
     default:
       return resultOf(entry, contract, id)?.state === "Pending" ? undefined : "it was answered without a result";
   }
@@ -94,6 +101,20 @@ function faultOfAsking({ contract, id }, question, state) {
   const asked = { contractId: contract, questionId: id, analysis, digest, parameters };
   const isSigned = isSignedPayload(request, { member: by, type: "result_question", payload: asked }, state);
   return isSigned ? undefined : `it is not signed by member ${by}`;
+}
+
+function faultOfCancellation({ contract, id }, run, state) {
+  const job = jobOf(jsonOf(state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(run.analysis))));
+  if (job === undefined || !hasProjects(state)) {
+    return "it was cancelled, but is not a run, or the service did not support cancellation yet";
+  }
+  const { by, request } = run.cancelled ?? {};
+  const { formerParties } = jsonOf(state.get(CONTRACT_TERMS, binaryOf(contract))) ?? {};
+  if (![run.by, ...ownersOf(job)].some((member) => (formerParties?.[member] ?? member) === by)) {
+    return `member ${by} may not cancel it`;
+  }
+  const signed = { member: by, type: "run_cancellation", payload: { contractId: contract, questionId: id } };
+  return isSignedPayload(request, signed, state) ? undefined : `its cancellation is not signed by member ${by}`;
 }
 
 function faultOfCharge(charge, question) {

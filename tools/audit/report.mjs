@@ -218,17 +218,23 @@ function describeDocumentBallots({ signed, unsigned }) {
   return signed + unsigned === 0 ? [] : [`  ballots on user documents: ${signed} signed, ${unsigned} unsigned`];
 }
 
-function describeJob({ contract, id, accepted, inputs, signedBy, runsApproved, runsStarted, runs }) {
+function describeJob({ contract, id, accepted, inputs, signedBy, runsApproved, runsStarted, runs, ...project }) {
+  const { files = [], environment, privateOutputs = {} } = project;
   const members = (ids) => ids.map((member) => quoted(String(member).slice(0, 12))).join(", ") || "nobody";
   const describeInput = ({ owner, data }) => `    reads ${quoted(String(data))} of member ${members([owner])}`;
-  const describeRun = ({ id: run, by, state, result }) => {
+  const describeOutput = ([name, output]) => `    writes ${quoted(name)} for member ${members([output?.recipient])} only`;
+  const describeRun = ({ id: run, by, state, result, executions }) => {
+    const repeats = executions > 1 ? `, executed ${Number(executions)} times` : "";
     const review = result === undefined ? "" : `, result ${quoted(result)}`;
-    return `    run ${quoted(run)}, requested by ${members([by])}: ${quoted(String(state))}${review}`;
+    return `    run ${quoted(run)}, requested by ${members([by])}: ${quoted(String(state))}${repeats}${review}`;
   };
   return [
     `  job ${quoted(id)} of contract ${quoted(contract)}: ${runsStarted} of ${Number(runsApproved)} runs started`,
     `    accepted at ${accepted ?? "no valid transaction"}, signed by ${members(signedBy)}`,
     ...Object.values(inputs).map(describeInput),
+    ...(environment ? [`    uses the environment ${quoted(String(environment.digest))}`] : []),
+    ...files.map((path) => `    has the file ${quoted(String(path))}`),
+    ...Object.entries(privateOutputs).map(describeOutput),
     ...runs.map(describeRun),
   ];
 }

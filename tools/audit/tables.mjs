@@ -71,6 +71,7 @@ export const OPEN_SUBJECTS = "public:ccf.internal.cgs_open_subjects";
 export const ORIGINS = "public:cgs.origins";
 export const POLICY_VOTES = "public:cgs.policy_votes-";
 export const QUESTIONS = "public:cgs.questions-";
+export const LEASES = "public:cgs.leases-";
 export const RECENT_PROPOSERS = "public:ccf.internal.cgs_recent_proposers";
 export const RECOVERY_SHARES = "public:ccf.internal.recovery_shares";
 export const REGISTERED_STATEMENT = "public:cgs.registered_statement";

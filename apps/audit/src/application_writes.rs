@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use application::{
-    ACCEPTED_CONTRACTS, CHARGES, CONTRACTS, DELETED_SECRETS, QUESTIONS, RELEASES, RESULT_STEPS, RESULTS,
+    ACCEPTED_CONTRACTS, CHARGES, CONTRACTS, DELETED_SECRETS, LEASES, QUESTIONS, RELEASES, RESULT_STEPS, RESULTS,
     attested::release, statements::STATEMENTS, terms::BUDGETS,
 };
 use bytes::Bytes;
@@ -53,6 +53,10 @@ pub(crate) fn describe(
                     contract,
                     (key, value.as_ref()),
                 ));
+                continue;
+            }
+            if let Some(contract) = table.strip_prefix(LEASES).filter(|contract| scope.has(contract)) {
+                descriptions.extend(questions::describe_lease(base, entry, contract, (key, value.as_ref())));
                 continue;
             }
             if let Some(contract) = table.strip_prefix(DELEGATES).filter(|contract| scope.has(contract)) {

@@ -9,11 +9,11 @@ use serde_json::Value;
 
 use crate::{
     decision::ReplayBase,
-    formatting::quoted,
+    formatting::{quoted, readable},
     jobs,
     narrative::Members,
     records::{ANALYSES, AuditScope, json, proposed_contract, table_writes, text, utf8},
-    report::Kind,
+    report::{Detail, Kind},
     timeline::Description,
 };
 
@@ -82,6 +82,11 @@ fn describe_ballots(
         let how = if is_signed { "a signed" } else { "an unsigned" };
         let title = format!("{who} {did} document {document} with {how} ballot.");
         let mut description = Description::new(Kind::DocumentVote, title);
+        description.details.extend(
+            ballot
+                .get("reason")
+                .map(|reason| Detail::new("Reason", readable(reason))),
+        );
         if is_signed {
             description.confirm("The member's signature covers the contract, the document's content and this choice.");
         } else {

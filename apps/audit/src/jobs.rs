@@ -22,6 +22,9 @@ use crate::{
 /// Maximum size in bytes of a store's address in the report.
 const MAX_LOCATION_BYTES: usize = 300;
 
+/// Maximum size in bytes of a file's path in the report. Every valid path fits.
+const MAX_PATH_BYTES: usize = 520;
+
 /// Returns whether the accepted document `id` is a job.
 pub(crate) fn is_job(state: &State, id: &str) -> bool {
     let accepted = state.get(ANALYSES, id.as_bytes());
@@ -62,7 +65,43 @@ pub(crate) fn describe_acceptance(id: &str, record: &Value, members: &Members) -
         ScriptKind::Sql => "SQL script",
     };
     description.details = vec![Detail::new(label, readable(record.pointer("/data/analysis/text")?))];
+    describe_project(&mut description, &job, members);
     Some(description)
+}
+
+/// Adds a job's environment, private outputs and other files.
+fn describe_project(description: &mut Description, job: &Job, members: &Members) {
+    if let Some(main) = &job.main {
+        description.fact("Main script", quoted(main));
+    }
+    for (path, source) in &job.files {
+        let label = format!("File {}", quoted_up_to(path, MAX_PATH_BYTES));
+        description
+            .details
+            .push(Detail::new(&label, readable(&source.as_str().into())));
+    }
+    if let Some(environment) = &job.environment {
+        description.fact("SHA-256 of the environment's lock file", environment.digest.as_str());
+        let pins = environment
+            .packages
+            .iter()
+            .map(|(name, version)| format!("{name}=={version}"));
+        let pins = pins.collect::<Vec<_>>().join("\n");
+        description
+            .details
+            .push(Detail::new("Libraries", readable(&pins.into())));
+    }
+    for (name, output) in &job.private_outputs {
+        let recipient = members.display_name(&output.recipient);
+        description.fact(
+            "Private output",
+            format!(
+                "{}, up to {} KiB, which only {recipient} can read",
+                quoted(name),
+                output.size_kib
+            ),
+        );
+    }
 }
 
 /// Returns the accepted jobs and their runs as of the end of the ledger.
@@ -103,7 +142,9 @@ pub(crate) fn summarise(state: &State, scope: AuditScope<'_>, members: &Members)
 }
 
 fn job_in(accepted: &Value) -> Option<Job> {
-    Job::deserialize(accepted.pointer("/data/analysis/job")?).ok()
+    let job = Job::deserialize(accepted.pointer("/data/analysis/job")?).ok()?;
+    // The service marks the projects that were proposed at format level 5 or later. No other project can run.
+    (job.environment.is_none() || accepted.get("isProject").is_some()).then_some(job)
 }
 
 fn signers(accepted: &Value, members: &Members) -> Vec<String> {
@@ -162,6 +203,24 @@ mod tests {
         assert_eq!(fact("Recipients"), "the user “u1”");
         assert_eq!(description.details[0].text.trim_end(), "select 1\nfrom model");
         assert!(describe_acceptance("notes", &json!({"data": "text"}), &Members::default()).is_none());
+    }
+
+    #[test]
+    fn timeline_shows_files_libraries_and_private_outputs() {
+        let mut record = accepted("ada0");
+        let job = &mut record["data"]["analysis"]["job"];
+        job["environment"] = json!({"digest": "e".repeat(64), "packages": {"duckdb": "1.4"}});
+        job["files"] = json!({"lib/views.sql": "select 2"});
+        job["privateOutputs"] = json!({"rows.csv": {"recipient": "ada0", "key": "age1", "sizeKiB": 8}});
+        assert!(describe_acceptance(ID, &record, &Members::default()).is_none());
+        record["isProject"] = true.into();
+        let description = describe_acceptance(ID, &record, &Members::default()).unwrap();
+        let details = Vec::from_iter(description.details.iter().skip(1).map(|detail| detail.text.trim_end()));
+        assert_eq!(details, ["select 2", "duckdb==1.4"]);
+        assert_eq!(
+            description.facts.last().unwrap().value,
+            "“rows.csv”, up to 8 KiB, which only ada0 can read"
+        );
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Describes and checks the lifecycle of a question to a clean room: asked, started and charged, then answered or
-//! failed.
+//! failed. A job's run can also be leased and cancelled.
 
 use application::{
-    CHARGES, QUESTIONS, RESULTS,
-    questions::audit::{QuestionStep, inconsistency},
+    CHARGES, LEASES, QUESTIONS, RESULTS,
+    questions::audit::{QuestionStep, inconsistency, lease_inconsistency},
 };
 use bytes::Bytes;
 use kv::Tx;
@@ -40,6 +40,11 @@ pub(crate) fn describe(
         ("Begun", Some(job)) => format!("A clean room started run {name}: job {job}."),
         ("Answered", Some(job)) => format!("A clean room submitted the output of run {name}: job {job}."),
         ("Failed", Some(job)) => format!("A clean room could not start run {name}: job {job}."),
+        ("Cancelled", Some(job)) => {
+            let by = record.get("cancelled").map(|cancelled| text(cancelled, "by"));
+            let who = members.display_name(by.unwrap_or_default());
+            format!("{who} cancelled run {name}: job {job}.")
+        }
         ("Asked", None) => {
             let who = members.display_name(text(&record, "by"));
             format!("{who} asked question {name}: {}.", quoted(text(&record, "analysis")))
@@ -68,6 +73,7 @@ pub(crate) fn describe(
         written: written.map(|written| &**written),
         charge: charge.as_ref(),
         has_result: answer.is_some(),
+        has_lease: entry.public.get(&format!("{LEASES}{contract}"), key).is_some(),
     };
     let mut tx = Tx::new(base.state.clone());
     let found = inconsistency(&mut tx, step);
@@ -82,8 +88,44 @@ pub(crate) fn describe(
         if job.is_some() && text(&record, "state") == "Begun" {
             description.confirm("Every input's owner had signed the job, and its approved runs were not used up.");
         }
+        if text(&record, "state") == "Cancelled" {
+            description.confirm("The member signed the cancellation, and had requested the run or owns an input.");
+        }
     }
     description
+}
+
+/// Checks a step of a run's lease. Only a repeated execution or an inconsistency is described, because runners write
+/// the other steps routinely.
+pub(crate) fn describe_lease(
+    base: ReplayBase<'_>,
+    entry: &Entry<'_>,
+    contract: &str,
+    (key, written): (&Bytes, Option<&Bytes>),
+) -> Option<Description> {
+    let id = key_text(key);
+    let name = format!("run {} under contract {}", quoted(&id), quoted(contract));
+    let run = entry.public.get(&format!("{QUESTIONS}{contract}"), key).flatten();
+    let starts_run = run.is_some_and(|run| text(&json(run), "state") == "Begun");
+    let written = written.map(|written| &**written);
+    let mut tx = Tx::new(base.state.clone());
+    if let Some(why) = lease_inconsistency(&mut tx, (contract, &id), written, starts_run) {
+        let mut description = Description::new(Kind::Question, format!("The lease on {name} is inconsistent."));
+        description.contradict(
+            &format!("lease on {name}"),
+            "a step that the previous lease allows",
+            why,
+        );
+        return Some(description);
+    }
+    let lease = json(written?);
+    if starts_run || text(&lease, "step") != "begun" {
+        return None;
+    }
+    let mut description = Description::new(Kind::Question, format!("A clean room started {name} again."));
+    description.fact("Executions", lease.get("executions")?.to_string());
+    description.confirm("The runner held the run's lease, and the limit on executions had not been reached.");
+    Some(description)
 }
 
 /// Reports a transaction that charges for a question without starting it, or announces an answer without marking the

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use application::{
-    CHARGES, DELETED_SECRETS, QUESTIONS, RELEASES, RESULT_STEPS, USER_IDENTITIES,
+    CHARGES, DELETED_SECRETS, LEASES, QUESTIONS, RELEASES, RESULT_STEPS, USER_IDENTITIES,
     statements::STATEMENTS,
     user_proposals::audit::{PROPOSALS as USER_PROPOSALS, PROPOSALS_INFO as USER_PROPOSALS_INFO},
 };
@@ -49,6 +49,7 @@ pub(super) enum ActionKind {
     Consent,
     DocumentConsent,
     Question,
+    Cancellation,
     Review,
     ResultAccess,
     SecretDeletion,
@@ -78,6 +79,7 @@ impl ActionKind {
             Self::Consent => ("a change of consent to a contract", "contracts_execution_status"),
             Self::DocumentConsent => ("a change of consent to a user document", "runtime_option_status"),
             Self::Question => ("a question", "cgs.questions-"),
+            Self::Cancellation => ("the cancellation of a run", "cgs.questions-"),
             Self::Review => ("a decision on a result", "cgs.result_steps"),
             Self::ResultAccess => ("access to a result", "cgs.result_steps"),
             Self::SecretDeletion => ("the deletion of a secret", "cgs.deleted_secrets"),
@@ -102,6 +104,7 @@ impl ActionKind {
             Self::Governance
                 | Self::SignedDocumentBallot
                 | Self::Question
+                | Self::Cancellation
                 | Self::Review
                 | Self::KeyChange
                 | Self::RecoveryDrill
@@ -300,6 +303,10 @@ fn question_or_result(writes: &WriteSet, scope: AuditScope<'_>) -> Option<Cause>
         let (_, question) = first_record(writes, table)?;
         Some(match text(&question, "state") {
             "Asked" => Cause::new(scope.has(contract), ActionKind::Question, text(&question, "by")),
+            "Cancelled" => {
+                let by = question.get("cancelled").map(|cancelled| text(cancelled, "by"));
+                Cause::new(scope.has(contract), ActionKind::Cancellation, by.unwrap_or_default())
+            }
             _ => Cause::Other,
         })
     })
@@ -322,7 +329,7 @@ fn record_with_caller(writes: &WriteSet, scope: AuditScope<'_>) -> Option<Cause>
 fn unexplained(writes: &WriteSet, has_private: bool) -> Cause {
     let written = || writes.maps().map(|(table, _)| table);
     let is_from_clean_room = |table: &str| {
-        let mut prefixes = EVENTS.iter().chain(&[DELEGATES]);
+        let mut prefixes = EVENTS.iter().chain(&[DELEGATES, LEASES]);
         [RELEASES, CHARGES].contains(&table) || prefixes.any(|prefix| table.starts_with(prefix))
     };
     // Only decisions and the nodes themselves write the remaining `ccf` tables, which `ungoverned_writes` checks.
