@@ -11,9 +11,12 @@ use client::Question;
 use crate::Committed;
 
 /// How long to cache a contract's open questions if the service requires fresh evidence for every request.
-const CACHE_TTL: Duration = Duration::from_secs(10);
+pub(crate) const CACHE_TTL: Duration = Duration::from_secs(10);
 
-/// Maximum number of cached lists. A contract has one list for each selection of languages.
+/// The same for a job runner. An idle runner then attests as often as a busy runner does to renew its lease.
+pub(crate) const RUNNER_CACHE_TTL: Duration = Duration::from_secs(5);
+
+/// Maximum number of cached lists. A contract has one list for each runner and selection of languages.
 const MAX_LISTS: usize = 64;
 
 /// Caches the open questions that were fetched with fresh evidence, keyed by request path and query.
@@ -23,22 +26,22 @@ pub(crate) struct QuestionCache(Mutex<BTreeMap<String, QuestionCacheEntry>>);
 #[derive(Debug)]
 struct QuestionCacheEntry {
     questions: Committed<Vec<Question>>,
-    since: Instant,
+    expiry: Instant,
 }
 
 impl QuestionCache {
     pub(crate) fn get(&self, path: &str) -> Option<Committed<Vec<Question>>> {
         let kept = self.lock();
         let read = kept.get(path)?;
-        (read.since.elapsed() < CACHE_TTL).then(|| read.questions.clone())
+        (Instant::now() < read.expiry).then(|| read.questions.clone())
     }
 
-    pub(crate) fn insert(&self, path: String, questions: Committed<Vec<Question>>) {
+    pub(crate) fn insert(&self, path: String, questions: Committed<Vec<Question>>, ttl: Duration) {
         let mut kept = self.lock();
-        kept.retain(|_, read| read.since.elapsed() < CACHE_TTL);
+        kept.retain(|_, read| Instant::now() < read.expiry);
         if kept.len() < MAX_LISTS {
-            let since = Instant::now();
-            kept.insert(path, QuestionCacheEntry { questions, since });
+            let expiry = Instant::now() + ttl;
+            kept.insert(path, QuestionCacheEntry { questions, expiry });
         }
     }
 
@@ -63,9 +66,10 @@ mod tests {
             value: Vec::new(),
             transaction: None,
         };
-        kept.insert("/trial".into(), none.clone());
+        kept.insert("/trial".into(), none.clone(), CACHE_TTL);
         assert_eq!(kept.get("/trial?languages=sql"), None);
-        kept.insert("/trial?languages=sql".into(), none.clone());
+        kept.insert("/trial?languages=sql".into(), none.clone(), CACHE_TTL);
+        kept.insert("/study".into(), none.clone(), Duration::ZERO);
         assert_eq!(kept.get("/trial"), Some(none));
         assert_eq!(kept.get("/study"), None);
         kept.forget("/trial");

@@ -24,6 +24,7 @@ use crate::{
     pending_retries::{DEDUPLICATION_WINDOW, PendingRequest},
 };
 pub use budgets::{AnalysisRun, AnalysisText, Charged};
+pub(crate) use questions::LeaseHolder;
 pub use results::{Announced, NewResult};
 
 pub use id_tokens::{TokenAlgorithm, TokenOptions};

@@ -4,8 +4,10 @@
 //! clean room. It should therefore listen only on the loopback address of a machine with no other tenants.
 
 mod data_routes;
+mod encryption_routes;
 mod managed_identity;
 mod output_routes;
+mod question_routes;
 mod routes;
 
 use std::{future::Future, io, path::PathBuf, sync::Arc, time::Duration};

@@ -6,18 +6,37 @@ use base64::prelude::*;
 use client::{Answer, Question};
 use http::Method;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
 
 use super::{AnalysisRun, parse, without_value};
 use crate::{
     CleanRoom, Committed, Result, SidecarError,
     link::Retry,
     path::{query, segment},
+    question_cache::{CACHE_TTL, RUNNER_CACHE_TTL},
 };
 
 /// The permitted answer sizes, in bytes. An answer is padded with spaces to the next size, so that its length reveals
 /// little.
 const ANSWER_BYTES: [usize; 6] = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 512 << 10];
+
+/// The fields that identify a runner and its attempt, which the service validates. Empty without a lease.
+#[derive(Debug, Default)]
+pub(crate) struct LeaseHolder(Map<String, Value>);
+
+impl LeaseHolder {
+    pub(crate) fn from_body(body: &Value) -> Self {
+        let field = |name: &str| Some((name.to_owned(), body.get(name)?.clone()));
+        Self(["runner", "attempt"].into_iter().map_while(field).collect())
+    }
+
+    /// Returns the data to sign for a request with this further field.
+    fn data(&self, field: Option<(&str, &str)>) -> Value {
+        let mut data = self.0.clone();
+        data.extend(field.map(|(name, value)| (name.to_owned(), Value::from(value))));
+        data.into()
+    }
+}
 
 impl CleanRoom {
     /// Fetches the contract's unanswered questions, except for those in `people_2`, which only
@@ -38,14 +57,23 @@ impl CleanRoom {
     /// # Errors
     /// See [`Self::secret`]. Returns 400 `InvalidQueryParameterValue` if a language is not an identifier.
     pub async fn questions_in(&self, languages: &[&str]) -> Result<Committed<Vec<Question>>> {
+        self.questions_for(languages, None).await
+    }
+
+    /// Like [`Self::questions_in`], but also returns the runs on which `runner` holds the lease.
+    pub(crate) async fn questions_for(
+        &self,
+        languages: &[&str],
+        runner: Option<&str>,
+    ) -> Result<Committed<Vec<Question>>> {
         #[derive(Deserialize)]
         struct QuestionsResponse {
             value: Vec<Question>,
         }
-        let mut path = self.path("questions")?;
-        if !languages.is_empty() {
-            path += &query(&[("languages", &languages.join(","))])?;
-        }
+        let listed = languages.join(",");
+        let mut filter = Vec::from_iter((!languages.is_empty()).then_some(("languages", listed.as_str())));
+        filter.extend(runner.map(|runner| ("runner", runner)));
+        let path = self.path("questions")? + &query(&filter)?;
         if let Some(kept) = self.kept_questions.get(&path) {
             return Ok(kept);
         }
@@ -58,7 +86,8 @@ impl CleanRoom {
         // The service required fresh evidence for this request. Cache the question list, so that the clean room does
         // not have to attest again on every poll.
         if sent != proof {
-            self.kept_questions.insert(path, questions.clone());
+            let ttl = if runner.is_some() { RUNNER_CACHE_TTL } else { CACHE_TTL };
+            self.kept_questions.insert(path, questions.clone(), ttl);
         }
         Ok(questions)
     }
@@ -70,7 +99,11 @@ impl CleanRoom {
     /// See [`Self::charge`]. Also returns 404 `QuestionNotFound`, or 409 if the question is no longer open, with code
     /// `QuestionAnswered`, `QuestionFailed` or `QuestionExpired`.
     pub async fn begin_question(&self, id: &str) -> Result<Committed<AnalysisRun>> {
-        let answer = self.change_question(id, "begin", &json!({})).await?;
+        self.begin_attempt(id, &LeaseHolder::default()).await
+    }
+
+    pub(crate) async fn begin_attempt(&self, id: &str, holder: &LeaseHolder) -> Result<Committed<AnalysisRun>> {
+        let answer = self.change_question(id, "begin", &holder.data(None)).await?;
         let mut run: Committed<AnalysisRun> = parse(&answer)?;
         let charged = run.value.charged.transaction_id.as_ref();
         run.transaction = charged.and_then(|id| id.parse().ok()).or(run.transaction);
@@ -85,7 +118,13 @@ impl CleanRoom {
     /// See [`Self::begin_question`]. Returns 409 `QuestionBegun` if [`Self::begin_question`] has already succeeded, in
     /// which case the failure must be reported in the answer.
     pub async fn fail_question(&self, id: &str, code: &str) -> Result<Committed<()>> {
-        let answer = self.change_question(id, "fail", &json!({ "code": code })).await?;
+        self.fail_attempt(id, &LeaseHolder::default(), code).await
+    }
+
+    pub(crate) async fn fail_attempt(&self, id: &str, holder: &LeaseHolder, code: &str) -> Result<Committed<()>> {
+        let answer = self
+            .change_question(id, "fail", &holder.data(Some(("code", code))))
+            .await?;
         Ok(without_value(&answer))
     }
 
@@ -96,11 +135,37 @@ impl CleanRoom {
     /// See [`Self::begin_question`]. Returns 409 `QuestionAnswered` if the question already has a different answer, or
     /// `AnswerTooLong` if the answer exceeds the limit.
     pub async fn answer_question(&self, id: &str, answer: &Value) -> Result<Committed<()>> {
+        self.answer_attempt(id, &LeaseHolder::default(), answer).await
+    }
+
+    pub(crate) async fn answer_attempt(&self, id: &str, holder: &LeaseHolder, answer: &Value) -> Result<Committed<()>> {
         let content = BASE64_STANDARD.encode(pad_answer(answer)?);
         let answer = self
-            .change_question(id, "answer", &json!({ "content": content }))
+            .change_question(id, "answer", &holder.data(Some(("content", &content))))
             .await?;
         Ok(without_value(&answer))
+    }
+
+    /// Takes the lease on a run, and returns the service's description of the new attempt.
+    pub(crate) async fn claim_run(&self, id: &str, holder: &LeaseHolder) -> Result<Committed<Value>> {
+        parse(&self.change_question(id, "claim", &holder.data(None)).await?)
+    }
+
+    /// Extends a lease. Every call reaches the service, because a refusal is what stops a withdrawn script.
+    pub(crate) async fn renew_lease(&self, id: &str, holder: &LeaseHolder) -> Result<Committed<()>> {
+        let answer = self.change_question(id, "renew", &holder.data(None)).await?;
+        Ok(without_value(&answer))
+    }
+
+    /// Ends a lease. The public `code` says why the runner cannot execute the run.
+    pub(crate) async fn release_lease(
+        &self,
+        id: &str,
+        holder: &LeaseHolder,
+        code: Option<&str>,
+    ) -> Result<Committed<()>> {
+        let data = holder.data(code.map(|code| ("code", code)));
+        Ok(without_value(&self.change_question(id, "release", &data).await?))
     }
 
     async fn change_question(&self, id: &str, change: &str, data: &Value) -> Result<Answer> {

@@ -11,13 +11,12 @@ use axum::{
     routing::{get, post, put},
 };
 use base64::prelude::*;
-use client::Question;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    JsonBody, Params, Reply, RequestCleanRoom, RequestGuard, bearer, data_routes, empty, guard, managed_identity,
-    output_routes, refuse, reply,
+    JsonBody, Params, Reply, RequestCleanRoom, RequestGuard, bearer, data_routes, empty, encryption_routes, guard,
+    managed_identity, output_routes, question_routes, refuse, reply,
 };
 use crate::{
     Announced, CleanRoom, Committed, Secret, SidecarError, TokenAlgorithm, TokenOptions, TokenRequest, Trust,
@@ -26,10 +25,6 @@ use crate::{
 
 /// Maximum size of a request body in bytes, matching the service's own limit.
 const MAX_BODY_BYTES: usize = 1 << 20;
-
-/// Maximum size of the request body that carries an answer. The answer's own limit applies to compact UTF-8, which
-/// grows up to threefold if the workload's JSON library escapes non-ASCII characters.
-const MAX_ANSWER_BODY_BYTES: usize = 2 << 20;
 
 /// Timeout for the readiness check, which sends a request to the service.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -56,6 +51,7 @@ pub(super) fn router(room: CleanRoom, places: DataPlaces, watched: Arc<RequestGu
         .route("/userdocuments/{id}", post(user_document))
         .merge(terms_routes())
         .merge(data_routes::router(places))
+        .merge(encryption_routes::router())
         .merge(output_routes::router())
         .route("/members", post(members))
         .route("/users/isactive", post(user_status))
@@ -289,13 +285,7 @@ fn terms_routes() -> Router<CleanRoom> {
         .route("/budgets", get(budgets))
         .route("/budgets/charge", post(charge))
         .route("/analyses/{id}/run", post(run_analysis))
-        .route("/questions", get(questions))
-        .route("/questions/{id}/begin", post(begin_question))
-        .route("/questions/{id}/fail", post(fail_question))
-        .route(
-            "/questions/{id}/answer",
-            post(answer_question).layer(DefaultBodyLimit::max(MAX_ANSWER_BODY_BYTES)),
-        )
+        .merge(question_routes::router())
         .route("/results", post(announce))
         .route("/results/{id}", put(announce_as).post(result))
 }
@@ -368,62 +358,4 @@ async fn contract_text(RequestCleanRoom(room): RequestCleanRoom) -> Reply {
 
 async fn result(RequestCleanRoom(room): RequestCleanRoom, Path(id): Path<String>) -> Reply {
     reply(room.result(&id).await?)
-}
-
-/// An unanswered question, as returned to the workload.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct OpenQuestion {
-    contract_id: String,
-    #[serde(flatten)]
-    question: Question,
-}
-
-#[derive(Deserialize)]
-struct QuestionFilter {
-    /// The languages that the workload understands, separated by commas.
-    #[serde(default)]
-    languages: String,
-}
-
-async fn questions(RequestCleanRoom(room): RequestCleanRoom, Params(filter): Params<QuestionFilter>) -> Reply {
-    let languages: Vec<&str> = filter.languages.split_terminator(',').collect();
-    let contract = room.contract_id()?;
-    let open = |question| OpenQuestion {
-        contract_id: contract.clone(),
-        question,
-    };
-    let questions = room.questions_in(&languages).await?;
-    let shown = questions.map(|questions| json!({ "value": questions.into_iter().map(open).collect::<Vec<_>>() }));
-    reply(shown)
-}
-
-async fn begin_question(RequestCleanRoom(room): RequestCleanRoom, Path(id): Path<String>) -> Reply {
-    reply(room.begin_question(&id).await?)
-}
-
-async fn fail_question(
-    RequestCleanRoom(room): RequestCleanRoom,
-    Path(id): Path<String>,
-    JsonBody(body): JsonBody,
-) -> Reply {
-    let code = body.get("code").and_then(Value::as_str);
-    let code =
-        code.ok_or_else(|| SidecarError::input("InvalidInput", "code must be a string, such as DataMissing."))?;
-    Ok(empty(&room.fail_question(&id, code).await?))
-}
-
-async fn answer_question(
-    RequestCleanRoom(room): RequestCleanRoom,
-    Path(id): Path<String>,
-    JsonBody(body): JsonBody,
-) -> Reply {
-    let answer = body.get("answer");
-    let answer = answer.ok_or_else(|| {
-        SidecarError::input(
-            "InvalidInput",
-            "The answer field is required. It can be any JSON value.",
-        )
-    })?;
-    Ok(empty(&room.answer_question(&id, answer).await?))
 }
