@@ -16,6 +16,7 @@ use crate::{
     clean_room, console,
     data_disk::{self, Access},
     error::{InitError, Result},
+    job_runner,
     network::NetworkSettings,
     programs::{self, Program},
     settings, system,
@@ -47,11 +48,12 @@ struct Guest {
     workload: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Role {
     Node,
     CleanRoom,
+    Jobs,
 }
 
 /// Runs the guest, and ends the VM. Returns only if this process is not PID 1, because the kernel panics if PID 1
@@ -83,13 +85,13 @@ fn run_guest() -> Result {
     system::mount_file_systems()?;
     let guest: Guest = settings::required(Path::new(GUEST_FILE), settings::json)?;
     system::load_modules(&guest.modules)?;
-    system::harden()?;
     // A node does not need the host data, but a machine without SEV-SNP is reported before its disk is modified.
     let host_data = system::launch_host_data()?;
+    system::harden()?;
     system::grant_guest_device(PROGRAM_USER)?;
     let programs = match guest.role {
         Role::Node => prepare_node(guest)?,
-        Role::CleanRoom => prepare_clean_room(guest, host_data)?,
+        Role::CleanRoom | Role::Jobs => prepare_clean_room(guest, host_data)?,
     };
     NetworkSettings::read(&data_disk::file("network.json"))?.apply()?;
     programs::run(&programs)
@@ -115,8 +117,12 @@ fn prepare_clean_room(guest: Guest, host_data: [u8; 32]) -> Result<Vec<Program>>
         file: GUEST_FILE.into(),
         why: "a clean room requires a workload".into(),
     })?;
-    data_disk::mount(PROGRAM_USER, Access::ReadOnly)?;
     system::create_private_directory(WORKLOAD_DIRECTORY, WORKLOAD_USER)?;
+    let runs_jobs = guest.role == Role::Jobs;
+    if runs_jobs {
+        job_runner::prepare(WORKLOAD_DIRECTORY, WORKLOAD_USER)?;
+    }
+    data_disk::mount(PROGRAM_USER, Access::ReadOnly)?;
     let sidecar = Program {
         name: "sidecar",
         executable: guest.program,
@@ -133,8 +139,9 @@ fn prepare_clean_room(guest: Guest, host_data: [u8; 32]) -> Result<Vec<Program>>
         arguments: workload.collect(),
         user: WORKLOAD_USER,
         directory: WORKLOAD_DIRECTORY,
-        // A library that crashes could print values from a row.
-        uses_console: false,
+        // A library that crashes in the query engine could print values from a row. The job runner's log is written for
+        // the host, and a script's output goes only to the runner's pipes.
+        uses_console: runs_jobs,
         reads_any_file: false,
     };
     Ok(vec![sidecar, workload])

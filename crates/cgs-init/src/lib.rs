@@ -9,6 +9,7 @@
 //! | `system`, `data_disk`, `network` | Kernel settings, drivers, the data disk and the network interface |
 //! | `settings` | Strict parsing of the JSON files |
 //! | `binding`, `clean_room` | A clean room's host data, and the sidecar's command line |
+//! | `job_runner` | The mounts and kernel settings that only the job runner's image has |
 //! | `programs` | Starts programs without privileges, and waits for them |
 
 mod binding;
@@ -17,6 +18,7 @@ mod clean_room;
 mod console;
 mod data_disk;
 mod error;
+mod job_runner;
 mod network;
 mod programs;
 mod settings;

@@ -3,7 +3,7 @@
 use std::{
     ffi::CStr,
     fs::{self, File, Permissions},
-    io::ErrorKind,
+    io::{self, ErrorKind},
     os::unix::fs::{PermissionsExt, chown},
     path::{Path, PathBuf},
     thread::sleep,
@@ -89,11 +89,10 @@ pub(crate) fn load_modules(modules: &[PathBuf]) -> Result {
 /// Applies the kernel settings, and the resource limits that the programs inherit. No module can be loaded afterwards.
 pub(crate) fn harden() -> Result {
     for (name, value) in SYSCTLS {
-        let file = Path::new("/proc/sys").join(name);
-        match fs::write(&file, value) {
+        match set_sysctl(name, value) {
             // The kernel was built without the feature.
             Err(why) if why.kind() == ErrorKind::NotFound => {}
-            written => written.during(format!("set {}", file.display()))?,
+            written => written.during(format!("set /proc/sys/{name}"))?,
         }
     }
     let limit = |value| Rlimit {
@@ -102,6 +101,11 @@ pub(crate) fn harden() -> Result {
     };
     setrlimit(Resource::Core, limit(0)).during("disable core dumps")?;
     setrlimit(Resource::Nofile, limit(MAX_OPEN_FILES)).during("raise the limit on open files")
+}
+
+/// Changes a kernel setting. `name` is relative to `/proc/sys`.
+pub(crate) fn set_sysctl(name: &str, value: &str) -> io::Result<()> {
+    fs::write(Path::new("/proc/sys").join(name), value)
 }
 
 /// Returns the host data with which this VM was launched. The report needs no signature check, because the kernel
