@@ -52,14 +52,20 @@ impl Selection {
     fn binaries(self) -> Vec<Binary> {
         match self {
             Self::Everything => Binary::ALL.into(),
-            Self::Guests(roles) => roles.iter().map(|role| role.program()).chain([Binary::Init]).collect(),
+            Self::Guests(roles) => {
+                let is_needed =
+                    |binary: &Binary| *binary == Binary::Init || roles.iter().any(|role| role.program() == *binary);
+                Binary::ATTESTED.into_iter().filter(is_needed).collect()
+            }
         }
     }
 
-    /// Writes the selected packages and their digests to a directory, using the binaries beside `full`.
-    fn pack(self, full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
+    /// Writes the selected packages and their digests to a directory, using the binaries beside `full`. `lock` lists
+    /// the libraries of the job runner's guest image.
+    fn pack(self, full: &Path, lock: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
         std::fs::create_dir_all(directory)?;
-        let write_guests = |roles: &[Role]| guest::write(roles, full.parent().unwrap_or(full), directory, release);
+        let binaries = full.parent().unwrap_or(full);
+        let write_guests = |roles: &[Role]| guest::write(roles, binaries, lock, directory, release);
         let packages = match self {
             Self::Everything if release.is_for_clean_rooms() => {
                 // The Debian package contains the node image's measurements.
@@ -86,6 +92,7 @@ struct Options {
     check_directory: Option<PathBuf>,
     binary: Option<PathBuf>,
     output_directory: Option<PathBuf>,
+    requirements: Option<PathBuf>,
 }
 
 impl Options {
@@ -98,11 +105,13 @@ impl Options {
                 "--in" => options.check_directory = Some(std::path::absolute(words.next()?).ok()?),
                 "--binary" => options.binary = Some(std::path::absolute(words.next()?).ok()?),
                 "--to" => options.output_directory = Some(std::path::absolute(words.next()?).ok()?),
+                "--requirements" => options.requirements = Some(std::path::absolute(words.next()?).ok()?),
                 "--only" => {
                     options.selection = Selection::Guests(match words.next()? {
                         "guests" => &Role::ALL,
                         "node-guest" => &[Role::Node],
                         "clean-room-guest" => &[Role::CleanRoom],
+                        "jobs-guest" => &[Role::Jobs],
                         _ => return None,
                     });
                 }
@@ -114,7 +123,8 @@ impl Options {
         } else {
             options.check_directory.is_none()
         };
-        is_consistent.then_some(options)
+        let takes_requirements = matches!(options.selection, Selection::Guests(roles) if roles.contains(&Role::Jobs));
+        (is_consistent && (takes_requirements || options.requirements.is_none())).then_some(options)
     }
 }
 
@@ -135,15 +145,20 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         )
         .into());
     }
+    let default_lock = || repository().join(guest::DEFAULT_JOB_LOCK);
+    let lock = options.requirements.clone().unwrap_or_else(default_lock);
+    if !lock.is_file() {
+        return Err(format!("--requirements: {} is not a file", lock.display()).into());
+    }
     if options.check {
         let directory = options.check_directory.unwrap_or_else(|| target().join("dist-check"));
-        check_reproducible(options.selection, &directory)
+        check_reproducible(options.selection, &lock, &directory)
     } else {
-        package_once(options)
+        package_once(options, &lock)
     }
 }
 
-fn package_once(options: Options) -> Result<bool> {
+fn package_once(options: Options, lock: &Path) -> Result<bool> {
     let binary = &match options.binary {
         Some(binary) => binary,
         None => build_binaries(options.selection, &repository(), &target().join("dist"))?,
@@ -155,7 +170,7 @@ fn package_once(options: Options) -> Result<bool> {
         (None, Selection::Guests(_)) => cleared(target().join("dist/guests"))?,
     };
     let release = Release::from_working_tree()?;
-    let packages = options.selection.pack(binary, &directory, &release)?;
+    let packages = options.selection.pack(binary, lock, &directory, &release)?;
     println!("{}:", directory.display());
     print!("{}", std::fs::read_to_string(directory.join(DIGESTS_FILE))?);
     if options.selection != Selection::Everything {
@@ -202,7 +217,7 @@ fn build_workload_image(workload: &'static PythonWorkload, requirements: &Path) 
 
 /// Builds the packages from the last commit in two directories whose paths differ in length and depth, and compares
 /// their digests.
-fn check_reproducible(selection: Selection, directory: &Path) -> Result<bool> {
+fn check_reproducible(selection: Selection, lock: &Path, directory: &Path) -> Result<bool> {
     let release = Release::from_last_commit()?;
     let mut results = Vec::new();
     for place in ["first", "second/one-that-lies-deeper"] {
@@ -210,7 +225,7 @@ fn check_reproducible(selection: Selection, directory: &Path) -> Result<bool> {
         build::export(&place)?;
         let packages = place.join("packages");
         let binary = build_binaries(selection, &place, &place.join("target"))?;
-        selection.pack(&binary, &packages, &release)?;
+        selection.pack(&binary, lock, &packages, &release)?;
         let digests = std::fs::read_to_string(packages.join(DIGESTS_FILE))?;
         println!("{}:\n{digests}", packages.display());
         results.push(digests);
@@ -411,11 +426,17 @@ mod tests {
             binaries(&["--only", "node-guest", "--to", "out"]),
             [Binary::Node, Binary::Init]
         );
+        assert_eq!(
+            binaries(&["--only", "jobs-guest", "--requirements", "lock.txt"]),
+            [Binary::Sidecar, Binary::Init]
+        );
         assert_eq!(binaries(&[]), Binary::ALL);
         for invalid in [
             "--only",
             "--only kernel",
             "--in here",
+            "--requirements lock.txt",
+            "--only node-guest --requirements lock.txt",
             "--check --binary cgs",
             "--check --to out",
         ] {

@@ -46,7 +46,8 @@ const USAGE: &str = "usage: cargo xtask check [PACKAGE|PATH]...
        cargo xtask book
        cargo xtask bench [--quick] [--only STEP,...] [--rounds N] [--seconds S] [--transactions N]
                          [--jemalloc] [--write]
-       cargo xtask dist [--only guests|node-guest|clean-room-guest] [--check [--in DIR] | [--binary FILE] [--to DIR]]
+       cargo xtask dist [--only guests|node-guest|clean-room-guest|jobs-guest [--requirements FILE]]
+                        [--check [--in DIR] | [--binary FILE] [--to DIR]]
        cargo xtask dist --only answers | --only jobs [--requirements FILE] | --update-pins
        cargo xtask install-test
 
@@ -70,8 +71,9 @@ bench         Compare a release build with a minimal server on the same stack. -
               docs/internals/performance.md
 dist          Build reproducible binaries and their packages in target/dist/packages. --check builds the last commit
               twice and compares the results, and --binary packages an existing cgs with the cgs-node, cgs-sidecar and
-              cgs-init beside it. --only builds only the guest images (in target/dist/guests) or the query engine's
-              image. --update-pins pins the current versions of the guest images' Debian packages
+              cgs-init beside it. --only builds only the guest images (in target/dist/guests) or a workload's
+              image. --requirements replaces the lock file of the job runner's libraries.
+              --update-pins pins the current versions of the guest images' Debian packages
 install-test  Install the Debian package in a fresh system and run nodes under systemd. Needs root, and downloads
               100 MB once";
 

@@ -119,6 +119,12 @@ impl Tree {
         files.map(|(path, _)| path.as_str())
     }
 
+    /// Returns the total size of the files, each rounded up to a multiple of `unit` bytes.
+    pub(super) fn size(&self, unit: u64) -> Result<u64> {
+        let rounded = |entry: &TreeEntry| Ok(entry.content.open()?.1.next_multiple_of(unit));
+        self.0.values().map(rounded).sum()
+    }
+
     /// Adds an entry along with any missing parent directories.
     fn add(&mut self, path: &str, entry: TreeEntry) {
         for (at, _) in path.match_indices('/') {

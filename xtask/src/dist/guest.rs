@@ -35,20 +35,25 @@ const MANIFEST_FORMAT: u64 = 1;
 
 const MANIFEST_SUFFIX: &str = ".guest.json";
 
+/// The lock file of the `ml` environment. Changing a guest's libraries takes a vote, so it has the larger set.
+pub(super) const DEFAULT_JOB_LOCK: &str = "packages/jobs/requirements-ml.txt";
+
 /// What a guest runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Node,
     CleanRoom,
+    Jobs,
 }
 
 impl Role {
-    pub(super) const ALL: [Self; 2] = [Self::Node, Self::CleanRoom];
+    pub(super) const ALL: [Self; 3] = [Self::Node, Self::CleanRoom, Self::Jobs];
 
     fn name(self) -> &'static str {
         match self {
             Self::Node => "node",
             Self::CleanRoom => "clean-room",
+            Self::Jobs => "jobs",
         }
     }
 
@@ -56,7 +61,7 @@ impl Role {
     pub(super) fn program(self) -> Binary {
         match self {
             Self::Node => Binary::Node,
-            Self::CleanRoom => Binary::Sidecar,
+            Self::CleanRoom | Self::Jobs => Binary::Sidecar,
         }
     }
 
@@ -66,8 +71,14 @@ impl Role {
 }
 
 /// Writes the images for `roles` to `directory`, and returns the written files. `binaries` is the directory that
-/// contains `cgs-init` and each role's program.
-pub(super) fn write(roles: &[Role], binaries: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
+/// contains `cgs-init` and each role's program, and `job_lock` lists the job runner's libraries.
+pub(super) fn write(
+    roles: &[Role],
+    binaries: &Path,
+    job_lock: &Path,
+    directory: &Path,
+    release: &Release,
+) -> Result<Vec<PathBuf>> {
     // Concurrent builds share the unpacked packages.
     fs::create_dir_all(pins::directory())?;
     let lock = File::create(pins::directory().join("lock"))?;
@@ -95,7 +106,7 @@ pub(super) fn write(roles: &[Role], binaries: &Path, directory: &Path, release: 
     let mut written = Vec::new();
     let mut images = Vec::new();
     for &role in roles {
-        let mut image = assemble(role, &system, binaries, &modules)?;
+        let mut image = assemble(role, &system, binaries, job_lock, &modules)?;
         image.add_notices(&notices::notices(role.program())?);
         image.add_file("/usr/share/doc/cgs-init/notices.txt", init_licences.as_str());
         // The kernel and the firmware are distributed with the initramfs, which therefore contains their licences.
@@ -125,12 +136,21 @@ pub(super) fn node_measurements(cgs: &Path, directory: &Path, release: &Release)
 }
 
 /// Returns the content of a role's initramfs.
-fn assemble(role: Role, system: &System, binaries: &Path, modules: &[Module]) -> Result<Image> {
+fn assemble(role: Role, system: &System, binaries: &Path, job_lock: &Path, modules: &[Module]) -> Result<Image> {
     let mut image = match role {
         Role::Node => Image::new("node-guest", "Runs a node in a confidential VM", system)?,
         Role::CleanRoom => {
             let mut image = Image::new("clean-room-guest", "Runs queries in a confidential VM", system)?;
-            python::QUERY_ENGINE.for_guest(system)?.add_to(&mut image)?;
+            let engine = &python::QUERY_ENGINE;
+            engine.for_guest(system, &engine.requirements())?.add_to(&mut image)?;
+            image
+        }
+        Role::Jobs => {
+            let mut image = Image::new("jobs-guest", "Runs approved scripts in a confidential VM", system)?;
+            python::JOB_RUNNER.for_guest(system, job_lock)?.add_to(&mut image)?;
+            if image.environment.is_none() {
+                return Err("--requirements: use only name==version entries with hashes, and no markers".into());
+            }
             image
         }
     };
@@ -149,7 +169,7 @@ fn assemble(role: Role, system: &System, binaries: &Path, modules: &[Module]) ->
         ("modules", module_paths.into_iter().collect()),
         ("program", role.program_path().into()),
     ];
-    if role == Role::CleanRoom {
+    if role != Role::Node {
         settings.push(("workload", image.entrypoint.iter().map(String::as_str).collect()));
     }
     image.add_file("/etc/cgs/guest.json", format!("{}\n", Json::object(settings)));
@@ -178,7 +198,7 @@ fn manifest<'a>(
         let values = values.map(|value| Json::from(value.as_str()));
         Json::object(["name", "version", "sha256"].into_iter().zip(values))
     };
-    Ok(Json::object([
+    let mut fields = vec![
         ("format", MANIFEST_FORMAT.into()),
         ("role", role.name().into()),
         ("version", release.version.as_str().into()),
@@ -191,7 +211,12 @@ fn manifest<'a>(
             "packages",
             Json::List(packages.map(package).chain(wheels.map(package)).collect()),
         ),
-    ]))
+    ];
+    if let Some(environment) = &image.environment {
+        fields.push(("environment", environment.as_str().into()));
+        fields.push(("unpackedMiB", image.unpacked_mib()?.into()));
+    }
+    Ok(Json::object(fields))
 }
 
 fn copy(from: &Path, to: &Path, mode: u32) -> Result<()> {

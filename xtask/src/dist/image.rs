@@ -49,6 +49,10 @@ pub(super) struct Image {
     pub(super) packages: Vec<Package>,
     /// The Python packages in the image.
     pub(super) wheels: Vec<Wheel>,
+    /// The SHA-256 digest of the job runner's lock file.
+    pub(super) environment: Option<String>,
+    /// The absolute paths of the Debian programs that the workload runs.
+    workload_programs: Vec<String>,
 }
 
 /// A published Python package.
@@ -89,6 +93,8 @@ impl Image {
             programs: Vec::new(),
             packages: Vec::new(),
             wheels: Vec::new(),
+            environment: None,
+            workload_programs: Vec::new(),
         })
     }
 

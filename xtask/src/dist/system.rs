@@ -74,6 +74,21 @@ impl System {
         })
     }
 
+    /// Returns a command that runs this system's Python interpreter `program` on the build machine, without the caller's
+    /// environment variables.
+    pub(super) fn python(&self, program: &str) -> Result<Command> {
+        let locate = |path: &str| self.locate(Path::new(path));
+        let is_pinned = matches!(self, Self::Pinned(_));
+        let mut command = Command::new(locate(if is_pinned { LOADER } else { program }));
+        command.env_clear();
+        if is_pinned {
+            let libraries = std::env::join_paths(LIBRARY_DIRECTORIES.map(locate))?;
+            command.arg("--library-path").arg(libraries).arg(locate(program));
+            command.env("PYTHONHOME", locate("/usr"));
+        }
+        Ok(command)
+    }
+
     /// Returns the version of Debian's Python, such as `3.11`.
     pub(super) fn python_version(&self) -> Result<String> {
         let version = match self {
@@ -164,11 +179,17 @@ impl PinnedSystem {
     /// Follows the binaries' `NEEDED` entries. `ldd` cannot be used, because it finds the build machine's libraries.
     fn libraries_of<'a>(&self, binaries: impl IntoIterator<Item = &'a Path>) -> Result<Vec<Package>> {
         let mut pending: Vec<PathBuf> = binaries.into_iter().map(Path::to_path_buf).collect();
+        // Python wheels bring some of their libraries with them.
+        let bundled = pending.clone();
         let mut libraries = BTreeSet::from([PathBuf::from(LOADER)]);
         while let Some(binary) = pending.pop() {
             for name in elf::needed_libraries(&binary)? {
                 let mut candidates = LIBRARY_DIRECTORIES.iter().map(|place| Path::new(place).join(&name));
-                let library = candidates.find(|file| self.locate(file).is_file()).ok_or_else(|| {
+                let library = candidates.find(|file| self.locate(file).is_file());
+                if library.is_none() && bundled.iter().any(|file| file.ends_with(&name)) {
+                    continue;
+                }
+                let library = library.ok_or_else(|| {
                     format!(
                         "{} needs {name}: add its package to guest-packages.lock",
                         binary.display()

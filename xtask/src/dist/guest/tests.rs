@@ -18,7 +18,14 @@ impl Binaries {
             name: name.to_owned(),
             content: b"module".to_vec(),
         });
-        assemble(Role::Node, &System::Installed, &self.0, &modules).unwrap()
+        assemble(
+            Role::Node,
+            &System::Installed,
+            &self.0,
+            Path::new(DEFAULT_JOB_LOCK),
+            &modules,
+        )
+        .unwrap()
     }
 
     fn initramfs(&self, image: &Image) -> Result<Vec<u8>> {

@@ -23,7 +23,11 @@ for line in open(sys.argv[1], encoding='utf-8'):
 
 /// Compiles the modules among `files` with the interpreter `python`, except for the libraries' own tests. Both the
 /// argument and the result pair a path in the image with a file on the build machine.
-pub(super) fn compile(python: &str, files: &[(String, PathBuf)], directory: &Path) -> Result<Vec<(String, PathBuf)>> {
+pub(super) fn compile(
+    mut python: Command,
+    files: &[(String, PathBuf)],
+    directory: &Path,
+) -> Result<Vec<(String, PathBuf)>> {
     let mut lines: Vec<String> = files
         .iter()
         .filter(|(path, _)| path.ends_with(".py") && !path.contains("/tests/"))
@@ -34,10 +38,9 @@ pub(super) fn compile(python: &str, files: &[(String, PathBuf)], directory: &Pat
     fs::create_dir_all(directory)?;
     let list = directory.join("modules.txt");
     fs::write(&list, lines.concat())?;
-    let mut command = Command::new(python);
-    command.env_clear().env("PYTHONHASHSEED", "0");
-    command.args(["-S", "-B", "-P", "-X", "utf8", "-W", "ignore", "-c", SCRIPT]);
-    let compiled = command_output(command.arg(&list).arg(directory))?;
+    python.env("PYTHONHASHSEED", "0");
+    python.args(["-S", "-B", "-P", "-X", "utf8", "-W", "ignore", "-c", SCRIPT]);
+    let compiled = command_output(python.arg(&list).arg(directory))?;
     let pair = |path: &str| (path.to_owned(), directory.join(path));
     Ok(compiled.lines().map(pair).collect())
 }

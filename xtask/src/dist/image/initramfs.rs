@@ -8,7 +8,14 @@ use crate::{Result, binaries::Binary};
 /// The directories in which Debian packages install programs.
 const PROGRAM_DIRECTORIES: [&str; 3] = ["bin", "sbin", "libexec"];
 
+const PAGE_BYTES: u64 = 4096;
+
 impl Image {
+    /// Returns the memory that the unpacked files take in a guest.
+    pub(in crate::dist) fn unpacked_mib(&self) -> Result<u64> {
+        Ok(self.files.size(PAGE_BYTES)?.div_ceil(1 << 20))
+    }
+
     /// Writes a compressed initramfs. Fails if a package has contributed a program, such as a shell, that the guest is
     /// not meant to run.
     pub(in crate::dist) fn write_initramfs(&self, to: &Path) -> Result<()> {
@@ -29,10 +36,7 @@ impl Image {
 
     fn is_unexpected_program(&self, path: &str) -> bool {
         let is_own = |(binary, _): &(Binary, String)| path == format!("usr/bin/{}", binary.name());
-        let is_workload = self
-            .entrypoint
-            .first()
-            .is_some_and(|program| *program == format!("/{path}"));
+        let is_workload = self.workload_programs.contains(&format!("/{path}"));
         let top = path.trim_start_matches("usr/").split('/').next().unwrap_or_default();
         PROGRAM_DIRECTORIES.contains(&top) && !is_workload && !self.programs.iter().any(is_own)
     }

@@ -20,6 +20,9 @@ const PYTHON: &str = "/usr/bin/python3";
 /// The directory in which Debian's Python looks for packages.
 const PACKAGES: &str = "usr/lib/python3/dist-packages";
 
+/// The job runner's copy of its lock file, relative to [`PACKAGES`].
+const LOCK_FILE: &str = "cgs_jobs/environment.lock";
+
 /// Source directory of the Python SDK, which every workload uses.
 const SDK_SOURCES: &str = "packages/python/src/";
 
@@ -58,6 +61,8 @@ pub(in crate::dist) struct PythonWorkload {
     programs: &'static [(&'static str, &'static str)],
     /// Whether the image contains bytecode. Without it, every new process compiles the modules that it imports.
     has_bytecode: bool,
+    /// Whether the workload reads the lock file of its libraries from [`LOCK_FILE`].
+    reads_lock: bool,
 }
 
 pub(in crate::dist) const QUERY_ENGINE: PythonWorkload = PythonWorkload {
@@ -68,6 +73,7 @@ pub(in crate::dist) const QUERY_ENGINE: PythonWorkload = PythonWorkload {
     unused_modules: &["_bz2", "_hashlib", "_lzma", "_sqlite3", "_ssl", "_uuid"],
     programs: &[],
     has_bytecode: false,
+    reads_lock: false,
 };
 
 pub(in crate::dist) const JOB_RUNNER: PythonWorkload = PythonWorkload {
@@ -78,6 +84,7 @@ pub(in crate::dist) const JOB_RUNNER: PythonWorkload = PythonWorkload {
     unused_modules: &[],
     programs: &[("bubblewrap", "/usr/bin/bwrap")],
     has_bytecode: true,
+    reads_lock: true,
 };
 
 /// The files from which a workload's image is built.
@@ -106,7 +113,7 @@ impl PythonWorkload {
     pub(in crate::dist) fn image(&'static self, requirements: &Path) -> Result<Option<Image>> {
         let python = System::Installed.python_version()?;
         match download_wheels(&python, requirements, &format!("{}-packages", self.package)) {
-            Ok(folder) => self.files(python, &folder)?.image().map(Some),
+            Ok(folder) => self.files(python, &folder, requirements)?.image().map(Some),
             Err(why) => {
                 println!(
                     "skipped: the image {}, whose packages could not be fetched: {why}",
@@ -118,13 +125,17 @@ impl PythonWorkload {
     }
 
     /// Downloads the published dependencies for a guest, whose Python version can differ from the build machine's.
-    pub(in crate::dist) fn for_guest(&'static self, system: &System) -> Result<WorkloadFiles> {
+    pub(in crate::dist) fn for_guest(&'static self, system: &System, requirements: &Path) -> Result<WorkloadFiles> {
         let python = system.python_version()?;
-        let folder = download_wheels(&python, &self.requirements(), "guest-packages/wheels")?;
-        self.files(python, &folder)
+        let folder = download_wheels(
+            &python,
+            requirements,
+            &format!("guest-packages/{}-wheels", self.package),
+        )?;
+        self.files(python, &folder, requirements)
     }
 
-    fn files(&'static self, python: String, folder: &Path) -> Result<WorkloadFiles> {
+    fn files(&'static self, python: String, folder: &Path, requirements: &Path) -> Result<WorkloadFiles> {
         let is_wheel = |file: &PathBuf| file.extension().is_some_and(|end| end == "whl");
         let mut sources = Vec::new();
         for folder in [SDK_SOURCES, &format!("packages/{}/src/", self.package)] {
@@ -133,10 +144,22 @@ impl PythonWorkload {
                 sources.push((name, repository().join(file)));
             }
         }
+        let wheels: Vec<PathBuf> = entries(folder)?.into_iter().filter(is_wheel).collect();
+        if self.reads_lock {
+            // The runner would refuse to start with a lock file that differs from its packages.
+            if pin_count(&fs::read_to_string(requirements)?) == wheels.len() {
+                sources.push((LOCK_FILE.to_owned(), requirements.to_path_buf()));
+            } else {
+                println!(
+                    "{} does not list exactly the downloaded packages, so the runner cannot offer it as an environment",
+                    requirements.display()
+                );
+            }
+        }
         Ok(WorkloadFiles {
             workload: self,
             python,
-            wheels: entries(folder)?.into_iter().filter(is_wheel).collect(),
+            wheels,
             unpacked: folder.join("unpacked"),
             sources,
         })
@@ -159,7 +182,9 @@ impl WorkloadFiles {
             .map(str::to_owned)
             .into();
         let mut packages = self.interpreter(&image.system, &program)?;
+        image.workload_programs.push(program.clone());
         for (package, path) in self.workload.programs {
+            image.workload_programs.push((*path).to_owned());
             let found = image.system.package_with(package, |file| file == *path);
             packages.push(found.map_err(|why| format!("the image needs the Debian package {package}: {why}"))?);
         }
@@ -173,13 +198,17 @@ impl WorkloadFiles {
             let path = format!("{PACKAGES}/{name}");
             image.files.copy(&path, file, 0o644);
             files.push((path, file.clone()));
+            if name == LOCK_FILE {
+                image.environment = Some(digest(file)?);
+            }
         }
         let binaries = files
             .iter()
             .filter(|(path, _)| is_library(path) || path.starts_with("usr/bin/"));
         image.install(image.system.libraries_of(binaries.map(|(_, file)| file.as_path()))?)?;
         if self.workload.has_bytecode {
-            for (path, file) in bytecode::compile(&program, &files, &self.unpacked.join(".bytecode"))? {
+            let python = image.system.python(&program)?;
+            for (path, file) in bytecode::compile(python, &files, &self.unpacked.join(".bytecode"))? {
                 image.files.copy(&path, &file, 0o644);
             }
         }
@@ -195,7 +224,8 @@ impl WorkloadFiles {
             let place = self.unpacked.join(&about.name);
             unpack(wheel, &place)?;
             for file in files_below(&place)? {
-                files.push((file.strip_prefix(&place)?.to_string_lossy().into_owned(), file));
+                let name = file.strip_prefix(&place)?.to_string_lossy().into_owned();
+                files.extend(installed_path(&name).map(|path| (path.to_owned(), file)));
             }
             image.wheels.push(about);
         }
@@ -249,6 +279,14 @@ impl Wheel {
     }
 }
 
+/// Counts the `name==version` entries of a requirements file.
+pub(super) fn pin_count(requirements: &str) -> usize {
+    let lines = requirements.trim_start_matches('\u{feff}').lines().map(str::trim_start);
+    lines
+        .filter(|line| line.starts_with(char::is_alphanumeric) && line.contains("=="))
+        .count()
+}
+
 /// Matches `name.so` and `name.so.1`.
 fn is_library(path: &str) -> bool {
     let without_version = path.trim_end_matches(|letter: char| letter.is_ascii_digit() || letter == '.');
@@ -288,10 +326,17 @@ fn unpack(wheel: &Path, folder: &Path) -> Result<()> {
     let mut python = Command::new(PYTHON);
     python.args(["-m", "zipfile", "--extract"]);
     command_output(python.arg(wheel).arg(folder))?;
-    let is_elsewhere = |entry: &&PathBuf| entry.extension().is_some_and(|end| end == "data");
-    match entries(folder)?.iter().find(is_elsewhere) {
-        Some(data) => Err(format!("{} is for other places, which the image does not have", data.display()).into()),
-        None => Ok(()),
+    Ok(())
+}
+
+/// Returns the path of a wheel's file in the package directory. Returns `None` for the programs, headers and manual
+/// pages in the wheel's `.data` directory (PEP 427), which a job's sandbox would not show either.
+fn installed_path(name: &str) -> Option<&str> {
+    match name.split_once('/') {
+        Some((top, rest)) if top.ends_with(".data") => {
+            rest.strip_prefix("purelib/").or_else(|| rest.strip_prefix("platlib/"))
+        }
+        _ => Some(name),
     }
 }
 

@@ -116,7 +116,9 @@ fn query_engine_image_depends_only_on_package_contents() {
         layer
     };
     let one = make("one", &[module, other]);
-    let same = make("other", &[compiled, other, module]);
+    let relocated = ("library-1.2.data/purelib/library/a.py", "");
+    let manual = ("library-1.2.data/data/share/man/library.1", "");
+    let same = make("other", &[compiled, relocated, manual, module]);
     let different = make("different", &[("library/__init__.py", "answer = 43"), other]);
     assert_eq!(digest(&one).unwrap(), digest(&same).unwrap());
     assert_ne!(digest(&one).unwrap(), digest(&different).unwrap());
@@ -179,7 +181,8 @@ fn bytecode_does_not_depend_on_where_or_when_it_is_compiled() {
         let time = std::time::SystemTime::now() - Duration::from_secs(age);
         File::open(&source).unwrap().set_modified(time).unwrap();
         let files = ["lib/a.py", "lib/tests/b.py"].map(|path| (path.to_owned(), source.clone()));
-        let compiled = bytecode::compile("/usr/bin/python3", &files, &place).unwrap();
+        let python = System::Installed.python("/usr/bin/python3").unwrap();
+        let compiled = bytecode::compile(python, &files, &place).unwrap();
         let [(path, file)] = compiled.as_slice() else {
             panic!("{compiled:?}")
         };
@@ -187,6 +190,12 @@ fn bytecode_does_not_depend_on_where_or_when_it_is_compiled() {
         fs::read(file).unwrap()
     };
     assert_eq!(compile("one", 0), compile("another", 1000));
+}
+
+#[test]
+fn comments_and_options_are_not_counted_as_pins() {
+    let lock = "\u{feff}a==1 \\\n    --hash=sha256:00\n    # via b==2\n-r other.txt\nc==3 ; os_name == 'nt'\n";
+    assert_eq!(python::pin_count(lock), 2);
 }
 
 #[test]
