@@ -8,7 +8,7 @@ use std::process::Command;
 use crate::places::repository;
 use crate::report::Report;
 use crate::test_build::{self, Settings};
-use crate::{Result, python, test, test_run};
+use crate::{Result, bubblewrap, python, test, test_run};
 
 /// `--only long` runs just these long end-to-end tests, which `cargo xtask test` also runs.
 const LONG: &str = "long";
@@ -49,6 +49,7 @@ impl Simulation {
         }
         if self.suite == "suites" {
             command.env("CGS_PYTHON", python::environment()?);
+            command.env(bubblewrap::VARIABLE, bubblewrap::program()?);
         }
         command.args([self.test, "--", "--nocapture", "--include-ignored"]);
         Ok(command)
@@ -193,6 +194,12 @@ const SIMULATIONS: &[Simulation] = &[
         suite: "suites",
         test: "responses_match_openapi_description",
         length: Length::Whole("EVERY_PLACE", "1"),
+    },
+    Simulation {
+        package: "suites",
+        suite: "suites",
+        test: "packages::public_workloads_run_as_jobs",
+        length: Length::Whole("EVERY_WORKLOAD", "1"),
     },
     Simulation {
         package: "cgs",
