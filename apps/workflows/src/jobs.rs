@@ -1,23 +1,31 @@
 //! Jobs: scripts that read raw rows, and that the owners of their inputs approve. The command line, the web UI and the
 //! member agent all use this implementation.
 //!
-//! 1. [`NewJob`] checks a script and its options, and proposes them as the job's next version.
+//! 1. [`PreparedJob`] checks a [`Script`] and its options, and [`NewJob`] proposes them as the job's next version.
 //! 2. The [`Catalogue`] finds a [`JobVersion`], and [`ApprovalFacts`] explains what an approval of it allows.
 //! 3. Each owner of an input signs the digest that it was shown, with [`JobVersion::decide`].
 //! 4. [`JobVersion::run`] starts a [`Run`], whose output the owners review.
 
 mod catalogue;
 mod definition;
+mod environment;
 mod facts;
 mod inbox;
 mod inputs;
+mod notebook;
 pub mod output;
 mod parameters;
+mod placement;
+mod private_outputs;
+mod project;
 mod proposal;
 mod refusal;
+mod runner_events;
 mod runs;
 mod script;
+mod sources;
 pub mod statement;
+mod target;
 #[cfg(test)]
 mod tests;
 mod version;
@@ -25,12 +33,16 @@ mod warnings;
 
 pub use catalogue::{Baseline, Catalogue, JobSummary};
 pub use definition::{JobDefinition, is_job};
+pub use environment::{EnvironmentChoice, Lock, STANDARD_LOCK, environment_label, environment_name};
 pub use facts::{Fact, FactKind, changed_facts, list_members};
-pub use inbox::describe_runs;
+pub use inbox::{blocked_runs, describe_runs};
 pub use inputs::{InputName, StoreChoice, format_of, identifiers};
 pub use parameters::{Parameter, guess_value, parse_parameters, split_assignment};
-pub use proposal::{JobOptions, NewJob, ProposedJob};
-pub use runs::{Run, RunStage, explain_start_failure, is_run};
+pub use private_outputs::{PrivateOutputOption, unresolved_private_outputs};
+pub use project::FileSelection;
+pub use proposal::{JobOptions, NewJob, PreparedJob, ProposedJob, unpacking_note};
+pub use runs::{Blocker, Run, RunStage, explain_start_failure, is_run, repetition_note};
 pub use script::{HiddenCharacter, Script, visible_script};
+pub use sources::{FileChange, FileChangeKind, SourceFile, changed_files};
 pub use version::{JobVersion, VersionState};
 pub use warnings::{ApprovalFacts, TouchedBudget, Warning, WarningKind};

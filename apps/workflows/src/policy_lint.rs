@@ -139,7 +139,7 @@ pub fn describe_trusted_host_result(operator: &str) -> String {
     one_line(&text).into_owned()
 }
 
-fn identifies_software(kind: &EvidenceKind, claim: &str) -> bool {
+pub(crate) fn identifies_software(kind: &EvidenceKind, claim: &str) -> bool {
     let is_named = |name: &&str| match name.strip_suffix('*') {
         Some(beginning) => claim.starts_with(beginning),
         None => claim == *name,

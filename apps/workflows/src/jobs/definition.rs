@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::{Approver, ApproverKind};
-use protocol::jobs::{Job, LANGUAGE};
+use protocol::jobs::{Job, is_job_language};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -28,10 +28,11 @@ pub struct JobDefinition {
     pub job: Job,
 }
 
-/// Returns whether a document's data is an analysis in the language of jobs, and therefore not a query.
+/// Returns whether a document's data is an analysis in a language of jobs, and therefore not a query.
 #[must_use]
 pub fn is_job(data: &Value) -> bool {
-    data.pointer("/analysis/language").and_then(Value::as_str) == Some(LANGUAGE)
+    let language = data.pointer("/analysis/language").and_then(Value::as_str);
+    language.is_some_and(is_job_language)
 }
 
 impl JobDefinition {
@@ -41,15 +42,16 @@ impl JobDefinition {
     pub fn from_document(data: &Value) -> Option<Self> {
         let fields = data.as_object().filter(|fields| fields.len() == 1 && is_job(data))?;
         let mut analysis = fields.get("analysis")?.as_object()?.clone();
-        analysis.remove("language");
+        let language = analysis.remove("language")?;
         let definition: Self = serde_json::from_value(analysis.into()).ok()?;
-        definition.job.check(&definition.script).is_ok().then_some(definition)
+        (language == definition.job.language() && definition.job.check(&definition.script).is_ok())
+            .then_some(definition)
     }
 
     /// Returns the data of the job's document.
     #[must_use]
     pub fn to_document(&self) -> Value {
-        let mut analysis = Map::from_iter([("language".to_owned(), LANGUAGE.into())]);
+        let mut analysis = Map::from_iter([("language".to_owned(), self.job.language().into())]);
         if let Value::Object(fields) = json!(self) {
             analysis.extend(fields);
         }

@@ -3,11 +3,11 @@
 use client::{Names, Principal, ResultTerms};
 use protocol::{
     PrincipalKind,
-    jobs::{JobInput, JobLimits, OutputStore, ScriptKind},
+    jobs::{Job, JobInput, JobLimits, OutputStore, ScriptKind},
 };
 use serde::Serialize;
 
-use super::definition::JobDefinition;
+use super::{definition::JobDefinition, environment::environment_name};
 
 /// Number of hex digits with which a version is shown: 128 bits, so that nobody can craft a file that looks the same.
 const SHOWN_VERSION_DIGITS: usize = 32;
@@ -35,10 +35,16 @@ pub enum FactKind {
     Reviewers,
     Recipients,
     ReadingOrder,
+    Files,
+    Environment,
+    Packages,
+    PrivateOutput,
+    /// Where the job can run. This follows the contract's policy, which the approval does not freeze.
+    Placement,
 }
 
 impl Fact {
-    fn new(kind: FactKind, text: String) -> Self {
+    pub(super) fn new(kind: FactKind, text: String) -> Self {
         let label = match kind {
             FactKind::Language => "Language",
             FactKind::Input => "Input",
@@ -52,6 +58,11 @@ impl Fact {
             FactKind::Reviewers => "Reviewers",
             FactKind::Recipients => "Recipients",
             FactKind::ReadingOrder => "Reading order",
+            FactKind::Files => "Files",
+            FactKind::Environment => "Environment",
+            FactKind::Packages => "Packages",
+            FactKind::PrivateOutput => "Private output",
+            FactKind::Placement => "Runs on",
         };
         Self { kind, label, text }
     }
@@ -60,12 +71,16 @@ impl Fact {
 /// Returns the facts that only `old` has, and the facts that only `new` has.
 #[must_use]
 pub fn changed_facts(old: &JobDefinition, new: &JobDefinition, names: &Names) -> (Vec<Fact>, Vec<Fact>) {
-    let old = facts_of(old, names);
-    let new = facts_of(new, names);
-    let only_in = |these: &[Fact], others: &[Fact]| -> Vec<Fact> {
-        these.iter().filter(|fact| !others.contains(fact)).cloned().collect()
+    let only_in = |this: &JobDefinition, other: &JobDefinition| -> Vec<Fact> {
+        let others = facts_of(other, names);
+        let changed = facts_of(this, names).into_iter().filter(|fact| !others.contains(fact));
+        let shorten = |fact: Fact| match fact.kind {
+            FactKind::Packages => packages_fact(&this.job, Some(&other.job)),
+            _ => Some(fact),
+        };
+        changed.filter_map(shorten).collect()
     };
-    (only_in(&old, &new), only_in(&new, &old))
+    (only_in(old, new), only_in(new, old))
 }
 
 pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
@@ -75,6 +90,7 @@ pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
         ScriptKind::Sql => "The script runs as SQL, in DuckDB.",
     };
     let mut facts = vec![Fact::new(FactKind::Language, language.to_owned())];
+    facts.extend(code_facts(job));
     facts.extend(job.inputs.iter().map(|(name, input)| input_fact(name, input, names)));
     let mut add = |kind, text: String| facts.push(Fact::new(kind, text));
     for (name, parameter) in &definition.parameters {
@@ -98,6 +114,15 @@ pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
         add(FactKind::Expiry, format!("The job cannot run from {end} onwards."));
     }
     add(FactKind::Store, describe_store(definition, names));
+    for (name, output) in &job.private_outputs {
+        let text = format!(
+            "{name}, of at most {} KiB, is encrypted for {} alone, with the key {}.",
+            output.size_kib,
+            names.of(&output.recipient),
+            output.key
+        );
+        add(FactKind::PrivateOutput, text);
+    }
     let reviewers = list_members(&job.results.reviewers, names);
     add(
         FactKind::Reviewers,
@@ -114,6 +139,40 @@ pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
     );
     add(FactKind::ReadingOrder, describe_reading_order(&job.results, names));
     facts
+}
+
+fn code_facts(job: &Job) -> Vec<Fact> {
+    let mut facts = Vec::new();
+    if let Some(main) = &job.main {
+        let text = match job.files.is_empty() {
+            true => format!("The script is {main}."),
+            false => format!(
+                "The script {main} can use {}.",
+                join(job.files.keys().cloned().collect())
+            ),
+        };
+        facts.push(Fact::new(FactKind::Files, text));
+    }
+    let environment = match &job.environment {
+        Some(environment) => format!(
+            "{}, from the lock file with the digest {}.",
+            environment_name(environment).unwrap_or("custom"),
+            environment.digest
+        ),
+        None => "Not locked. The script can import whichever libraries the runner has.".to_owned(),
+    };
+    facts.push(Fact::new(FactKind::Environment, environment));
+    facts.extend(packages_fact(job, None));
+    facts
+}
+
+/// Lists a job's packages, without those that `except` has in the same version.
+fn packages_fact(job: &Job, except: Option<&Job>) -> Option<Fact> {
+    let shared = |name: &str| except?.environment.as_ref()?.packages.get(name);
+    let packages = job.environment.as_ref()?.packages.iter();
+    let packages = packages.filter(|(name, version)| shared(name) != Some(*version));
+    let pins: Vec<String> = packages.map(|(name, version)| format!("{name} {version}")).collect();
+    (!pins.is_empty()).then(|| Fact::new(FactKind::Packages, pins.join(", ")))
 }
 
 fn input_fact(identifier: &str, input: &JobInput, names: &Names) -> Fact {
@@ -195,7 +254,7 @@ pub fn list_members(ids: &[impl AsRef<str>], names: &Names) -> String {
     join(ids.iter().map(|id| names.of(id.as_ref()).to_owned()).collect())
 }
 
-fn join(mut items: Vec<String>) -> String {
+pub(super) fn join(mut items: Vec<String>) -> String {
     items.sort();
     match items.split_last() {
         None => "nobody".to_owned(),

@@ -3,15 +3,20 @@
 use std::collections::BTreeMap;
 
 use client::{ResultTerms, Service, UserDraft};
-use protocol::jobs::{GrantedInput, Job, JobInput, JobLimits, OutputStore, document_id, is_job_name};
+use protocol::jobs::{
+    GrantedInput, Job, JobEnvironment, JobInput, JobLimits, OutputStore, PrivateOutput, document_id, is_job_name,
+};
 
 use super::{
     catalogue::Catalogue,
     definition::JobDefinition,
+    environment::EnvironmentChoice,
     inputs::{Grants, InputName, StoreChoice, identifiers},
     parameters::Parameter,
+    private_outputs::{self, PrivateOutputOption},
     refusal::{invalid_job, refusal},
     script::Script,
+    target::Target,
     version::{JobVersion, VersionState},
 };
 use crate::{tables::write_and_propose, terms::in_force};
@@ -32,6 +37,8 @@ pub struct JobOptions {
     pub runs: Option<u64>,
     pub limits: JobLimits,
     pub store: StoreChoice,
+    pub environment: EnvironmentChoice,
+    pub private_outputs: Vec<PrivateOutputOption>,
 }
 
 /// A checked job that has not been written to the service.
@@ -42,6 +49,16 @@ pub struct NewJob {
     pub definition: JobDefinition,
 }
 
+/// A new job, with what its author must be told.
+#[derive(Debug, Clone)]
+pub struct PreparedJob {
+    pub job: NewJob,
+    /// Sentences about the choices that were made for the author.
+    pub notes: Vec<String>,
+    /// The top-level modules of the job's environment, if it is shipped or announced.
+    pub modules: Option<Vec<String>>,
+}
+
 /// The outcome of proposing a job.
 #[derive(Debug, Clone)]
 pub struct ProposedJob {
@@ -50,19 +67,21 @@ pub struct ProposedJob {
     pub is_new: bool,
 }
 
-impl NewJob {
-    /// Pins the inputs to their granted versions and checks the job, without writing anything.
+impl PreparedJob {
+    /// Pins the inputs to their granted versions and checks the job, without writing anything. Front ends call
+    /// `toolkit::job_check::prepare`, which also checks the code with Python.
     ///
     /// # Errors
-    /// 400 `InvalidJob`, 404 `UnknownInput`, 409 `InputNotVersioned`, or a failed request to the service.
-    pub async fn prepare(
+    /// 400 `InvalidJob` or `UpgradeIncomplete`, 403 `PrivateOutputsNotAllowed`, 404 `UnknownInput`, 409
+    /// `InputNotVersioned` or `OutputKeyMismatch`, or a failed request to the service.
+    pub async fn without_code_check(
         service: &Service,
         contract: &str,
         script: Script,
         options: &JobOptions,
     ) -> client::Result<Self> {
         let terms = in_force(&service.contract_terms(contract).await?);
-        let results = terms.results.ok_or_else(|| {
+        let results = terms.results.clone().ok_or_else(|| {
             invalid_job(&format!(
                 "the terms of the contract {contract} do not list reviewers and recipients. Jobs need a contract in \
                  which the owner of every input reviews the results"
@@ -73,14 +92,41 @@ impl NewJob {
             members: &service.members().await?,
             granted: &service.granted_inputs(contract).await?,
         };
-        Self::build(script, options, &grants, results)
+        let target = Target::read(service, contract).await?;
+        let needs_project = script.main.is_some() || !options.private_outputs.is_empty();
+        let (environment, note) = target.choose(&options.environment, needs_project)?;
+        let modules = environment.as_ref().and_then(|chosen| target.modules_of(chosen));
+        let mut notes: Vec<String> = script.left_out_note().into_iter().chain([note]).collect();
+        let private =
+            private_outputs::resolve(service, contract, &terms, grants.members, &options.private_outputs).await?;
+        let job = NewJob::build(script, options, &grants, results, environment, private)?;
+        if job.definition.job.environment.is_some() {
+            let inputs = job.definition.job.inputs.iter();
+            notes.extend(inputs.filter_map(|(identifier, input)| unpacking_note(identifier, &input.format)));
+        }
+        Ok(Self { job, notes, modules })
     }
+}
 
+/// Tells an author that an input in this format is unpacked, because scripts for `job_1` open the archive themselves.
+#[must_use]
+pub fn unpacking_note(identifier: &str, format: &str) -> Option<String> {
+    (format == "tar").then(|| {
+        format!(
+            "The input {identifier} arrives unpacked, as the directory inputs/{identifier}. Do not open it as a tar \
+             file."
+        )
+    })
+}
+
+impl NewJob {
     pub(super) fn build(
         script: Script,
         options: &JobOptions,
         grants: &Grants<'_>,
         results: ResultTerms,
+        environment: Option<JobEnvironment>,
+        private: BTreeMap<String, PrivateOutput>,
     ) -> client::Result<Self> {
         let name = options.name.clone().unwrap_or(script.default_name);
         if !is_job_name(&name) {
@@ -90,10 +136,10 @@ impl NewJob {
             )));
         }
         let inputs = pin_inputs(options, grants)?;
-        let job = Job {
-            environment: None,
-            main: None,
-            files: [].into(),
+        let mut job = Job {
+            environment,
+            main: script.main,
+            files: script.files,
             private_outputs: [].into(),
             kind: script.kind,
             store: choose_store(&options.store, &inputs, grants)?,
@@ -102,6 +148,7 @@ impl NewJob {
             runs: options.runs.unwrap_or(1),
             results,
         };
+        private_outputs::add_to(&mut job, private)?;
         job.check(&script.text).map_err(|why| invalid_job(&why))?;
         Ok(Self {
             contract: grants.contract.to_owned(),

@@ -1,21 +1,34 @@
 //! Reads scripts as editors save them, and finds the characters that could mislead a reviewer.
 
-use std::{fs::File, path::Path};
+use std::{collections::BTreeMap, fs::File, path::Path};
 
 use protocol::jobs::{MAX_SCRIPT_BYTES, ScriptKind, check_script};
 use serde::Serialize;
 use strict_input::visible::{is_right_to_left, visible};
 
+use super::{
+    definition::JobDefinition,
+    notebook::{MAX_NOTEBOOK_BYTES, extract_code},
+};
+
+/// Maximum number of omitted paths that a note lists.
+const MAX_PATHS_SHOWN: usize = 20;
+
 /// Maximum size of a script's file. UTF-16 with CRLF takes at most four bytes for each byte of the decoded script.
 const MAX_FILE_BYTES: u64 = 4 * MAX_SCRIPT_BYTES as u64 + 2;
 
-/// A checked script, without a byte order mark and with `\n` line endings.
+/// A checked script and the other files of its project, without byte order marks and with `\n` line endings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Script {
     pub kind: ScriptKind,
     pub text: String,
     /// The job's name unless another is chosen. It is derived from the file name, and is empty without a file.
     pub default_name: String,
+    /// The script's file name, if there are other files.
+    pub main: Option<String>,
+    pub files: BTreeMap<String, String>,
+    /// The paths in the project's directory that are not part of the job.
+    pub left_out: Vec<String>,
 }
 
 /// A character in a script that is invisible, looks like a space, or changes the direction of the text.
@@ -34,7 +47,21 @@ impl Script {
     /// # Errors
     /// A phrase that says why the text cannot be a job's script.
     pub fn new(kind: ScriptKind, text: &str) -> Result<Self, String> {
-        Self::decode(kind, text.as_bytes().to_vec())
+        let text = strict_input::text::decode(text.into()).map_err(|why| why.to_string())?;
+        Self::from_text(kind, text, false)
+    }
+
+    /// Returns the code of an existing job.
+    #[must_use]
+    pub fn of_definition(definition: &JobDefinition) -> Self {
+        Self {
+            kind: definition.job.kind,
+            text: definition.script.clone(),
+            default_name: String::new(),
+            main: definition.job.main.clone(),
+            files: definition.job.files.clone(),
+            left_out: Vec::new(),
+        }
     }
 
     /// Checks the content of a file, whose extension gives the script's language.
@@ -43,55 +70,80 @@ impl Script {
     /// A phrase that starts with the file name.
     pub fn from_file(file_name: &str, bytes: Vec<u8>) -> Result<Self, String> {
         let (kind, default_name) = kind_and_name(Path::new(file_name))?;
-        let script = Self::decode(kind, bytes).map_err(|why| format!("{file_name}: {why}"))?;
+        let text = strict_input::text::decode(bytes).map_err(|why| why.to_string());
+        let script = text.and_then(|text| Self::from_text(kind, text, is_notebook(file_name)));
+        let script = script.map_err(|why| format!("{file_name}: {why}"))?;
         Ok(Self { default_name, ..script })
     }
 
-    /// Reads a `.py` or `.sql` file.
+    /// Reads a `.py`, `.sql` or `.ipynb` file.
     ///
     /// # Errors
     /// A phrase that starts with the path.
     pub fn read(path: &Path) -> Result<Self, String> {
         let (kind, default_name) = kind_and_name(path)?;
-        let text = File::open(path).and_then(|file| strict_input::text::read(file, MAX_FILE_BYTES));
+        let is_notebook = is_notebook(&path.to_string_lossy());
+        let limit = if is_notebook {
+            MAX_NOTEBOOK_BYTES
+        } else {
+            MAX_FILE_BYTES
+        };
+        let text = File::open(path).and_then(|file| strict_input::text::read(file, limit));
         let text = text.map_err(|why| match why.kind() {
-            std::io::ErrorKind::FileTooLarge => format!(
+            std::io::ErrorKind::FileTooLarge if !is_notebook => format!(
                 "the script is larger than the limit of {MAX_SCRIPT_BYTES} bytes. Shorten it, or grant embedded data \
                  as an input"
             ),
             _ => why.to_string(),
         });
-        let text = text.and_then(|text| check_script(&text).map(|()| text));
-        Ok(Self {
-            kind,
-            text: text.map_err(|why| format!("{}: {why}", path.display()))?,
-            default_name,
-        })
+        let script = text.and_then(|text| Self::from_text(kind, text, is_notebook));
+        let script = script.map_err(|why| format!("{}: {why}", path.display()))?;
+        Ok(Self { default_name, ..script })
     }
 
-    fn decode(kind: ScriptKind, bytes: Vec<u8>) -> Result<Self, String> {
-        let text = strict_input::text::decode(bytes).map_err(|why| why.to_string())?;
+    /// Returns a sentence that lists the paths that are not part of the job, if there are any.
+    #[must_use]
+    pub fn left_out_note(&self) -> Option<String> {
+        let mut paths: Vec<String> = self.left_out.iter().take(MAX_PATHS_SHOWN).cloned().collect();
+        let more = self.left_out.len() - paths.len();
+        paths.extend((more > 0).then(|| format!("and {more} more")));
+        let note = format!(
+            "Left out of the job: {}. A job's files are public, so only Python files are taken unless you include \
+             others (--include).",
+            text_diff::one_line(&paths.join(", "))
+        );
+        (!paths.is_empty()).then_some(note)
+    }
+
+    fn from_text(kind: ScriptKind, text: String, is_notebook: bool) -> Result<Self, String> {
+        let text = if is_notebook { extract_code(&text)? } else { text };
         check_script(&text)?;
         Ok(Self {
             kind,
             text,
             default_name: String::new(),
+            main: None,
+            files: BTreeMap::new(),
+            left_out: Vec::new(),
         })
     }
+}
+
+pub(super) fn is_notebook(file_name: &str) -> bool {
+    file_name.to_ascii_lowercase().ends_with(".ipynb")
 }
 
 fn kind_and_name(path: &Path) -> Result<(ScriptKind, String), String> {
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
     let kind = match extension.to_str() {
-        Some("py") => ScriptKind::Python,
+        Some("py" | "ipynb") => ScriptKind::Python,
         Some("sql") => ScriptKind::Sql,
-        Some("ipynb") => {
+        _ => {
             return Err(format!(
-                "{} is a notebook. Export its code as a .py file, for example with `jupyter nbconvert --to script`",
+                "{}: a script's name must end in .py or .sql, or in .ipynb for a notebook",
                 path.display()
             ));
         }
-        _ => return Err(format!("{}: a script's name must end in .py or .sql", path.display())),
     };
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     let name = stem.replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "-");

@@ -2,13 +2,13 @@ use std::collections::BTreeMap;
 
 use client::{Member, Names, ResultTerms, UserDocument};
 use protocol::{
-    jobs::{GrantedInput, MAX_SCRIPT_BYTES, OutputStore, ScriptKind},
+    jobs::{GrantedInput, MAX_SCRIPT_BYTES, OutputStore, PrivateOutput, ScriptKind},
     terms::Terms,
 };
 use serde_json::{Value, json};
 
-use super::{inputs::Grants, warnings::Surroundings, *};
-use crate::tables::PublishedTable;
+use super::{inputs::Grants, placement::Admission, warnings::Surroundings, *};
+use crate::{policy_lint::HOST_DATA, tables::PublishedTable};
 
 fn members() -> Vec<Member> {
     let member = |(id, name)| {
@@ -55,7 +55,14 @@ fn build(options: &JobOptions) -> client::Result<NewJob> {
         granted: &granted(),
     };
     let script = Script::from_file("My model.v2.py", b"print(1)\n".to_vec()).unwrap();
-    NewJob::build(script, options, &grants, result_terms(&["b2"], &[]))
+    NewJob::build(
+        script,
+        options,
+        &grants,
+        result_terms(&["b2"], &[]),
+        None,
+        BTreeMap::new(),
+    )
 }
 
 fn definition() -> JobDefinition {
@@ -77,10 +84,30 @@ fn document(id: &str, approver: &str, data: &Value) -> UserDocument {
 }
 
 fn approval(definition: &JobDefinition, tables: Vec<PublishedTable>) -> ApprovalFacts {
+    approval_under(admitting(json!({HOST_DATA: ["ef".repeat(32)]})), definition, tables)
+}
+
+fn admitting(policy: Value) -> Admission {
+    Admission {
+        policy: serde_json::from_value(policy).unwrap(),
+        ..Admission::default()
+    }
+}
+
+fn project(environment: &str, files: &[(&str, &str)]) -> JobDefinition {
+    let mut project = definition();
+    project.job.environment = Some(Lock::named(environment).unwrap().environment().clone());
+    project.job.main = Some("train.py".into());
+    project.job.files = files.iter().map(|&(path, text)| (path.into(), text.into())).collect();
+    project
+}
+
+fn approval_under(admission: Admission, definition: &JobDefinition, tables: Vec<PublishedTable>) -> ApprovalFacts {
     let surroundings = Surroundings {
         tables,
         granted: Some(granted()),
         has_same_result_terms: true,
+        admission: Some(admission),
     };
     ApprovalFacts::new(definition, &surroundings, &Names::new(&members()))
 }
@@ -100,7 +127,7 @@ fn script_is_the_same_however_an_editor_saves_it() {
     let refused = |name: &str, bytes: &[u8]| Script::from_file(name, bytes.to_vec()).unwrap_err();
     assert!(refused("a.py", &vec![b'#'; MAX_SCRIPT_BYTES + 1]).contains("65537 bytes"));
     assert!(refused("a.py", b"print('\x1b[2J')").contains("U+001B"));
-    assert!(refused("a.ipynb", b"{}").contains("nbconvert"));
+    assert!(refused("a.ipynb", b"{}").contains("not a Jupyter notebook"));
     assert!(refused("a.r", b"1").contains(".py or .sql"));
 }
 
@@ -289,11 +316,13 @@ fn approval_says_who_reads_first_and_what_changed() {
 #[test]
 fn run_stage_follows_the_question_and_then_the_review() {
     let version = JobVersion::parse(document("study.train.job-1", "a1", &definition().to_document())).unwrap();
-    let reviewers = ["a1", "b2"].map(str::to_owned);
+    let terms = json!({"reviewers": ["a1", "b2"], "needs": 2, "recipients": []});
+    let terms = serde_json::from_value(terms).unwrap();
     for (asked, reviewed, stage, awaited) in [
         ("Asked", None, RunStage::Waiting, ""),
         ("Begun", None, RunStage::Running, ""),
         ("Failed", None, RunStage::NotStarted, ""),
+        ("Cancelled", None, RunStage::Cancelled, ""),
         ("Expired", None, RunStage::Expired, ""),
         ("Answered", Some("Pending"), RunStage::InReview, "b2"),
         ("Answered", Some("Approved"), RunStage::Released, ""),
@@ -306,7 +335,114 @@ fn run_stage_follows_the_question_and_then_the_review() {
         let result =
             reviewed.map(|state| json!({"id": "r", "state": state, "commitment": "", "needs": 2, "approvals": ["a1"]}));
         let result = result.map(|result| serde_json::from_value(result).unwrap());
-        let run = Run::new(&version, serde_json::from_value(question).unwrap(), result, &reviewers);
+        let run = Run::new(&version, serde_json::from_value(question).unwrap(), result, &terms);
         assert_eq!((run.stage, run.awaited.concat().as_str()), (stage, awaited));
+    }
+}
+
+#[test]
+fn language_must_match_the_fields_of_the_job() {
+    for (definition, other) in [(definition(), "job_2"), (project("ml", &[]), "job_1")] {
+        let mut data = definition.to_document();
+        assert_eq!(JobDefinition::from_document(&data), Some(definition));
+        data["analysis"]["language"] = other.into();
+        assert_eq!(JobDefinition::from_document(&data), None);
+    }
+}
+
+#[test]
+fn every_file_has_its_own_diff_and_warnings() {
+    let old = project("standard", &[("a.py", "1\n"), ("b.py", "2\n"), ("script.py", "")]);
+    let new = project("ml", &[("a.py", "1\u{202e}\n"), ("b.py", "2\n"), ("c.py", "")]);
+    let changes = |old, new| {
+        json!(Vec::from_iter(
+            changed_files(old, new).iter().map(|file| (&file.path, file.change))
+        ))
+    };
+    assert_eq!(
+        changes(&old, &new),
+        json!([["a.py", "changed"], ["c.py", "added"], ["script.py", "removed"]])
+    );
+    assert!(changed_files(&old, &new)[0].diff.contains("+1\\u{202e}"));
+    let single = definition();
+    assert_eq!(
+        changes(&single, &new),
+        json!([["a.py", "added"], ["b.py", "added"], ["c.py", "added"]])
+    );
+    assert_eq!(changes(&old, &single)[0], json!(["script.py", "changed"]));
+    let shown = approval(&new, Vec::new());
+    assert_eq!(specific_warnings(&shown), [WarningKind::HiddenCharacters]);
+    assert_eq!(shown.warnings[0].file.as_deref(), Some("a.py"));
+    let (_, added) = changed_facts(&old, &new, &Names::new(&members()));
+    let packages = &added.iter().find(|fact| fact.kind == FactKind::Packages).unwrap().text;
+    assert!(packages.contains("xgboost") && !packages.contains("pandas"));
+}
+
+#[test]
+fn approval_warns_about_private_outputs_and_custom_environments() {
+    use WarningKind::{CustomEnvironment, PrivateOutputWithCode, UnreadCode};
+    let mut new = project("ml", &[]);
+    let output = PrivateOutput {
+        recipient: "b2".into(),
+        key: "age1".into(),
+        size_kib: 9,
+    };
+    new.job.private_outputs.insert("model.json".into(), output);
+    assert_eq!(
+        specific_warnings(&approval(&new, Vec::new())),
+        [WarningKind::PrivateOutput]
+    );
+    new.job.inputs.get_mut("patients").unwrap().is_code = true;
+    new.job.environment.as_mut().unwrap().packages.remove("pandas");
+    let expected = [
+        CustomEnvironment,
+        UnreadCode,
+        WarningKind::PrivateOutput,
+        PrivateOutputWithCode,
+    ];
+    assert_eq!(specific_warnings(&approval(&new, Vec::new())), expected);
+}
+
+#[test]
+fn approval_says_where_the_job_runs_and_who_can_read_its_inputs() {
+    use WarningKind::{TrustedHost, UnknownRunner, UnprotectedRunner};
+    let measurement = "ef".repeat(32);
+    let attested = || admitting(json!({HOST_DATA: [measurement]}));
+    let host = json!({"trusted-host-operator": [format!("{measurement} zebra")]});
+    let secrets = || vec!["a1_patients".to_owned()];
+    let next = serde_json::from_value(json!({"from": "2099-01-01T00:00:00Z", "policy": host})).unwrap();
+    let sample = json!({HOST_DATA: client::protection::ALLOW_ALL_HOST_DATA});
+    let debuggable = json!({HOST_DATA: [measurement], "x-ms-sevsnpvm-is-debuggable": [false, true]});
+    let allowed = Admission {
+        on_trusted_hosts: secrets(),
+        ..admitting(host.clone())
+    };
+    let delegated = Admission {
+        delegated: secrets(),
+        ..attested()
+    };
+    let simulated = Admission {
+        accepts_simulated: true,
+        ..attested()
+    };
+    for (admission, warning, expected) in [
+        (attested(), None, measurement.as_str()),
+        (Admission::default(), Some(UnknownRunner), "admits no clean room"),
+        (admitting(host), Some(TrustedHost), "zebra"),
+        (allowed, Some(TrustedHost), "can read ada/patients."),
+        (Admission { next, ..attested() }, Some(TrustedHost), "2099"),
+        (admitting(sample), Some(UnprotectedRunner), "sample evidence"),
+        (
+            admitting(json!({"sample-svn": ["1"]})),
+            Some(UnprotectedRunner),
+            "forged",
+        ),
+        (admitting(debuggable), Some(UnprotectedRunner), "debug mode"),
+        (delegated, Some(UnprotectedRunner), "the key of ada/patients"),
+        (simulated, Some(UnprotectedRunner), "simulated"),
+    ] {
+        let shown = approval_under(admission, &definition(), Vec::new());
+        assert_eq!(specific_warnings(&shown), warning.as_slice(), "{expected}");
+        assert!(json!(shown).to_string().contains(expected), "{shown:?}");
     }
 }

@@ -1,13 +1,16 @@
 //! Collects everything that an owner must be shown before approving a job, including the risks.
 
 use client::{ClientError, Names, Service};
-use protocol::jobs::{GrantedInput, JobInput, ScriptKind};
+use protocol::jobs::{GrantedInput, Job, JobInput};
 use serde::Serialize;
 
 use super::{
     definition::JobDefinition,
-    facts::{Fact, facts_of, input_name},
+    environment::environment_name,
+    facts::{Fact, FactKind, facts_of, input_name},
+    placement::Admission,
     script::{HiddenCharacter, declared_encoding, hidden_characters, non_ascii_characters, right_to_left_lines},
+    sources::SourceFile,
     version::JobVersion,
 };
 use crate::tables::{PublishedTable, read_terms};
@@ -28,7 +31,7 @@ const GENERAL_WARNINGS: [(WarningKind, &str); 5] = [
     ),
     (
         WarningKind::PublicCode,
-        "The script and each run's parameter values can be read for ever by everyone who has the ledger.",
+        "The job's files and each run's parameter values can be read for ever by everyone who has the ledger.",
     ),
     (
         WarningKind::SideChannels,
@@ -39,7 +42,8 @@ const GENERAL_WARNINGS: [(WarningKind, &str); 5] = [
     (
         WarningKind::Sandbox,
         "The script runs in a sandbox without network access. The sandbox needs Linux with user namespaces, and the \
-         runner refuses to start if its self-test fails. Kata and Azure's confidential containers are untested.",
+         runner refuses to start if its self-test fails. Your approval also holds on any machine that the parties \
+         admit later.",
     ),
 ];
 
@@ -50,6 +54,7 @@ pub struct ApprovalFacts {
     pub facts: Vec<Fact>,
     /// The warnings about this job, followed by the [general](WarningKind::is_general) ones.
     pub warnings: Vec<Warning>,
+    /// The hidden characters in the script. Each [`SourceFile`] lists its own.
     pub hidden_characters: Vec<HiddenCharacter>,
     pub budgets: Vec<TouchedBudget>,
 }
@@ -58,6 +63,9 @@ pub struct ApprovalFacts {
 pub struct Warning {
     pub kind: WarningKind,
     pub text: String,
+    /// The [path](SourceFile::path) of the file that the warning is about, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -79,6 +87,18 @@ pub enum WarningKind {
     BudgetBypassed,
     /// The job's reviewers or recipients are not those of the contract.
     TermsChanged,
+    /// The environment is not one that this version of cgs ships.
+    CustomEnvironment,
+    /// An output file is not shown to every reviewer.
+    PrivateOutput,
+    /// Code that the other owners have not read can write a private output.
+    PrivateOutputWithCode,
+    /// The operator of a trusted host can read the inputs.
+    TrustedHost,
+    /// The policy lets somebody other than an attested runner or a trusted host obtain the inputs.
+    UnprotectedRunner,
+    /// The policy admits no clean room yet, or the viewer cannot read it.
+    UnknownRunner,
     RawRows,
     Irreversible,
     PublicCode,
@@ -101,9 +121,20 @@ pub(super) struct Surroundings {
     /// `None` if the viewer is not allowed to list the grants.
     pub(super) granted: Option<Vec<GrantedInput>>,
     pub(super) has_same_result_terms: bool,
+    /// `None` if the viewer is not allowed to read the policy.
+    pub(super) admission: Option<Admission>,
 }
 
 impl WarningKind {
+    /// Returns whether the warning says that somebody can obtain rows without a review.
+    #[must_use]
+    pub fn is_prominent(self) -> bool {
+        matches!(
+            self,
+            Self::PrivateOutput | Self::PrivateOutputWithCode | Self::TrustedHost | Self::UnprotectedRunner
+        )
+    }
+
     /// Returns whether every job has this warning.
     #[must_use]
     pub fn is_general(self) -> bool {
@@ -143,6 +174,7 @@ impl ApprovalFacts {
                 granted => Some(granted?),
             },
             has_same_result_terms: terms.results.as_ref() == Some(&definition.job.results),
+            admission: Admission::read(service, contract).await?,
         };
         Ok(Self::new(definition, &surroundings, names))
     }
@@ -154,7 +186,25 @@ impl ApprovalFacts {
             hidden_characters: hidden_characters(&definition.script),
             budgets: Vec::new(),
         };
-        approval.warn_about_script(definition);
+        for file in definition.source_files() {
+            let subject = if definition.job.main.is_some() {
+                format!("The file {}", file.path)
+            } else {
+                "The script".to_owned()
+            };
+            approval.warn_about_file(&file, &subject);
+        }
+        if definition
+            .job
+            .environment
+            .as_ref()
+            .is_some_and(|environment| environment_name(environment).is_none())
+        {
+            let text = "This version of cgs does not ship the job's environment. Its packages can run code outside the \
+                        sandbox, so you must trust them as you trust the runner. Ask for the lock file, and compare \
+                        its SHA-256 digest.";
+            approval.warn(WarningKind::CustomEnvironment, text.to_owned());
+        }
         for (identifier, input) in &definition.job.inputs {
             approval.warn_about_input(identifier, input, surroundings, names);
         }
@@ -163,49 +213,105 @@ impl ApprovalFacts {
                         member ID has changed, the job cannot run and must be proposed again.";
             approval.warn(WarningKind::TermsChanged, text.to_owned());
         }
+        approval.add_placement(&definition.job, surroundings.admission.as_ref(), names);
+        approval.warn_about_private_outputs(&definition.job, names);
         for (kind, text) in GENERAL_WARNINGS {
             approval.warn(kind, text.to_owned());
         }
         approval
     }
 
-    fn warn_about_script(&mut self, definition: &JobDefinition) {
+    fn warn_about_file(&mut self, file: &SourceFile, subject: &str) {
+        let mut warn = |kind, text| {
+            let file = Some(file.path.clone());
+            self.warnings.push(Warning { kind, text, file });
+        };
         let place = |found: &HiddenCharacter| format!("U+{:04X} on line {}", u32::from(found.character), found.line);
-        if let Some(places) = list_places(self.hidden_characters.iter().map(place).collect()) {
+        if let Some(places) = list_places(file.hidden_characters.iter().map(place).collect()) {
             let text = format!(
-                "The script contains invisible or direction-changing characters, which can disguise what it does: \
+                "{subject} contains invisible or direction-changing characters, which can disguise what it does: \
                  {places}. They are shown as escapes such as \\u{{202e}}."
             );
-            self.warn(WarningKind::HiddenCharacters, text);
+            warn(WarningKind::HiddenCharacters, text);
         }
-        let lines = right_to_left_lines(&definition.script);
+        let lines = right_to_left_lines(&file.text);
         if let Some(places) = list_places(lines.iter().map(|line| format!("line {line}")).collect()) {
             let text = format!(
-                "The script contains right-to-left letters, around which the code can appear in another order than it \
+                "{subject} contains right-to-left letters, around which the code can appear in another order than it \
                  runs: {places}."
             );
-            self.warn(WarningKind::HiddenCharacters, text);
+            warn(WarningKind::HiddenCharacters, text);
         }
-        let characters = non_ascii_characters(&definition.script);
+        let characters = non_ascii_characters(&file.text);
         let mut lines: Vec<String> = characters.iter().map(|(line, _)| line.to_string()).collect();
         lines.dedup();
         // Every line is listed, because harmless accents in comments could otherwise crowd out the one that matters.
         if let Some((_, example)) = characters.first() {
             let text = format!(
-                "The script contains characters outside ASCII, such as U+{:04X}. They can make two different names \
+                "{subject} contains characters outside ASCII, such as U+{:04X}. They can make two different names \
                  look the same, or imitate a quotation mark. Check these lines: {}.",
                 u32::from(*example),
                 lines.join(", ")
             );
-            self.warn(WarningKind::NonAsciiCharacters, text);
+            warn(WarningKind::NonAsciiCharacters, text);
         }
-        let encoding = declared_encoding(&definition.script).filter(|_| definition.job.kind == ScriptKind::Python);
+        let encoding = declared_encoding(&file.text).filter(|_| file.path.ends_with(".py"));
         if let Some(encoding) = encoding {
             let text = format!(
-                "The script declares the encoding {encoding}, although it is stored as UTF-8. Such a declaration can \
+                "{subject} declares the encoding {encoding}, although it is stored as UTF-8. Such a declaration can \
                  make Python read a comment as code. Ask the author to remove it."
             );
-            self.warn(WarningKind::SourceEncoding, text);
+            warn(WarningKind::SourceEncoding, text);
+        }
+    }
+
+    fn add_placement(&mut self, job: &Job, admission: Option<&Admission>, names: &Names) {
+        let Some(admission) = admission else {
+            let text = "You cannot read the contract's attestation policy, which decides where the job runs and who \
+                        can read its inputs there.";
+            return self.warn(WarningKind::UnknownRunner, text.to_owned());
+        };
+        if !admission.admits_clean_rooms() {
+            let text = "The contract's attestation policy admits no clean room yet. The vote on that policy decides \
+                        where the job runs and who can read its inputs there.";
+            self.warn(WarningKind::UnknownRunner, text.to_owned());
+        }
+        let placement = admission.describe(job, names);
+        for text in placement.machines {
+            self.facts.push(Fact::new(FactKind::Placement, text));
+        }
+        for text in placement.trusted_hosts {
+            self.warn(WarningKind::TrustedHost, text);
+        }
+        for text in placement.unprotected {
+            self.warn(WarningKind::UnprotectedRunner, text);
+        }
+    }
+
+    fn warn_about_private_outputs(&mut self, job: &Job, names: &Names) {
+        for (name, output) in &job.private_outputs {
+            let recipient = names.of(&output.recipient);
+            let mut text = format!(
+                "Only {recipient} can read the output {name}. It can contain any owner's rows, up to {} KiB in each \
+                 run, and no other reviewer will see it. Reading the code is the only check.",
+                output.size_kib
+            );
+            if job.results.reviewers.len() > 2 {
+                text += " A reviewer that reads first could pass the encrypted file on before the others approve.";
+            }
+            self.warn(WarningKind::PrivateOutput, text);
+        }
+        for input in job
+            .inputs
+            .values()
+            .filter(|input| input.is_code && !job.private_outputs.is_empty())
+        {
+            let text = format!(
+                "The job has both a private output and the code input {}. If the script executes that input, it can \
+                 copy rows into the private output, and neither the code that you read nor the review will show it.",
+                input_name(input, names)
+            );
+            self.warn(WarningKind::PrivateOutputWithCode, text);
         }
     }
 
@@ -256,7 +362,7 @@ impl ApprovalFacts {
     }
 
     fn warn(&mut self, kind: WarningKind, text: String) {
-        self.warnings.push(Warning { kind, text });
+        self.warnings.push(Warning { kind, text, file: None });
     }
 }
 
