@@ -1,9 +1,12 @@
 //! The job runner (`packages/jobs`).
 
-use std::path::Path;
+use std::{borrow::Cow, fs, path::Path, process::Command};
+
+use serde_json::{Map, Value, json};
+use workflows::jobs::{Lock, STANDARD_LOCK, Script};
 
 use crate::{
-    error::{Result, bail},
+    error::{CliError, Result, bail},
     program,
     python::{EmbeddedPackage, Libraries, PythonWorkload},
     reporter::Reporter,
@@ -14,18 +17,17 @@ pub static JOB_RUNNER: EmbeddedPackage = EmbeddedPackage {
     module: "cgs_jobs",
     sources: include!(concat!(env!("OUT_DIR"), "/cgs_jobs.rs")),
     libraries: Libraries {
-        requirements: include_str!("../../../packages/jobs/requirements.txt"),
-        names: &["duckdb", "pandas", "pyarrow", "scikit-learn", "statsmodels"],
+        requirements: Cow::Borrowed(STANDARD_LOCK),
+        names: &[],
         oldest_python: 11,
-        download_mb: 180,
-        // Scripts cannot see the user's home directory.
-        allows_user_site: false,
+        download_mb: None,
+        is_exact: true,
     },
     plaintext_directory: "jobs-room/run",
 };
 
 /// Installs the runner for a clean room. A missing bubblewrap is reported before the libraries are downloaded.
-pub async fn install(folder: &Path, reporter: &Reporter) -> Result<PythonWorkload> {
+pub async fn install(lock: &Lock, folder: &Path, reporter: &Reporter) -> Result<PythonWorkload> {
     let is_runnable = |name: &str| program::require_runnable(&[name.into()]).is_ok();
     if !is_runnable("/usr/bin/bwrap") && !is_runnable("bwrap") {
         bail!(
@@ -33,7 +35,47 @@ pub async fn install(folder: &Path, reporter: &Reporter) -> Result<PythonWorkloa
              bubblewrap (on Debian and Ubuntu: apt install bubblewrap)"
         );
     }
-    JOB_RUNNER.install(folder, reporter).await
+    set_up(lock, folder, reporter).await
+}
+
+/// Writes the runner into `folder`, and finds or creates a Python environment with exactly the packages of `lock`.
+pub async fn set_up(lock: &Lock, folder: &Path, reporter: &Reporter) -> Result<PythonWorkload> {
+    let python = libraries(lock).find_or_install(reporter).await?;
+    if lock.environment().packages.contains_key("lightgbm") && !has_openmp(&python) {
+        reporter.note(
+            "warning: scripts cannot import lightgbm, because libgomp.so.1 was not found (on Debian and Ubuntu: apt \
+             install libgomp1)",
+        );
+    }
+    let runner = JOB_RUNNER.write(python, folder)?;
+    let file = folder.join(JOB_RUNNER.module).join("environment.lock");
+    fs::write(&file, lock.text()).map_err(CliError::file(&file))?;
+    Ok(runner)
+}
+
+/// Returns a job's code in the form that the runner's commands `try` and `check` read.
+pub fn project_fields(script: &Script) -> Map<String, Value> {
+    let mut fields = Map::new();
+    fields.insert("kind".into(), json!(script.kind));
+    fields.insert("text".into(), json!(script.text));
+    if let Some(main) = &script.main {
+        fields.insert("main".into(), json!(main));
+        fields.insert("files".into(), json!(script.files));
+    }
+    fields
+}
+
+pub(crate) fn libraries(lock: &Lock) -> Libraries {
+    Libraries {
+        requirements: lock.text().to_owned().into(),
+        ..JOB_RUNNER.libraries.clone()
+    }
+}
+
+fn has_openmp(python: &Path) -> bool {
+    let load = ["-I", "-c", "import ctypes; ctypes.CDLL('libgomp.so.1')"];
+    let loaded = Command::new(python).args(load).output();
+    loaded.is_ok_and(|loaded| loaded.status.success())
 }
 
 #[cfg(test)]

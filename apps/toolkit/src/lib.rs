@@ -9,6 +9,7 @@
 //! | [`files`], [`new_file`], [`key_files`] | Input and output files |
 //! | [`child_process`], [`program`], [`address`], [`runtime`] | Local processes and their addresses |
 //! | [`python`], [`query_engine`], [`job_runner`] | The Python workloads that the executable embeds |
+//! | [`job_check`] | The check of a job's code before it is proposed |
 //! | [`audit_report`] | The script processes and reports of a ledger audit |
 
 pub mod address;
@@ -16,6 +17,7 @@ pub mod audit_report;
 pub mod child_process;
 pub mod error;
 pub mod files;
+pub mod job_check;
 pub mod job_runner;
 pub mod key_files;
 pub mod members;

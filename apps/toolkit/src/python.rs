@@ -47,11 +47,7 @@ pub struct PythonWorkload {
 impl EmbeddedPackage {
     /// Writes the sources into `folder`, and finds a suitable Python or creates a virtual environment.
     pub async fn install(&'static self, folder: &Path, reporter: &Reporter) -> Result<PythonWorkload> {
-        let python = match self.libraries.find_python()? {
-            Some(python) => python,
-            None => self.libraries.install(reporter).await?,
-        };
-        self.write(python, folder)
+        self.write(self.libraries.find_or_install(reporter).await?, folder)
     }
 
     /// Returns the folder in the user's data directory that is reserved for this version of the sources.
@@ -99,6 +95,9 @@ impl PythonWorkload {
     pub fn command(&self) -> Command {
         let mut command = program::command(&self.command_line());
         command.envs(self.variables());
+        if self.package.libraries.is_exact {
+            command.env("PYTHONNOUSERSITE", "1").env_remove("PYTHONHOME");
+        }
         command
     }
 

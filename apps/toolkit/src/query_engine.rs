@@ -1,5 +1,7 @@
 //! The query engine (`packages/answers`).
 
+use std::borrow::Cow;
+
 use crate::python::{EmbeddedPackage, Libraries};
 
 pub static QUERY_ENGINE: EmbeddedPackage = EmbeddedPackage {
@@ -7,11 +9,11 @@ pub static QUERY_ENGINE: EmbeddedPackage = EmbeddedPackage {
     module: "answers",
     sources: include!(concat!(env!("OUT_DIR"), "/answers.rs")),
     libraries: Libraries {
-        requirements: include_str!("../../../packages/answers/requirements.txt"),
+        requirements: Cow::Borrowed(include_str!("../../../packages/answers/requirements.txt")),
         names: &["duckdb", "opendp"],
         oldest_python: 10,
-        download_mb: 100,
-        allows_user_site: true,
+        download_mb: Some(100),
+        is_exact: false,
     },
     plaintext_directory: "answers-room/rows",
 };

@@ -4,6 +4,8 @@
 //! the user's data directory from hash-pinned requirements.
 
 use std::{
+    borrow::Cow,
+    collections::BTreeSet,
     fs::{self, File},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -13,6 +15,7 @@ use std::{
 
 use process::environment::variable;
 use tokio::sync::mpsc;
+use workflows::jobs::Lock;
 
 use crate::{
     error::{CliError, Result, bail, usage},
@@ -28,22 +31,22 @@ const NEWEST_PYTHON: u8 = 14;
 const LOG: &str = "install.log";
 
 /// The third-party libraries that a workload needs.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Libraries {
     /// Hash-pinned pip requirements.
-    pub requirements: &'static str,
-    /// Libraries that an existing `python3` must have at exactly the pinned versions.
+    pub requirements: Cow<'static, str>,
+    /// The main libraries, which messages mention, and which an existing `python3` must have at the pinned versions.
     pub names: &'static [&'static str],
     /// The lowest supported minor version of Python 3.
     pub oldest_python: u8,
-    pub download_mb: u32,
-    /// Whether libraries that were installed with `pip install --user` can be used.
-    pub allows_user_site: bool,
+    pub download_mb: Option<u32>,
+    /// Whether Python must have all the requirements and nothing else, not even pip.
+    pub is_exact: bool,
 }
 
 impl Libraries {
     /// Returns the pinned version of each library in [`Self::names`].
-    pub fn pinned_versions(&self) -> Vec<&'static str> {
+    pub fn pinned_versions(&self) -> Vec<&str> {
         let version = |library: &&str| {
             self.pins()
                 .find(|(name, _)| name == library)
@@ -52,10 +55,14 @@ impl Libraries {
         self.names.iter().filter_map(version).collect()
     }
 
-    /// Returns a Python that has the libraries, trying `python3` on the `PATH` and then the virtual environment.
+    /// Returns a Python that has the libraries: `python3` on the `PATH`, or the virtual environment's.
     pub fn find_python(&self) -> Result<Option<PathBuf>> {
         let own = self.environment_folder()?.join("bin/python3");
-        let candidates = [PathBuf::from("python3"), own];
+        let mut candidates = [PathBuf::from("python3"), own];
+        if self.is_exact {
+            // Only the virtual environment is known to match the hashes.
+            candidates.reverse();
+        }
         Ok(candidates.into_iter().find(|python| self.are_installed_for(python)))
     }
 
@@ -64,25 +71,42 @@ impl Libraries {
         self.ask_versions(python, &[]).is_some()
     }
 
+    pub(crate) async fn find_or_install(&self, reporter: &Reporter) -> Result<PathBuf> {
+        match self.find_python()? {
+            Some(python) => Ok(python),
+            None => self.install(reporter).await,
+        }
+    }
+
     /// Creates the virtual environment, and returns the path of its interpreter.
-    pub(super) async fn install(&'static self, reporter: &Reporter) -> Result<PathBuf> {
+    pub(crate) async fn install(&self, reporter: &Reporter) -> Result<PathBuf> {
         let base = self.base_python()?;
         let folder = self.environment_folder()?;
         make_directory(directory(&folder))?;
+        let python = folder.join("bin/python3");
         if folder.exists() {
-            // The existing environment is unusable, because its Python was replaced or removed.
+            // A concurrent process may have just created the environment.
+            if self.are_installed_for(&python) {
+                return Ok(python);
+            }
+            // The existing environment is unusable, because its Python or its packages were changed.
             fs::remove_dir_all(&folder).map_err(CliError::file(&folder))?;
         }
+        let packages = match self.is_exact {
+            true => format!("{} Python packages", self.pins().count()),
+            false => format!("the Python packages {}", self.names.join(", ")),
+        };
+        let size = self.download_mb.map(|size| format!(" of about {size} MB"));
         reporter.note(format!(
-            "installing the Python packages {} in {} (a one-time download of about {} MB)",
-            self.names.join(", "),
+            "installing {packages} in {} (a one-time download{})",
             folder.display(),
-            self.download_mb
+            size.unwrap_or_default()
         ));
+        let libraries = self.clone();
         let target = folder.clone();
         let (progress, mut steps) = mpsc::unbounded_channel();
         let making = InterruptibleWork::run(move |work| {
-            work.make_folder(&target, |new| self.fill_environment(&base, new, work, &progress))
+            work.make_folder(&target, |new| libraries.fill_environment(&base, new, work, &progress))
         });
         let reporting = async {
             while let Some(step) = steps.recv().await {
@@ -94,7 +118,6 @@ impl Libraries {
             made = making => made,
             never = reporting => never,
         };
-        let python = folder.join("bin/python3");
         // Ignore a failure if a concurrent process has already created the environment.
         if !self.are_installed_for(&python) {
             made?;
@@ -108,18 +131,42 @@ impl Libraries {
     }
 
     /// Returns the name and version of each requirement.
-    fn pins(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+    fn pins(&self) -> impl Iterator<Item = (&str, &str)> {
         let words = self.requirements.lines().filter_map(|line| line.split(' ').next());
         words.filter_map(|word| word.split_once("=="))
     }
 
     fn environment_folder(&self) -> Result<PathBuf> {
-        data_folder("python", self.requirements)
+        data_folder("python", &self.requirements)
     }
 
     fn are_installed_for(&self, python: &Path) -> bool {
+        if self.is_exact {
+            return self
+                .list_packages(python)
+                .is_some_and(|found| found == self.locked_packages());
+        }
         let found = self.ask_versions(python, self.names);
         found.is_some_and(|found| found.split_whitespace().eq(self.pinned_versions()))
+    }
+
+    /// Returns the requirements in the form of [`Self::list_packages`].
+    fn locked_packages(&self) -> BTreeSet<String> {
+        let lock = Lock::parse(self.requirements.as_bytes().to_vec());
+        let packages = lock.iter().flat_map(|lock| &lock.environment().packages);
+        packages.map(|(name, version)| format!("{name}=={version}")).collect()
+    }
+
+    /// Lists everything that is installed for `python`. Returns `None` if `python` is missing or too old.
+    fn list_packages(&self, python: &Path) -> Option<BTreeSet<String>> {
+        let asked = Command::new(python)
+            .args(["-I", "-c", include_str!("installed_packages.py")])
+            .arg(self.oldest_python.to_string())
+            .stdin(Stdio::null())
+            .output();
+        let answer = asked.ok().filter(|answer| answer.status.success())?;
+        let listed = String::from_utf8_lossy(&answer.stdout);
+        Some(listed.split_whitespace().map(str::to_owned).collect())
     }
 
     /// Returns the installed versions of `libraries`, or `None` if one is missing or if `python` is missing or too old.
@@ -129,9 +176,8 @@ impl Libraries {
              print(*map(version, sys.argv[1:]))",
             self.oldest_python
         );
-        let is_isolated = libraries.is_empty() || !self.allows_user_site;
         let asked = Command::new(python)
-            .args(is_isolated.then_some("-I"))
+            .args(libraries.is_empty().then_some("-I"))
             .args(["-c", &script])
             .args(libraries)
             .env("PYTHONSAFEPATH", "1")
@@ -142,7 +188,7 @@ impl Libraries {
     }
 
     /// Returns the interpreter for a new virtual environment. Distributions install newer versions beside `python3`.
-    fn base_python(&self) -> Result<PathBuf> {
+    pub(crate) fn base_python(&self) -> Result<PathBuf> {
         let versioned = (self.oldest_python..=NEWEST_PYTHON).map(|minor| format!("python3.{minor}"));
         let mut candidates = ["python3".to_owned()].into_iter().chain(versioned).map(PathBuf::from);
         let found = candidates.find(|python| self.support(python));
@@ -167,7 +213,7 @@ impl Libraries {
         make.args(["-I", "-m", "venv"]).arg(folder);
         run(make, folder, &self.python_advice(), || work.check())?;
         let requirements = folder.join("requirements.txt");
-        fs::write(&requirements, self.requirements).map_err(CliError::file(&requirements))?;
+        fs::write(&requirements, self.requirements.as_bytes()).map_err(CliError::file(&requirements))?;
         let mut install = Command::new(folder.join("bin/python3"));
         install
             .args(["-I", "-m", "pip", "install"])
@@ -186,6 +232,14 @@ impl Libraries {
             }
             work.check()
         })?;
+        let locked = self.locked_packages();
+        let is_unlocked = |name: &&str| !locked.iter().any(|pin| pin.starts_with(&format!("{name}==")));
+        let installers: Vec<&str> = ["setuptools", "pip"].into_iter().filter(is_unlocked).collect();
+        if self.is_exact && !installers.is_empty() {
+            let mut remove = Command::new(folder.join("bin/python3"));
+            remove.args(["-I", "-m", "pip", "uninstall", "--yes"]).args(installers);
+            run(remove, folder, "check the directory's permissions", || work.check())?;
+        }
         // Under root, a job's script runs as another user, which must be able to read the libraries.
         let mut publish = Command::new("chmod");
         publish.args(["-R", "go+rX"]).arg(folder);
@@ -198,7 +252,7 @@ impl Libraries {
         let is_reached = |(name, version): &(&str, &str)| log.contains(&format!("{name}=={version}"));
         let mut steps = Vec::new();
         for ((name, _), number) in self.pins().take_while(is_reached).zip(1..) {
-            if self.names.contains(&name) {
+            if self.is_exact || self.names.contains(&name) {
                 steps.push(format!("  downloading {name} (package {number} of {total})"));
             }
             if number == total {
@@ -261,11 +315,11 @@ mod tests {
     #[test]
     fn progress_follows_the_pip_log() {
         let libraries = Libraries {
-            requirements: "# a==0\nnumpy==2.0 \\\n    --hash=sha256:00\npandas==3.1 \\\n    --hash=sha256:11\n",
+            requirements: "# a==0\nnumpy==2.0 \\\n    --hash=sha256:00\npandas==3.1 \\\n    --hash=sha256:11\n".into(),
             names: &["pandas"],
             oldest_python: 11,
-            download_mb: 1,
-            allows_user_site: false,
+            download_mb: None,
+            is_exact: false,
         };
         assert_eq!(libraries.pinned_versions(), ["3.1"]);
         let mut log = "Collecting numpy==2.0\n  Downloading numpy-2.0.whl\n".to_owned();
