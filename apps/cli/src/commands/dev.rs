@@ -15,7 +15,7 @@ use std::{
 };
 
 use ::agent::{Agent, Settings};
-use client::Profiles;
+use client::{Events, Profiles, Range, Service};
 use crypto::age::Identity;
 use futures_util::future::{join_all, select_all};
 use operations::data::input_version::grant_of_file;
@@ -38,6 +38,7 @@ use toolkit::{
     query_engine::QUERY_ENGINE,
 };
 use web_ui::{AnalysisDryRun, SampleAnalysis, SimulatedParty, Simulation};
+use workflows::jobs::Lock;
 
 use crate::{
     commands::{
@@ -61,6 +62,8 @@ const DEFAULT_PARTY: &str = "ada";
 const AGENT_PORT: u16 = 8290;
 const CERTIFICATE_VALIDITY_DAYS: u32 = 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const ANNOUNCEMENT_INTERVAL: Duration = Duration::from_millis(100);
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Run a workload locally in a simulated clean room
 ///
@@ -109,6 +112,13 @@ pub(crate) struct DevArgs {
     /// Run the built-in job runner instead of your own workload
     #[arg(long, conflicts_with = "answers")]
     jobs: bool,
+    /// Libraries of the job runner: `standard`, `ml` or a hash-pinned lock file [default: standard]
+    #[arg(long, value_name = "NAME|FILE", requires = "jobs", conflicts_with = "answers")]
+    environment: Option<PathBuf>,
+    /// Allow jobs with an output that only one party can read. That party is the second owner in --data, who then
+    /// reviews each output after the others
+    #[arg(long, requires = "jobs", conflicts_with = "answers")]
+    allow_private_outputs: bool,
     /// Port for the sidecar API [default: 8300, or a free port when running a command]
     #[arg(long, env = "GOVERNANCE_PORT", value_name = "PORT")]
     port: Option<u16>,
@@ -120,10 +130,24 @@ pub(crate) struct DevArgs {
     program: Vec<std::ffi::OsString>,
 }
 
+impl DevArgs {
+    /// Returns the party that can receive private outputs. It must review last, which only one party can do.
+    fn private_recipient(&self) -> Option<&str> {
+        let mut owners = self.data.iter().map(|data| data.owner.as_str());
+        let first = owners.next().filter(|_| self.allow_private_outputs)?;
+        owners.find(|owner| *owner != first)
+    }
+}
+
 pub(crate) async fn run(args: &DevArgs, context: &Context) -> Result {
     let mut parties = options::parties(&args.data, &args.secret, DEFAULT_PARTY)?;
     if args.answers {
         parties = room::with_default_parties(parties);
+    }
+    if args.allow_private_outputs && args.private_recipient().is_none() {
+        return Err(CliError::Argument(
+            "--allow-private-outputs needs --data from two owners".into(),
+        ));
     }
     let mut machine = DevEnvironment {
         place: WorkingDirectory::new(args.dir.as_deref(), "cgs-dev-")?,
@@ -191,7 +215,10 @@ impl DevEnvironment {
             false => None,
         };
         let runner = match args.jobs {
-            true => Some(job_runner::install(&sources, context.reporter()).await?),
+            true => {
+                let lock = Lock::select(args.environment.as_deref()).map_err(CliError::Argument)?;
+                Some(job_runner::install(&lock, &sources, context.reporter()).await?)
+            }
             false => None,
         };
         let data = self.data_directory();
@@ -210,6 +237,9 @@ impl DevEnvironment {
         self.start_room(&trial, &data, answers.as_ref()).await?;
         if let Some(runner) = &runner {
             self.start_runner(runner, &trial)?;
+            if args.environment.is_some() {
+                self.wait_for_announcement(service.first()?).await?;
+            }
         }
         let sample = match &answers {
             Some(engine) => self.start_sample(&service, &tables?, engine).await?,
@@ -280,6 +310,30 @@ impl DevEnvironment {
         let running = RunningWorkload::start(runner, &arguments, &room.directory, room.port)?;
         self.workloads.push(running);
         Ok(())
+    }
+
+    /// Waits until the job runner has announced its environment, because an earlier job would default to `standard`.
+    async fn wait_for_announcement(&mut self, service: &Service) -> Result {
+        let announced = async {
+            let which = Events {
+                id: Some("jobs"),
+                scope: None,
+            };
+            while service
+                .events(CONTRACT, which, Range::default())?
+                .all()
+                .await?
+                .is_empty()
+            {
+                self.workloads
+                    .iter_mut()
+                    .try_for_each(RunningWorkload::require_running)?;
+                tokio::time::sleep(ANNOUNCEMENT_INTERVAL).await;
+            }
+            Ok(())
+        };
+        let waited = tokio::time::timeout(ANNOUNCEMENT_TIMEOUT, announced).await;
+        waited.map_err(|_| CliError::Node("the job runner did not become ready".into()))?
     }
 
     /// Starts the clean room of the contract `sample`, while the first two parties publish its tables.
@@ -360,7 +414,10 @@ impl DevEnvironment {
         let sample_budgets = [sample::BUDGET.to_owned()];
         let workload = match (args.answers, args.jobs) {
             (true, _) => DevWorkload::QueryEngine,
-            (_, true) => DevWorkload::JobRunner,
+            (_, true) => match args.private_recipient() {
+                Some(recipient) => DevWorkload::PrivateJobs { recipient },
+                None => DevWorkload::JobRunner,
+            },
             _ => DevWorkload::Own,
         };
         let contract = |id, budgets| DevContract { id, budgets, workload };

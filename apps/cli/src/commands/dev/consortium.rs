@@ -8,7 +8,7 @@ use operations::{
     local_service::{self, ISSUER},
     terms::parse,
 };
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use toolkit::{
     error::{CliError, Result, usage},
     members::MemberDirectory,
@@ -21,15 +21,19 @@ pub(super) struct DevContract<'a> {
     pub(super) id: &'a str,
     /// The budgets, in the format of `cgs contract create --budget`.
     pub(super) budgets: &'a [String],
-    pub(super) workload: DevWorkload,
+    pub(super) workload: DevWorkload<'a>,
 }
 
 /// What a contract's clean room runs.
 #[derive(Clone, Copy)]
-pub(super) enum DevWorkload {
+pub(super) enum DevWorkload<'a> {
     Own,
     QueryEngine,
     JobRunner,
+    /// The job runner, with private outputs for the party that has this name.
+    PrivateJobs {
+        recipient: &'a str,
+    },
 }
 
 pub(super) struct Party {
@@ -52,7 +56,7 @@ impl DevConsortium {
         Ok(&party.ok_or_else(missing)?.service)
     }
 
-    fn first(&self) -> Result<&Service> {
+    pub(super) fn first(&self) -> Result<&Service> {
         let party = self
             .parties
             .first()
@@ -124,14 +128,22 @@ impl DevConsortium {
         let budgets = budgets.collect::<Result<Vec<_>, _>>()?;
         let ids: Vec<&str> = self.parties.iter().map(|party| party.id.as_str()).collect();
         let recipients: Vec<Value> = ids.iter().map(|id| json!({ "id": id, "idType": "member" })).collect();
+        let mut terms = Map::from_iter([("parties".into(), json!(ids)), ("budgets".into(), json!(budgets))]);
         let (text, results) = match contract.workload {
             DevWorkload::QueryEngine => room::contract(&recipients, ids.first()),
-            DevWorkload::JobRunner => jobs::contract(&recipients, &ids),
+            DevWorkload::JobRunner => jobs::contract(&recipients, &ids, &ids),
+            DevWorkload::PrivateJobs { recipient } => {
+                terms.insert("privateOutputs".into(), true.into());
+                let others = self.parties.iter().filter(|party| party.name != recipient);
+                let first: Vec<&str> = others.map(|party| party.id.as_str()).collect();
+                jobs::contract(&recipients, &ids, &first)
+            }
             DevWorkload::Own => {
                 let results = json!({ "reviewers": ids, "needs": 1, "recipients": recipients });
                 (json!({ "purpose": "local testing" }), results)
             }
         };
-        Ok((text, json!({ "parties": ids, "budgets": budgets, "results": results })))
+        terms.insert("results".into(), results);
+        Ok((text, terms.into()))
     }
 }

@@ -15,10 +15,10 @@ Every party reviews each output before it is released to all parties.
 This contract is for testing on a single machine.
 ";
 
-/// Returns the contract's text and its terms for results: all parties must approve a result, in any order.
-pub(super) fn contract(recipients: &[Value], parties: &[&str]) -> (Value, Value) {
+/// Returns the contract's text and its terms for results: all parties must approve a result.
+pub(super) fn contract(recipients: &[Value], parties: &[&str], first_reviewers: &[&str]) -> (Value, Value) {
     let results = json!({
-        "reviewers": parties, "needs": parties.len(), "recipients": recipients, "firstReviewers": parties,
+        "reviewers": parties, "needs": parties.len(), "recipients": recipients, "firstReviewers": first_reviewers,
     });
     (CONTRACT_TEXT.into(), results)
 }

@@ -11,7 +11,10 @@ use toolkit::{
     members::MemberDirectory,
     output::{confirmation, one_line, visible},
 };
-use workflows::jobs::{ApprovalFacts, Baseline, Catalogue, JobVersion, VersionState, changed_facts, visible_script};
+use workflows::jobs::{
+    ApprovalFacts, Baseline, Catalogue, FileChangeKind, JobVersion, VersionState, changed_facts, changed_files,
+    visible_script,
+};
 
 use super::{options::JobName, text};
 use crate::{
@@ -28,7 +31,7 @@ use crate::{
 /// terminal, it signs nothing unless you pass --unread.
 ///
 ///   cgs job approve study train
-///   cgs job approve study train --version 2 --reject
+///   cgs job approve study train --version 2 --reject --reason "line 12 prints rows"
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct ApproveArgs {
@@ -37,6 +40,9 @@ pub(crate) struct ApproveArgs {
     /// Reject this version instead of approving it
     #[arg(long)]
     reject: bool,
+    /// Tell the author why you reject the job; the text is public in the ledger
+    #[arg(long, value_name = "TEXT", requires = "reject")]
+    reason: Option<String>,
     #[command(flatten)]
     unread: ReviewArgs,
 }
@@ -71,12 +77,13 @@ pub(super) async fn approve(args: &ApproveArgs, context: &Context) -> Result {
                 }
                 review.show_before_signing(args.unread.is_required(), session, context)?;
             }
-            let (ballot, done) = if args.reject {
-                (UserBallot::Rejected, "rejected")
+            let done = if args.reject {
+                version.reject(session, &version.digest, args.reason.as_deref()).await?;
+                "rejected"
             } else {
-                (UserBallot::Accepted, "approved")
+                version.decide(session, &version.digest, UserBallot::Accepted).await?;
+                "approved"
             };
-            version.decide(session, &version.digest, ballot).await?;
             let after = JobVersion::read(session, &version.contract, &version.document.id).await?;
             let after = after.as_ref().unwrap_or(version);
             context.show(&after.to_json(), || {
@@ -200,27 +207,38 @@ impl JobReview {
     }
 
     fn to_json(&self) -> Value {
+        let definition = &self.version.definition;
         let mut value = self.version.to_json();
-        files::extend(&mut value, "", json!({ "script": self.version.definition.script }));
+        files::extend(
+            &mut value,
+            "",
+            json!({ "script": definition.script, "files": definition.source_files() }),
+        );
         files::extend(&mut value, "", json!(self.facts));
         let baseline = self.baseline.as_ref().map(|baseline| {
             json!({
                 "version": baseline.version.number,
                 "isSignedByViewer": baseline.is_signed_by_viewer,
                 "diff": self.script_diff(&baseline.version),
+                "files": changed_files(&baseline.version.definition, definition),
             })
         });
         files::extend(&mut value, "", json!({ "baseline": baseline }));
         value
     }
 
-    /// The script comes first, so that a long script cannot push the facts and warnings off the screen.
+    /// The files come first, so that long files cannot push the facts and warnings off the screen.
     fn to_text(&self) -> String {
-        let mut parts = vec![format!(
-            "Script of {}:\n{}",
-            text::label(&self.version),
-            text::numbered(&self.version.definition.script)
-        )];
+        let job = text::label(&self.version);
+        let mut parts = Vec::new();
+        for file in self.version.definition.source_files() {
+            let heading = match (file.is_main, &self.version.definition.job.main) {
+                (true, None) => format!("Script of {job}"),
+                (true, Some(main)) => format!("Script {main} of {job}"),
+                (false, _) => format!("File {}", file.path),
+            };
+            parts.push(format!("{heading}:\n{}", text::numbered(&file.text)));
+        }
         parts.extend(self.baseline.as_ref().map(|baseline| self.changes(baseline)));
         let mut table = text::summary(&self.version, &self.people);
         table.append(&text::facts(&self.facts.facts));
@@ -237,11 +255,24 @@ impl JobReview {
             let facts = facts.iter();
             lines.extend(facts.map(|fact| format!("{sign}{}: {}", fact.label.to_lowercase(), one_line(&fact.text))));
         }
-        let diff = self.script_diff(old);
-        if diff.is_empty() {
-            lines.push("The script is unchanged.".into());
+        let is_project = old.definition.job.main.is_some() || self.version.definition.job.main.is_some();
+        let changed = changed_files(&old.definition, &self.version.definition);
+        match (changed.is_empty(), is_project) {
+            (true, false) => lines.push("The script is unchanged.".into()),
+            (true, true) => lines.push("No file has changed.".into()),
+            (false, false) => lines.extend(self.script_diff(old).lines().map(str::to_owned)),
+            (false, true) => {
+                for file in changed {
+                    let verb = match file.change {
+                        FileChangeKind::Added => "Added",
+                        FileChangeKind::Removed => "Removed",
+                        FileChangeKind::Changed => "Changed",
+                    };
+                    lines.push(format!("{verb} {}", file.path));
+                    lines.extend(file.diff.lines().map(str::to_owned));
+                }
+            }
         }
-        lines.extend(diff.lines().map(str::to_owned));
         format!("Changes since {}:\n  {}\n", baseline.label(), lines.join("\n  "))
     }
 

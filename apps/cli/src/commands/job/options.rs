@@ -1,6 +1,9 @@
 //! Arguments that several `cgs job` commands share.
 
+use std::path::Path;
+
 use protocol::jobs::JobLimits;
+use workflows::jobs::{FileSelection, PrivateOutputOption, Script};
 
 /// Selects a version of a job.
 #[derive(Debug, clap::Args)]
@@ -12,6 +15,36 @@ pub(crate) struct JobName {
     /// Version number of the job, as listed by `cgs job list`
     #[arg(long = "version", id = "number", value_name = "N")]
     pub(super) version: Option<u32>,
+}
+
+/// The code of a job, and the files that it writes for one party.
+#[derive(Debug, clap::Args)]
+pub(super) struct ProjectArgs {
+    /// Script or notebook to run, in the project's top directory [default: main.py, or the only one]
+    #[arg(long, value_name = "FILE")]
+    main: Option<String>,
+    /// File or subdirectory of the project to make public with its Python files; can be repeated
+    #[arg(long, value_name = "PATH")]
+    include: Vec<String>,
+    /// Output file that only one party can read, such as model.json=birch:200KiB. To propose it for another party,
+    /// append :KEY from that party's `cgs job key`; can be repeated
+    #[arg(long = "private-output", value_name = "FILE=MEMBER:SIZE")]
+    pub(super) private_outputs: Vec<PrivateOutputOption>,
+}
+
+impl ProjectArgs {
+    pub(super) fn read(&self, path: &Path) -> Result<Script, String> {
+        // A shell completes paths from the working directory, so those are accepted too.
+        let relative = |file: &String| match Path::new(file).strip_prefix(path) {
+            Ok(inside) if !path.join(file).exists() => inside.display().to_string(),
+            _ => file.clone(),
+        };
+        let selection = FileSelection {
+            main: self.main.as_ref().map(relative),
+            include: self.include.iter().map(relative).collect(),
+        };
+        Script::read_project(path, &selection)
+    }
 }
 
 /// The resources that one run can use.
@@ -30,7 +63,7 @@ pub(super) struct LimitArgs {
     /// Space for the files that the script writes, in MiB
     #[arg(long, value_name = "N", default_value_t = JobLimits::default().scratch_mib)]
     scratch_mib: u64,
-    /// Size of the output files and logs together, in KiB
+    /// Size of the output files and logs together, without private outputs, in KiB
     #[arg(long, value_name = "N", default_value_t = JobLimits::default().output_kib)]
     output_kib: u64,
 }

@@ -5,33 +5,48 @@ use std::path::PathBuf;
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
-    files,
+    files, job_check,
     members::MemberDirectory,
 };
-use workflows::jobs::{ApprovalFacts, InputName, JobOptions, NewJob, Parameter, Script, StoreChoice, parse_parameters};
+use workflows::jobs::{
+    ApprovalFacts, EnvironmentChoice, InputName, JobOptions, Lock, Parameter, PreparedJob, StoreChoice,
+    parse_parameters,
+};
 
-use super::{approval, options::LimitArgs, text};
+use super::{
+    approval,
+    options::{LimitArgs, ProjectArgs},
+    text,
+};
 use crate::context::Context;
 
-/// Propose a Python or SQL script to the owners of its inputs
+/// Propose a script, a notebook or a project to the owners of its inputs
 ///
 /// Each input's owner must approve the exact script, inputs, parameter ranges, limits and number of
 /// runs. Proposing a job does not approve it, even if you own an input. Proposing a changed job under
-/// the same name creates its next version.
+/// the same name creates its next version. A syntax error or a missing library is refused.
 ///
-/// The script and the parameters are recorded in the ledger, where everyone with a copy can read them
-/// for ever. Do not put secrets or data in them.
+/// The code and the parameters are recorded in the ledger, where everyone with a copy can read them
+/// for ever. Do not put secrets or data in them. The code consists of a notebook's code cells, and of
+/// a directory's Python files and whatever you add with --include.
 ///
 ///   cgs job propose study train.py --input ada/patients --input birch/claims
 ///   cgs job propose study overlap.sql --input ada/patients --parameter youngest=18..90 --runs 5
 ///   cgs job propose study score.py --input ada/cases --code-input birch/model
+///   cgs job propose study project --main train.py --environment ml --input ada/patients
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct ProposeArgs {
     /// Contract ID
     contract: String,
-    /// Script file, ending in .py or .sql
+    /// Script (.py or .sql), notebook (.ipynb) or project directory
     script: PathBuf,
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Libraries: `standard`, `ml` or a hash-pinned lock file [default: the environment that the contract's runner
+    /// announced, or else `standard`]
+    #[arg(long, value_name = "NAME|FILE")]
+    environment: Option<PathBuf>,
     /// Granted data set that the script reads, in the version that is granted now; can be repeated
     #[arg(long, value_name = "OWNER/NAME")]
     input: Vec<InputName>,
@@ -62,7 +77,7 @@ pub(crate) struct ProposeArgs {
 }
 
 pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
-    let script = Script::read(&args.script).map_err(CliError::Argument)?;
+    let script = args.project.read(&args.script).map_err(CliError::Argument)?;
     let options = JobOptions {
         name: args.name.clone(),
         title: args.title.clone(),
@@ -73,6 +88,11 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
         runs: args.runs,
         limits: args.limits.limits(),
         store: args.store.clone(),
+        environment: match &args.environment {
+            Some(chosen) => EnvironmentChoice::Lock(Lock::select(Some(chosen)).map_err(CliError::Argument)?),
+            None => EnvironmentChoice::Announced,
+        },
+        private_outputs: args.project.private_outputs.clone(),
     };
     for (name, parameter) in &options.parameters {
         if lists_numbers(parameter) {
@@ -85,7 +105,11 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
     context
         .online(async |session| {
             let people = MemberDirectory::new(session.members().await?);
-            let job = NewJob::prepare(session, &args.contract, script, &options).await?;
+            let PreparedJob { job, notes, .. } =
+                job_check::prepare(session, &args.contract, script, &options, Some(context.reporter())).await?;
+            for note in &notes {
+                context.note(format!("note: {note}"));
+            }
             let facts = ApprovalFacts::of_definition(session, &args.contract, &job.definition, people.names()).await?;
             let proposed = job.propose(session).await?;
             let version = &proposed.version;
@@ -94,7 +118,7 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
                 approval::record_read(version, session, context)?;
             }
             let mut value = version.to_json();
-            files::extend(&mut value, "", json!({ "isNew": proposed.is_new }));
+            files::extend(&mut value, "", json!({ "isNew": proposed.is_new, "notes": notes }));
             context.show(&value, || {
                 let job = text::label(version);
                 let done = if proposed.is_new {

@@ -1,6 +1,7 @@
 //! `cgs job try`: runs a script on local files, with the job runner's own code.
 
 use std::{
+    collections::BTreeMap,
     ffi::OsString,
     fs,
     path::{Path, PathBuf},
@@ -8,23 +9,27 @@ use std::{
 };
 
 use process::signals::stop_requested;
+use protocol::jobs::PrivateOutput;
 use serde_json::{Map, Value, json};
 use toolkit::{
     error::{CliError, Result, argument, bail},
-    job_runner::JOB_RUNNER,
+    job_runner::{self, JOB_RUNNER},
     program::Program,
 };
-use workflows::jobs::{InputName, Script, format_of, guess_value, identifiers, parse_parameters, split_assignment};
+use workflows::jobs::{
+    InputName, Lock, Script, format_of, guess_value, identifiers, parse_parameters, split_assignment, unpacking_note,
+    unresolved_private_outputs,
+};
 
-use super::options::LimitArgs;
+use super::options::{LimitArgs, ProjectArgs};
 use crate::context::Context;
 
 /// Run a script on sample files on this machine
 ///
-/// Runs a Python or SQL script with the same libraries, sandbox and limits as a job, and needs no
-/// service. Give each input the name that you will use for `cgs job propose`, and a sample file in the
-/// same format. The command prints the script's log, and writes the files that a reviewer would get.
-/// It exits with code 1 if the script does not succeed.
+/// Runs a script, a notebook or a project with the same libraries, sandbox and limits as a job, and
+/// needs no service. Give each input the name that you will use for `cgs job propose`, and a sample file
+/// or directory in the same format. The command prints the script's log and peak memory, and writes its
+/// output files. It exits with code 1 if the script does not succeed.
 ///
 /// This requires Python 3.11 or later. The libraries are installed automatically if they are missing.
 /// If the sandbox is unavailable, for example without bubblewrap, cgs warns and runs the script
@@ -32,12 +37,18 @@ use crate::context::Context;
 ///
 ///   cgs job try train.py --input ada/patients=sample.csv
 ///   cgs job try overlap.sql --input ada/patients=a.csv --input birch/claims=b.csv --set youngest=60
+///   cgs job try project --main score.py --environment ml --input birch/model=model
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct TryArgs {
-    /// Python (.py) or SQL (.sql) file
+    /// Script (.py or .sql), notebook (.ipynb) or project directory
     script: PathBuf,
-    /// Input, and the file that stands in for it; can be repeated
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Libraries: `standard`, `ml` or a hash-pinned lock file [default: standard]
+    #[arg(long, value_name = "NAME|FILE")]
+    environment: Option<PathBuf>,
+    /// Input, and the file or directory that stands in for it; can be repeated
     #[arg(long = "input", value_name = "OWNER/NAME=FILE", value_parser = parse_input)]
     inputs: Vec<(InputName, PathBuf)>,
     /// Range that you will propose for a parameter, so that its value has the same type as in a run; can be repeated
@@ -54,15 +65,22 @@ pub(crate) struct TryArgs {
 }
 
 pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
-    let script = Script::read(&args.script).map_err(CliError::usage)?;
+    let script = args.project.read(&args.script).map_err(CliError::usage)?;
+    let lock = Lock::select(args.environment.as_deref()).map_err(CliError::Argument)?;
     let options = args.runner_options()?;
-    // The runner gets the text that a proposal would contain, whatever the file's encoding and line endings.
+    args.require_separate_samples(&script)?;
+    for note in args.notes(&script)? {
+        context.note(format!("note: {note}"));
+    }
+    // The runner gets the text that a proposal would contain, whatever the files' encoding and line endings.
+    let mut project = job_runner::project_fields(&script);
+    project.insert("privateOutputs".into(), json!(args.private_outputs()?));
     let directory = tempfile::Builder::new().prefix("cgs-job-").tempdir()?;
-    let copy = directory.path().join(args.script.file_name().unwrap_or_default());
-    fs::write(&copy, &script.text).map_err(CliError::file(&copy))?;
-    let runner = JOB_RUNNER
-        .install(&directory.path().join("python"), context.reporter())
-        .await?;
+    // The runner names a single script after this file.
+    let name = Some(script.default_name.as_str()).filter(|name| !name.is_empty());
+    let copy = directory.path().join(format!("{}.json", name.unwrap_or("script")));
+    fs::write(&copy, Value::Object(project).to_string()).map_err(CliError::file(&copy))?;
+    let runner = job_runner::set_up(&lock, &directory.path().join("python"), context.reporter()).await?;
     let mut command = runner.command();
     command.arg("try").arg(&copy).args(options).stdin(Stdio::null());
     command.args(context.output.is_json().then_some("--json"));
@@ -87,7 +105,13 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
 impl TryArgs {
     /// Checks the arguments, and returns them as options of `python3 -m cgs_jobs try`.
     fn runner_options(&self) -> Result<Vec<OsString>> {
-        let limits = self.limits.limits();
+        let mut limits = self.limits.limits();
+        limits.check().map_err(CliError::Argument)?;
+        limits.output_kib += self
+            .private_outputs()?
+            .values()
+            .map(PrivateOutput::archive_kib)
+            .sum::<u64>();
         limits.check().map_err(CliError::Argument)?;
         let values = self.typed_values()?;
         let mut options = vec![
@@ -95,12 +119,9 @@ impl TryArgs {
             format!("--parameters={}", Value::Object(values)).into(),
             with_path("--to=", &self.to),
         ];
-        let names: Vec<InputName> = self.inputs.iter().map(|(name, _)| name.clone()).collect();
-        let identifiers = identifiers(&names).map_err(CliError::Argument)?;
-        for (identifier, (name, file)) in identifiers.iter().zip(&self.inputs) {
+        for (identifier, (name, file)) in self.identifiers()?.iter().zip(&self.inputs) {
             let format = if file.is_dir() {
-                let files = operations::data::folder::Folder::new(file, false)?.files()?;
-                crypto::dataset::format_of_parts(files.iter().filter_map(|file| file.to_str()))
+                String::new()
             } else if file.is_file() {
                 format_of(&file.to_string_lossy())
             } else {
@@ -110,6 +131,43 @@ impl TryArgs {
             options.push(with_path(&format!("--input={identifier}{dot}{format}="), file));
         }
         Ok(options)
+    }
+
+    fn identifiers(&self) -> Result<Vec<String>> {
+        let names: Vec<InputName> = self.inputs.iter().map(|(name, _)| name.clone()).collect();
+        identifiers(&names).map_err(CliError::Argument)
+    }
+
+    fn private_outputs(&self) -> Result<BTreeMap<String, PrivateOutput>> {
+        unresolved_private_outputs(&self.project.private_outputs).map_err(CliError::Argument)
+    }
+
+    fn notes(&self, script: &Script) -> Result<Vec<String>> {
+        let mut notes = Vec::new();
+        if let Some(main) = &script.main {
+            let others: Vec<&str> = script.files.keys().map(String::as_str).collect();
+            notes.push(format!("A proposal would publish {main}, {}.", others.join(", ")));
+        }
+        notes.extend(script.left_out_note());
+        for (identifier, (_, file)) in self.identifiers()?.iter().zip(&self.inputs) {
+            notes.extend(unpacking_note(identifier, &format_of(&file.to_string_lossy())));
+        }
+        Ok(notes)
+    }
+
+    /// Fails if a proposal of this project would publish a sample, such as a code input that lies among its modules.
+    fn require_separate_samples(&self, script: &Script) -> Result {
+        let project = self.script.canonicalize().map_err(CliError::file(&self.script))?;
+        for (name, sample) in &self.inputs {
+            let sample = sample.canonicalize().map_err(CliError::file(sample))?;
+            if let Some(file) = script.files.keys().find(|file| project.join(file).starts_with(&sample)) {
+                return Err(argument!(
+                    "--input {name}: {file} is also part of the project, so a proposal would publish it. Move the \
+                     sample out of the project's directory"
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn typed_values(&self) -> Result<Map<String, Value>> {

@@ -3,7 +3,7 @@
 use std::{
     env,
     ffi::{OsStr, OsString},
-    fs::{self, DirBuilder, File},
+    fs::{self, DirBuilder, File, TryLockError},
     io::{self, IsTerminal as _},
     os::unix::{fs::DirBuilderExt as _, process::CommandExt as _},
     path::{self, Path, PathBuf},
@@ -22,12 +22,16 @@ use toolkit::{
     python::{PythonWorkload, data_folder},
     query_engine::QUERY_ENGINE,
 };
+use workflows::jobs::Lock;
 
 use super::signals::Signals;
 use crate::context::Context;
 
 /// Time allowed for the workload to exit after a signal, which is also the default in Kubernetes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Maximum number of job runners for one contract that can use the default work directories.
+const MAX_DEFAULT_RUNNERS: usize = 256;
 
 /// Prefixes of the environment variables that a workload does not inherit. They select the operator's profile and keys,
 /// configure the sidecar, or sign in to a cloud or a vault with the identity of the operator or the machine.
@@ -64,6 +68,9 @@ pub(super) struct WorkloadArgs {
     /// Run the built-in job runner instead of your own command
     #[arg(long)]
     jobs: bool,
+    /// Libraries of the job runner: `standard`, `ml` or a hash-pinned lock file [default: standard]
+    #[arg(long, value_name = "NAME|FILE", conflicts_with_all = ["answers", "program"])]
+    environment: Option<PathBuf>,
     /// Directory for the encrypted outputs of jobs that were proposed with `--store host`
     #[arg(long, value_name = "DIR", conflicts_with_all = ["answers", "program"])]
     output_dir: Option<PathBuf>,
@@ -221,35 +228,14 @@ impl Workload {
 
 impl WorkloadKind {
     async fn built_in(args: &WorkloadArgs, contract: &str, context: &Context) -> Result<Self> {
-        // The directory outlasts the run, because the workload counts its attempts at each question there.
-        let directory = match &args.work_dir {
-            Some(directory) => path::absolute(directory)?,
-            None => {
-                let profile = context.profiles()?.load(&context.profile()?)?;
-                data_folder("room", &format!("{} {contract}", profile.url))?
-            }
-        };
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
-        created.map_err(CliError::file(&directory))?;
-        let (package, lock) = match args.jobs {
-            true => (&job_runner::JOB_RUNNER, "jobs-room.lock"),
-            false => (&QUERY_ENGINE, "answers-room.lock"),
-        };
-        let file = directory.join(lock);
-        let lock = File::create(&file).map_err(CliError::file(&file))?;
-        lock.try_lock().map_err(|why| {
-            usage!(
-                "cannot lock {}: {why}. Stop {} that uses this directory, or choose a different --work-dir",
-                directory.display(),
-                package.title
-            )
-        })?;
+        let environment = Lock::select(args.environment.as_deref()).map_err(CliError::Argument)?;
+        let (directory, lock) = lock_work_directory(args, contract, context)?;
         let output_dir = args.output_dir.as_deref().map(path::absolute).transpose()?;
         output_dir.as_deref().map(make_directory).transpose()?;
         let workload = match args.jobs {
-            true => job_runner::install(&directory.join("jobs-runner"), context.reporter()).await?,
+            true => job_runner::install(&environment, &directory.join("jobs-runner"), context.reporter()).await?,
             false => {
-                package
+                QUERY_ENGINE
                     .install(&directory.join("answers-engine"), context.reporter())
                     .await?
             }
@@ -261,6 +247,45 @@ impl WorkloadKind {
             _lock: lock,
         })
     }
+}
+
+/// Creates and locks a built-in workload's directory. It outlasts the run, because the workload keeps its identity and
+/// counts its attempts there. Each further job runner takes the first free default directory.
+fn lock_work_directory(args: &WorkloadArgs, contract: &str, context: &Context) -> Result<(PathBuf, File)> {
+    let first = match &args.work_dir {
+        Some(directory) => path::absolute(directory)?,
+        None => {
+            let profile = context.profiles()?.load(&context.profile()?)?;
+            data_folder("room", &format!("{} {contract}", profile.url))?
+        }
+    };
+    let (package, name) = match args.jobs {
+        true => (&job_runner::JOB_RUNNER, "jobs-room.lock"),
+        false => (&QUERY_ENGINE, "answers-room.lock"),
+    };
+    let numbers = (2..=MAX_DEFAULT_RUNNERS).filter(|_| args.jobs && args.work_dir.is_none());
+    let further = numbers.map(|number| first.with_extension(number.to_string()));
+    for directory in [first.clone()].into_iter().chain(further) {
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+        created.map_err(CliError::file(&directory))?;
+        let file = directory.join(name);
+        let lock = File::create(&file).map_err(CliError::file(&file))?;
+        match lock.try_lock() {
+            Ok(()) if !(args.jobs && has_live_runner(&directory)) => return Ok((directory, lock)),
+            Ok(()) | Err(TryLockError::WouldBlock) => {}
+            Err(TryLockError::Error(why)) => return Err(CliError::file(&file)(why)),
+        }
+    }
+    Err(usage!(
+        "cannot lock {}. Stop {} that uses this directory, or choose a different --work-dir",
+        first.display(),
+        package.title
+    ))
+}
+
+/// A job runner finishes its script even if the `cgs room run` that started it was killed.
+fn has_live_runner(directory: &Path) -> bool {
+    File::open(directory.join("jobs-room/lock")).is_ok_and(|lock| lock.try_lock().is_err())
 }
 
 fn is_withheld(name: &OsStr) -> bool {
