@@ -280,12 +280,12 @@ impl RequestFilter for FormAuthorization {
     }
 }
 
-/// Returns whether a form withdraws consent, one of the member's own proposals, or software that a single party can
-/// stop. Such forms must not wait for approval, because clean rooms would keep receiving keys in the meantime.
+/// Returns whether a form cancels a run, or withdraws consent, one of the member's own proposals, or software that a
+/// single party can stop. Such forms must not wait for approval, because clean rooms would continue in the meantime.
 fn only_stops(desk: &Desk, act: FormPermission, form: &str, fields: &[Field]) -> bool {
     match (act, choice(act, form, fields)) {
         (FormPermission::Consent, choice) => choice == Some("off"),
-        (FormPermission::Proposals, Some("withdraw")) => true,
+        (FormPermission::Proposals, Some("withdraw")) | (FormPermission::Ask, Some("cancel")) => true,
         // Inspect `actions` only for the proposal form. Other forms ignore that field, so its content says nothing
         // about what they sign.
         (FormPermission::Proposals, _) if form == PROPOSE_FORM_PATH => {

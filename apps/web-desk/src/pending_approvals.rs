@@ -26,8 +26,8 @@ use crate::{
 pub(crate) const APPROVALS_PATH: &str = "/desk/requests";
 /// Maximum number of pending approvals. Further requests are rejected.
 const MAX_PENDING: usize = 100;
-/// Maximum size of a form that can be held for approval.
-const MAX_FORM_BYTES: usize = 256 << 10;
+/// Maximum size of a form that can be held for approval. It fits the largest job, whose files are escaped as JSON.
+const MAX_FORM_BYTES: usize = 640 << 10;
 const MAX_LIST_BYTES: u64 = 32 << 20;
 /// Seconds after which a pending approval expires (two weeks).
 const MAX_AGE: i64 = 14 * 24 * 3600;
@@ -120,9 +120,10 @@ impl ApprovalRequest {
     /// Returns the reason that the other parties will see. Returns `None` for forms that ignore a `reason` field.
     pub(crate) fn reason(&self) -> Option<&str> {
         let has_reason = match self.act {
-            FormPermission::Votes | FormPermission::Proposals => {
-                !self.form.starts_with("/ui/user-documents/") && self.choice() != Some("withdraw")
+            FormPermission::Votes | FormPermission::Proposals if self.form.starts_with("/ui/user-documents/") => {
+                self.choice() == Some("no")
             }
+            FormPermission::Votes | FormPermission::Proposals => self.choice() != Some("withdraw"),
             act => act == FormPermission::Results,
         };
         self.field("reason").filter(|_| has_reason)
@@ -171,6 +172,7 @@ pub(crate) fn choice<'a>(act: FormPermission, form: &'a str, fields: &'a [Field]
         FormPermission::Consent => field(fields, "to"),
         FormPermission::Results => Some(step).filter(|step| ["approve", "reject"].contains(step)),
         FormPermission::Proposals => Some(step).filter(|step| *step == "withdraw"),
+        FormPermission::Ask => Some(step).filter(|step| *step == "cancel"),
         _ => None,
     }
 }
@@ -456,6 +458,14 @@ mod tests {
             ..one.clone()
         };
         assert_eq!(with_reason.reason(), Some("so"));
+        for (vote, expected) in [("no", Some("so")), ("yes", None)] {
+            let on_job = ApprovalRequest {
+                form: "/ui/user-documents/a.train.job-1/vote".into(),
+                fields: vec![("vote".into(), vote.into()), ("reason".into(), "so".into())],
+                ..one.clone()
+            };
+            assert_eq!(on_job.reason(), expected);
+        }
         let of_consent = ApprovalRequest {
             act: FormPermission::Consent,
             ..with_reason

@@ -272,6 +272,9 @@ struct SignedDecision {
     /// Digest of the document as the page showed it.
     seen: String,
     vote: String,
+    /// Why a job is rejected.
+    #[serde(default)]
+    reason: String,
 }
 
 /// Submits an approver's vote on a user document.
@@ -300,8 +303,15 @@ async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<S
             ));
         }
     };
+    let reason = Some(signed.reason.trim()).filter(|reason| !reason.is_empty());
+    if reason.is_some() && !(ballot == UserBallot::Rejected && is_job(&now.data)) {
+        return Err(Refusal::invalid(
+            "Nothing was signed.",
+            "Only the rejection of a job can have a reason.",
+        ));
+    }
     match &now.user_document {
-        Some(document) if is_job(&document.data) => jobs::approval::decide(&visit, document, ballot).await?,
+        Some(document) if is_job(&document.data) => jobs::approval::decide(&visit, document, ballot, reason).await?,
         Some(document) => {
             let vote = |service: Arc<Service>| async move { service.decide_user_document(document, ballot).await };
             visit.session.signed(vote).await?;

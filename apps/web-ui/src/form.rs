@@ -117,9 +117,16 @@ impl MultipartForm {
 
     /// Returns the file uploaded in `field`, or `None` if no file was chosen.
     pub(crate) fn file(&self, field: &str) -> Option<&UploadedFile> {
-        self.files
+        self.files_in(field).next()
+    }
+
+    /// Returns the files chosen in `field`, including empty files.
+    pub(crate) fn files_in(&self, field: &str) -> impl Iterator<Item = &UploadedFile> {
+        let chosen = self
+            .files
             .iter()
-            .find(|file| file.field == field && !(file.name.is_empty() && file.content.is_empty()))
+            .filter(|file| !(file.name.is_empty() && file.content.is_empty()));
+        chosen.filter(move |file| file.field == field)
     }
 }
 

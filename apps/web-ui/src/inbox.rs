@@ -403,6 +403,7 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
         InboxKind::Membership => "Verify the service and accept your invitation to become a member",
         InboxKind::Invitation => "You have been invited as a user: {id}",
         InboxKind::UserDocument | InboxKind::Review | InboxKind::Result if request.is_some() => "{request}",
+        InboxKind::JobRejection => "{by} rejected {summary}",
         InboxKind::UserDocument => "The document {id} needs your approval",
         InboxKind::Review => "A result from {contract} needs your review: {result}",
         InboxKind::Result => "A result from {contract} is ready: {result}",
@@ -444,6 +445,7 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
         _ => "{request}",
     };
     let field = |field: &str| match field {
+        "by" => by.clone().unwrap_or_default(),
         "id" => name(&item.id),
         "contract" => name(contract),
         "result" => name(item.summary.strip_prefix("result").unwrap_or(&item.summary).trim()),

@@ -5,7 +5,9 @@
 //! output is a result, which `results` displays.
 
 pub(crate) mod approval;
+mod changes;
 mod listing;
+mod output_key;
 mod propose;
 pub(crate) mod runs;
 mod start;
@@ -30,26 +32,44 @@ pub(crate) fn routes() -> Routes {
     let job = "/ui/contracts/{id}/jobs/{document}";
     Routes::new()
         .page(new, propose::show)
-        .form(&format!("{new}/check-job"), FormPermission::Prepare, propose::check)
+        .upload(
+            &format!("{new}/check-job"),
+            FormPermission::Prepare,
+            propose::MAX_UPLOAD_BYTES,
+            propose::check,
+        )
         .form(&format!("{new}/look"), FormPermission::Look, propose::show_signed)
         .form(&format!("{new}/propose-job"), FormPermission::Proposals, propose::sign)
         .page(job, start::show)
         .page(&format!("{job}/status"), approval::poll)
         .form(&format!("{job}/ask"), FormPermission::Ask, start::run)
         .form(&format!("{job}/consent"), FormPermission::Consent, start::consent)
+        .form(
+            "/ui/contracts/{id}/questions/{question}/cancel",
+            FormPermission::Ask,
+            runs::cancel,
+        )
+        .form(
+            "/ui/contracts/{id}/output-key",
+            FormPermission::Prepare,
+            output_key::show,
+        )
         .page("/ui/contracts/{id}/runs", runs::show_all)
         .page("/ui/contracts/{id}/latest-runs", runs::poll_rows)
 }
 
 #[derive(Template)]
 #[template(path = "jobs/section.html")]
-struct JobsSection {
+struct JobsSection<'a> {
     /// For each job, its newest approved version and any newer version.
     versions: Vec<VersionRow>,
     /// The most recent runs, as a live fragment.
     runs: Safe<String>,
     /// URL of the form for proposing a job, if the viewer can propose one.
     new: Option<String>,
+    /// URL of the form that shows the viewer's key, if the contract allows private outputs.
+    output_key: Option<String>,
+    form_token: &'a str,
 }
 
 /// Renders a contract's jobs section. It is empty if the contract has no jobs and the viewer cannot propose any.
@@ -77,6 +97,9 @@ pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<
         versions: versions.map(|version| VersionRow::new(visit, version)).collect(),
         runs,
         new: can_propose.then(|| urls::new_job(contract)),
+        output_key: (can_propose && workflows::terms::in_force(status).private_outputs)
+            .then(|| view.part_url("output-key")),
+        form_token: visit.site.form_token(),
     })?))
 }
 

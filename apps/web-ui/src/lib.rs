@@ -41,6 +41,7 @@ mod jobs;
 mod members;
 mod names;
 mod opened_answers;
+mod output_layout;
 mod own_grant;
 mod owner;
 mod page;

@@ -5,9 +5,9 @@ use std::{collections::VecDeque, fmt, sync::Arc};
 use axum::body::Bytes;
 use client::{CleanRoomResult, ResultState};
 use supervisor::Mutex;
-use workflows::jobs::output::{Entry, RunAnswer, RunOutput};
+use workflows::jobs::output::{Entry, EntryContents, RunAnswer, RunOutput};
 
-use crate::user;
+use crate::{output_layout::Layout, user};
 
 /// Maximum number of results in one cache. An answer is at most 512 KiB before it is parsed.
 const MAX_OPENED: usize = 64;
@@ -32,33 +32,62 @@ struct OpenedResult<T> {
 pub(crate) struct OpenedOutput {
     pub(crate) answer: RunAnswer,
     pub(crate) output: RunOutput,
-    /// The uploaded archive, still encrypted. It is kept only if a download needs more than an entry's preview.
+    /// The notes for reviewers, which cover each entry to its end.
+    pub(crate) notes: Vec<String>,
+    layouts: Vec<Layout>,
+    /// The uploaded archive, still encrypted. It is kept only if it holds more than the entries' previews.
     pub(crate) encrypted: Option<Bytes>,
 }
 
 impl OpenedOutput {
-    pub(crate) fn new(answer: RunAnswer, output: RunOutput, encrypted: Option<Bytes>) -> Self {
-        let mut opened = Self {
+    /// Examines the decrypted `contents`, and then discards them.
+    pub(crate) fn new(
+        answer: RunAnswer,
+        output: RunOutput,
+        mut contents: EntryContents,
+        encrypted: Option<Bytes>,
+    ) -> Self {
+        let mut is_archive_needed = false;
+        let mut layouts = Vec::new();
+        let mut complete = |entry: &Entry| {
+            is_archive_needed |= entry.is_cut();
+            let whole = Entry {
+                preview: contents.remove(&entry.path).unwrap_or_default(),
+                ..entry.clone()
+            };
+            layouts.push(Layout::new(&whole));
+            whole
+        };
+        let mut whole = output.clone();
+        for entry in [&mut whole.stdout, &mut whole.stderr]
+            .into_iter()
+            .chain(&mut whole.files)
+        {
+            *entry = complete(entry);
+        }
+        for (_, entry) in output.decrypted() {
+            complete(entry);
+        }
+        Self {
+            notes: answer.notes(&whole),
             answer,
             output,
-            encrypted,
-        };
-        if !opened.entries().any(Entry::is_cut) {
-            opened.encrypted = None;
+            layouts,
+            encrypted: encrypted.filter(|_| is_archive_needed),
         }
-        opened
     }
 
-    /// Returns the two logs, followed by the files.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
+    /// Returns the two logs, followed by the reviewed files and the viewer's private files.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&Entry, &Layout)> {
         let logs = [&self.output.stdout, &self.output.stderr];
-        logs.into_iter().chain(&self.output.files)
+        let files = self.output.readable_files().map(|(_, entry)| entry);
+        logs.into_iter().chain(files).zip(&self.layouts)
     }
 
-    /// Returns the size of the previews and the encrypted archive.
+    /// Returns the size of the previews, the lists of pages and the encrypted archive.
     pub(crate) fn bytes(&self) -> usize {
-        let previews: usize = self.entries().map(|entry| entry.preview.len()).sum();
-        previews + self.encrypted.as_ref().map_or(0, Bytes::len)
+        let size = |(entry, layout): (&Entry, &Layout)| entry.preview.len() + size_of_val(layout.pages());
+        self.entries().map(size).sum::<usize>() + self.encrypted.as_ref().map_or(0, Bytes::len)
     }
 }
 

@@ -53,8 +53,13 @@ pub(crate) fn routes() -> Routes {
             open::MAX_UPLOAD_BYTES,
             run::open,
         )
-        .page(&format!("{one}/files/{{index}}"), run::download_entry)
-        .page(&format!("{one}/files/{{index}}/statement"), run::download_statement)
+        .page(&format!("{one}/files/{{index}}"), run::files::download_entry)
+        .page(&format!("{one}/files/{{index}}/view"), run::files::show)
+        .page(&format!("{one}/files/{{index}}/image"), run::files::image)
+        .page(
+            &format!("{one}/files/{{index}}/statement"),
+            run::files::download_statement,
+        )
 }
 
 fn result_url(contract: &str, id: &str) -> String {

@@ -2,12 +2,13 @@
 
 use std::{fs, time::Duration};
 
+use agent::SigningGuard as _;
 use http::{Request, StatusCode};
 use serde_json::{Value, json};
 use web_ui::FormPermission;
 
 use super::{Browser, TestPortal, company::CLIENT_ID};
-use crate::saved_forms::SavedForm;
+use crate::{authorization::FormAuthorization, saved_forms::SavedForm};
 
 #[tokio::test]
 async fn invalid_id_tokens_are_rejected() {
@@ -324,6 +325,15 @@ async fn signing_requires_recent_authentication() {
         stage.admit(&lea, FormPermission::Votes).await,
         Err("SignInAgain".into())
     );
+    // Cancelling a run only stops processing, so it does not wait for a new sign-in.
+    for (form, is_admitted) in [
+        ("/ui/contracts/a/questions/r/cancel", true),
+        ("/ui/contracts/a/jobs/cancel/ask", false),
+    ] {
+        assert_eq!(stage.desk.pages().forms.permission_for(form), Some(FormPermission::Ask));
+        let authorization = FormAuthorization::for_form(&stage.desk, &lea, FormPermission::Ask, form, &[]);
+        assert_eq!(authorization.before().await.is_ok(), is_admitted, "{form}");
+    }
     proven(20);
     let mut browser = Browser::default();
     // `max_age` is under ten minutes to allow for a slow provider clock.

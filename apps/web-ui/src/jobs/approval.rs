@@ -2,15 +2,15 @@
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
-use client::{Service, UserBallot, UserDocument};
+use client::{Names, Service, UserBallot, UserDocument};
 use http::StatusCode;
 use workflows::{
     CurrentText,
-    jobs::{ApprovalFacts, Baseline, Catalogue, Fact, JobVersion, VersionState, changed_facts},
+    jobs::{ApprovalFacts, Catalogue, JobVersion, VersionState},
 };
 
 use super::{
-    listing,
+    changes,
     summary::{JobDetails, JobStep, label, member_names, with_title},
     urls,
 };
@@ -26,9 +26,6 @@ use crate::{
     text_pages::TextPage as _,
     user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
-
-const APPROVAL_CONSEQUENCE: &str =
-    "Once every owner has signed, this script can read all rows of its inputs. You can pause the job at any time.";
 
 const REJECTION_CONSEQUENCE: &str = "This ends the vote. The version cannot run unless it is proposed again.";
 
@@ -52,19 +49,10 @@ struct JobApprovalPage<'a> {
 #[template(path = "jobs/status.html")]
 struct ApprovalStatus<'a> {
     version: &'a JobVersion,
+    names: &'a Names,
     awaits_me: bool,
     /// Names of the owners that have not signed, as HTML.
     awaited: Safe<String>,
-}
-
-#[derive(Template)]
-#[template(path = "jobs/changes.html")]
-struct ChangesSection<'a> {
-    baseline: &'a Baseline,
-    /// The changed lines, or `None` if the script is the same.
-    script: Option<Safe<String>>,
-    removed: Vec<Fact>,
-    added: Vec<Fact>,
 }
 
 /// Returns the job version in a document, or `None` if the document is not a job that this version of cgs can read.
@@ -112,7 +100,12 @@ pub(crate) async fn show(visit: &PageContext, now: &CurrentText, version: &JobVe
 ///
 /// # Errors
 /// Refuses to approve a job that the approval page cannot display.
-pub(crate) async fn decide(context: &PartContext, document: &UserDocument, ballot: UserBallot) -> Result<()> {
+pub(crate) async fn decide(
+    context: &PartContext,
+    document: &UserDocument,
+    ballot: UserBallot,
+    reason: Option<&str>,
+) -> Result<()> {
     let version = JobVersion::from_document(context.service(), document.clone()).await?;
     if version.is_none() && ballot == UserBallot::Accepted {
         let why = "This job is in a format that this version of cgs cannot display. Upgrade cgs before you approve it.";
@@ -120,8 +113,9 @@ pub(crate) async fn decide(context: &PartContext, document: &UserDocument, ballo
     }
     let signing = context.session.signed(|service| async move {
         match &version {
+            Some(version) if ballot == UserBallot::Rejected => version.reject(&service, &version.digest, reason).await,
             Some(version) => version.decide(&service, &version.digest, ballot).await,
-            None => service.decide_user_document(document, ballot).await,
+            None => service.reject_job(document, reason).await,
         }
     });
     signing.await?;
@@ -154,14 +148,8 @@ async fn changes(context: &PartContext, version: &JobVersion) -> Result<Option<S
     let Some(baseline) = catalogue.baseline(version, context.session.member_id()).await? else {
         return Ok(None);
     };
-    let old = &baseline.version.definition;
-    let (removed, added) = changed_facts(old, &version.definition, &context.names);
-    Ok(Some(Safe(render(&ChangesSection {
-        baseline: &baseline,
-        script: listing::difference(&old.script, &version.definition.script),
-        removed,
-        added,
-    })?)))
+    let has_signed = Some(baseline.is_signed_by_viewer);
+    changes::section(context, &baseline.version, has_signed, &version.definition).map(Some)
 }
 
 fn owner_signatures(context: &PartContext, version: &JobVersion) -> Vec<Signature> {
@@ -184,9 +172,10 @@ fn status_url(version: &JobVersion) -> String {
 }
 
 impl<'a> ApprovalStatus<'a> {
-    fn new(context: &PartContext, version: &'a JobVersion) -> Self {
+    fn new(context: &'a PartContext, version: &'a JobVersion) -> Self {
         Self {
             version,
+            names: &context.names,
             awaits_me: context.session.member_id().is_some_and(|me| version.awaits(me)),
             awaited: member_names(context, &version.awaited),
         }
@@ -200,6 +189,17 @@ impl JobApprovalPage<'_> {
 
     fn headline(&self) -> RichText {
         with_title(self.label(), &self.version.definition)
+    }
+
+    fn approval_consequence(&self) -> String {
+        let private = match self.version.definition.job.private_outputs.is_empty() {
+            true => "",
+            false => ", and write any of them to a private output that only its recipient sees",
+        };
+        format!(
+            "Once every owner has signed, this script can read all rows of its inputs{private}. You can pause the job \
+             at any time."
+        )
     }
 
     fn step(&self) -> JobStep {
@@ -219,14 +219,14 @@ impl ApprovalPage for JobApprovalPage<'_> {
     fn actions(&self) -> Vec<FormAction> {
         let mut actions = self.next.actions.clone();
         if let Some(digest) = &self.decides {
-            let vote = |verb: &str, value, consequence| {
+            let vote = |verb: &str, value, consequence: &str| {
                 let wants = format!("{verb} the job {}", self.label().plain());
                 FormAction::new(format!("{}/vote", self.now.address()), &wants)
                     .with_button("vote", value)
                     .with_digest(digest)
                     .with_consequence(consequence)
             };
-            actions.push(vote("approve", "yes", APPROVAL_CONSEQUENCE));
+            actions.push(vote("approve", "yes", &self.approval_consequence()));
             actions.push(vote("reject", "no", REJECTION_CONSEQUENCE));
         }
         actions

@@ -8,10 +8,11 @@ use axum::extract::{Path, Query};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
-use workflows::jobs::{ApprovalFacts, JobDefinition, NewJob};
+use workflows::jobs::{ApprovalFacts, Catalogue, JobDefinition, NewJob};
 
 use super::{
     approval::find_version,
+    changes,
     summary::{JobDetails, JobStep, member_names, with_title},
     urls,
 };
@@ -25,7 +26,10 @@ use crate::{
 };
 use fields::{JobFields, JobForm};
 
-const CONSEQUENCE: &str = "The script and its parameters stay in the ledger permanently. Proposing a job does not \
+/// Maximum size of the form. A notebook arrives with its outputs, which are then dropped.
+pub(super) const MAX_UPLOAD_BYTES: usize = 32 << 20;
+
+const CONSEQUENCE: &str = "The job's files and settings stay in the ledger permanently. Proposing a job does not \
                            approve it.";
 
 #[derive(Template)]
@@ -44,6 +48,8 @@ struct NewJobPage<'a> {
 struct PreviewPage<'a> {
     frame: PageLayout,
     job: &'a NewJob,
+    /// What the check chose, or could not check.
+    notes: &'a [String],
     /// Names of the inputs' owners, as HTML.
     owners: Safe<String>,
     details: Safe<String>,
@@ -67,7 +73,7 @@ pub(super) async fn show(visit: PageContext, Path(contract): Path<String>, Query
         None => None,
     };
     let fields = match &previous {
-        Some(version) => JobFields::from_definition(&version.name, &version.definition),
+        Some(version) => JobFields::from_definition(&version.name, &version.definition, &visit.members),
         None => JobFields::default(),
     };
     Ok(page(&NewJobPage {
@@ -82,15 +88,18 @@ pub(super) async fn show(visit: PageContext, Path(contract): Path<String>, Query
 /// Checks the form without writing anything. Shows the job, or else the form with the problem.
 pub(super) async fn check(visit: PageContext, Path(contract): Path<String>, form: MultipartForm) -> Result {
     let mut fields = JobFields::from_form(&form);
-    let problem = match fields
-        .take_script(&form)
-        .and_then(|script| Ok((script, fields.options()?)))
-    {
-        Ok((script, options)) => match NewJob::prepare(visit.service(), &contract, script, &options).await {
-            Ok(job) => return preview(&visit, &job).await,
-            Err(why) => user_message(&why.into()),
-        },
-        Err(why) => text_diff::sentence(&why),
+    let problem = match (fields.take_uploads(&form), fields.options()) {
+        (Ok(script), Ok(options)) => {
+            let preparing = toolkit::job_check::prepare(visit.service(), &contract, script, &options, None);
+            match preparing.await {
+                Ok(prepared) => return preview(&visit, &prepared.job, &prepared.notes).await,
+                Err(why) => user_message(&why.into()),
+            }
+        }
+        (Err(why), _) if ["file", "files", "lock"].iter().any(|field| form.file(field).is_some()) => {
+            format!("Choose your files again after you correct this problem:\n{why}")
+        }
+        (Err(why), _) | (_, Err(why)) => text_diff::sentence(&why),
     };
     let refused = NewJobPage {
         frame: visit.frame(Section::Contracts),
@@ -134,7 +143,7 @@ pub(super) async fn show_signed(
     Path(contract): Path<String>,
     Form(form): Form<SignedJob>,
 ) -> Result {
-    preview(&visit, &form.parse(contract)?).await
+    preview(&visit, &form.parse(contract)?, &[]).await
 }
 
 /// Proposes the job to the owners of its inputs.
@@ -148,7 +157,7 @@ pub(super) async fn sign(visit: PageContext, Path(contract): Path<String>, Form(
         Err(why) => why,
     };
     // The form lists the granted inputs, so it cannot be shown while the service is unavailable.
-    let fields = JobFields::from_definition(&job.name, &job.definition);
+    let fields = JobFields::from_definition(&job.name, &job.definition, &visit.members);
     let Ok(form) = JobForm::html(&visit, &job.contract, &fields).await else {
         return Err(why.into());
     };
@@ -163,20 +172,27 @@ pub(super) async fn sign(visit: PageContext, Path(contract): Path<String>, Form(
     Ok(page_with(status, &refused))
 }
 
-async fn preview(visit: &PageContext, job: &NewJob) -> Result {
+async fn preview(visit: &PageContext, job: &NewJob, notes: &[String]) -> Result {
+    let catalogue = Catalogue::read(visit.service(), &job.contract).await?;
+    let changes = match catalogue.version(&job.name, None).await {
+        Ok(newest) => Some(changes::section(visit, &newest, None, &job.definition)?),
+        Err(client::ClientError::Refused { status: 404, .. }) => None,
+        Err(why) => return Err(why.into()),
+    };
     let definition = &job.definition;
     let facts = ApprovalFacts::of_definition(visit.service(), &job.contract, definition, &visit.names).await?;
     let owners: Vec<String> = definition.job.owners().into_iter().map(str::to_owned).collect();
     let data = definition.to_document();
-    let fields = JobFields::from_definition(&job.name, definition);
+    let fields = JobFields::from_definition(&job.name, definition, &visit.members);
     let page = PreviewPage {
         frame: visit.frame(Section::Contracts),
         job,
+        notes,
         owners: member_names(visit, &owners),
         details: Safe(render(&JobDetails {
             definition,
             facts: &facts,
-            changes: None,
+            changes,
         })?),
         json: data.to_string(),
         seen: seen(&(&job.name, &data)),

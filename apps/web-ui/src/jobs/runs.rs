@@ -1,11 +1,11 @@
-//! Shows a run's status, on its own page until it has an output and as a row in lists.
+//! Shows a run's status, on its own page until it has an output and as a row in lists, and cancels a run.
 
 use askama::{Template, filters::Safe};
 use axum::{
     extract::{Path, Query},
     response::IntoResponse as _,
 };
-use client::Question;
+use client::{Names, Question};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
@@ -16,12 +16,15 @@ use super::{
     urls,
 };
 use crate::{
+    FormPermission,
     context::{ContractContext, PageContext, PartContext},
-    error_page::Result,
+    error_page::{Refusal, Result},
+    form::{EmptyForm, Form},
     page::{PageLayout, Section, page, redirect_to},
     polling::{self, PollQuery},
     rich_text::RichText,
     text::{list, parse, segment},
+    user::{describe_signature, has_permission},
 };
 
 /// Maximum number of runs shown on the page of a contract or job.
@@ -103,32 +106,26 @@ struct RunPage<'a> {
 #[template(path = "jobs/progress.html")]
 struct RunProgress<'a> {
     run: &'a Run,
-    /// Names of the members whose withdrawn consent holds up the run, as HTML. Empty if there are none.
-    blockers: Safe<String>,
-    /// Whether the contract has been replaced, so that the run will not finish.
-    has_ended: bool,
+    names: &'a Names,
     begun: Option<i64>,
     again: String,
+    can_cancel: bool,
+    cancel_permission: FormPermission,
+    form_token: &'a str,
 }
 
 impl<'a> RunProgress<'a> {
-    async fn read(context: &PartContext, run: &'a Run) -> Result<Self> {
-        let service = context.service();
-        let (to_contract, to_job, terms) = tokio::try_join!(
-            service.contract_consent(&run.contract),
-            service.document_consent(&run.contract, &run.question.analysis),
-            service.contract_terms(&run.contract)
-        )?;
-        let mut blockers = [to_contract.disabled_by, to_job.disabled_by].concat();
-        blockers.sort();
-        blockers.dedup();
-        Ok(Self {
+    fn new(context: &'a PartContext, run: &'a Run) -> Self {
+        let me = context.session.member_id();
+        Self {
             run,
-            blockers: member_names(context, &blockers),
-            has_ended: terms.replaced_by.is_some(),
+            names: &context.names,
             begun: run.question.begun.as_deref().and_then(parse),
             again: RunHeading::new(context, run).again,
-        })
+            can_cancel: me.is_some_and(|me| run.can_cancel(me)),
+            cancel_permission: cancel_permission(me, &run.question.by),
+            form_token: context.site.form_token(),
+        }
     }
 
     fn failure(&self) -> String {
@@ -148,8 +145,8 @@ fn poll_url(run: &Run) -> String {
 /// Shows a run's progress, or redirects to its output.
 ///
 /// # Errors
-/// Fails if a request to the service fails.
-pub(crate) async fn show(visit: &PageContext, run: &Run) -> Result {
+/// Fails if the page cannot be rendered.
+pub(crate) fn show(visit: &PageContext, run: &Run) -> Result {
     if has_output(run) {
         return Ok(redirect_to(&urls::output(run)));
     }
@@ -157,19 +154,50 @@ pub(crate) async fn show(visit: &PageContext, run: &Run) -> Result {
         frame: visit.frame(Section::Contracts),
         run,
         heading: RunHeading::new(visit, run),
-        progress: polling::part(&poll_url(run), &RunProgress::read(visit, run).await?)?,
+        progress: polling::part(&poll_url(run), &RunProgress::new(visit, run))?,
     }))
 }
 
 /// Responds to a poll with the run's progress if it has changed. Once the run has an output, redirects the page to it.
 ///
 /// # Errors
-/// Fails if a request to the service fails.
-pub(crate) async fn poll(context: &PartContext, run: &Run, known: &PollQuery) -> Result {
+/// Fails if the page cannot be rendered.
+pub(crate) fn poll(context: &PartContext, run: &Run, known: &PollQuery) -> Result {
     if has_output(run) {
         return Ok((StatusCode::OK, [("hx-redirect", urls::output(run))]).into_response());
     }
-    polling::respond_to_poll(&poll_url(run), known, &RunProgress::read(context, run).await?)
+    polling::respond_to_poll(&poll_url(run), known, &RunProgress::new(context, run))
+}
+
+/// Signs a run's cancellation.
+pub(super) async fn cancel(
+    context: PartContext,
+    Path((contract, id)): Path<(String, String)>,
+    _: Form<EmptyForm>,
+) -> Result {
+    const REFUSED: &str = "The run was not cancelled.";
+    let run = &Run::find(context.service(), &contract, &id).await?;
+    if !has_permission(cancel_permission(context.session.member_id(), &run.question.by)) {
+        let why = "You need signing permission to cancel a run that another party started.";
+        return Err(Refusal::new(StatusCode::FORBIDDEN, REFUSED, why));
+    }
+    describe_signature(&format!("cancel the run {id} in {contract}"));
+    let cancelling = context
+        .session
+        .signed(|service| async move { run.cancel(&service).await });
+    let refusal = |why| Refusal::from_failure(&why, REFUSED).with_next_step(urls::progress(run), "Back to the run");
+    cancelling.await.map_err(refusal)?;
+    Ok(redirect_to(&urls::progress(run)))
+}
+
+/// Anyone who can start the member's runs can cancel them. Stopping another party's run is an owner's decision, like
+/// withdrawing consent.
+fn cancel_permission(member: Option<&str>, asker: &str) -> FormPermission {
+    if member == Some(asker) {
+        FormPermission::Ask
+    } else {
+        FormPermission::Consent
+    }
 }
 
 // Lists of runs.
@@ -187,6 +215,8 @@ struct RunRow {
     address: String,
     heading: RunHeading,
     state: Safe<String>,
+    /// Why the run is blocked.
+    obstacle: Option<String>,
 }
 
 #[derive(Template)]
@@ -211,9 +241,14 @@ impl RunRow {
     fn new(context: &PartContext, run: &Run) -> Self {
         let is_me = |id: &String| context.session.member_id() == Some(id);
         let state = match run.stage {
+            _ if run.blocked.is_some() => r#"<b class="no">Blocked</b>"#.into(),
+            RunStage::Cancelled => format!(
+                "Cancelled by {}",
+                member_names(context, run.question.cancelled_by.as_slice()).0
+            ),
             RunStage::Waiting => "Waiting for the runner".into(),
             RunStage::Running => "Running".into(),
-            RunStage::InReview if run.awaited.iter().any(is_me) => "<b>Awaiting your review</b>".into(),
+            RunStage::InReview if run.next_reviewers.iter().any(is_me) => "<b>Awaiting your review</b>".into(),
             RunStage::InReview => format!("Awaiting review by {}", member_names(context, &run.awaited).0),
             RunStage::Released => "Released".into(),
             RunStage::Rejected => r#"<b class="no">Rejected</b>"#.into(),
@@ -228,6 +263,7 @@ impl RunRow {
             },
             heading: RunHeading::new(context, run),
             state: Safe(state),
+            obstacle: run.blocked.as_ref().map(|blocker| blocker.describe(&context.names)),
         }
     }
 }
@@ -289,4 +325,15 @@ async fn recent_rows(view: ContractContext<'_>, job: Option<&str>) -> Result<Run
 fn list_url(view: ContractContext<'_>, list: &str, job: Option<&str>, skip: usize) -> String {
     let job = job.map(|job| format!("&job={}", segment(job))).unwrap_or_default();
     view.part_url(&format!("{list}?skip={skip}{job}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cancelling_the_run_of_another_party_needs_the_consent_permission() {
+        assert_eq!(cancel_permission(Some("ada"), "ada"), FormPermission::Ask);
+        assert_eq!(cancel_permission(Some("ada"), "birch"), FormPermission::Consent);
+    }
 }

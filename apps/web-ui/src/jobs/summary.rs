@@ -1,13 +1,13 @@
 //! Describes a job for its headline, for a list row and in full.
 
 use askama::{Template, filters::Safe};
-use workflows::jobs::{ApprovalFacts, JobDefinition, JobVersion, VersionState, Warning};
+use workflows::jobs::{ApprovalFacts, FactKind, JobDefinition, JobVersion, VersionState, Warning};
 
 use super::{listing, urls};
 use crate::{
     context::PartContext,
     rich_text::RichText,
-    text::{count, first_names},
+    text::{count, first_names, name},
 };
 
 /// The steps from a script to a reviewed output.
@@ -74,7 +74,13 @@ impl VersionRow {
     pub(crate) fn new(context: &PartContext, version: &JobVersion) -> Self {
         let awaits_me = context.session.member_id().is_some_and(|me| version.awaits(me));
         let state = match version.state {
-            VersionState::Draft => "Rejected, or not proposed".into(),
+            VersionState::Draft => match &version.rejection {
+                Some(rejection) => format!(
+                    r#"<b class="no">Rejected</b> by {}"#,
+                    name(context.names.of(&rejection.by))
+                ),
+                None => "Not open for approval".into(),
+            },
             VersionState::Proposed if awaits_me => "<b>Awaiting your approval</b>".into(),
             VersionState::Proposed => format!("Awaiting approval by {}", member_names(context, &version.awaited).0),
             VersionState::Approved if !version.paused_by.is_empty() => {
@@ -107,11 +113,9 @@ pub(super) struct JobDetails<'a> {
 impl JobDetails<'_> {
     fn warnings(&self, is_general: bool) -> Vec<&Warning> {
         let all = self.facts.warnings.iter();
-        all.filter(|warning| warning.kind.is_general() == is_general).collect()
-    }
-
-    fn script(&self) -> Safe<String> {
-        listing::whole(&self.definition.script)
+        let mut warnings: Vec<_> = all.filter(|warning| warning.kind.is_general() == is_general).collect();
+        warnings.sort_by_key(|warning| !warning.kind.is_prominent());
+        warnings
     }
 
     /// Describes the script's language and length.
@@ -120,9 +124,13 @@ impl JobDetails<'_> {
             protocol::jobs::ScriptKind::Python => "Python",
             protocol::jobs::ScriptKind::Sql => "SQL",
         };
-        match self.definition.script.lines().count() {
-            1 => format!("{language}, 1 line"),
-            lines => format!("{language}, {} lines", count(lines)),
-        }
+        format!("{language}, {}", line_count(&self.definition.script))
+    }
+}
+
+fn line_count(text: &str) -> String {
+    match text.lines().count() {
+        1 => "1 line".into(),
+        lines => format!("{} lines", count(lines)),
     }
 }

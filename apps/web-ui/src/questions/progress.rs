@@ -201,7 +201,7 @@ pub(super) fn is_late(question: &Question) -> bool {
 /// Shows a question's page, or redirects to its result if it has been answered.
 pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String, String)>) -> Result {
     if let Some(run) = Run::read(visit.service(), &contract, &id).await? {
-        return runs::show(&visit, &run).await;
+        return runs::show(&visit, &run);
     }
     let question = find(&visit, &contract, &id).await?;
     if question.state == QuestionState::Answered {
@@ -233,7 +233,7 @@ pub(super) async fn poll(
     Query(known): Query<PollQuery>,
 ) -> Result {
     if let Some(run) = Run::read(context.service(), &contract, &id).await? {
-        return runs::poll(&context, &run, &known).await;
+        return runs::poll(&context, &run, &known);
     }
     let question = find(&context, &contract, &id).await?;
     if question.state == QuestionState::Answered {

@@ -155,7 +155,9 @@ impl<'a> ReviewPanel<'a> {
     }
 
     fn approval_consequence(&self) -> RichText {
-        let access = if self.shown.run.is_some() {
+        let access = if self.shown.run.as_ref().is_some_and(|run| run.has_private_outputs) {
+            "read the shared files, the log and their own private outputs"
+        } else if self.shown.run.is_some() {
             "read all files and the log"
         } else if self.shown.result.has_content {
             "read the answer"

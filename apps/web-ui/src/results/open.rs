@@ -1,6 +1,9 @@
 //! Decrypts a result file locally, and sends it to the browser only if it matches the clean room's announcement.
 
-use std::io::{self, Read};
+use std::{
+    io::{self, Read},
+    time::Duration,
+};
 
 use agent::Session;
 use axum::{
@@ -31,6 +34,7 @@ pub(super) const MAX_FILE_BYTES: u64 = 256 << 20;
 pub(super) const MAX_UPLOAD_BYTES: usize = (257 << 20) + (64 << 10);
 /// Limits the number of files decrypted concurrently.
 static DECRYPTION_PERMITS: Semaphore = Semaphore::const_new(2);
+const MAX_PERMIT_WAIT: Duration = Duration::from_secs(20);
 /// Number of uploaded chunks buffered while waiting for decryption.
 const CHUNK_QUEUE_LEN: usize = 4;
 
@@ -72,6 +76,14 @@ pub(super) fn decryption_permit() -> Result<SemaphorePermit<'static>> {
         let why = "Too many files are being opened right now. Try again in a moment.";
         Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The result could not be opened.", why)
     })
+}
+
+/// Like [`decryption_permit`], but waits for its turn, because a browser requests a page's images concurrently.
+pub(super) async fn wait_for_decryption_permit() -> Result<SemaphorePermit<'static>> {
+    match tokio::time::timeout(MAX_PERMIT_WAIT, DECRYPTION_PERMITS.acquire()).await {
+        Ok(Ok(permit)) => Ok(permit),
+        _ => decryption_permit(),
+    }
 }
 
 /// Fetches a result's key, and the description that the decrypted content must match.

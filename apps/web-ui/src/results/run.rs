@@ -1,20 +1,20 @@
-//! Opens, displays and downloads the output of a job's run.
+//! Opens and displays the output of a job's run.
 
+pub(super) mod files;
 mod preview;
 
-use std::{io::Read, sync::Arc};
+use std::io::Read;
 
 use askama::Template;
 use axum::{
     body::Bytes,
     extract::{FromRequest as _, Path, Request, State},
 };
-use client::{CleanRoomResult, ClientError, ResultState};
-use http::StatusCode;
+use client::{CleanRoomResult, ClientError, Names, ResultState};
 use protocol::{Principal, jobs::OutputStore};
 use workflows::jobs::{
     JobVersion, Run,
-    output::{Outcome, OutputError, RunAnswer},
+    output::{Outcome, OutputError, PrivateContent, RunAnswer},
     statement,
 };
 
@@ -28,11 +28,10 @@ use crate::{
     form::MultipartForm,
     jobs::runs::RunHeading,
     opened_answers::OpenedOutput,
-    page::{download, redirect_to},
+    page::redirect_to,
     state::Site,
-    text::attachment,
 };
-use preview::{Preview, PreviewContent, previews};
+use preview::{Preview, previews};
 
 const NOT_OPENED: &str = "The output could not be opened.";
 
@@ -41,6 +40,7 @@ const NOT_OPENED: &str = "The output could not be opened.";
 pub(super) struct RunDetails {
     pub(super) heading: RunHeading,
     pub(super) store: OutputStore,
+    pub(super) has_private_outputs: bool,
     /// The size of the archive, to which every output of the job is padded.
     archive_bytes: u64,
 }
@@ -55,6 +55,7 @@ impl RunDetails {
         Ok(version.map(|version| Self {
             heading: RunHeading::new(&view, &run),
             archive_bytes: version.definition.job.limits.output_kib.saturating_mul(1024),
+            has_private_outputs: !version.definition.job.private_outputs.is_empty(),
             store: version.definition.job.store,
         }))
     }
@@ -73,6 +74,9 @@ pub(super) struct OutputView<'a> {
     address: &'a str,
     files: Vec<Preview<'a>>,
     logs: Vec<Preview<'a>>,
+    /// The private files that the viewer has decrypted.
+    private: Vec<Preview<'a>>,
+    names: &'a Names,
     is_pending: bool,
     /// Whether the viewer can export statements, as a recipient of the released output.
     has_statements: bool,
@@ -80,12 +84,13 @@ pub(super) struct OutputView<'a> {
 
 impl<'a> OutputView<'a> {
     pub(super) fn new(
-        context: &PartContext,
+        context: &'a PartContext,
         result: &CleanRoomResult,
         opened: &'a OpenedOutput,
         address: &'a str,
     ) -> Self {
-        let mut logs = previews(opened.entries());
+        let mut logs = previews(address, opened.entries());
+        let private = logs.split_off(logs.len() - opened.output.decrypted().count());
         let files = logs.split_off(logs.len() - opened.output.files.len());
         let recipients = &opened.answer.job.results.recipients;
         // A user can open an output only as a recipient.
@@ -96,6 +101,8 @@ impl<'a> OutputView<'a> {
             address,
             files,
             logs,
+            private,
+            names: &context.names,
             is_pending: result.state == ResultState::Pending,
             has_statements: is_recipient && result.state == ResultState::Approved,
         }
@@ -105,8 +112,8 @@ impl<'a> OutputView<'a> {
         self.opened.output.record.describe(&self.opened.answer.job.limits)
     }
 
-    fn notes(&self) -> Vec<String> {
-        self.opened.answer.notes(&self.opened.output)
+    fn has_images(&self) -> bool {
+        self.files.iter().any(Preview::is_image)
     }
 
     fn has_succeeded(&self) -> bool {
@@ -142,8 +149,8 @@ pub(super) async fn open(
     let opening = session.signed(|service| async move {
         let answer = RunAnswer::fetch(&service, of, &result).await.map_err(client_error)?;
         let reading = tokio::task::spawn_blocking(move || {
-            let output = with_reader(encrypted.as_ref(), |reader| answer.read(reader))?;
-            Ok(OpenedOutput::new(answer, output, encrypted))
+            let (output, contents) = with_reader(encrypted.as_ref(), |reader| answer.collect(reader))?;
+            Ok(OpenedOutput::new(answer, output, contents, encrypted))
         });
         let read = reading.await.unwrap_or_else(|why| Err(OutputError::Io(why.into())));
         read.map_err(client_error)
@@ -158,72 +165,6 @@ pub(super) async fn open(
     let bytes = opened.bytes();
     site.opened_outputs().insert_sized(&result, opened, bytes);
     Ok(redirect_to(&address))
-}
-
-/// Serves a file or log of an opened output. The script chooses its name and content, so it is never shown as a page.
-pub(super) async fn download_entry(
-    context: PartContext,
-    Path((contract, id, index)): Path<(String, String, usize)>,
-) -> Result {
-    let opened = find_opened(&context, &contract, &id).await?;
-    let entry = opened.entries().nth(index).ok_or_else(no_such_file)?;
-    let disposition = attachment(&text_diff::visible(entry.name()));
-    if !entry.is_cut() {
-        return Ok(download("application/octet-stream", disposition, entry.preview.clone()));
-    }
-    let _permit = decryption_permit()?;
-    let path = entry.path.clone();
-    let copying = tokio::task::spawn_blocking(move || {
-        let mut content = Vec::new();
-        with_reader(opened.encrypted.as_ref(), |reader| {
-            opened.answer.copy(reader, &path, &mut content)
-        })?;
-        Ok(content)
-    });
-    let content = copying.await.unwrap_or_else(|why| Err(OutputError::Io(why.into())));
-    Ok(download(
-        "application/octet-stream",
-        disposition,
-        content.map_err(client_error)?,
-    ))
-}
-
-/// Serves the statement for one file of a released output.
-pub(super) async fn download_statement(
-    context: PartContext,
-    Path((contract, id, index)): Path<(String, String, usize)>,
-) -> Result {
-    let opened = find_opened(&context, &contract, &id).await?;
-    let entry = opened.entries().nth(index).ok_or_else(no_such_file)?;
-    let mut files = opened.output.files.iter().zip(&opened.output.record.files);
-    let (_, file) = files
-        .find(|(file, _)| file.path == entry.path)
-        .ok_or_else(no_such_file)?;
-    let exported = statement::assemble(context.service(), &contract, &id, &opened.answer.manifest_text, file).await;
-    let exported = exported.map_err(|why| match why {
-        statement::StatementError::Client(why) => why.into(),
-        why => Refusal::invalid(
-            "The statement could not be exported.",
-            text_diff::sentence(&why.to_string()),
-        ),
-    })?;
-    let name = format!("{}.statement.json", text_diff::visible(&file.name));
-    Ok(download("application/json", attachment(&name), exported.text))
-}
-
-/// Returns an output that the viewer has opened and is still allowed to read.
-async fn find_opened(context: &PartContext, contract: &str, id: &str) -> Result<Arc<OpenedOutput>> {
-    let result = context.service().result(contract, id).await?;
-    context.site.opened_outputs().get(&result).ok_or_else(|| {
-        let why = "Open the output on the run's page first.";
-        Refusal::new(StatusCode::CONFLICT, "This output is not open.", why)
-            .with_next_step(result_url(contract, id), "Go to the run")
-    })
-}
-
-fn no_such_file() -> Refusal {
-    let why = "The link may be incomplete, or the file may belong to a different run.";
-    Refusal::new(StatusCode::NOT_FOUND, "File not found.", why)
 }
 
 fn with_reader<T>(encrypted: Option<&Bytes>, read: impl FnOnce(Option<&mut dyn Read>) -> T) -> T {

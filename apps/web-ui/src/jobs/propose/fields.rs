@@ -3,13 +3,31 @@
 use std::collections::BTreeMap;
 
 use askama::{Template, filters::Safe};
-use protocol::jobs::{JobLimits, MAX_RUNS, MAX_SCRIPT_BYTES, MAX_SERVICE_OUTPUT_KIB, OutputStore, ScriptKind};
-use workflows::jobs::{InputName, JobDefinition, JobOptions, Script, StoreChoice, parse_parameters};
+use client::Member;
+use protocol::jobs::{
+    JobEnvironment, JobLimits, MAX_FILES, MAX_PROJECT_BYTES, MAX_RUNS, MAX_SCRIPT_BYTES, MAX_SERVICE_OUTPUT_KIB,
+    OutputStore, PrivateOutput, ScriptKind,
+};
+use workflows::jobs::{
+    EnvironmentChoice, FileSelection, InputName, JobDefinition, JobOptions, Lock, Script, StoreChoice,
+    environment_label, environment_name, parse_parameters,
+};
 
 use crate::{context::PartContext, error_page::Result, form::MultipartForm, jobs::urls, page::render};
 
 /// Prefix of the fields that say how a granted data set is used. `OWNER/NAME` follows it.
 const INPUT_PREFIX: &str = "input.";
+
+/// Prefixes of the field with an additional file's text, and of the checkbox that removes it. Its path follows them.
+const SOURCE_PREFIX: &str = "source.";
+const REMOVE_PREFIX: &str = "remove.";
+
+/// The choices of libraries, with their labels. Any other value of the field is a custom environment as JSON.
+const ENVIRONMENTS: [(&str, &str); 3] = [
+    ("", "The same as the contract's runner"),
+    ("standard", "standard: statistics and charts"),
+    ("ml", "ml: adds gradient boosting and ONNX"),
+];
 
 /// The values of an input's field, with their labels.
 const INPUT_USES: [(&str, &str); 4] = [
@@ -49,14 +67,27 @@ impl JobFields {
         Self(form.texts().iter().cloned().collect())
     }
 
-    pub(super) fn from_definition(name: &str, definition: &JobDefinition) -> Self {
+    pub(super) fn from_definition(name: &str, definition: &JobDefinition, members: &[Member]) -> Self {
         let job = &definition.job;
         let mut fields = Self::default();
         fields.set("name", name);
         fields.set("title", definition.title.as_deref().unwrap_or_default());
-        fields.set_script(job.kind, &definition.script);
+        fields.set_script(&Script::of_definition(definition));
+        if let Some(environment) = &job.environment {
+            fields.set_environment(environment);
+        }
+        let private = job.private_outputs.iter().map(|(file, output)| {
+            let recipient = typed_name(members, &output.recipient);
+            format!("{file}={recipient}:{}KiB:{}", output.size_kib, output.key)
+        });
+        fields.set("private", &private.collect::<Vec<_>>().join("\n"));
         fields.set("runs", &job.runs.to_string());
-        fields.set_limits(job.limits);
+        // Preparing the job adds the private outputs' space again.
+        let private_kib = job.private_outputs.values().map(PrivateOutput::archive_kib).sum();
+        fields.set_limits(JobLimits {
+            output_kib: job.limits.output_kib.saturating_sub(private_kib),
+            ..job.limits
+        });
         let parameters = definition.parameters.iter();
         let lines = parameters.map(|(name, range)| format!("{name}={}", range.to_text()));
         fields.set("parameters", &lines.collect::<Vec<_>>().join("\n"));
@@ -78,29 +109,59 @@ impl JobFields {
         fields
     }
 
-    /// Returns the uploaded script, or else the typed script. An uploaded script replaces the typed script in the
-    /// fields, because a browser does not keep the file when the form is shown again.
-    pub(super) fn take_script(&mut self, form: &MultipartForm) -> Result<Script, String> {
-        let Some(file) = form.file("file") else {
-            let kind = match self.get("kind") {
-                "sql" => ScriptKind::Sql,
-                _ => ScriptKind::Python,
-            };
-            return Script::new(kind, self.get("text"));
-        };
-        let script = Script::from_file(&file.name, file.content.to_vec())?;
-        self.set_script(script.kind, &script.text);
-        if self.get("name").trim().is_empty() {
+    /// Moves the uploads into the fields, because a browser does not keep files when the form is shown again. Returns
+    /// the job's code.
+    pub(super) fn take_uploads(&mut self, form: &MultipartForm) -> Result<Script, String> {
+        let script = self.script(form)?;
+        if let Some(file) = form.file("lock") {
+            let lock = Lock::parse(file.content.to_vec()).map_err(|why| format!("{}: {why}", file.name))?;
+            self.set_environment(lock.environment());
+        }
+        self.set_script(&script);
+        if self.get("name").trim().is_empty() && form.file("file").is_some() {
             self.set("name", &script.default_name);
         }
         Ok(script)
     }
 
+    /// Combines the fields with the uploads. A file stays until its author removes it, or uploads one with its path.
+    fn script(&self, form: &MultipartForm) -> Result<Script, String> {
+        let kept = self.sources().filter(|(path, _)| !self.is_removed(path));
+        let mut files: BTreeMap<String, Vec<u8>> = kept.map(|(path, text)| (path.into(), text.into())).collect();
+        let main = match form.file("file") {
+            Some(file) => file.name.clone(),
+            None => {
+                let stem = self.get("main").rsplit_once('.').map_or("script", |(stem, _)| stem);
+                let main = format!("{stem}.{}", if self.get("kind") == "sql" { "sql" } else { "py" });
+                if files.insert(main.clone(), self.get("text").into()).is_some() {
+                    return Err(format!("the script and an additional file are both named {main}"));
+                }
+                main
+            }
+        };
+        let folder = self.get("folder").trim().trim_matches('/');
+        let separator = if folder.is_empty() { "" } else { "/" };
+        for file in form.files_in("files") {
+            files.insert(format!("{folder}{separator}{}", file.name), file.content.to_vec());
+        }
+        if let Some(file) = form.file("file") {
+            if files.is_empty() {
+                return Script::from_file(&main, file.content.to_vec());
+            }
+            files.insert(main.clone(), file.content.to_vec());
+        }
+        let selection = FileSelection {
+            main: Some(main),
+            include: files.keys().cloned().collect(),
+        };
+        Script::from_files(files, &selection)
+    }
+
     /// Parses everything except the script. The error is a phrase that identifies the field.
     pub(super) fn options(&self) -> Result<JobOptions, String> {
         let text = |field| Some(self.get(field).trim().to_owned()).filter(|text| !text.is_empty());
-        let lines = self.get("parameters").lines().map(str::trim);
-        let parameters: Vec<String> = lines.filter(|line| !line.is_empty()).map(str::to_owned).collect();
+        let lines = |field| self.get(field).lines().map(str::trim).filter(|line| !line.is_empty());
+        let parameters: Vec<String> = lines("parameters").map(str::to_owned).collect();
         let [seconds, memory, processes, scratch, output] = LIMITS.map(|(field, label)| self.number(field, label));
         let mut options = JobOptions {
             name: Some(text("name").ok_or("enter a name for the job")?),
@@ -115,6 +176,8 @@ impl JobFields {
                 output_kib: output?,
             },
             store: text("store").map_or(Ok(StoreChoice::Service), |store| store.parse())?,
+            environment: self.environment()?,
+            private_outputs: lines("private").map(str::parse).collect::<Result<_, String>>()?,
             ..JobOptions::default()
         };
         for (field, usage) in &self.0 {
@@ -135,6 +198,30 @@ impl JobFields {
         Ok(options)
     }
 
+    fn environment(&self) -> Result<EnvironmentChoice, String> {
+        let chosen = match self.get("environment") {
+            "" => Some(EnvironmentChoice::Announced),
+            name => Lock::named(name).map(EnvironmentChoice::Lock),
+        };
+        let chosen = chosen.or_else(|| self.custom_environment().map(EnvironmentChoice::Same));
+        chosen.ok_or_else(|| "choose the libraries from the list, or upload a lock file".into())
+    }
+
+    fn custom_environment(&self) -> Option<JobEnvironment> {
+        let environment: JobEnvironment = serde_json::from_str(self.get("environment")).ok()?;
+        environment.check().is_ok().then_some(environment)
+    }
+
+    /// Returns the path and text of each additional file.
+    fn sources(&self) -> impl Iterator<Item = (&str, &str)> {
+        let fields = self.0.iter();
+        fields.filter_map(|(field, text)| Some((field.strip_prefix(SOURCE_PREFIX)?, text.as_str())))
+    }
+
+    fn is_removed(&self, path: &str) -> bool {
+        self.0.contains_key(&format!("{REMOVE_PREFIX}{path}"))
+    }
+
     fn number(&self, field: &str, label: &str) -> Result<u64, String> {
         let typed = self.get(field).trim();
         let problem = |_| format!("“{label}” must be a whole number, but is “{typed}”");
@@ -149,9 +236,29 @@ impl JobFields {
         self.0.insert(field.to_owned(), value.to_owned());
     }
 
-    fn set_script(&mut self, kind: ScriptKind, text: &str) {
-        self.set("kind", if kind == ScriptKind::Sql { "sql" } else { "python" });
-        self.set("text", text);
+    fn set_script(&mut self, script: &Script) {
+        self.set(
+            "kind",
+            if script.kind == ScriptKind::Sql {
+                "sql"
+            } else {
+                "python"
+            },
+        );
+        self.set("text", &script.text);
+        self.set("main", script.main.as_deref().unwrap_or_default());
+        self.0
+            .retain(|field, _| !field.starts_with(SOURCE_PREFIX) && !field.starts_with(REMOVE_PREFIX));
+        for (path, text) in &script.files {
+            self.set(&format!("{SOURCE_PREFIX}{path}"), text);
+        }
+    }
+
+    fn set_environment(&mut self, environment: &JobEnvironment) {
+        match environment_name(environment) {
+            Some(name) => self.set("environment", name),
+            None => self.set("environment", &serde_json::json!(environment).to_string()),
+        }
     }
 
     fn set_limits(&mut self, limits: JobLimits) {
@@ -166,6 +273,17 @@ impl JobFields {
             self.set(field, &value.to_string());
         }
     }
+}
+
+/// Returns a member's name if it identifies only that member and fits on a line, and otherwise its ID.
+fn typed_name<'a>(members: &'a [Member], id: &'a str) -> &'a str {
+    let is_unique = |name: &str| {
+        let mut others = members.iter().filter(|member| member.id != id);
+        others.all(|member| member.id != name && member.name() != Some(name))
+    };
+    let name = members.iter().find(|member| member.id == id).and_then(Member::name);
+    name.filter(|name| is_unique(name) && !name.contains(char::is_control))
+        .unwrap_or(id)
 }
 
 #[derive(Template)]
@@ -212,6 +330,10 @@ impl JobForm<'_> {
         })?))
     }
 
+    fn custom_environment_label(&self) -> Option<String> {
+        self.fields.custom_environment().as_ref().map(environment_label)
+    }
+
     fn is_chosen(&self, input: &InputRow, usage: &str) -> bool {
         self.fields.get(&format!("{INPUT_PREFIX}{}", input.key)) == usage
     }
@@ -238,21 +360,36 @@ mod tests {
             input[flag] = true.into();
             input
         };
-        let limits = json!({"seconds": 5, "memoryMiB": 64, "processes": 9, "scratchMiB": 2, "outputKiB": 33});
+        let limits = json!({"seconds": 5, "memoryMiB": 64, "processes": 9, "scratchMiB": 2, "outputKiB": 47});
         let job = json!({
             "kind": "sql", "limits": limits, "runs": 7,
             "inputs": {"claims": input("Claims", "laterVersions"), "model": input("model", "isCode")},
             "results": {"reviewers": ["ada"], "needs": 1, "recipients": []},
+            "main": "overlap.sql", "files": {"codes/a.csv": "1\n", "empty.txt": ""},
+            "environment": {"digest": version, "packages": {"duckdb": "1.0"}},
             "store": {"kind": "owner", "input": "claims", "location": "s3://bucket"},
         });
         let parameters = json!({"low": {"type": "integer", "least": -1, "most": 9}});
-        let data = json!({"analysis": {"language": "job_1", "text": "select 1", "parameters": parameters, "job": job}});
-        let definition = JobDefinition::from_document(&data).unwrap();
-        let mut fields = JobFields::from_definition("overlap", &definition);
-        let script = fields.take_script(&MultipartForm::default()).unwrap();
+        let data = json!({"analysis": {"language": "job_2", "text": "select 1", "parameters": parameters, "job": job}});
+        let mut definition = JobDefinition::from_document(&data).unwrap();
+        let key = crypto::age::Identity::generate().unwrap().recipient();
+        let private = json!({"m.json": {"recipient": "ada", "key": key.to_string(), "sizeKiB": 10}});
+        definition.job.private_outputs = serde_json::from_value(private).unwrap();
+        let mut fields = JobFields::from_definition("overlap", &definition, &[]);
+        let script = fields.take_uploads(&MultipartForm::default()).unwrap();
         assert_eq!((script.kind, script.text.trim()), (ScriptKind::Sql, "select 1"));
         let options = fields.options().unwrap();
-        assert_eq!((options.runs, options.limits), (Some(7), definition.job.limits));
+        let limits = JobLimits {
+            output_kib: 33,
+            ..definition.job.limits
+        };
+        assert_eq!((options.runs, options.limits), (Some(7), limits));
+        assert_eq!((script.main, script.files), (definition.job.main, definition.job.files));
+        assert_eq!(
+            options.environment,
+            EnvironmentChoice::Same(definition.job.environment.unwrap())
+        );
+        assert_eq!(options.private_outputs[0].key, Some(key));
         assert_eq!(options.parameters, definition.parameters);
         let names = |inputs: &[InputName]| inputs.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         let chosen = [&options.inputs, &options.later_versions, &options.code_inputs].map(|inputs| names(inputs));

@@ -1,108 +1,165 @@
-//! Decides how much of a run's files and logs a page shows, and in which form.
+//! Renders a part of a run's file or log, and decides how much of each one the run's page shows.
 //!
-//! A reviewer who approves an output releases all of it. A preview therefore never omits anything silently: it shows a
-//! prefix of the content, and reports the prefix's length.
+//! A reviewer who approves an output releases all of it. A preview therefore always says what it omits.
 
 use std::borrow::Cow;
 
+use askama::Template;
 use workflows::jobs::output::Entry;
 
-/// Maximum number of bytes previewed on one page. It exceeds the largest output that the service stores.
-const MAX_PAGE_BYTES: usize = 512 << 10;
+use crate::{
+    output_layout::{
+        Layout, PAGE_LINES, Span,
+        image::{self, Image, ImageError},
+    },
+    text::count,
+};
 
-/// A CSV file with more columns or cells is shown as text, which needs far less markup.
-const MAX_COLUMNS: usize = 40;
-const MAX_CELLS: usize = 10_000;
+/// Maximum height of all previews on the run's page, in lines.
+const OVERVIEW_LINES: usize = 5 * PAGE_LINES;
+
+/// The height to which the stylesheet limits an image, in lines.
+const IMAGE_LINES: usize = 20;
 
 /// The part of a file or log that a page shows.
-#[derive(Debug)]
+#[derive(Debug, Template)]
+#[template(path = "results/preview.html")]
 pub(super) struct Preview<'a> {
     pub(super) entry: &'a Entry,
-    /// The entry's position among all entries, which identifies it in URLs.
+    layout: &'a Layout,
+    /// The entry's position among all entries.
     pub(super) index: usize,
-    /// Number of bytes at the start of the entry that `content` covers.
-    pub(super) shown_bytes: u64,
-    pub(super) content: PreviewContent,
+    /// The entry's download URL.
+    pub(super) address: String,
+    /// The lines or rows that `content` covers.
+    span: Span,
+    content: PreviewContent<'a>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum PreviewContent {
+enum PreviewContent<'a> {
     Text(String),
     Table {
         header: Vec<String>,
         rows: Vec<Vec<String>>,
     },
-    /// The entry is not text.
-    Binary,
+    Image(&'a Image),
+    Unsupported(ImageError),
     /// The entry is empty, or the page has no room for it.
     Nothing,
 }
 
-impl Preview<'_> {
-    pub(super) fn is_complete(&self) -> bool {
-        self.shown_bytes == self.entry.size
-    }
-}
-
-/// Previews the entries in order, until the page is full.
-pub(super) fn previews<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<Preview<'a>> {
-    let mut room = MAX_PAGE_BYTES;
-    let preview = |(index, entry)| {
-        let (shown, content) = preview(entry, room);
-        room -= shown;
-        Preview {
+impl<'a> Preview<'a> {
+    /// Previews an entry of the result with the URL `result`. A text or table also needs [`Self::with_span`].
+    pub(super) fn new(result: &str, index: usize, entry: &'a Entry, layout: &'a Layout) -> Self {
+        Self {
             entry,
+            layout,
             index,
-            shown_bytes: shown as u64,
-            content,
+            address: format!("{result}/files/{index}"),
+            span: Span::default(),
+            content: match layout {
+                Layout::Image(image) => PreviewContent::Image(image),
+                Layout::Unsupported(why) => PreviewContent::Unsupported(*why),
+                Layout::Text(_) | Layout::Table { .. } => PreviewContent::Nothing,
+            },
         }
-    };
-    entries.enumerate().map(preview).collect()
-}
-
-/// Previews at most `room` bytes of an entry, and returns their number.
-fn preview(entry: &Entry, room: usize) -> (usize, PreviewContent) {
-    let is_log = entry.name() == entry.path;
-    let bytes = match entry.text() {
-        Some(text) => text
-            .get(..text.floor_char_boundary(room))
-            .unwrap_or_default()
-            .as_bytes(),
-        None if is_log => entry.preview.get(..room).unwrap_or(&entry.preview),
-        None => return (0, PreviewContent::Binary),
-    };
-    if bytes.is_empty() {
-        return (0, PreviewContent::Nothing);
     }
-    if entry.path.to_ascii_lowercase().ends_with(".csv") {
-        // A row that is cut off could be mistaken for a whole row with other values.
-        let last_break = bytes.iter().rposition(|byte| *byte == b'\n');
-        let whole_rows = match bytes.len() as u64 == entry.size {
-            true => Some(bytes),
-            false => last_break.and_then(|at| bytes.get(..=at)),
+
+    /// Shows the lines or rows of `span`, whose content is `bytes`.
+    pub(super) fn with_span(self, span: &Span, bytes: &[u8]) -> Self {
+        let header = match self.layout {
+            Layout::Table { header, .. } => self.entry.preview.get(header.bytes.clone()),
+            _ => None,
         };
-        if let Some(shown) = whole_rows.and_then(|rows| Some((rows.len(), table(rows)?))) {
-            return shown;
+        let table = header.and_then(|header| table(&[header, bytes].concat()));
+        Self {
+            span: span.clone(),
+            content: table.unwrap_or_else(|| PreviewContent::Text(as_text(bytes).replace("\r\n", "\n"))),
+            ..self
         }
     }
-    (bytes.len(), PreviewContent::Text(as_text(bytes).replace("\r\n", "\n")))
+
+    pub(super) fn is_complete(&self) -> bool {
+        match self.content {
+            PreviewContent::Image(image) => image.omitted_metadata_bytes() + image.trailing_bytes == 0,
+            PreviewContent::Nothing | PreviewContent::Unsupported(_) => self.entry.size == 0,
+            PreviewContent::Text(_) | PreviewContent::Table { .. } => self.page_count() == 1,
+        }
+    }
+
+    pub(super) fn is_image(&self) -> bool {
+        matches!(self.layout, Layout::Image(_))
+    }
+
+    pub(super) fn page_count(&self) -> usize {
+        self.layout.pages().len().max(1)
+    }
+
+    /// Returns the text of the link to the entry's own pages, if they show more than this preview.
+    pub(super) fn link_text(&self) -> Option<String> {
+        match self.page_count() {
+            1 => (self.content == PreviewContent::Nothing && self.entry.size > 0).then(|| "View it separately".into()),
+            pages => Some(format!("Read all {} pages", count(pages))),
+        }
+    }
+
+    /// Says which lines or rows are shown, such as `101 to 200 of 1,500`.
+    fn position(&self) -> String {
+        let total = self.layout.pages().last().map_or(0, |page| page.last);
+        format!(
+            "{} to {} of {}",
+            count(self.span.first),
+            count(self.span.last),
+            count(total)
+        )
+    }
 }
 
-/// Parses CSV, or returns `None` if it is too large for a table or its rows differ in length.
-fn table(bytes: &[u8]) -> Option<PreviewContent> {
-    let mut reader = csv::ReaderBuilder::new().has_headers(false).from_reader(bytes);
-    let mut rows: Vec<Vec<String>> = Vec::new();
-    for record in reader.records() {
-        let record = record.ok()?;
-        if record.len() > MAX_COLUMNS || (rows.len() + 1) * record.len() > MAX_CELLS {
-            return None;
+/// Previews each entry for which the run's page has room. An entry with several pages gets an excerpt.
+pub(super) fn previews<'a>(result: &str, entries: impl Iterator<Item = (&'a Entry, &'a Layout)>) -> Vec<Preview<'a>> {
+    let mut room = OVERVIEW_LINES;
+    let mut previews = Vec::new();
+    for (index, (entry, layout)) in entries.enumerate() {
+        let mut preview = Preview::new(result, index, entry, layout);
+        let span = match layout {
+            Layout::Text(pages) | Layout::Table { pages, .. } if pages.all.len() > 1 => Some(&pages.excerpt),
+            _ => layout.pages().first(),
+        };
+        let fixed_height = match layout {
+            Layout::Table { header, .. } => header.height,
+            Layout::Image(image) => image_cost(entry, image),
+            Layout::Text(_) | Layout::Unsupported(_) => 0,
+        };
+        match room.checked_sub(fixed_height + span.map_or(0, |span| span.height)) {
+            None => preview.content = PreviewContent::Nothing,
+            Some(left) => {
+                room = left;
+                if let Some(span) = span
+                    && let Some(bytes) = entry.preview.get(span.bytes.clone())
+                {
+                    preview = preview.with_span(span, bytes);
+                }
+            }
         }
-        rows.push(record.iter().map(str::to_owned).collect());
+        previews.push(preview);
     }
-    let mut rows = rows.into_iter();
+    previews
+}
+
+/// Returns the number of lines that an image counts as. The largest image counts as a full page.
+fn image_cost(entry: &Entry, image: &Image) -> usize {
+    let by_size = usize::try_from(entry.size).unwrap_or(usize::MAX) / (image::MAX_BYTES / PAGE_LINES);
+    let by_pixels = image.width * image.height / (image::MAX_PIXELS / PAGE_LINES);
+    IMAGE_LINES.max(by_size).max(by_pixels)
+}
+
+fn table(bytes: &[u8]) -> Option<PreviewContent<'static>> {
+    let reader = csv::ReaderBuilder::new().has_headers(false).from_reader(bytes);
+    let mut rows = reader.into_deserialize::<Vec<String>>().map(Result::ok);
     Some(PreviewContent::Table {
-        header: rows.next()?,
-        rows: rows.collect(),
+        header: rows.next()??,
+        rows: rows.collect::<Option<_>>()?,
     })
 }
 
@@ -118,55 +175,101 @@ fn as_text(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::output_layout::image::tests::{chunk, png};
 
-    fn entry(path: &str, preview: &[u8], omitted: u64) -> Entry {
-        Entry {
+    fn laid_out(path: &str, content: &[u8]) -> (Entry, Layout) {
+        let entry = Entry {
             path: path.into(),
-            size: preview.len() as u64 + omitted,
-            preview: preview.into(),
-        }
-    }
-
-    #[test]
-    fn preview_reports_how_many_bytes_it_shows() {
-        let text = |text: &str| PreviewContent::Text(text.into());
-        let table = |cell: &str| PreviewContent::Table {
-            header: vec!["a".into(), "b".into()],
-            rows: vec![vec!["1".into(), cell.into()]],
+            size: content.len() as u64,
+            preview: content.into(),
         };
-        for (path, bytes, omitted, expected) in [
-            ("outputs/a.CSV", &b"a,b\r\n1,\"x,\ny\""[..], 0, (13, table("x,\ny"))),
-            ("outputs/a.csv", b"a,b\n1,2\n3,4", 5, (8, table("2"))),
-            (
-                "outputs/a.csv",
-                b"a,b\n1,2,hidden\n",
-                0,
-                (15, text("a,b\n1,2,hidden\n")),
-            ),
-            ("outputs/a.txt", b"a\r\nb\rc\xc3", 1, (6, text("a\nb\rc"))),
-            ("outputs/model.bin", b"a\xff", 0, (0, PreviewContent::Binary)),
-            ("outputs/stdout.txt", b"a\0", 0, (0, PreviewContent::Binary)),
-            ("stdout.txt", b"a\xff", 0, (2, text("a\\xff"))),
-            ("stderr.txt", b"", 0, (0, PreviewContent::Nothing)),
+        let layout = Layout::new(&entry);
+        (entry, layout)
+    }
+
+    fn pages((entry, layout): &(Entry, Layout)) -> Vec<Preview<'_>> {
+        let page = |span: &Span| Preview::new("", 0, entry, layout).with_span(span, &entry.preview[span.bytes.clone()]);
+        layout.pages().iter().map(page).collect()
+    }
+
+    fn overview((entry, layout): &(Entry, Layout), copies: usize) -> Vec<Preview<'_>> {
+        previews("", std::iter::repeat_n((entry, layout), copies))
+    }
+
+    #[test]
+    fn content_determines_the_form_of_a_preview() {
+        let text = |text: &str| PreviewContent::Text(text.into());
+        let binary = || PreviewContent::Unsupported(ImageError::OtherFormat);
+        let table = PreviewContent::Table {
+            header: vec!["a".into(), "b".into()],
+            rows: vec![vec!["1".into(), "x,\ny".into()]],
+        };
+        for (path, bytes, expected) in [
+            ("outputs/a.CSV", &b"a,b\r\n1,\"x,\ny\""[..], table),
+            ("outputs/a.txt", b"a\r\nb\rc", text("a\nb\rc")),
+            ("outputs/a.png", b"<svg/>", text("<svg/>")),
+            ("outputs/model.bin", b"a\xff", binary()),
+            ("outputs/stdout.txt", b"a\0", binary()),
+            ("stdout.txt", b"a\xff", text("a\\xff")),
+            ("stderr.txt", b"", PreviewContent::Nothing),
         ] {
-            assert_eq!(preview(&entry(path, bytes, omitted), 100), expected, "{path}");
+            assert_eq!(overview(&laid_out(path, bytes), 1)[0].content, expected, "{path}");
         }
     }
 
     #[test]
-    fn large_csv_is_shown_whole_as_text() {
-        for content in [",".repeat(MAX_COLUMNS), "1\n".repeat(MAX_CELLS + 1)] {
-            let shown = preview(&entry("outputs/a.csv", content.as_bytes(), 0), MAX_PAGE_BYTES);
-            assert_eq!(shown, (content.len(), PreviewContent::Text(content)));
+    fn every_row_is_on_exactly_one_page() {
+        let expected: Vec<_> = (0..120).map(|n| vec![format!("\u{feff}{n}"), "x\ny".into()]).collect();
+        for ending in ["\n", "\r\n", "\r"] {
+            let lines: String = (0..120).map(|n| format!("\u{feff}{n},\"x\ny\"{ending}")).collect();
+            let file = laid_out("outputs/a.csv", format!("a,b{ending}{lines}").as_bytes());
+            let pages = pages(&file);
+            assert_eq!(pages[2].position(), "101 to 120 of 120");
+            let rows = pages.into_iter().flat_map(|page| match page.content {
+                PreviewContent::Table { header, rows } if header == ["a", "b"] => rows,
+                other => panic!("{other:?}"),
+            });
+            assert_eq!(rows.collect::<Vec<_>>(), expected);
+            let excerpt = &overview(&file, 1)[0];
+            assert!(!excerpt.is_complete() && excerpt.position() == "1 to 5 of 120");
         }
     }
 
     #[test]
-    fn entries_beyond_the_page_limit_are_marked_incomplete() {
-        let large = entry("outputs/large.txt", &vec![b'a'; MAX_PAGE_BYTES - 3], 0);
-        let small = entry("outputs/small.txt", "ééé".as_bytes(), 0);
-        let shown = previews([&large, &small, &small].into_iter());
-        let shown: Vec<_> = shown.iter().map(|one| (one.shown_bytes, one.is_complete())).collect();
-        assert_eq!(shown, [(large.size, true), (2, false), (0, false)]);
+    fn irregular_csv_and_long_lines_are_paged_as_text_without_loss() {
+        for content in [
+            "1,2\n".repeat(150) + "1,2,hidden\n",
+            format!("{0}\n{0}", ",".repeat(40)),
+            format!("a\n1\n{}hidden", "\n".repeat(50_000)),
+            format!("a\n1\n{}", "€😀".repeat(8000)),
+        ] {
+            let file = laid_out("outputs/a.csv", content.as_bytes());
+            let texts = pages(&file).into_iter().map(|page| match page.content {
+                PreviewContent::Text(text) if text.len() <= 8000 && text.lines().count() <= PAGE_LINES => text,
+                other => panic!("{other:?}"),
+            });
+            assert_eq!(texts.collect::<String>(), content);
+        }
+    }
+
+    #[test]
+    fn entries_beyond_the_page_limit_are_marked_incomplete_and_linked() {
+        for content in [b"a\n".repeat(PAGE_LINES), png(4000, 4000, b"")] {
+            let file = laid_out("outputs/large", &content);
+            let shown = overview(&file, 6);
+            assert!(shown[4].is_complete() && shown[4].link_text().is_none());
+            assert!(!shown[5].is_complete() && shown[5].link_text().is_some());
+        }
+    }
+
+    #[test]
+    fn image_with_bytes_that_are_not_displayed_is_incomplete() {
+        for (metadata, trailing, is_complete) in [(244, 0, true), (245, 0, false), (0, 1, false)] {
+            let content = [png(1, 1, &chunk(b"tEXt", &vec![b'a'; metadata])), vec![0; trailing]].concat();
+            assert_eq!(
+                overview(&laid_out("outputs/a.png", &content), 1)[0].is_complete(),
+                is_complete
+            );
+        }
     }
 }
