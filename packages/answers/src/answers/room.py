@@ -41,7 +41,8 @@ LONGEST_PAUSE = 300
 MOST_ATTEMPTS = 5
 """How often a question is computed if the room is stopped meanwhile, or its data are interrupted."""
 WAITING_EVENT = "answers-waiting"
-"""ID of the event that tells the parties that questions are waiting for an owner's key service or storage."""
+"""ID of the event that tells the parties that questions are waiting for an owner's services or a release limit."""
+LIMIT_REACHED = "LimitReached"
 STOPPED = (
     f"The query was abandoned after {MOST_ATTEMPTS} attempts, because the clean room stopped or could not read "
     "all of the data. Give the clean room more memory, or encrypt the data again."
@@ -162,8 +163,8 @@ class Room:
                 self._load(table, data, needs_sha256(tables))
             return approved.mechanism.private_answer(exact_result(self._rows, approved.plan))
         except Refused as why:
-            # The consent or the owner's storage can return, and the question is paid for. Neither depends on the rows.
-            if why.step or isinstance(why, ConsentMissing):
+            # These refusals can end, and the question is paid for. None of them depends on the rows.
+            if is_obstacle(why) or isinstance(why, ConsentMissing):
                 raise
             return failure(str(why))
         except (RowsError, QueryError) as why:
@@ -200,10 +201,10 @@ class Room:
         try:
             data = self._room.open(described.data)
         except CgsError as why:
-            if why.step:
+            if is_obstacle(why):
                 self._report(name, why)
             # The question stays open, and comes again.
-            if why.step or not isinstance(why, Refused):
+            if is_obstacle(why) or not isinstance(why, Refused):
                 raise
             raise RefusalError(failure_code(why), f"{name}: {why}") from None
         self._reported.pop(name, None)
@@ -211,17 +212,18 @@ class Room:
         return data
 
     def _report(self, name: str, why: CgsError) -> None:
-        """Tells the parties once that an owner must act.
+        """Tells the parties once who must act.
 
         Events are public, so this one omits the error's message, which can contain the addresses of private services.
         """
         if self._reported.get(name) == (why.code, why.step):
             return
         owner = name.partition("/")[0]
-        message = (
-            f"Questions are waiting for {name}, because {why.step} failed. {owner} must check its key service, its "
-            "storage and its grant. The clean room's log has the details."
-        )
+        if why.step:
+            cause = f"{why.step} failed. {owner} must check its key service, its storage and its grant"
+        else:
+            cause = "the contract's key release limit has been reached. Wait for its next period, or raise the limit"
+        message = f"Questions are waiting for {name}, because {cause}. The clean room's log has the details."
         with suppress(CgsError):
             self._room.event({"data": name, "code": why.code, "step": why.step, "message": message}, id=WAITING_EVENT)
             self._reported[name] = (why.code, why.step)
@@ -243,6 +245,11 @@ class Attempts:
     def forget(self, question: str) -> None:
         """Forgets a question that has its answer."""
         (self._folder / question).unlink(missing_ok=True)
+
+
+def is_obstacle(why: CgsError) -> bool:
+    """Returns whether a question must wait for an owner's services, or for a release limit to allow its keys."""
+    return bool(why.step) or why.code == LIMIT_REACHED
 
 
 def failure_code(why: Refused) -> str:
