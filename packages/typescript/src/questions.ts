@@ -10,7 +10,11 @@ const LONGEST_PAUSE_MS = 640_000;
 const PARTY_MISSING = "PartyMissing";
 const ALREADY_BEGUN = "QuestionBegun";
 
-/** A question as seen by a member. Its state is `Asked`, `Begun`, `Answered`, `Failed` or `Expired`. */
+/**
+ * A question as seen by a member.
+ *
+ * Its state is `Asked`, `Begun`, `Answered`, `Failed` or `Expired`. A job's run can also be `Cancelled`.
+ */
 export interface AskedQuestion {
   /** The question's ID, which is also the ID of the result that answers it. */
   readonly id: string;

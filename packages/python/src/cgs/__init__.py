@@ -19,7 +19,7 @@ from .job_runs import JobOutput, JobRun, JobStatement, ScriptOutput
 from .jobs import Job, JobFact, JobLimits, JobSummary, JobVersion
 from .member import Contract, Document, Event, Member, Proposal
 from .member_results import CleanRoomResult
-from .questions import AskedQuestion, Question
+from .questions import AskedQuestion, Lease, Question
 
 __all__ = [
     "Analysis",
@@ -47,6 +47,7 @@ __all__ = [
     "JobStatement",
     "JobSummary",
     "JobVersion",
+    "Lease",
     "Member",
     "NotFound",
     "Proposal",

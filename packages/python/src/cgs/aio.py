@@ -18,7 +18,7 @@ from .job_runs import RunWatch
 from .member import POLL_INTERVAL, Contract, Document, Event, Member, Proposal
 from .member import WAIT as MEMBER_WAIT
 from .member_results import CleanRoomResult
-from .questions import AskedQuestion, Inbox, Question
+from .questions import AskedQuestion, Inbox, Lease, Question
 from .results import Content
 from .transport import PIECE, cancelled
 
@@ -103,6 +103,10 @@ class AsyncCleanRoom:
         """See `CleanRoom.store_output`."""
         return await self._threads.run(self._room.store_output, data, location, file, name=name)
 
+    async def encrypt(self, source: FilePath, destination: FilePath, *, recipient: str) -> None:
+        """See `CleanRoom.encrypt`."""
+        await self._threads.run(self._room.encrypt, source, destination, recipient=recipient)
+
     async def read(self, name: str, *, file: str | None = None) -> bytes:
         """See `CleanRoom.read`."""
         return await self._threads.run(self._room.read, name, file=file)
@@ -159,10 +163,15 @@ class AsyncCleanRoom:
         return await self._threads.run(self._room.run_analysis, id, parameters, request=request)
 
     async def questions(
-        self, *, wait: float | None = None, languages: Sequence[str] = (), interval: float | None = None
+        self,
+        *,
+        wait: float | None = None,
+        languages: Sequence[str] = (),
+        interval: float | None = None,
+        runner: str | None = None,
     ) -> AsyncIterator[AsyncQuestion]:
         """See `CleanRoom.questions`. Iterate with `async for`, and cancel the task to stop."""
-        inbox = Inbox(self._room._sidecar, wait, languages, interval)
+        inbox = Inbox(self._room._sidecar, wait, languages, interval, runner)
         while True:
             question = await self._threads.run(inbox.take)
             if question is not None:
@@ -236,6 +245,18 @@ class AsyncQuestion:
     def is_begun(self) -> bool:
         """See `Question.is_begun`."""
         return self._question.is_begun
+
+    async def claim(self) -> Lease | None:
+        """See `Question.claim`."""
+        return await self._threads.run(self._question.claim)
+
+    async def renew(self) -> None:
+        """See `Question.renew`."""
+        await self._threads.run(self._question.renew)
+
+    async def release(self, code: str | None = None) -> None:
+        """See `Question.release`."""
+        await self._threads.run(self._question.release, code)
 
     async def begin(self) -> Analysis:
         """See `Question.begin`."""
@@ -457,9 +478,14 @@ class AsyncMember:
         parameters: Mapping[str, Parameter] | None = None,
         *,
         limits: JobLimits | None = None,
+        main: str | None = None,
+        include: Sequence[str] = (),
+        environment: FilePath | None = None,
+        private_outputs: Sequence[str] = (),
     ) -> ScriptOutput:
         """See `Member.try_job`. Cancelling the task does not stop the script."""
-        return await self._threads.run(self._member.try_job, script, inputs, parameters, limits=limits)
+        project = {"main": main, "include": include, "environment": environment, "private_outputs": private_outputs}
+        return await self._threads.run(self._member.try_job, script, inputs, parameters, limits=limits, **project)
 
     async def propose_job(
         self,
@@ -475,11 +501,22 @@ class AsyncMember:
         title: str | None = None,
         limits: JobLimits | None = None,
         store: str | None = None,
+        main: str | None = None,
+        include: Sequence[str] = (),
+        environment: FilePath | None = None,
+        private_outputs: Sequence[str] = (),
     ) -> Job:
         """See `Member.propose_job`."""
         reads = {"code_inputs": code_inputs, "later_versions": later_versions, "parameters": parameters}
         options = {"runs": runs, "name": name, "title": title, "limits": limits, "store": store}
-        return await self._threads.run(self._member.propose_job, contract, script, inputs, **reads, **options)
+        project = {"main": main, "include": include, "environment": environment, "private_outputs": private_outputs}
+        return await self._threads.run(
+            self._member.propose_job, contract, script, inputs, **reads, **options, **project
+        )
+
+    async def job_key(self, contract: str) -> str:
+        """See `Member.job_key`."""
+        return await self._threads.run(self._member.job_key, contract)
 
     async def jobs(self, contract: str) -> list[JobSummary]:
         """See `Member.jobs`."""
@@ -493,9 +530,9 @@ class AsyncMember:
         """See `Member.approve_job`."""
         return await self._threads.run(self._member.approve_job, job)
 
-    async def reject_job(self, job: Job) -> Job:
+    async def reject_job(self, job: Job, reason: str | None = None) -> Job:
         """See `Member.reject_job`."""
-        return await self._threads.run(self._member.reject_job, job)
+        return await self._threads.run(self._member.reject_job, job, reason)
 
     async def run_job(
         self,
@@ -516,6 +553,10 @@ class AsyncMember:
     async def job_run(self, contract: str, id: str) -> JobRun:
         """See `Member.job_run`."""
         return await self._threads.run(self._member.job_run, contract, id)
+
+    async def cancel_run(self, run: JobRun) -> JobRun:
+        """See `Member.cancel_run`."""
+        return await self._threads.run(self._member.cancel_run, run)
 
     async def wait_for_run(
         self,

@@ -163,6 +163,20 @@ class CleanRoom:
         with Path(file).open("rb") as content:
             return self._sidecar.upload(target, content).text("file")
 
+    def encrypt(self, source: FilePath, destination: FilePath, *, recipient: str) -> None:
+        """Encrypts a file of up to 1 GiB to the age public key `recipient`, and writes the new file `destination`.
+
+        The sidecar streams the file, and contacts no other server. The encrypted size depends only on the size of
+        `source`. If the call fails, it leaves no file behind.
+        """
+        with Path(source).open("rb") as plain, Path(destination).open("xb") as encrypted:
+            try:
+                self._sidecar.transform(path("encrypt", recipient=recipient), plain, encrypted)
+                encrypted.flush()
+            except BaseException:
+                Path(destination).unlink()
+                raise
+
     def _reopen(self, name: str, opening: str, part: str | None = None) -> Data:
         """Opens data as one of several files that share an opening."""
         return opened(self._sidecar, address(name, None, opening, part=part), is_shared=True)
@@ -292,7 +306,12 @@ class CleanRoom:
         return self._sidecar.ask("POST", target, asked, has_id=True, look="`cgs contract spending`").value
 
     def questions(
-        self, *, wait: float | None = None, languages: Sequence[str] = (), interval: float | None = None
+        self,
+        *,
+        wait: float | None = None,
+        languages: Sequence[str] = (),
+        interval: float | None = None,
+        runner: str | None = None,
     ) -> Iterator[Question]:
         """Yields the parties' questions as they arrive.
 
@@ -306,8 +325,11 @@ class CleanRoom:
 
         If you list the analysis `languages` that the workload understands, it receives only questions in those
         languages. Otherwise, it receives all questions except those in `people_2` and the runs of jobs.
+
+        In Python, a job runner passes 32 random hexadecimal digits as `runner`, and calls `question.claim()` first.
+        It then receives no run that another runner holds.
         """
-        return questions(self._sidecar, wait, languages, interval)
+        return questions(self._sidecar, wait, languages, interval, runner)
 
     # What identifies the clean room to others.
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Callable, Literal
 
 from .errors import Unavailable
-from .jobs import member_names, printable
+from .jobs import member_name, member_names, printable
 from .member_results import CleanRoomResult, result_of
 from .results import Source
 from .transport import get
@@ -37,7 +37,7 @@ class JobRun:
     job: str
     version: int
     stage: str
-    """`waiting`, `running`, `in_review`, `released`, `rejected`, `not_started` or `expired`.
+    """`waiting`, `running`, `in_review`, `released`, `rejected`, `cancelled`, `not_started` or `expired`.
 
     The stage does not reveal whether the script succeeded. Only the output does.
     """
@@ -51,6 +51,13 @@ class JobRun:
     approved_by: list[str]
     awaited: list[str]
     """The names of the reviewers that must still approve the output."""
+    next_reviewers: list[str] = field(default_factory=list)
+    """The awaited reviewers that can already read the output."""
+    blocked: str | None = None
+    """If a waiting or running run makes no progress, a code such as `ContractDisabled`. `status` explains it."""
+    cancelled_by: str | None = None
+    executions: int | None = None
+    """How often runners have started the script. Older runners do not report this."""
 
 
 @dataclass(frozen=True)
@@ -87,6 +94,10 @@ class JobOutput(ScriptOutput):
     """The version of each input that the script read."""
     result: CleanRoomResult = field(repr=False)
     """The result to pass to `Member.approve` or `Member.reject`."""
+    private_outputs: dict[str, str] = field(default_factory=dict)
+    """The state of each private output: `decrypted` if it is in `files`, `withheld` if it is for another party,
+    `absent` if the script did not write it, or `keyMissing`.
+    """
 
 
 @dataclass(frozen=True)
@@ -160,6 +171,10 @@ def parse_run(found: Any) -> JobRun:
         failure=found.get("failure"),
         approved_by=member_names(found, "approvals"),
         awaited=member_names(found, "awaited"),
+        next_reviewers=member_names(found, "nextReviewers" if "nextReviewers" in found else "awaited"),
+        blocked=get(found["blocked"], "code", str) if found.get("blocked") else None,
+        cancelled_by=member_name(found, "cancelledBy"),
+        executions=found.get("executions"),
     )
 
 
@@ -186,6 +201,7 @@ def parse_output(contract: str, found: Any) -> JobOutput:
         summary=get(found, "summary", str),
         inputs=get(found, "inputs", dict),
         result=result_of(contract, get(found, "result", dict)),
+        private_outputs={get(file, "name", str): get(file, "state", str) for file in found.get("privateFiles", [])},
     )
 
 

@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING
 
 from .errors import Refused
 from .job_runs import ScriptOutput, record_fields
+from .job_sources import ENVIRONMENTS, as_list
 from .transport import encoded, get
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from .budgets import Parameter
     from .clean_room import FilePath
@@ -25,14 +26,29 @@ if TYPE_CHECKING:
 log = logging.getLogger("cgs")
 
 
+def project_options(
+    main: str | None, include: Sequence[str], environment: FilePath | None, private_outputs: Sequence[str]
+) -> list[str]:
+    """Returns the options of `cgs job try` that select a project's files, libraries and private outputs."""
+    options = [] if main is None else [f"--main={main}"]
+    if environment is not None:
+        options.append(f"--environment={environment if environment in ENVIRONMENTS else Path(environment).absolute()}")
+    options += [f"--include={name}" for name in as_list("include", include)]
+    return options + [f"--private-output={output}" for output in as_list("private_outputs", private_outputs)]
+
+
 def try_script(
-    script: FilePath, inputs: Mapping[str, FilePath], parameters: Mapping[str, Parameter], limits: JobLimits
+    script: FilePath,
+    inputs: Mapping[str, FilePath],
+    parameters: Mapping[str, Parameter],
+    limits: JobLimits,
+    project: Sequence[str] = (),
 ) -> ScriptOutput:
     """Runs the script and returns its output, also if the script fails."""
     program = shutil.which("cgs")
     if program is None:
         raise FileNotFoundError("trying a job needs the program cgs, which is not on the PATH")
-    options = [f"--input={name}={os.fspath(file)}" for name, file in inputs.items()]
+    options = [f"--input={name}={os.fspath(file)}" for name, file in inputs.items()] + list(project)
     for name, value in json.loads(encoded(dict(parameters))).items():
         options.append(f"--set={name}={value}")
         # Without a list of choices, text such as "2024" would reach the script as a number.
@@ -55,6 +71,8 @@ def read_output(directory: Path) -> ScriptOutput:
     """Reads the files that `cgs job try` has unpacked."""
     record = json.loads((directory / "run.json").read_bytes())
     names = [get(file, "name", str) for file in get(record, "files", list)]
+    private = [get(file, "name", str) for file in record.get("privateFiles", [])]
+    names += [name for name in private if (directory / "outputs" / name).is_file()]
     return ScriptOutput(
         **record_fields(record),
         files={name: (directory / "outputs" / name).read_bytes() for name in names},

@@ -50,7 +50,7 @@ class JobVersion:
     name: str
     version: int
     state: str
-    """`proposed`, `approved`, or `draft` if the proposal was rejected or withdrawn."""
+    """`proposed`, `approved`, or `draft` if the proposal was rejected or withdrawn. See `Job.rejected_by`."""
     digest: str
     """The value that an approval signs. It covers the script and everything else about this version."""
     title: str | None
@@ -84,21 +84,32 @@ class Job(JobVersion):
     script: str = field(repr=False)
     """The exact script. Unlike `visible_script`, it can contain characters that disguise code."""
     visible_script: str = field(repr=False)
+    """All the job's code. For a job with several files, each file has a heading and numbered lines."""
     facts: list[JobFact] = field(repr=False)
     warnings: list[JobFact] = field(repr=False)
     changes: str | None = field(repr=False)
     """The changes since the newest version that you signed, or else the newest approved one, if either exists."""
+    files: dict[str, str] = field(default_factory=dict, repr=False)
+    """The exact text of the job's other files, by path."""
+    rejected_by: str | None = None
+    rejection_reason: str | None = None
+    notes: list[str] = field(default_factory=list, compare=False)
+    """Remarks for the author from `Member.propose_job`, such as which files were left out."""
 
     def __str__(self) -> str:
         """Returns the whole script with line numbers, the changes, the facts and the warnings."""
         title = f" {self.title!r}" if self.title else ""
         lines = self.visible_script.removesuffix("\n").split("\n")
+        numbered = lines if self.files else [f"{number:4}  {line}" for number, line in enumerate(lines, 1)]
+        state = f"rejected by {self.rejected_by}" if self.rejected_by else self.state
         sections = [
-            f"Job {self.name}{title}, version {self.version} ({self.state}), digest {self.digest}",
-            "\n".join(f"{number:4}  {line}" for number, line in enumerate(lines, 1)),
+            f"Job {self.name}{title}, version {self.version} ({state}), digest {self.digest}",
+            self.rejection_reason and f"Reason: {printable(self.rejection_reason)}",
+            "\n".join(numbered),
             self.changes,
             "\n".join(printable(fact.text) for fact in self.facts),
             "\n".join(f"Warning: {printable(warning.text)}" for warning in self.warnings),
+            "\n".join(f"Note: {printable(note)}" for note in self.notes),
         ]
         return "\n\n".join(filter(None, sections))
 
@@ -150,6 +161,13 @@ def limits_json(limits: JobLimits) -> dict[str, int]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
+def member_name(found: Mapping[str, Any], name: str) -> str | None:
+    """Returns the name of the member whose ID a response has in the optional field `name`."""
+    names: dict[str, str] = get(found, "names", dict)
+    member: str | None = found.get(name)
+    return member and names.get(member, member)
+
+
 def member_names(found: Mapping[str, Any], name: str) -> list[str]:
     """Returns the names of the members whose IDs a response lists in the field `name`."""
     names: dict[str, str] = get(found, "names", dict)
@@ -158,7 +176,6 @@ def member_names(found: Mapping[str, Any], name: str) -> list[str]:
 
 def parse_version(found: Any) -> JobVersion:
     """Parses a version in the agent's response."""
-    proposer = found.get("proposerId")
     return JobVersion(
         contract=get(found, "contractId", str),
         name=get(found, "name", str),
@@ -166,7 +183,7 @@ def parse_version(found: Any) -> JobVersion:
         state=get(found, "state", str),
         digest=get(found, "digest", str),
         title=found.get("title"),
-        proposer=get(found, "names", dict).get(proposer, proposer),
+        proposer=member_name(found, "proposerId"),
         signed_by=member_names(found, "signedBy"),
         awaited=member_names(found, "awaited"),
         paused_by=member_names(found, "pausedBy"),
@@ -194,6 +211,10 @@ def parse_job(found: Any) -> Job:
         facts=parse_facts(approval, "facts"),
         warnings=parse_facts(approval, "warnings"),
         changes=describe_changes(found["baseline"], visible) if found.get("baseline") else None,
+        files=get(found, "job", dict).get("files", {}),
+        rejected_by=member_name(found, "rejectedBy"),
+        rejection_reason=found.get("rejectionReason"),
+        notes=found.get("notes", []),
     )
 
 
@@ -208,9 +229,12 @@ def parse_facts(found: Any, name: str) -> list[JobFact]:
 
 def describe_changes(baseline: Any, script: str) -> str:
     """Formats the differences from an earlier version as a unified diff, followed by the facts that differ."""
-    earlier = get(baseline, "visibleScript", str)
-    # The first two lines of a diff are file names.
-    lines = list(difflib.unified_diff(earlier.split("\n"), script.split("\n"), lineterm=""))[2:]
+    if "files" in baseline:
+        lines = [f"{printable(file['path'])} ({file['change']}):\n{file['diff']}" for file in baseline["files"]]
+    else:
+        earlier = get(baseline, "visibleScript", str)
+        # The first two lines of a diff are file names.
+        lines = list(difflib.unified_diff(earlier.split("\n"), script.split("\n"), lineterm=""))[2:]
     lines += [f"-{printable(fact.text)}" for fact in parse_facts(baseline, "removedFacts")]
     lines += [f"+{printable(fact.text)}" for fact in parse_facts(baseline, "addedFacts")]
     return "\n".join([f"Changes since {get(baseline, 'label', str)}:", *(lines or ["none"])])

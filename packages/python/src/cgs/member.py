@@ -23,8 +23,9 @@ from .job_runs import (
     parse_run,
     parse_statement,
 )
-from .job_trial import try_script
-from .jobs import Job, JobLimits, limits_json, names_of_inputs, parse_job, parse_summary, range_json, script_fields
+from .job_sources import as_list, environment_fields, source_fields
+from .job_trial import project_options, try_script
+from .jobs import Job, JobLimits, limits_json, names_of_inputs, parse_job, parse_summary, range_json
 from .member_results import CleanRoomResult, decrypt, encrypted_file, result_of, save
 from .once import Unanswered
 from .questions import AskedQuestion, asked_question_of
@@ -409,13 +410,18 @@ class Member:
         parameters: Mapping[str, Parameter] | None = None,
         *,
         limits: JobLimits | None = None,
+        main: str | None = None,
+        include: Sequence[str] = (),
+        environment: FilePath | None = None,
+        private_outputs: Sequence[str] = (),
     ) -> ScriptOutput:
         """Runs a script on sample files on this machine, such as `{"ada/patients": "sample.csv"}`.
 
         This runs `cgs job try`, and needs neither an agent nor a service. A script that fails raises no error, so check
-        the output's `succeeded`.
+        the output's `succeeded`. The other arguments are as for `propose_job`.
         """
-        return try_script(script, inputs, parameters or {}, limits or JobLimits())
+        project = project_options(main, include, environment, private_outputs)
+        return try_script(script, inputs, parameters or {}, limits or JobLimits(), project)
 
     def propose_job(
         self,
@@ -431,14 +437,23 @@ class Member:
         title: str | None = None,
         limits: JobLimits | None = None,
         store: str | None = None,
+        main: str | None = None,
+        include: Sequence[str] = (),
+        environment: FilePath | None = None,
+        private_outputs: Sequence[str] = (),
     ) -> Job:
-        """Proposes a `.py` or `.sql` file as the next version of a job, with the options of `cgs job propose`.
+        """Proposes a script, notebook or directory as a job's next version, with the options of `cgs job propose`.
 
         Each input has the form `OWNER/NAME`. Proposing does not approve the job. If the newest version is identical and
         has runs left, that version is returned instead.
+
+        A directory contributes its `main` script, its `.py` files and the paths in `include`. `environment` is
+        `"standard"`, `"ml"` or the path of a lock file. Each private output has the form `model.json=birch:200KiB`,
+        followed by `:` and the recipient's `job_key` unless you are the recipient. Read the returned job's `notes`.
         """
         body = {
-            **script_fields(script),
+            **source_fields(script, main, include),
+            **environment_fields(environment),
             "inputs": names_of_inputs(inputs),
             "codeInputs": names_of_inputs(code_inputs),
             "laterVersions": names_of_inputs(later_versions),
@@ -449,7 +464,13 @@ class Member:
             "limits": limits_json(limits or JobLimits()),
             "store": store,
         }
+        if private_outputs:
+            body["privateOutputs"] = as_list("private_outputs", private_outputs)
         return parse_job(self._agent.ask("POST", path("contracts", contract, "jobs"), body).value)
+
+    def job_key(self, contract: str) -> str:
+        """Returns the public key that another party needs to propose a private output for you."""
+        return self._agent.ask("POST", path("contracts", contract, "jobkey")).text("key")
 
     def jobs(self, contract: str) -> list[JobSummary]:
         """Lists a contract's jobs by name, without their scripts."""
@@ -464,13 +485,15 @@ class Member:
         """Signs an approval of exactly the version that you fetched. You must own one of its inputs."""
         return self._decide_job(job, "approve")
 
-    def reject_job(self, job: Job) -> Job:
-        """Rejects the version that you fetched. One owner's rejection ends the proposal."""
-        return self._decide_job(job, "reject")
+    def reject_job(self, job: Job, reason: str | None = None) -> Job:
+        """Rejects the version that you fetched. One owner's rejection ends the proposal. `reason` is public."""
+        return self._decide_job(job, "reject", reason)
 
-    def _decide_job(self, job: Job, verdict: str) -> Job:
+    def _decide_job(self, job: Job, verdict: str, reason: str | None = None) -> Job:
         target = path("contracts", job.contract, "jobs", job.name, verdict)
         body = {"version": job.version, "digest": job.digest}
+        if reason is not None:
+            body["reason"] = reason
         return parse_job(
             self._agent.ask("POST", target, body, repeat=verdict == "approve", look="`cgs job show`").value
         )
@@ -506,6 +529,10 @@ class Member:
         """Fetches the current state of a run."""
         return parse_run(self._agent.ask("GET", path("contracts", contract, "runs", id)).value)
 
+    def cancel_run(self, run: JobRun) -> JobRun:
+        """Stops a run that you have requested, or that reads your data. A run that has started still counts."""
+        return parse_run(self._agent.ask("POST", path("contracts", run.contract, "runs", run.id, "cancel")).value)
+
     def wait_for_run(
         self,
         run: JobRun,
@@ -516,8 +543,9 @@ class Member:
     ) -> JobRun:
         """Waits until a run's output is ready for review, or with `until="release"` until the review has ended.
 
-        The wait also ends if the run expires or cannot start, so check the returned `stage`. Each change is passed to
-        `progress` and logged at the level INFO. After `timeout` seconds, `Unavailable` is raised and the run continues.
+        The wait also ends if the run is cancelled, expires or cannot start, so check the returned `stage`. It continues
+        while the run is blocked. Each change is passed to `progress` and logged at the level INFO.
+        After `timeout` seconds, `Unavailable` is raised and the run continues.
         """
         watch = RunWatch(until, timeout, progress)
         while (pause := watch.next_pause(run := self.job_run(run.contract, run.id))) is not None:

@@ -25,11 +25,19 @@ FIRST_PAUSE = 10.0
 LONGEST_PAUSE = 640.0
 PARTY_MISSING = "PartyMissing"
 ALREADY_BEGUN = "QuestionBegun"
+CLAIMED = "QuestionClaimed"
+CLAIMED_PAUSE = 1.0
+RENEWAL_TIMEOUT = 10.0
+NO_LEASES = frozenset({"ResourceNotFound", "UpgradeIncomplete"})
+"""The codes with which a sidecar or service that predates leases refuses a claim."""
 
 
 @dataclass(frozen=True)
 class AskedQuestion:
-    """A question as seen by a member. Its state is `Asked`, `Begun`, `Answered`, `Failed` or `Expired`."""
+    """A question as seen by a member.
+
+    Its state is `Asked`, `Begun`, `Answered`, `Failed` or `Expired`. A job's run can also be `Cancelled`.
+    """
 
     id: str
     """The question's ID, which is also the ID of the result that answers it."""
@@ -65,6 +73,16 @@ def asked_question_of(contract: str, found: Any) -> AskedQuestion:
     )
 
 
+@dataclass(frozen=True)
+class Lease:
+    """One runner's exclusive right to execute a job's run. It lasts 90 seconds unless it is renewed."""
+
+    attempt: int
+    """The number of this claim. The service refuses requests for earlier attempts."""
+    started: int
+    """The number of earlier attempts that called `begin`."""
+
+
 class Question:
     """A question as seen by the workload: an approved analysis and the parameter values that a party chose."""
 
@@ -82,8 +100,11 @@ class Question:
     is_begun: bool
     """Whether the budgets have been charged, either by this process or by another that stopped before answering."""
 
-    def __init__(self, sidecar: Endpoint, found: Any) -> None:
+    def __init__(self, sidecar: Endpoint, found: Any, runner: str | None = None) -> None:
         self._sidecar = sidecar
+        self._runner = runner
+        self._holder: dict[str, Any] = {}
+        self._is_claimed_elsewhere = False
         self.id = get(found, "id", str)
         self.contract = get(found, "contractId", str)
         self.analysis = get(found, "analysis", str)
@@ -96,6 +117,46 @@ class Question:
     def __repr__(self) -> str:
         """Returns id, analysis and values."""
         return f"Question({self.id!r}, {self.analysis!r}, {self.parameters!r})"
+
+    def claim(self) -> Lease | None:
+        """Reserves a job's run for the `runner` that was passed to `CleanRoom.questions`. A claim counts no run.
+
+        Returns `None` if the sidecar or the service is too old for leases. Raises `Refused` with the code
+        `QuestionClaimed` if another runner holds the run.
+        """
+        if self._runner is None:
+            raise ValueError("to claim a question, pass `runner` to `CleanRoom.questions`")
+        try:
+            found = self._sidecar.ask("POST", path("questions", self.id, "claim"), {"runner": self._runner}).value
+        except Refused as why:
+            if why.code in NO_LEASES:
+                return None
+            self._is_claimed_elsewhere = why.code == CLAIMED
+            raise
+        lease = Lease(get(found, "attempt", int), get(found, "started", int))
+        self._holder = {"runner": self._runner, "attempt": lease.attempt}
+        # Another runner may have started the run since it was listed.
+        self.is_begun |= lease.started > 0
+        return lease
+
+    def renew(self) -> None:
+        """Extends the lease, provided that all parties still consent. You can call this method from another thread.
+
+        The request is sent once, and raises `Unavailable` after ten seconds at most. Stop the run if the call raises
+        `ConsentMissing`, or `Refused` with a code such as `QuestionCancelled` or `LeaseLost`.
+        """
+        if not self._holder:
+            raise ValueError("the question has no lease to renew. Call `claim` first")
+        sidecar = self._sidecar.limited(RENEWAL_TIMEOUT).without_retries()
+        sidecar.ask("POST", path("questions", self.id, "renew"), self._holder)
+
+    def release(self, code: str | None = None) -> None:
+        """Gives up the lease, if there is one, so that any runner can claim the run.
+
+        `code`, such as `SpaceMissing`, tells the members why the run is blocked. It is public.
+        """
+        if self._holder:
+            self._tell("release", {} if code is None else {"code": code})
 
     def begin(self) -> Analysis:
         """Charges the budgets and returns the analysis to run. Call this method before you read any rows.
@@ -136,14 +197,18 @@ class Question:
 
     def _tell(self, what: str, body: dict[str, Any]) -> Any:
         # The service recognises each of these requests, so all can be repeated.
-        return self._sidecar.ask("POST", path("questions", self.id, what), body).value
+        return self._sidecar.ask("POST", path("questions", self.id, what), {**body, **self._holder}).value
 
 
 def questions(
-    sidecar: Endpoint, wait: float | None, languages: Sequence[str] = (), interval: float | None = None
+    sidecar: Endpoint,
+    wait: float | None,
+    languages: Sequence[str] = (),
+    interval: float | None = None,
+    runner: str | None = None,
 ) -> Iterator[Question]:
     """Yields open questions as they come, until none has come for `wait` seconds."""
-    inbox = Inbox(sidecar, wait, languages, interval)
+    inbox = Inbox(sidecar, wait, languages, interval, runner)
     with Stop() as stop:
         while not stop.is_told:
             with stop.at_once():
@@ -159,7 +224,12 @@ class Inbox:
     """The open questions of a clean room. One that was left without an answer comes again, each time later."""
 
     def __init__(
-        self, sidecar: Endpoint, wait: float | None, languages: Sequence[str] = (), interval: float | None = None
+        self,
+        sidecar: Endpoint,
+        wait: float | None,
+        languages: Sequence[str] = (),
+        interval: float | None = None,
+        runner: str | None = None,
     ) -> None:
         if isinstance(languages, str):
             raise TypeError(f"languages must be a list of names, such as [{languages!r}]")
@@ -168,6 +238,7 @@ class Inbox:
         self._interval = interval or POLL_INTERVAL
         self._sidecar = sidecar
         self._languages = list(languages)
+        self._runner = runner
         self._wait = wait
         self._since = time.monotonic()
         self._left: dict[str, Left] = {}
@@ -176,7 +247,7 @@ class Inbox:
     def take(self) -> Question | None:
         """Asks once, and returns the earliest question that is due."""
         try:
-            found = open_questions(self._sidecar, self._languages)
+            found = open_questions(self._sidecar, self._languages, self._runner)
         except (Unavailable, Refused) as why:
             if not is_passing(why):
                 raise
@@ -185,9 +256,11 @@ class Inbox:
             self._obstacle = why
             return None
         self._obstacle = None
-        # Those that are no longer open are forgotten.
-        self._left = {question.id: self._left[question.id] for question in found if question.id in self._left}
         now = time.monotonic()
+        # A run is unlisted while another runner holds it. Its pause must outlast that, or two runners that face the
+        # same obstacle would take turns without pausing.
+        listed = {question.id for question in found}
+        self._left = {id: left for id, left in self._left.items() if id in listed or now < left.until + left.pause}
         return next((question for question in found if self._is_due(question, now)), None)
 
     def _is_due(self, question: Question, now: float) -> bool:
@@ -211,15 +284,19 @@ class Inbox:
     def postpone(self, question: Question) -> None:
         """Has a question wait that the program has had, if it is still open."""
         earlier = self._left.get(question.id)
-        pause = FIRST_PAUSE if earlier is None else min(2 * earlier.pause, LONGEST_PAUSE)
+        previous = earlier.pause if earlier else 0.0
         self._since = time.monotonic()
+        if question._is_claimed_elsewhere:
+            self._left[question.id] = Left(previous, self._since + CLAIMED_PAUSE)
+            return
+        pause = min(2 * previous or FIRST_PAUSE, LONGEST_PAUSE)
         self._left[question.id] = Left(pause, self._since + pause)
 
 
-def open_questions(sidecar: Endpoint, languages: Sequence[str] = ()) -> list[Question]:
+def open_questions(sidecar: Endpoint, languages: Sequence[str] = (), runner: str | None = None) -> list[Question]:
     """Returns the questions without an answer, the earliest first."""
-    found = sidecar.ask("GET", path("questions", languages=",".join(languages) or None)).list("value")
-    return sorted((Question(sidecar, one) for one in found), key=lambda question: question.time)
+    found = sidecar.ask("GET", path("questions", languages=",".join(languages) or None, runner=runner)).list("value")
+    return sorted((Question(sidecar, one, runner) for one in found), key=lambda question: question.time)
 
 
 def is_passing(why: Unavailable | Refused) -> bool:

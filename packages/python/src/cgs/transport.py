@@ -8,16 +8,18 @@ import io
 import json
 import logging
 import re
+import shutil
 import socket
 import threading
 import time
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, BinaryIO, Callable, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
+from .background_upload import BackgroundUpload
 from .errors import CgsError, DataIncomplete, Refused, Unavailable, refusal
 
 if TYPE_CHECKING:
@@ -115,6 +117,11 @@ def plain(value: Any) -> Any:
     raise TypeError(f"cannot convert {type(value).__name__} to JSON. Use strings, numbers, lists and dictionaries")
 
 
+def file_headers(file: BinaryIO) -> dict[str, str]:
+    """Returns the headers of a request whose body is a file."""
+    return {"content-type": "application/octet-stream", "content-length": str(file.seek(0, io.SEEK_END))}
+
+
 class Endpoint:
     """An HTTP server, to which each request has a connection of its own. Threads and processes can share it."""
 
@@ -155,6 +162,12 @@ class Endpoint:
         other._limit = seconds
         return other
 
+    def without_retries(self: E) -> E:
+        """Returns the same server, to which each request is sent only once."""
+        other = copy.copy(self)
+        other._wait = 0
+        return other
+
     def ask(
         self,
         method: str,
@@ -183,8 +196,24 @@ class Endpoint:
 
     def upload(self, target: str, file: BinaryIO) -> Answer:
         """Posts a file without reading it into memory. The request must be safe to repeat."""
-        headers = {"content-type": "application/octet-stream", "content-length": str(file.seek(0, io.SEEK_END))}
-        return self._send(Request("POST", target, None, headers, file=file), self._whole, Clock(self.wait, self._limit))
+        request = Request("POST", target, None, file_headers(file), file=file)
+        return self._send(request, self._whole, Clock(self.wait, self._limit))
+
+    def transform(self, target: str, source: BinaryIO, destination: BinaryIO) -> None:
+        """Posts a file, and writes the response to `destination` while the file is still being sent."""
+        if self._is_secure:
+            # Two threads cannot share a TLS connection.
+            raise ValueError(f"this request needs the sidecar's own http:// address, not {self.url}")
+
+        def save(response: http.client.HTTPResponse) -> None:
+            destination.seek(0)
+            destination.truncate()
+            with Body(response) as body:
+                shutil.copyfileobj(body, destination, PIECE)
+
+        with closing(BackgroundUpload(source)) as upload:
+            request = Request("POST", target, None, file_headers(source), upload=upload)
+            self._send(request, save, Clock(self.wait, self._limit))
 
     def tell(self, method: str, target: str) -> None:
         """Sends a request once whose answer does not matter."""
@@ -242,6 +271,8 @@ class Endpoint:
             incoming.settimeout(clock.left(ANSWER_TIMEOUT))
             attempt.is_sent = True
             connection.request(request.method, request.target, request.file or request.content, headers)
+            if request.upload is not None:
+                request.upload.start(incoming)
             response = connection.getresponse()
             incoming.settimeout(min(ANSWER_TIMEOUT, self._limit or ANSWER_TIMEOUT))
         except (OSError, http.client.HTTPException) as why:
@@ -311,6 +342,8 @@ class Request:
     look: str = ""
     file: BinaryIO | None = field(default=None, repr=False)
     """The body, if it is too large for `content`."""
+    upload: BackgroundUpload | None = field(default=None, repr=False)
+    """The body, if the server responds while it is still receiving."""
 
 
 @dataclass

@@ -153,6 +153,25 @@ class FakeCleanRoom:
         party = next(iter(self._contract.parties))
         return self.member(party).ask(self._contract.name, analysis, parameters, id=id).id
 
+    def cancel(self, id: str) -> None:
+        """Cancels an open run, as `cgs job cancel` does."""
+        self._questions.cancel(id)
+
+    def expire_lease(self, id: str) -> None:
+        """Lets another runner claim a run, as if its holder had stopped renewing the lease."""
+        self._questions.asked[id].lease.expiry = 0.0
+
+    def decrypt(self, encrypted: bytes, *, recipient: str) -> bytes:
+        """Returns the content from which `CleanRoom.encrypt` produced a file. The fake's files are not age files."""
+        if (encrypted, recipient) not in self._contract.encrypted:
+            raise ValueError(f"this clean room did not encrypt the file to {recipient}")
+        return self._contract.encrypted[encrypted, recipient]
+
+    @property
+    def obstacles(self) -> dict[str, str]:
+        """The codes with which workloads have released runs that have not been started since, keyed by run ID."""
+        return {id: asked.lease.obstacle for id, asked in self._questions.asked.items() if asked.lease.obstacle}
+
     @property
     def answers(self) -> dict[str, Any]:
         """The answers that workloads have submitted, keyed by question ID."""

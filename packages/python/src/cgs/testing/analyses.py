@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from .contract import Contract
 
 FIELDS = ("title", "language", "text", "tables", "parameters", "smallestGroup", "amounts", "askers", "until", "job")
+JOB_LANGUAGES = ("job_1", "job_2")
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}")
 DAY = "%Y-%m-%d"
 MOMENT = "%Y-%m-%dT%H:%M:%SZ"
@@ -171,7 +172,7 @@ def faults(analysis: Mapping[str, Any]) -> Iterator[str]:
         yield "language must be an identifier, such as sql"
     if not analysis["text"].strip():
         yield "text must not be empty"
-    if analysis.get("job") is not None or analysis["language"] == "job_1":
+    if analysis.get("job") is not None or analysis["language"] in JOB_LANGUAGES:
         yield "FakeCleanRoom does not support jobs. To test a job, use `cgs dev --jobs`"
     yield from faults_of_title_and_tables(analysis.get("title"), analysis.get("tables") or {})
     if analysis.get("smallestGroup") == 0:

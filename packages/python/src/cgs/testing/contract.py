@@ -113,6 +113,8 @@ class Contract:
         self.events: list[Recorded] = []
         self.charges: list[Recorded] = []
         self.results: dict[str, Submitted] = {}
+        self.encrypted: dict[tuple[bytes, str], bytes] = {}
+        """The content of each file that a workload has encrypted, by the encrypted file and its recipient."""
         self._requests: dict[str, tuple[float, int]] = {}
         self._seqno = 0
 

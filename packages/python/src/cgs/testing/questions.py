@@ -7,14 +7,15 @@ import io
 import json
 import re
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from .. import amounts as exact
 from ..results import encrypted
 from .agent import party_of
-from .analyses import NAME, Run
+from .analyses import JOB_LANGUAGES, NAME, Run
 from .contract import Submitted
+from .leases import RunLease
 from .server import Answer, RefusalError, Request, invalid
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ FAILURES = (
     "InputReplaced",
 )
 OPEN = ("Asked", "Begun")
-OPT_IN = ("people_2", "job_1")
+OPT_IN = ("people_2", *JOB_LANGUAGES)
 """The languages whose questions go only to clean rooms that ask for them."""
 
 
@@ -53,6 +54,7 @@ class Asked:
     """What the program was told when it began."""
     content: Any = None
     """The answer."""
+    lease: RunLease = field(default_factory=RunLease)
 
     def shown(self) -> dict[str, Any]:
         """Returns the question as lists have it."""
@@ -112,6 +114,13 @@ class Questions:
         self.contract.require(request.parameters["id"])
         return Answer({"value": [self._named(asked) for _, asked in sorted(self.asked.items())]})
 
+    def cancel(self, id: str) -> None:
+        """Ends an open question for good."""
+        asked = self.asked[id]
+        if asked.state not in (*OPEN, "Cancelled"):
+            raise ValueError(f"cannot cancel {id}, because its state is {asked.state}")
+        asked.state = "Cancelled"
+
     def _named(self, asked: Asked) -> dict[str, Any]:
         names = {id: name for name, id in self.contract.parties.items()}
         return {**asked.shown(), "byName": names[asked.by]}
@@ -130,13 +139,35 @@ class Questions:
             return language in languages if languages else language not in OPT_IN
 
         unanswered = [asked for _, asked in sorted(self.asked.items()) if asked.state in OPEN]
-        found = [asked.shown() for asked in unanswered if is_offered(asked.run.language)]
+        free = [asked for asked in unanswered if not asked.lease.excludes(request.query.get("runner"))]
+        found = [asked.shown() for asked in free if is_offered(asked.run.language)]
         return Answer({"value": [{**one, "contractId": self.contract.name} for one in found]})
+
+    def claim(self, request: Request) -> Answer:
+        """Gives a runner the lease on a run."""
+        asked = self._find(request)
+        self.contract.require_consent()
+        return Answer(asked.lease.claim(request.object().get("runner")))
+
+    def renew(self, request: Request) -> Answer:
+        """Extends a lease."""
+        asked = self._find_held(request)
+        self.contract.require_consent()
+        asked.lease.extend()
+        return Answer()
+
+    def release(self, request: Request) -> Answer:
+        """Ends a lease."""
+        asked = self.asked.get(request.parameters["id"]) or self._find(request)
+        if asked.state in OPEN:
+            asked.lease.release(request.object(), is_withdrawn=bool(self.contract.withdrawn))
+        return Answer()
 
     def begin(self, request: Request) -> Answer:
         """Charges the budgets, once."""
-        asked = self._find(request)
+        asked = self._find_held(request)
         self.contract.require_consent()
+        asked.lease.begin()
         if asked.charged is not None:
             left = {name: self.contract.budgets[name][1] for name in asked.run.amounts}
             return Answer({**asked.charged, **exact.left("left", left), "repeated": True})
@@ -151,7 +182,7 @@ class Questions:
         if code not in FAILURES:
             known = ", ".join(f"`{one}`" for one in FAILURES)
             raise invalid(f"code is not a known failure code: unknown variant `{code}`, expected one of {known}.")
-        asked = self._find(request, failure=code)
+        asked = self._find_held(request, failure=code)
         if asked.state == "Begun":
             message = (
                 f"Question {asked.id} has already been started and its budgets charged. "
@@ -171,7 +202,7 @@ class Questions:
         if size is None:
             message = f"The answer is {len(text)} bytes long, but the limit is {SIZES[-1]}. Return fewer groups."
             raise RefusalError(400, "AnswerTooLong", message)
-        asked = self._find(request, answer=body["answer"])
+        asked = self._find_held(request, answer=body["answer"])
         if asked.state == "Asked":
             message = f"Question {asked.id} has not been started. Start it first, which charges its budgets."
             raise RefusalError(409, "QuestionNotBegun", message)
@@ -181,6 +212,12 @@ class Questions:
             asked.state, asked.content = "Answered", body["answer"]
             self.contract.results[asked.id] = result_of(asked.id, text.ljust(size))
         return Answer()
+
+    def _find_held(self, request: Request, **outcome: Any) -> Asked:
+        """Like `_find`, but also checks the lease."""
+        asked = self._find(request, **outcome)
+        asked.lease.require(request.object() if request.content.startswith(b"{") else {})
+        return asked
 
     def _find(self, request: Request, **outcome: Any) -> Asked:
         """Returns a question that is open, or that has this outcome already."""
@@ -193,6 +230,8 @@ class Questions:
             raise RefusalError(409, "QuestionAnswered", f"Question {id} has already been answered.")
         if asked.state == "Failed" and outcome != {"failure": asked.failure}:
             raise RefusalError(409, "QuestionFailed", f"Question {id} has already failed.")
+        if asked.state == "Cancelled":
+            raise RefusalError(409, "QuestionCancelled", f"Question {id} has been cancelled.")
         return asked
 
 
@@ -214,6 +253,9 @@ QUESTION_ROUTES: list[Route] = [
     ("PUT", "contracts/{id}/questions/{question}", Questions.ask),
     ("GET", "contracts/{id}/questions", Questions.list),
     ("GET", "questions", Questions.open),
+    ("POST", "questions/{id}/claim", Questions.claim),
+    ("POST", "questions/{id}/renew", Questions.renew),
+    ("POST", "questions/{id}/release", Questions.release),
     ("POST", "questions/{id}/begin", Questions.begin),
     ("POST", "questions/{id}/fail", Questions.fail),
     ("POST", "questions/{id}/answer", Questions.answer),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import json
+import math
 import re
 import secrets
 import time
@@ -28,6 +29,11 @@ TOKEN_SECONDS = 300
 SIGNATURE = 256
 NOT_ACCEPTED = "A document with the specified id was not found or has not been accepted."
 MAX_AMOUNT = 1_000_000_000
+AGE_RECIPIENT = re.compile(r"age1[02-9ac-hj-np-z]{58}")
+AGE_HEADER = 184
+"""Bytes in the header and nonce of an age file with one X25519 recipient."""
+AGE_CHUNK = 64 << 10
+AGE_TAG = 16
 
 
 class Sidecar:
@@ -82,6 +88,16 @@ class Sidecar:
             "owner must repeat `cgs data grant` with --job-outputs."
         )
         raise RefusalError(403, "OutputsNotAllowed", message)
+
+    def encrypt(self, request: Request) -> Answer:
+        """Returns random bytes with the size of the age file, and remembers what they stand for."""
+        recipient = request.query.get("recipient", "")
+        if not AGE_RECIPIENT.fullmatch(recipient):
+            raise invalid("recipient must be an age public key, which starts with age1.")
+        size = len(request.content)
+        encrypted = secrets.token_bytes(AGE_HEADER + size + AGE_TAG * max(1, math.ceil(size / AGE_CHUNK)))
+        self.contract.encrypted[encrypted, recipient] = request.content
+        return Answer(content=encrypted, headers={"content-type": "application/octet-stream"})
 
     def _released(self, request: Request) -> bytes:
         name = request.parameters.get("name") or request.parameters["id"].partition("_")[2]
@@ -320,6 +336,7 @@ SIDECAR_ROUTES: list[Route] = [
     ("DELETE", "data/{owner}/{name}", Sidecar.close),
     ("POST", "outputs/{id}", Sidecar.output),
     ("POST", "outputs/{owner}/{name}", Sidecar.output),
+    ("POST", "encrypt", Sidecar.encrypt),
     ("POST", "memberdocuments/{id}", Sidecar.document),
     ("POST", "userdocuments/{id}", Sidecar.user_document),
     ("POST", "userdocuments/{id}/consentcheck/{option}", Sidecar.document_consent),

@@ -1,0 +1,62 @@
+"""How the Python SDK claims a job's run."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+from scripted import refusal, sidecar
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    import tools
+
+LEASES = """
+from cgs import CleanRoom, Refused
+from cgs.testing import FakeCleanRoom
+
+def refusal(call):
+    try:
+        call()
+    except Refused as error:
+        return error.code
+
+with FakeCleanRoom(analyses={"job": {"language": "job_2", "text": "pass"}}) as fake:
+    run = fake.ask("job")
+    inboxes = [CleanRoom().questions(wait=5, languages=["job_2"], interval=0.1, runner=id * 32) for id in "ab"]
+    first, second = map(next, inboxes)
+    print(first.claim(), refusal(second.claim))
+    first.begin()
+    fake.expire_lease(run)
+    # The usual pause of ten seconds would outlast the wait.
+    second = next(inboxes[1])
+    print(second.claim(), refusal(first.renew), refusal(lambda: first.answer(1)))
+    fake.cancel(run)
+    print(refusal(second.renew))
+"""
+
+WITHOUT_LEASES = """
+from cgs import CleanRoom
+question = next(CleanRoom().questions(runner="a" * 32))
+print(question.claim())
+question.release()
+question.answer(1)
+"""
+
+
+def test_runner_that_lost_a_claim_soon_takes_over(installed: tools.Installed, tmp_path: Path) -> None:
+    assert installed.run(LEASES, "python", tmp_path, {}).splitlines() == [
+        "Lease(attempt=1, started=0) QuestionClaimed",
+        "Lease(attempt=2, started=1) LeaseLost LeaseLost",
+        "QuestionCancelled",
+    ]
+
+
+def test_older_sidecar_or_service_gives_no_lease(installed: tools.Installed, tmp_path: Path) -> None:
+    texts = dict.fromkeys(["id", "contractId", "analysis", "digest", "by", "time", "state"], "r")
+    listed = json.dumps({"value": [{**texts, "parameters": {}}]}).encode()
+    for status, code in [(404, "ResourceNotFound"), (400, "UpgradeIncomplete")]:
+        with sidecar((200, listed), (status, refusal(code)), (200, b"")) as played:
+            assert installed.run(WITHOUT_LEASES, "python", tmp_path, played.settings) == "None\n"
+        assert played.seen[2:] == [("POST", "/questions/r/answer", b'{"answer": 1}')]
