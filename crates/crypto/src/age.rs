@@ -17,7 +17,7 @@ use bech32::{Bech32, Hrp, primitives::decode::CheckedHrpstring};
 use zeroize::Zeroizing;
 
 use crate::{CryptoError, Result, random_bytes};
-pub use payload::{Decryptor, Encryptor, Parts};
+pub use payload::{Decryptor, Encryptor, Parts, encrypted_length};
 
 /// The Bech32 human-readable part of a recipient.
 const RECIPIENT_HRP: &str = "age";

@@ -43,12 +43,18 @@ pub fn seal(recipient: &PublicKey, info: &[u8], plain: &[u8]) -> Result<Vec<u8>>
 /// # Errors
 /// Returns [`CryptoError::Decryption`] if the key or `info` is wrong, or the data was modified.
 pub fn open(recipient: &SigningKey, info: &[u8], sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-    open_with(recipient.public(), info, sealed, |peer| {
-        let kem = Kem::for_curve(recipient.curve());
-        let private = PrivateKey::from_private_key_der(kem.agreement, &recipient.to_pkcs8_der()?);
-        let private = private.map_err(|_| CryptoError::Decryption)?;
-        kem.agree(&private, peer.point()).ok_or(CryptoError::Decryption)
-    })
+    open_with(recipient.public(), info, sealed, |peer| agree(recipient, peer))
+}
+
+/// Performs ECDH and returns the x coordinate, as a hardware token does. Pass the result through a KDF.
+///
+/// # Errors
+/// Returns [`CryptoError::Decryption`] if `peer` is not on the key's curve.
+pub fn agree(own: &SigningKey, peer: &PublicKey) -> Result<Zeroizing<Vec<u8>>> {
+    let kem = Kem::for_curve(own.curve());
+    let private = PrivateKey::from_private_key_der(kem.agreement, &own.to_pkcs8_der()?);
+    let private = private.map_err(|_| CryptoError::Decryption)?;
+    kem.agree(&private, peer.point()).ok_or(CryptoError::Decryption)
 }
 
 /// Decrypts the output of [`seal`] with an externally held private key. The `agree` callback must perform ECDH between

@@ -16,6 +16,16 @@ const NONCE_LEN: usize = 16;
 /// Length of a file ID, in bytes.
 const FILE_ID_LEN: usize = 16;
 
+/// Length of a header with one X25519 stanza and no label, in bytes.
+const SINGLE_HEADER_LEN: usize = 168;
+
+/// Returns the length of the file that [`Encryptor::new`] writes for one recipient and `content` bytes.
+#[must_use]
+pub fn encrypted_length(content: u64) -> u64 {
+    let tags = content.div_ceil(CHUNK_LEN as u64).max(1) * TAG_LEN as u64;
+    content.saturating_add(tags + (SINGLE_HEADER_LEN + NONCE_LEN) as u64)
+}
+
 /// A writer that encrypts its input as an age file. The file is incomplete until [`Self::finish`] is called.
 pub struct Encryptor<W> {
     output: W,
@@ -329,6 +339,18 @@ impl ChunkCipher {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn encrypted_length_depends_only_on_content_length() {
+        for length in [0, 1, CHUNK_LEN, CHUNK_LEN + 1] {
+            let mut encryptor = Encryptor::new(&[Identity::generate().unwrap().recipient()], Vec::new()).unwrap();
+            encryptor.write_all(&vec![1; length]).unwrap();
+            assert_eq!(
+                encryptor.finish().unwrap().len() as u64,
+                encrypted_length(length as u64)
+            );
+        }
+    }
 
     #[test]
     fn reads_keep_failing_after_damaged_chunk() {
