@@ -84,6 +84,7 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
         budgets,
         results: result_terms,
         replaces,
+        private_outputs,
     } = &document.known;
     let decide = match party_ids {
         Some(ids) => parties(ids, names),
@@ -120,6 +121,13 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
         additional.push((
             key::RESULTS,
             TermDescription::new(label::RESULTS, vec![results(result_terms, names)]),
+        ));
+    }
+    if *private_outputs {
+        let phrase = Phrase::default().text(PRIVATE_OUTPUTS);
+        additional.push((
+            key::PRIVATE_OUTPUTS,
+            TermDescription::new("Private outputs", vec![phrase]),
         ));
     }
     facts.extend(document.in_original_order(additional));
@@ -165,6 +173,10 @@ pub const REPLACED: &str = ", which ends when this contract is accepted. Its sec
 
 /// Describes a contract text that is sealed.
 pub const SEALED: &str = "sealed, so only the parties and their clean rooms can read it";
+
+/// Describes the term that allows private outputs.
+pub const PRIVATE_OUTPUTS: &str = "allowed, so a job can give one party a file that the other reviewers cannot read, \
+    if the owner of every input signs that job";
 
 /// Describes a release limit and, if known, how much of it remains, such as `20 releases of secret key of ada, 13 left`
 /// or `1 token an hour`. The CLI uses the same vocabulary for limits.

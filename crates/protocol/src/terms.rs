@@ -39,6 +39,8 @@ pub mod key {
     pub const RESULTS: &str = "results";
     /// See [`Terms::replaces`](super::Terms::replaces).
     pub const REPLACES: &str = "replaces";
+    /// See [`Terms::private_outputs`](super::Terms::private_outputs).
+    pub const PRIVATE_OUTPUTS: &str = "privateOutputs";
     /// The key inside [`RESULTS`] that lists who can open approved results.
     pub const RECIPIENTS: &str = "recipients";
     /// The key inside [`RESULTS`] that lists the reviewers that can view a result before others have approved it. It is
@@ -69,7 +71,7 @@ pub const FIRST_REVIEWERS_POINTER: &str = "/results/firstReviewers";
 pub const ENFORCED: &[&str] = &ALL;
 
 /// The names of all terms, in field order.
-const ALL: [&str; 7] = [
+const ALL: [&str; 8] = [
     key::PARTIES,
     key::SEALED,
     key::VALID_UNTIL,
@@ -77,6 +79,7 @@ const ALL: [&str; 7] = [
     key::BUDGETS,
     key::RESULTS,
     key::REPLACES,
+    key::PRIVATE_OUTPUTS,
 ];
 
 /// Maximum length of a list of parties, owners or reviewers.
@@ -121,6 +124,9 @@ pub struct Terms {
     pub results: Option<ResultTerms>,
     /// The ID of an accepted contract that this contract replaces once it is accepted.
     pub replaces: Option<String>,
+    /// Whether a job can have output files that only one party can read, and that the other reviewers approve unread.
+    #[cfg_attr(feature = "schema", schemars(default))]
+    pub private_outputs: bool,
 }
 
 /// A limit on key releases. A key release must be within every limit that applies to it.
@@ -393,6 +399,7 @@ impl Terms {
             budgets: budgets.filter_map(Budget::from_json_lossy).collect(),
             results: json.get(key::RESULTS).and_then(ResultTerms::from_json_lossy),
             replaces: json.text(key::REPLACES).map(str::to_owned),
+            private_outputs: json.get(key::PRIVATE_OUTPUTS) == Some(&Value::Bool(true)),
         }
     }
 
@@ -407,6 +414,7 @@ impl Terms {
             budgets,
             results,
             replaces,
+            private_outputs,
         } = self;
         let non_empty = |entries: Vec<Value>| Some(entries).filter(|entries| !entries.is_empty());
         let limits = limits.iter().map(Limit::to_json).collect();
@@ -419,6 +427,7 @@ impl Terms {
         add_some(&mut json, key::REPLACES, replaces.clone());
         add_some(&mut json, key::SEALED, sealed.then_some(true));
         add_some(&mut json, key::RESULTS, results.as_ref().map(ResultTerms::to_json));
+        add_some(&mut json, key::PRIVATE_OUTPUTS, private_outputs.then_some(true));
         json
     }
 

@@ -32,6 +32,7 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
         budgets,
         results,
         replaces,
+        private_outputs,
     } = &document.known;
     if let Some(parties) = parties {
         table.pair("parties", workflows::terms::parties(parties, people.names()));
@@ -75,6 +76,10 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
     if let Some(results) = results {
         let text = workflows::terms::results(results, people.names()).to_string();
         additional.push((key::RESULTS, ("results", text)));
+    }
+    if *private_outputs {
+        let text = workflows::terms::PRIVATE_OUTPUTS.to_owned();
+        additional.push((key::PRIVATE_OUTPUTS, ("private outputs", text)));
     }
     for (label, text) in document.in_original_order(additional) {
         table.pair(label, text);

@@ -36,8 +36,12 @@ pub struct TermsArgs {
     sealed: bool,
     #[command(flatten)]
     results: ResultArgs,
+    /// Allow jobs to give one party a file, such as a trained model, that the other reviewers cannot read. The owner of
+    /// every input must still sign each job
+    #[arg(long, requires = "reviewers")]
+    allow_private_outputs: bool,
     /// Read all terms from this JSON file instead of the options above; `{}` removes all terms
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["parties", "until", "limits", "budgets", "replaces", "sealed", "reviewers"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["parties", "until", "limits", "budgets", "replaces", "sealed", "reviewers", "allow_private_outputs"])]
     terms: Option<PathBuf>,
 }
 
@@ -198,6 +202,7 @@ impl TermsArgs {
             budgets: ends.budgets,
             results: self.results.read(people)?,
             replaces: self.replaces.clone(),
+            private_outputs: self.allow_private_outputs,
         };
         Ok(Some(terms.to_json().into()))
     }
@@ -236,6 +241,7 @@ pub fn keys(terms: &Terms, names: &Names) -> Value {
         budgets,
         results,
         replaces,
+        private_outputs,
     } = terms;
     let all = |ids: &[String]| ids.iter().map(|id| names.of(id).to_owned()).collect::<Vec<_>>();
     let some = |texts: Vec<String>| Some(texts).filter(|texts| !texts.is_empty());
@@ -248,6 +254,7 @@ pub fn keys(terms: &Terms, names: &Names) -> Value {
         "limit": some(limits.collect()),
         "budget": some(budgets.collect()),
         "replaces": replaces,
+        "allow-private-outputs": private_outputs.then_some("true"),
     });
     if let Some(results) = results {
         let needed = Some(results.needed()).filter(|needed| *needed != results.reviewers.len());

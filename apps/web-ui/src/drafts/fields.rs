@@ -49,6 +49,7 @@ pub(super) struct TermFields {
     pub(super) limits: [LimitFields; LIMIT_KINDS.len()],
     pub(super) replaces: String,
     pub(super) sealed: bool,
+    pub(super) private_outputs: bool,
     pub(super) budget: BudgetFields,
 }
 
@@ -81,7 +82,7 @@ impl TermFields {
     pub(super) fn has_advanced_terms(&self) -> bool {
         let has_limits = self.limits.iter().any(|limit| !limit.most.is_empty());
         let has_results = !(self.reviewers.is_empty() && self.recipients.is_empty() && self.first.is_empty());
-        has_limits || has_results || !self.needs.is_empty() || !self.replaces.is_empty()
+        has_limits || has_results || self.private_outputs || !self.needs.is_empty() || !self.replaces.is_empty()
     }
 
     /// Returns whether a member is a party, a reviewer, a recipient and a first reviewer, in that order.
@@ -107,6 +108,7 @@ impl TermFields {
                 // Convert spaces to hyphens, as for contract names.
                 "replaces" => fields.replaces = value.split_whitespace().collect::<Vec<_>>().join("-"),
                 "sealed" => fields.sealed = value == "yes",
+                "private-outputs" => fields.private_outputs = value == "yes",
                 name => {
                     for (limit, (_, end, _)) in fields.limits.iter_mut().zip(LIMIT_KINDS) {
                         if name.strip_prefix("most") == Some(end) {
@@ -133,6 +135,7 @@ impl TermFields {
             budgets: _,
             results,
             replaces,
+            private_outputs,
         } = terms;
         let ResultTerms {
             reviewers,
@@ -164,6 +167,7 @@ impl TermFields {
             limits,
             replaces: replaces.unwrap_or_default(),
             sealed,
+            private_outputs,
             budget,
         }
     }
@@ -240,6 +244,10 @@ impl TermFields {
         let needs_roles = self.budget.is_chosen && (has_no_roles || !old.contains_key(key::RESULTS));
         let with_roles = needs_roles.then(|| self.with_default_roles());
         set(key::RESULTS, with_roles.as_ref().unwrap_or(self).results(&old)?);
+        set(key::PRIVATE_OUTPUTS, self.private_outputs.then_some(Value::Bool(true)));
+        if self.private_outputs && !new.contains_key(key::RESULTS) {
+            return Err("To allow private outputs, select who approves results and who receives them.".into());
+        }
         Ok(new.into())
     }
 
@@ -412,6 +420,7 @@ mod tests {
             "moon": 1,
             "budgets": [{"name": "money", "most": 5}, {"name": "privacy of people", "most": 8000, "warnAt": 50}],
             "sealed": true,
+            "privateOutputs": true,
             "results": {
                 "reviewers": ["ada", "birch"], "needs": 1,
                 "recipients": [{"id": "birch", "idType": "member"}, {"id": "u", "idType": "user"}],
@@ -486,6 +495,18 @@ mod tests {
                 .unwrap_err()
                 .contains("Select the parties")
         );
+    }
+
+    #[test]
+    fn private_outputs_need_reviewers() {
+        let form = [
+            ("party", "ada"),
+            ("private-outputs", "yes"),
+            ("reviewer", "ada"),
+            ("recipient", "ada"),
+        ];
+        assert_eq!(fields(&form).apply(None).unwrap()["privateOutputs"], true);
+        assert!(fields(&form[..2]).apply(None).unwrap_err().contains("private outputs"));
     }
 
     #[test]

@@ -18,6 +18,7 @@ fn complete_terms() -> Value {
         "results": {
             "reviewers": ["ada"], "needs": 1, "recipients": [{"id": "u", "idType": "user"}], "firstReviewers": ["ada"],
         },
+        "privateOutputs": true,
     })
 }
 
@@ -56,6 +57,15 @@ fn strict_and_lossy_readers_round_trip_valid_terms() {
     let document = TermsDocument::read(&json).unwrap();
     assert_eq!(document.unknown().count(), 0);
     assert_eq!(document.known, terms);
+}
+
+#[test]
+fn private_outputs_term_is_a_boolean_that_needs_result_terms() {
+    for value in [json!(true), json!("yes")] {
+        let error = Terms::parse(&json!({"parties": ["ada"], "privateOutputs": value})).unwrap_err();
+        assert!(error.0.contains("terms.privateOutputs"), "{error}");
+    }
+    assert_eq!(Terms::parse(&json!({"privateOutputs": false})), Ok(Terms::default()));
 }
 
 #[test]

@@ -37,6 +37,7 @@ impl Terms {
             budgets: list(fields, key::BUDGETS)?,
             results: field(fields, key::RESULTS)?,
             replaces: field(fields, key::REPLACES)?,
+            private_outputs: field(fields, key::PRIVATE_OUTPUTS)?.unwrap_or_default(),
         };
         parsed.check().map_err(invalid)?;
         Ok(parsed)
@@ -63,6 +64,9 @@ impl Terms {
         }
         if self.parties.is_none() && (self.sealed || self.results.is_some()) {
             return Err("terms.parties is missing. It is required when terms.sealed or terms.results is set.".into());
+        }
+        if self.private_outputs && self.results.is_none() {
+            return Err("terms.results is missing. It is required when terms.privateOutputs is set.".into());
         }
         if self.limits.len() > MAX_LIMITS {
             return Err(format!("terms.limits must have at most {MAX_LIMITS} entries."));

@@ -261,6 +261,7 @@ fn extension(contract: &str, in_force: &TermsDocument, wanted: &TermsDocument) -
         sealed: _,
         results: _,
         replaces: _,
+        private_outputs: _,
     } = &wanted.known;
     let mut extended = in_force.known.clone();
     let mut extension = ContractExtension {
