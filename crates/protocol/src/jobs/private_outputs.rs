@@ -31,6 +31,40 @@ pub struct PrivateOutput {
 }
 
 impl PrivateOutput {
+    /// Checks the number of a job's private outputs.
+    ///
+    /// # Errors
+    /// A phrase that gives the limit.
+    pub fn check_count(count: usize) -> Result<(), String> {
+        if count > MAX_PRIVATE_OUTPUTS {
+            return Err(format!("a job can have at most {MAX_PRIVATE_OUTPUTS} private outputs"));
+        }
+        Ok(())
+    }
+
+    /// Checks a private output's name and size.
+    ///
+    /// # Errors
+    /// A phrase that gives the allowed values.
+    pub fn check_file(name: &str, size_kib: u64) -> Result<(), String> {
+        if !is_file_name(name) {
+            return Err("a private output must have a file name such as model.json, without a directory".into());
+        }
+        check_range(
+            &format!("private output {name}: the size in KiB"),
+            size_kib,
+            1..=1 << 20,
+        )
+    }
+
+    /// Returns the length of the plaintext in bytes: the description, and the padded content.
+    #[must_use]
+    pub fn padded_bytes(&self) -> u64 {
+        self.size_kib
+            .saturating_mul(1024)
+            .saturating_add(PRIVATE_HEADER_BYTES as u64)
+    }
+
     /// Returns how much of the job's output limit this file takes. age adds 16 bytes to every 64 KiB.
     #[must_use]
     pub fn archive_kib(&self) -> u64 {
@@ -40,14 +74,10 @@ impl PrivateOutput {
 
 impl Job {
     pub(super) fn check_private_outputs(&self) -> Result<(), String> {
-        if self.private_outputs.len() > MAX_PRIVATE_OUTPUTS {
-            return Err(format!("a job can have at most {MAX_PRIVATE_OUTPUTS} private outputs"));
-        }
+        PrivateOutput::check_count(self.private_outputs.len())?;
         let mut needed = MIN_REVIEWED_KIB;
         for (name, output) in &self.private_outputs {
-            if !is_file_name(name) {
-                return Err("a private output must have a file name such as model.json, without a directory".into());
-            }
+            PrivateOutput::check_file(name, output.size_kib)?;
             self.check_private_output(output)
                 .map_err(|why| format!("private output {name}: {why}"))?;
             needed += output.archive_kib();
@@ -61,7 +91,6 @@ impl Job {
     }
 
     fn check_private_output(&self, output: &PrivateOutput) -> Result<(), String> {
-        check_range("the size in KiB", output.size_kib, 1..=1 << 20)?;
         let is_key =
             |data: &str| data.len() == 58 && data.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'z'));
         if !output.key.strip_prefix("age1").is_some_and(is_key) {
@@ -73,7 +102,9 @@ impl Job {
         }
         if self.results.looks_early(&recipient) {
             return Err(
-                "the recipient is a first reviewer, so it could read the file before the others approve".into(),
+                "the recipient is a first reviewer, so it could read the file before the others approve. Use a \
+                 contract in which the recipient reviews last"
+                    .into(),
             );
         }
         Ok(())

@@ -325,7 +325,8 @@ fn advise(before: &Profile, made: &RenewedCredentials, has_spare: bool, context:
          agent`"
             .to_owned();
     if before.member_key_file.as_ref() != Some(&made.key) {
-        text += ". You still need the old key to open any existing results that await your review";
+        text += ". You still need the old key to open any existing results that await your review, and \
+                 the private outputs of jobs that you have already signed";
     }
     context.note(text);
     if let Some(file) = &made.recovery_key {
