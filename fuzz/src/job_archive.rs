@@ -4,14 +4,14 @@
 //! output file, as `NAME=CONTENT`. The input can use `template::expand`.
 
 use std::{
-    io::Read,
+    io::{Read, Write as _},
     ops::Range,
     path::{Component, Path},
 };
 
 use base64::prelude::*;
 use client::CleanRoomResult;
-use crypto::{sha256, streaming_aead};
+use crypto::{age, sha256, streaming_aead};
 use serde_json::{Value, json};
 use workflows::jobs::output::{EntryContents, FileRecord, OutputError, RunAnswer, RunOutput};
 
@@ -74,7 +74,42 @@ pub fn run(data: &[u8]) -> Reach {
     if mutator.below(8) == 0 {
         check_encrypted(&manifest, &archive, &output, &mut mutator);
     }
+    if mutator.below(8) == 0 {
+        check_private(files.first().map_or("", |(_, content)| content), &mut mutator);
+    }
     Reach::Accepted
+}
+
+/// Reads a private output as its recipient, and again after its plaintext has been modified.
+fn check_private(content: &str, mutator: &mut Mutator) {
+    let key = age::Identity::derive(&KEY, b"").expect("a key");
+    let file = list("model", content);
+    let size_kib = content.len() / 1024 + 1;
+    let manifest = json!({"salt": "00", "job": "d0", "inputs": {}, "outcome": "succeeded", "files": [file.leaf()]});
+    let read = |mut plain: Vec<u8>| {
+        plain.resize((size_kib + 1) << 10, 0);
+        let mut encryptor = age::Encryptor::new(&[key.recipient()], Vec::new()).expect("an encryptor");
+        encryptor.write_all(&plain).expect("a write to memory");
+        let encrypted = encryptor.finish().expect("an encrypted file");
+        let listed =
+            json!({"name": "model", "size": encrypted.len(), "sha256": digest(&encrypted), "leaf": file.leaf()});
+        let record = json!({"outcome": "succeeded", "seconds": 1, "files": [], "notes": [], "privateFiles": [listed]});
+        let archive = archive(&[
+            ("run.json".into(), record.to_string().into_bytes()),
+            ("stdout.txt".into(), Vec::new()),
+            ("stderr.txt".into(), Vec::new()),
+            ("private/model".into(), encrypted),
+        ]);
+        let fields = json!({"content": BASE64_STANDARD.encode(&archive)});
+        let mut answer = answer(&manifest.to_string(), "service", &fields, archive.len()).expect("a valid answer");
+        let declared = json!({"model": {"recipient": "ada", "key": key.recipient().to_string(), "sizeKiB": size_kib}});
+        answer.job.private_outputs = serde_json::from_value(declared).expect("a private output");
+        let (_, mut contents) = answer.with_keys("ada", vec![key.clone()]).collect(None).ok()?;
+        contents.remove("outputs/model")
+    };
+    let plain = format!("{:1024}{content}", json!(file).to_string()).into_bytes();
+    assert!(read(mutator.modified(&plain)).is_none_or(|found| found == content.as_bytes()));
+    assert_eq!(read(plain), Some(content.into()));
 }
 
 fn read_inline(manifest: &str, archive: &[u8]) -> Result<(RunOutput, EntryContents), OutputError> {
@@ -156,9 +191,10 @@ fn list(name: &str, content: &str) -> FileRecord {
 }
 
 /// Writes a ustar archive with blank metadata. A path that does not fit is cut off.
-fn archive(entries: &[(String, &str)]) -> Vec<u8> {
+fn archive(entries: &[(String, impl AsRef<[u8]>)]) -> Vec<u8> {
     let mut archive = Vec::new();
     for (path, content) in entries {
+        let content = content.as_ref();
         let (prefix, name) = path.rsplit_once('/').filter(|_| path.len() > 100).unwrap_or(("", path));
         let numbers = format!("0000644\0{0:07o}\0{0:07o}\0{1:011o}\0{0:011o}\0", 0, content.len());
         let mut header = [0; BLOCK_BYTES];
@@ -173,7 +209,7 @@ fn archive(entries: &[(String, &str)]) -> Vec<u8> {
             header[field][..length].copy_from_slice(&text.as_bytes()[..length]);
         }
         archive.extend_from_slice(&header);
-        archive.extend_from_slice(content.as_bytes());
+        archive.extend_from_slice(content);
         archive.resize(archive.len().next_multiple_of(BLOCK_BYTES), 0);
     }
     archive.resize((archive.len() + BLOCK_BYTES).next_multiple_of(1024), 0);

@@ -65,7 +65,8 @@ pub(crate) enum ResultCommand {
     ///
     /// For a job's run, the command prints the logs, the output files and the outcome. With --to, it also
     /// unpacks them into a new directory. A run needs a FILE only if its output is stored on the clean
-    /// room's host, or in an owner's storage that you cannot access.
+    /// room's host, or in an owner's storage that you cannot access. A private output is decrypted only for
+    /// its recipient.
     ///
     ///   cgs result review trial adapter.bin adapter.bin.enc --to adapter.bin
     ///   cgs result review study readmissions-5d0e1f2a3b4c       # review an answer

@@ -2,13 +2,14 @@
 //!
 //! A run's answer holds a manifest, and either the output archive or the key to it. The archive is untrusted. Reading
 //! fails if it contains anything that [`RunOutput`] does not report, because a recipient would then get bytes that no
-//! reviewer has seen.
+//! reviewer has seen. The exception is a private output, whose name and size the owners have approved. Its recipient
+//! receives it like any other output file.
 
 mod archive;
 mod record;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{DirBuilder, File},
     io::{self, Read, Write},
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
@@ -16,18 +17,18 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::{CleanRoomResult, ClientError, Question, Service};
+use client::{CleanRoomResult, ClientError, Names, Question, Service};
 use crypto::{
-    Zeroizing,
+    Zeroizing, age,
     streaming_aead::{self, Decryption, PIECE},
 };
 use protocol::jobs::{Job, OutputStore};
 use serde::{Deserialize, de::DeserializeOwned};
 
-use super::JobVersion;
-use archive::{ArchiveReader, Destination};
-pub use archive::{Entry, RunOutput};
-pub use record::{FileRecord, Manifest, Outcome, RunRecord};
+use super::{JobVersion, repetition_note};
+use archive::{ArchiveReader, Destination, ReaderKeys};
+pub use archive::{Entry, PrivateContent, PrivateFile, RunOutput};
+pub use record::{FileRecord, Manifest, Outcome, PrivateFileRecord, RunRecord};
 
 /// The reason why a run's output could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +57,9 @@ pub struct RunAnswer {
     /// The manifest exactly as the description's digest covers it.
     pub manifest_text: String,
     archive: Archive,
+    reader: ReaderKeys,
+    /// The members' names, if the job has private outputs.
+    names: Names,
 }
 
 /// An output archive that is in an encrypted file outside the service.
@@ -131,7 +135,35 @@ impl RunAnswer {
         let mut content = Zeroizing::new(Vec::new());
         streaming_aead::decrypt(&key, encrypted.as_slice(), &mut *content)
             .map_err(|_| mismatch("the result's key does not decrypt the answer"))?;
-        Self::verify(&content, result, question, version.definition.job)
+        let mut answer = Self::verify(&content, result, question, version.definition.job)?;
+        if answer.job.private_outputs.is_empty() {
+            return Ok(answer);
+        }
+        answer.names = Names::new(&service.members().await?);
+        let Ok(caller) = service.connection().identity() else {
+            return Ok(answer);
+        };
+        let own = answer
+            .job
+            .private_outputs
+            .values()
+            .filter(|output| output.recipient == caller.id());
+        let public_keys: BTreeSet<String> = own.map(|output| output.key.clone()).collect();
+        let mut keys = Vec::new();
+        for public_key in public_keys {
+            keys.extend(service.output_private_key(contract, &public_key).await?);
+        }
+        Ok(answer.with_keys(caller.id(), keys))
+    }
+
+    /// Sets the member that reads the archive, and its keys for private outputs.
+    #[must_use]
+    pub fn with_keys(mut self, member: &str, keys: Vec<age::Identity>) -> Self {
+        self.reader = ReaderKeys {
+            member: Some(member.to_owned()),
+            keys,
+        };
+        self
     }
 
     /// Verifies the decrypted answer `content`. `job` must come from the document whose digest `question` gives.
@@ -160,6 +192,8 @@ impl RunAnswer {
             job,
             manifest,
             manifest_text: fields.manifest,
+            reader: ReaderKeys::default(),
+            names: Names::default(),
         })
     }
 
@@ -176,6 +210,7 @@ impl RunAnswer {
     #[must_use]
     pub fn notes(&self, output: &RunOutput) -> Vec<String> {
         let mut notes = output.record.notes.clone();
+        notes.extend(repetition_note(&self.question));
         for ((name, version), input) in self.manifest.inputs.iter().zip(self.job.inputs.values()) {
             if *version != input.version {
                 notes.push(format!(
@@ -183,6 +218,9 @@ impl RunAnswer {
                      run read version {version}."
                 ));
             }
+        }
+        for (file, approved) in output.private.iter().zip(self.job.private_outputs.values()) {
+            notes.push(file.describe(self.names.of(&file.recipient), approved.size_kib));
         }
         let entries = [&output.stdout, &output.stderr].into_iter().chain(&output.files);
         notes.extend(entries.filter(|entry| entry.has_invisible_spacing()).map(|entry| {
@@ -242,15 +280,23 @@ impl RunAnswer {
         encrypted: Option<&mut dyn Read>,
         destination: &mut dyn Destination,
     ) -> Result<RunOutput, OutputError> {
+        let Self {
+            manifest, job, reader, ..
+        } = self;
         let stored = match &self.archive {
             Archive::Inline(content) => {
-                return ArchiveReader::new(content.as_slice(), content.len() as u64).read(&self.manifest, destination);
+                return ArchiveReader::new(content.as_slice(), content.len() as u64).read(
+                    manifest,
+                    job,
+                    reader,
+                    destination,
+                );
             }
             Archive::Stored(stored) => stored,
         };
         let encrypted = encrypted.ok_or_else(|| OutputError::ArchiveNeeded(stored.file.clone()))?;
         let mut plain = DecryptingReader::new(&stored.key, encrypted)?;
-        let output = ArchiveReader::new(&mut plain, stored.size).read(&self.manifest, destination)?;
+        let output = ArchiveReader::new(&mut plain, stored.size).read(manifest, job, reader, destination)?;
         if hex::encode(plain.decryption.finish().digest) != stored.sha256 {
             return Err(mismatch("the archive differs from the one that the runner announced"));
         }

@@ -19,7 +19,7 @@ use toolkit::{
 use workflows::{
     jobs::{
         Run,
-        output::{Entry, OutputError, RunAnswer, RunOutput, StoredArchive},
+        output::{Entry, OutputError, PrivateFile, RunAnswer, RunOutput, StoredArchive},
         visible_script,
     },
     owner_store::{ProfileStore, download_output},
@@ -128,6 +128,10 @@ impl OutputRequest<'_> {
         files::extend(&mut value, "", json!(record));
         let replaced = json!({ "files": files.collect::<Vec<_>>(), "notes": answer.notes(output) });
         files::extend(&mut value, "", replaced);
+        if !output.private.is_empty() {
+            let private: Vec<Value> = output.private.iter().map(PrivateFile::to_json).collect();
+            files::extend(&mut value, "", json!({ "privateFiles": private }));
+        }
         value
     }
 
@@ -137,6 +141,18 @@ impl OutputRequest<'_> {
         let logs = logs.into_iter().filter(|(_, log)| log.size > 0);
         let mut parts: Vec<String> = logs.map(|(heading, log)| format_log(heading, log)).collect();
         parts.extend(output.files.iter().map(|file| format_file(file, self.to.is_some())));
+        for (_, file) in output.decrypted() {
+            let hint = if self.to.is_some() {
+                ""
+            } else {
+                " To save it, add --to DIR."
+            };
+            parts.push(format!(
+                "{} ({}) is private, and is not shown.{hint}\n",
+                file.path,
+                pluralise(file.size, "byte")
+            ));
+        }
         let mut table = Table::pairs();
         table.pair("run", &answer.result.id);
         table.pair("job", format!("{}, version {}", self.run.name, self.run.number));
@@ -148,6 +164,9 @@ impl OutputRequest<'_> {
             table.pair("note", visible_script(&one_line(note)));
         }
         table.pair("output", pluralise(output.files.len() as u64, "file"));
+        if !output.private.is_empty() {
+            table.pair("private output", pluralise(output.private.len() as u64, "file"));
+        }
         if let Some(to) = self.to {
             table.pair("unpacked to", to.display());
         }

@@ -3,18 +3,22 @@
 //! The archive is a POSIX ustar file, but a general tar reader would skip much that can carry data: extended headers,
 //! owner names, times and padding. This reader accepts only the entries that `run.json` lists, with blank metadata.
 
+mod private;
+
 use std::{
     io::{self, Read, Write},
     ops::Range,
 };
 
 use crypto::Hasher;
-use protocol::jobs::MAX_SERVICE_OUTPUT_KIB;
+use protocol::jobs::{Job, MAX_SERVICE_OUTPUT_KIB};
 
 use super::{
     OutputError, mismatch, parse_json,
-    record::{Manifest, RunRecord},
+    record::{FileRecord, Manifest, RunRecord},
 };
+pub(super) use private::ReaderKeys;
+pub use private::{PrivateContent, PrivateFile};
 
 const RECORD_PATH: &str = "run.json";
 const OUTPUTS_PREFIX: &str = "outputs/";
@@ -48,8 +52,25 @@ pub struct RunOutput {
     pub record: RunRecord,
     pub stdout: Entry,
     pub stderr: Entry,
-    /// The output files, in the order of [`RunRecord::files`].
+    /// The output files that every reviewer reads, in the order of [`RunRecord::files`].
     pub files: Vec<Entry>,
+    /// The output files for one party.
+    pub private: Vec<PrivateFile>,
+}
+
+impl RunOutput {
+    /// Returns the reader's own private outputs.
+    pub fn decrypted(&self) -> impl Iterator<Item = (&FileRecord, &Entry)> {
+        self.private.iter().filter_map(|file| match &file.content {
+            PrivateContent::Decrypted(record, entry) => Some((record, entry)),
+            _ => None,
+        })
+    }
+
+    /// Returns the files that every reviewer reads, followed by the reader's own private outputs.
+    pub fn readable_files(&self) -> impl Iterator<Item = (&FileRecord, &Entry)> {
+        self.record.files.iter().zip(&self.files).chain(self.decrypted())
+    }
 }
 
 /// A log or an output file.
@@ -124,6 +145,8 @@ impl<R: Read> ArchiveReader<R> {
     pub(super) fn read(
         mut self,
         manifest: &Manifest,
+        job: &Job,
+        reader: &ReaderKeys,
         destination: &mut dyn Destination,
     ) -> Result<RunOutput, OutputError> {
         let (text, _) = self.read_entry(RECORD_PATH, MAX_RECORD_BYTES, destination)?;
@@ -132,6 +155,7 @@ impl<R: Read> ArchiveReader<R> {
         }
         let record: RunRecord = parse_json(RECORD_PATH, &text.preview)?;
         record.check(manifest)?;
+        record.check_private_files(job)?;
         let (stdout, _) = self.read_entry("stdout.txt", self.preview_bytes, destination)?;
         let (stderr, _) = self.read_entry("stderr.txt", self.preview_bytes, destination)?;
         let mut files = Vec::new();
@@ -143,15 +167,17 @@ impl<R: Read> ArchiveReader<R> {
             }
             files.push(entry);
         }
-        self.read_zeros(self.remaining)?;
-        if self.source.read(&mut [0]).map_err(explain_read_error)? > 0 {
-            return Err(mismatch("the archive is longer than the job specifies"));
+        let mut private = Vec::new();
+        for (listed, approved) in record.private_files.iter().zip(job.private_outputs.values()) {
+            private.push(self.read_private(listed, approved, reader, destination)?);
         }
+        self.read_end()?;
         Ok(RunOutput {
             record,
             stdout,
             stderr,
             files,
+            private,
         })
     }
 
@@ -162,13 +188,30 @@ impl<R: Read> ArchiveReader<R> {
         preview_bytes: u64,
         destination: &mut dyn Destination,
     ) -> Result<(Entry, String), OutputError> {
+        let size = self.read_header(path)?;
+        let entry = self.read_content(path, size, preview_bytes, destination)?;
+        self.read_block_padding(size)?;
+        Ok(entry)
+    }
+
+    /// Reads the header of the regular file `path`, and returns the file's size.
+    fn read_header(&mut self, path: &str) -> Result<u64, OutputError> {
         let mut header = Header([0; BLOCK_BYTES]);
         self.fill(&mut header.0)?;
-        let size = header.size_of(path).ok_or_else(|| {
+        header.size_of(path).ok_or_else(|| {
             mismatch(format!(
                 "the archive does not continue with the regular file {path:?}, with blank metadata"
             ))
-        })?;
+        })
+    }
+
+    fn read_content(
+        &mut self,
+        path: &str,
+        size: u64,
+        preview_bytes: u64,
+        destination: &mut dyn Destination,
+    ) -> Result<(Entry, String), OutputError> {
         let mut writer = destination.create(path)?;
         let mut hasher = Hasher::default();
         let mut preview = Vec::new();
@@ -179,9 +222,20 @@ impl<R: Read> ArchiveReader<R> {
             Ok(writer.write_all(piece)?)
         })?;
         writer.flush()?;
-        self.read_zeros(size.next_multiple_of(BLOCK_BYTES as u64) - size)?;
         let path = path.to_owned();
         Ok((Entry { path, size, preview }, hex::encode(hasher.finish())))
+    }
+
+    fn read_block_padding(&mut self, size: u64) -> Result<(), OutputError> {
+        self.read_zeros(size.next_multiple_of(BLOCK_BYTES as u64) - size)
+    }
+
+    fn read_end(&mut self) -> Result<(), OutputError> {
+        self.read_zeros(self.remaining)?;
+        if self.source.read(&mut [0]).map_err(explain_read_error)? > 0 {
+            return Err(mismatch("the archive is longer than the job specifies"));
+        }
+        Ok(())
     }
 
     fn read_zeros(&mut self, count: u64) -> Result<(), OutputError> {
@@ -209,9 +263,15 @@ impl<R: Read> ArchiveReader<R> {
     }
 
     fn fill(&mut self, buffer: &mut [u8]) -> Result<(), OutputError> {
-        let remaining = self.remaining.checked_sub(buffer.len() as u64);
-        self.remaining = remaining.ok_or_else(|| mismatch("an entry extends beyond the end of the archive"))?;
+        self.consume(buffer.len() as u64)?;
         self.source.read_exact(buffer).map_err(explain_read_error)
+    }
+
+    /// Accounts for `count` bytes that are about to be read.
+    fn consume(&mut self, count: u64) -> Result<(), OutputError> {
+        let remaining = self.remaining.checked_sub(count);
+        self.remaining = remaining.ok_or_else(|| mismatch("an entry extends beyond the end of the archive"))?;
+        Ok(())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crypto::age::encrypted_length;
 use protocol::jobs::{Job, JobLimits};
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +19,7 @@ const SIGKILL: i32 = 9;
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     Succeeded,
-    /// The script exited with a status other than 0, or a signal ended it.
+    /// The script exited with a status other than 0, a signal ended it, or it did not write a private output.
     Failed,
     TimeLimit,
     MemoryLimit,
@@ -41,7 +42,7 @@ pub struct Manifest {
     /// The version of each input that the script read, keyed by identifier.
     pub inputs: BTreeMap<String, String>,
     pub outcome: Outcome,
-    /// The [`FileRecord::leaf`] of each output file.
+    /// The [`FileRecord::leaf`] of each output file, with the private outputs last.
     pub files: Vec<String>,
 }
 
@@ -56,6 +57,8 @@ pub struct RunRecord {
     /// The script's elapsed time.
     pub seconds: f64,
     pub files: Vec<FileRecord>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub private_files: Vec<PrivateFileRecord>,
     /// The runner's remarks, such as which files it skipped. They can quote file names that the script chose.
     pub notes: Vec<String>,
 }
@@ -70,6 +73,19 @@ pub struct FileRecord {
     pub sha256: String,
     /// The key of the file's leaf: 32 random bytes in hex.
     pub salt: String,
+}
+
+/// A private output, as `run.json` lists it. Its [`FileRecord`] is inside the encrypted file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PrivateFileRecord {
+    pub name: String,
+    /// The size of the encrypted file.
+    pub size: u64,
+    /// The digest of the encrypted file.
+    pub sha256: String,
+    /// The [`FileRecord::leaf`] of the plain file, or a random value if there is no such file.
+    pub leaf: String,
 }
 
 impl Manifest {
@@ -125,6 +141,7 @@ impl RunRecord {
         match (self.outcome, self.signal, self.exit_status) {
             (Outcome::Succeeded, ..) => format!("The script succeeded {after}."),
             (Outcome::Failed, Some(signal), _) => format!("The script was ended by signal {signal} {after}."),
+            (Outcome::Failed, None, Some(0)) => format!("The script exited {after}, but its output is incomplete."),
             (Outcome::Failed, None, Some(status)) => format!("The script failed with exit status {status} {after}."),
             (Outcome::Failed, None, None) => format!("The script failed {after}."),
             (Outcome::TimeLimit, ..) => format!(
@@ -134,6 +151,9 @@ impl RunRecord {
             (Outcome::MemoryLimit, ..) => exceeded(format!("memory limit of {} MiB", limits.memory_mib)),
             (Outcome::ProcessLimit, ..) => exceeded(format!("limit of {} processes and threads", limits.processes)),
             (Outcome::ScratchLimit, ..) => exceeded(format!("scratch space of {} MiB", limits.scratch_mib)),
+            (Outcome::OutputLimit, ..) if !self.private_files.is_empty() => {
+                format!("An output file exceeded its approved size {after}.{ending}")
+            }
             (Outcome::OutputLimit, ..) => exceeded(format!("output limit of {} KiB", limits.output_kib)),
             (Outcome::RunnerError, ..) => "The runner could not execute the script or collect its output.".into(),
         }
@@ -147,7 +167,8 @@ impl RunRecord {
         if self.files.len() > MAX_FILES {
             return Err(mismatch(format!("run.json lists more than {MAX_FILES} files")));
         }
-        let leaves: Option<Vec<String>> = self.files.iter().map(FileRecord::leaf).collect();
+        let private = self.private_files.iter().map(|file| Some(file.leaf.clone()));
+        let leaves: Option<Vec<String>> = self.files.iter().map(FileRecord::leaf).chain(private).collect();
         if leaves.as_ref() != Some(&manifest.files) {
             return Err(mismatch("run.json and the manifest list different files"));
         }
@@ -162,6 +183,28 @@ impl RunRecord {
             .flat_map(|name| name.match_indices('/').filter_map(|(end, _)| name.get(..end)));
         match directories.find(|directory| names.contains(directory)) {
             Some(name) => Err(mismatch(format!("{name:?} is both a file and a directory"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that the encrypted files are exactly those that the owners approved, since they cannot read them.
+    pub(super) fn check_private_files(&self, job: &Job) -> Result<(), OutputError> {
+        let listed = self.private_files.iter().map(|file| (&file.name, file.size));
+        let approved = job
+            .private_outputs
+            .iter()
+            .filter(|_| self.outcome != Outcome::RunnerError);
+        if !listed.eq(approved.map(|(name, output)| (name, encrypted_length(output.padded_bytes())))) {
+            return Err(mismatch(
+                "the private outputs do not have the names and sizes that the job specifies",
+            ));
+        }
+        match self
+            .files
+            .iter()
+            .find(|file| job.private_outputs.contains_key(&file.name))
+        {
+            Some(file) => Err(mismatch(format!("the private output {} is not encrypted", file.name))),
             None => Ok(()),
         }
     }

@@ -50,6 +50,33 @@ impl Parts {
         Self::new(&[("model.json", b"{}"), ("plots/a.bin", b"\0\xff")])
     }
 
+    /// Returns a run with the private output `model.bin` for birch. `change` alters the plaintext.
+    fn with_private(key: &age::Identity, size_kib: usize, change: impl FnOnce(&mut Vec<u8>)) -> Self {
+        let mut parts = Self::new(&[("metrics.txt", b"0.9"), ("model.bin", b"weights")]);
+        let file = parts.record["files"].as_array_mut().unwrap().remove(1);
+        let mut plain = format!("{:1024}weights", file.to_string()).into_bytes();
+        plain.resize((size_kib + 1) << 10, 0);
+        change(&mut plain);
+        let mut encryptor = age::Encryptor::new(&[key.recipient()], Vec::new()).unwrap();
+        encryptor.write_all(&plain).unwrap();
+        let encrypted = encryptor.finish().unwrap();
+        parts.record["privateFiles"] = json!([{
+            "name": "model.bin", "size": encrypted.len(), "sha256": hex_digest(&encrypted),
+            "leaf": parts.manifest["files"][1],
+        }]);
+        parts.entries[3] = ("private/model.bin".into(), encrypted);
+        parts.job["privateOutputs"]["model.bin"] =
+            json!({"recipient": "birch", "key": key.recipient().to_string(), "sizeKiB": size_kib});
+        parts.job["limits"]["outputKiB"] = (size_kib + 36).into();
+        parts
+    }
+
+    fn open_as(&self, member: &str, key: Option<&age::Identity>) -> RunAnswer {
+        self.inline(&self.archive())
+            .unwrap()
+            .with_keys(member, key.into_iter().cloned().collect())
+    }
+
     fn archive(&self) -> Vec<u8> {
         let mut archive = Vec::new();
         let record = ("run.json".to_owned(), self.record.to_string().into_bytes());
@@ -262,8 +289,10 @@ fn unlisted_and_changed_entries_are_refused() {
 fn no_byte_of_a_header_or_of_the_padding_can_carry_data() {
     let parts = Parts::new(&[]);
     let honest = parts.archive();
-    let manifest = Manifest::parse(&parts.manifest.to_string()).unwrap();
-    let read = |archive: &[u8]| ArchiveReader::new(archive, 4096).read(&manifest, &mut Discard);
+    let RunAnswer {
+        manifest, job, reader, ..
+    } = parts.inline(&honest).unwrap();
+    let read = |archive: &[u8]| ArchiveReader::new(archive, 4096).read(&manifest, &job, &reader, &mut Discard);
     assert!(read(&honest[..4096]).is_ok());
     // The header of stderr.txt follows the two blocks of run.json and the two blocks of stdout.txt.
     let header = 2048..2560;
@@ -334,4 +363,90 @@ fn leaf_matches_an_independent_computation() {
         file.leaf().unwrap(),
         "f100285be23ac0b520dbc2cb26e52e3cbdecebabed4442e9a945caf5a0074371"
     );
+}
+
+#[test]
+fn d66_only_the_recipient_gets_a_private_output() {
+    let [key, other] = [(); 2].map(|()| age::Identity::generate().unwrap());
+    // With its description, the file fills exactly two age chunks.
+    let parts = Parts::with_private(&key, 127, |_| ());
+    for (member, key, state, note) in [
+        ("ada", Some(&other), "withheld", "You cannot read"),
+        ("birch", None, "keyMissing", "NOT DECRYPTED"),
+        ("birch", Some(&key), "decrypted", "is your private output"),
+    ] {
+        let answer = parts.open_as(member, key);
+        let (output, mut contents) = answer.collect(None).unwrap();
+        assert_eq!(output.private[0].to_json()["state"], state);
+        assert!(answer.notes(&output)[0].contains(note));
+        let expected = (state == "decrypted").then(|| b"weights".to_vec());
+        assert_eq!(output.readable_files().count(), 1 + usize::from(expected.is_some()));
+        assert_eq!(contents.remove("outputs/model.bin"), expected);
+        assert_eq!(contents.len(), 4, "the ciphertext is not delivered");
+    }
+    let absent = Parts::with_private(&key, 1, |plain| {
+        plain.fill(0);
+        plain[..1024].copy_from_slice(format!("{:1024}", "null").as_bytes());
+    });
+    let output = absent.open_as("birch", Some(&key)).read(None).unwrap();
+    assert_eq!(output.private[0].content, PrivateContent::Absent);
+}
+
+#[test]
+fn reviewers_refuse_encrypted_files_that_the_job_does_not_declare() {
+    let key = age::Identity::generate().unwrap();
+    let read = |change: fn(&mut Parts)| {
+        let mut parts = Parts::with_private(&key, 2, |_| ());
+        change(&mut parts);
+        parts.open_as("ada", None).read(None)
+    };
+    let undeclared = "names and sizes";
+    assert_mismatch(read(|parts| parts.job["privateOutputs"] = json!({})), undeclared);
+    assert_mismatch(
+        read(|parts| parts.job["privateOutputs"]["model.bin"]["sizeKiB"] = 1.into()),
+        undeclared,
+    );
+    assert_mismatch(
+        read(|parts| parts.record["privateFiles"][0]["name"] = "../a".into()),
+        undeclared,
+    );
+    assert_mismatch(
+        read(|parts| parts.record["privateFiles"][0]["leaf"] = "0".into()),
+        "different files",
+    );
+    assert_mismatch(read(|parts| parts.entries[3].1[500] ^= 1), "differs from the file");
+    assert_mismatch(read(|parts| parts.entries[3].1.push(0)), "differs from the file");
+
+    let without_ciphertext = |files: &[(&str, &[u8])], outcome: &str| {
+        let mut parts = Parts::new(files);
+        parts.job = Parts::with_private(&key, 2, |_| ()).job;
+        parts.record["outcome"] = outcome.into();
+        parts.manifest["outcome"] = outcome.into();
+        parts.open_as("ada", None).read(None)
+    };
+    assert!(without_ciphertext(&[], "runner_error").is_ok());
+    assert_mismatch(without_ciphertext(&[], "failed"), undeclared);
+    assert_mismatch(
+        without_ciphertext(&[("model.bin", b"a")], "runner_error"),
+        "not encrypted",
+    );
+}
+
+#[test]
+fn recipient_verifies_a_private_output_against_the_manifest() {
+    let [key, other] = [(); 2].map(|()| age::Identity::generate().unwrap());
+    // The offsets are in the name, the salt, the description's padding, the content and the content's padding.
+    for (offset, says) in [
+        (10, "in the manifest"),
+        (150, "in the manifest"),
+        (1000, "malformed"),
+        (1024, "in the manifest"),
+        (2047, "does not list"),
+    ] {
+        let parts = Parts::with_private(&key, 1, |plain| plain[offset] = b'0');
+        assert_mismatch(parts.open_as("birch", Some(&key)).read(None), says);
+    }
+    let mut parts = Parts::with_private(&other, 1, |_| ());
+    parts.job["privateOutputs"]["model.bin"]["key"] = key.recipient().to_string().into();
+    assert_mismatch(parts.open_as("birch", Some(&key)).read(None), "a different key");
 }
