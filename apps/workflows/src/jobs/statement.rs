@@ -7,6 +7,7 @@
 //! chain of digests, or from a verified signature. The file has no other field from which to copy.
 
 mod chain;
+mod comparison;
 mod format;
 mod runner;
 mod signatures;
@@ -18,7 +19,7 @@ use std::{fs::File, io::Read};
 
 use client::{ResultState, Service};
 
-use super::output::{FileRecord, OutputError, RunAnswer};
+use super::output::{FileRecord, OutputError, PrivateContent, RunAnswer, RunOutput};
 pub use chain::verify;
 use format::StatementFile;
 pub use format::{StatementError, is_statement};
@@ -27,10 +28,10 @@ pub use signatures::MemberApproval;
 pub use verified::{StatedInput, StatedJob, StatedOutput, VerifiedStatement};
 
 /// What a statement reveals to its readers. Show this text to whoever exports one.
-pub const DISCLOSURE: &str = "The statement discloses the job's whole script and approval, the parameter values, the \
+pub const DISCLOSURE: &str = "The statement discloses the job's source files and approval, the parameter values, the \
     names and versions of the inputs, the members' IDs and certificates, the runner's software, the run's outcome and \
     number of files, and this file's name, size and digest. A short file can be guessed from its digest. The statement \
-    contains no other file, no log and no key.";
+    contains no other output, no log and no key.";
 
 /// A statement that has been assembled and verified.
 #[derive(Debug, Clone)]
@@ -57,7 +58,8 @@ pub async fn open_approved_run(service: &Service, contract: &str, run: &str) -> 
 /// archive, which is required unless the service stores the output.
 ///
 /// # Errors
-/// [`StatementError::NoSuchFile`], [`StatementError::Output`], and the errors of [`assemble`].
+/// [`StatementError::NoSuchFile`], [`StatementError::PrivateOutput`], [`StatementError::Output`], and the errors of
+/// [`assemble`].
 pub async fn export_answer(
     service: &Service,
     contract: &str,
@@ -68,12 +70,8 @@ pub async fn export_answer(
     let run = answer.result.id.clone();
     let manifest = answer.manifest_text.clone();
     let read = tokio::task::spawn_blocking(move || answer.read(archive.as_mut().map(|file| file as &mut dyn Read)));
-    let files = read.await.map_err(|why| OutputError::Io(why.into()))??.record.files;
-    let file = find_file(&files, output).ok_or_else(|| StatementError::NoSuchFile {
-        name: output.to_owned(),
-        available: files.iter().map(|file| file.name.clone()).collect(),
-    })?;
-    assemble(service, contract, &run, &manifest, file).await
+    let read = read.await.map_err(|why| OutputError::Io(why.into()))??;
+    assemble(service, contract, &run, &manifest, find_file(&read, output)?).await
 }
 
 /// Returns the statement for one file of an approved run whose output the caller has already opened. `manifest` is the
@@ -102,8 +100,22 @@ pub async fn assemble(
     Ok(ExportedStatement { text, verified })
 }
 
-/// Finds a file by its name, or else by its path in the unpacked archive.
-fn find_file<'a>(files: &'a [FileRecord], output: &str) -> Option<&'a FileRecord> {
-    let named = |name: &str| files.iter().find(|file| file.name == name);
-    named(output).or_else(|| named(output.strip_prefix("outputs/")?))
+/// Finds a file that the caller can read by its name, or else by its path in the unpacked archive.
+///
+/// # Errors
+/// [`StatementError::NoSuchFile`] or [`StatementError::PrivateOutput`]
+pub fn find_file<'a>(output: &'a RunOutput, name: &str) -> Result<&'a FileRecord, StatementError> {
+    let files = || output.readable_files().map(|(file, _)| file);
+    let named = |name: &str| files().find(|file| file.name == name);
+    let short = name.strip_prefix("outputs/").unwrap_or(name);
+    named(name).or_else(|| named(short)).ok_or_else(|| {
+        let mut private = output.private.iter();
+        if private.any(|file| file.name == short && file.content != PrivateContent::Absent) {
+            return StatementError::PrivateOutput(short.to_owned());
+        }
+        StatementError::NoSuchFile {
+            name: name.to_owned(),
+            available: files().map(|file| file.name.clone()).collect(),
+        }
+    })
 }

@@ -27,11 +27,12 @@ use crate::{
 ///
 /// The run must have been approved, and you must be one of its recipients or reviewers. The statement
 /// covers one output file. Give it to the reader together with that file and the service certificate.
+/// Only the recipient of a private output can export a statement for it.
 ///
 ///   cgs job statement study train-3fa9c2d1 model.json --file model.statement.json
 ///   cgs receipt verify model.statement.json --service-cert service_cert.pem --output-file model.json
 ///
-/// The statement discloses the script, the parameter values, the inputs' names and versions, and the
+/// The statement discloses the source files, the parameter values, the inputs' names and versions, and the
 /// members' IDs and certificates. It contains no other output file, no log and no key.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
@@ -90,7 +91,9 @@ fn statement_error(error: StatementError) -> CliError {
         StatementError::Client(source) => source.into(),
         StatementError::Output(why @ OutputError::ArchiveNeeded(_)) => argument!("{why}. Pass it with --archive"),
         StatementError::Output(source) => output_error(source),
-        StatementError::NotApproved(_) | StatementError::NoSuchFile { .. } => usage!("{error}"),
+        StatementError::NotApproved(_) | StatementError::PrivateOutput(_) | StatementError::NoSuchFile { .. } => {
+            usage!("{error}")
+        }
         other => CliError::Statement(ReceiptError::Content(other.to_string())),
     }
 }

@@ -12,7 +12,7 @@ use toolkit::{
     files,
     output::Table,
 };
-use workflows::jobs::{Script, statement::VerifiedStatement};
+use workflows::jobs::statement::VerifiedStatement;
 
 use crate::context::Context;
 
@@ -22,8 +22,8 @@ pub(crate) struct ComparedFiles {
     /// For a job's statement: check that this is the output file that the statement describes
     #[arg(long, value_name = "FILE")]
     output_file: Option<PathBuf>,
-    /// For a job's statement: check that this is the script that ran
-    #[arg(long, value_name = "FILE")]
+    /// For a job's statement: check that this is the script, notebook or project directory that ran
+    #[arg(long, value_name = "PATH")]
     script: Option<PathBuf>,
 }
 
@@ -52,9 +52,8 @@ pub(super) fn compare_and_print(
     if let Some(path) = &compared.output_file {
         compare_output(path, statement)?;
     }
-    if let Some(path) = &compared.script {
-        compare_script(path, statement)?;
-    }
+    let script = compared.script.as_ref().map(|path| compare_script(path, statement));
+    let script = script.transpose()?;
     let value = json!({
         "verified": true,
         "service": service.id(),
@@ -75,7 +74,10 @@ pub(super) fn compare_and_print(
         table.pair("service", service.id());
         table.append(&describe(statement));
         table.pair("your output", comparison(&compared.output_file, "--output-file"));
-        table.pair("your script", comparison(&compared.script, "--script"));
+        table.pair("your script", comparison(&script, "--script"));
+        if script.is_some() && !statement.job.files.is_empty() {
+            table.pair("your files", "the job's other files also match");
+        }
         table.to_string()
     })
 }
@@ -96,17 +98,18 @@ fn compare_output(path: &Path, statement: &VerifiedStatement) -> Result {
     )))
 }
 
-fn compare_script(path: &Path, statement: &VerifiedStatement) -> Result {
+/// Returns the path of the main script or notebook that matches.
+fn compare_script(path: &Path, statement: &VerifiedStatement) -> Result<PathBuf> {
     let stated = &statement.job;
-    // `cgs job propose` converts a file's encoding and line endings, so the file that was proposed must match too.
-    let is_same = files::bytes(path)? == stated.script.as_bytes()
-        || Script::read(path).is_ok_and(|script| script.text == stated.script);
-    if is_same {
-        return Ok(());
+    // An exact copy matches under any file name.
+    if !path.is_dir() && files::bytes(path)? == stated.script.as_bytes() && stated.files.is_empty() {
+        return Ok(path.to_owned());
     }
-    Err(CliError::NotAsExpected(format!(
-        "{} is not the script that ran. With --output json and without --script, the field jobStatement.job.script \
-         contains the script",
-        path.display()
-    )))
+    stated.compare(path).map_err(|why| {
+        CliError::NotAsExpected(format!(
+            "{} is not the script that ran: {why}. With --output json and without --script, the field \
+             jobStatement.job contains the code",
+            path.display()
+        ))
+    })
 }

@@ -12,10 +12,7 @@ use std::collections::BTreeMap;
 
 use client::{RecordWithReceipt, TxId};
 use crypto::{Certificate, hmac_sha256, sha256};
-use protocol::{
-    DocumentBallot,
-    jobs::{Job, LANGUAGE},
-};
+use protocol::{DocumentBallot, jobs::Job};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 
@@ -25,7 +22,7 @@ use super::{
     signatures::ExpectedMessage,
     verified::{StatedInput, StatedJob, StatedOutput, VerifiedStatement},
 };
-use crate::jobs::output::{FileRecord, Manifest, OutputError};
+use crate::jobs::output::{FileRecord, Manifest, Outcome, OutputError};
 
 type Result<T = ()> = std::result::Result<T, StatementError>;
 
@@ -98,7 +95,7 @@ pub fn verify(file: &[u8], service: &Certificate) -> Result<VerifiedStatement> {
     let file = StatementFile::parse(file)?;
     let records = LinkedRecords::verify(&file, service)?;
     let manifest = records.verify_manifest(&file.manifest)?;
-    let output = verify_output(&file.file, &manifest)?;
+    let output = verify_output(&file.file, &manifest, &records.analysis.job)?;
     let approvals = records.expected_ballot().verify_all(&file.ballots)?;
     let reviews = records.expected_decision().verify_all(&file.decisions)?;
     Ok(VerifiedStatement {
@@ -111,6 +108,9 @@ pub fn verify(file: &[u8], service: &Certificate) -> Result<VerifiedStatement> {
             kind: records.analysis.job.kind,
             script_sha256: digest_of(&records.analysis.text),
             script: records.analysis.text,
+            main: records.analysis.job.main,
+            files: records.analysis.job.files,
+            environment: records.analysis.job.environment,
         },
         parameters: records.question.parameters,
         outcome: manifest.outcome,
@@ -165,7 +165,10 @@ impl LinkedRecords {
             "the document is not the job that was run",
         )?;
         let JobDocument { analysis } = parse_part("the document", &file.document)?;
-        require(analysis.language == LANGUAGE, "the document is not a job")?;
+        require(
+            analysis.language == analysis.job.language(),
+            "the document is not a job",
+        )?;
         Ok(Self {
             step,
             released,
@@ -231,15 +234,30 @@ fn verify_record<T: DeserializeOwned>(
     Ok((parse_part(part, &signed.record)?, transaction))
 }
 
-fn verify_output(file: &FileRecord, manifest: &Manifest) -> Result<StatedOutput> {
+fn verify_output(file: &FileRecord, manifest: &Manifest, job: &Job) -> Result<StatedOutput> {
+    // The other reviewers cannot check a private output's leaf, so it must not pass for a file that they have read.
+    let private_count = match manifest.outcome {
+        Outcome::RunnerError => 0,
+        _ => job.private_outputs.len(),
+    };
+    let reviewed_count = manifest.files.len().saturating_sub(private_count);
+    let leaves = match job.private_outputs.keys().position(|name| *name == file.name) {
+        Some(index) => manifest.files.get(reviewed_count + index..=reviewed_count + index),
+        None => manifest.files.get(..reviewed_count),
+    };
     require(
-        file.leaf().is_some_and(|leaf| manifest.files.contains(&leaf)),
+        file.leaf()
+            .is_some_and(|leaf| leaves.unwrap_or_default().contains(&leaf)),
         "the run did not produce a file with this name, size and digest",
     )?;
     Ok(StatedOutput {
         name: file.name.clone(),
         size: file.size,
         sha256: file.sha256.clone(),
+        recipient: job
+            .private_outputs
+            .get(&file.name)
+            .map(|output| output.recipient.clone()),
     })
 }
 

@@ -31,6 +31,11 @@ pub enum StatementError {
     /// The run did not write the requested file.
     #[error("the run has no output file {name:?}. {}", list_files(available))]
     NoSuchFile { name: String, available: Vec<String> },
+    /// The requested file is a private output that the caller cannot decrypt.
+    #[error(
+        "{0:?} is a private output, so only its recipient can export a statement, with the key that signed the job"
+    )]
+    PrivateOutput(String),
     /// A later version of cgs wrote the statement.
     #[error("the statement has the format {0:?}, which this version of cgs cannot verify. Upgrade cgs")]
     UnknownFormat(String),

@@ -36,6 +36,8 @@ pub struct StatedRunner {
     pub operator: Option<String>,
     /// The claims that identify the software, such as its measurement or host data.
     pub claims: Map<String, Value>,
+    /// Whether the service accepted evidence from simulated processors, so that no real TEE is proven.
+    pub simulated: bool,
     /// The conclusion and its conditions, as sentences.
     pub explanation: Vec<String>,
 }
@@ -63,8 +65,19 @@ impl StatedRunner {
             platform: record.platform,
             operator,
             claims: record.claims,
+            simulated: record.simulated,
             explanation,
         }
+    }
+
+    pub(super) fn describe_platform(&self) -> String {
+        if self.simulated && self.operator.is_none() {
+            return format!(
+                "{}, on a SIMULATED processor as far as this statement shows",
+                self.platform
+            );
+        }
+        self.platform.clone()
     }
 }
 

@@ -49,6 +49,8 @@ struct Consortium {
     node: Signer,
     ada: Signer,
     birch: Signer,
+    /// The fields that make the job a project.
+    project: serde_json::Map<String, Value>,
 }
 
 /// What the runner and the service recorded about a run.
@@ -94,6 +96,7 @@ impl Consortium {
             node: Signer::new(),
             ada: Signer::new(),
             birch: Signer::new(),
+            project: serde_json::Map::new(),
         }
     }
 
@@ -116,7 +119,7 @@ impl Consortium {
     fn document(&self) -> String {
         let ada = self.ada.id();
         let birch = self.birch.id();
-        let job = json!({
+        let mut job = json!({
             "kind": "python",
             "inputs": {
                 "patients": {"owner": ada, "data": "patients", "format": "csv", "version": "11".repeat(32)},
@@ -130,7 +133,9 @@ impl Consortium {
             "results": {"reviewers": [ada, birch], "needs": 2, "recipients": [{"id": ada, "idType": "member"}]},
             "store": {"kind": "service"},
         });
-        json!({"analysis": {"language": "job_1", "text": "print(1)\n", "job": job}}).to_string()
+        job.as_object_mut().unwrap().extend(self.project.clone());
+        let language = if self.project.is_empty() { "job_1" } else { "job_2" };
+        json!({"analysis": {"language": language, "text": "print(1)\n", "job": job}}).to_string()
     }
 
     fn ballot(&self, contract: &str, ballot: &str) -> Value {
@@ -478,4 +483,85 @@ fn failure_is_shown_and_chosen_text_is_escaped() {
     );
     assert!(!text.contains("\noutcome: succeeded"), "{text}");
     assert!(text.chars().all(|c| c == '\n' || (' '..='~').contains(&c)), "{text}");
+}
+
+#[test]
+fn simulated_processor_is_reported() {
+    let consortium = Consortium::new();
+    for simulated in [true, false] {
+        let verified = consortium
+            .verify_run(|run| run.runner["simulated"] = simulated.into())
+            .unwrap();
+        assert_eq!(json!(verified)["runner"]["simulated"], simulated);
+        assert_eq!(text_of(&verified).contains("SIMULATED processor"), simulated);
+    }
+}
+
+#[test]
+fn statement_covers_a_project_and_marks_its_private_output() {
+    let mut consortium = Consortium::new();
+    let project = json!({
+        "environment": {"digest": "ee".repeat(32), "packages": {"xgboost": "3.0.5"}},
+        "main": "train.py", "files": {"lib/features.py": "AGE = 18\n"},
+        "privateOutputs": {"model.json": {"recipient": consortium.ada.id(), "key": "age1", "sizeKiB": 1}},
+    });
+    consortium.project = project.as_object().unwrap().clone();
+    let statement = consortium.statement(&Run::default());
+    let verified = consortium.verify(&statement).unwrap();
+    for field in ["environment", "main", "files"] {
+        assert_eq!(json!(verified.job)[field], project[field]);
+    }
+    assert_eq!(verified.output.recipient, Some(consortium.ada.id()));
+    let text = text_of(&verified);
+    for part in [
+        "train.py",
+        &digest("AGE = 18\n"),
+        &"ee".repeat(32),
+        "xgboost 3.0.5",
+        "DID NOT READ",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+    for (old, new) in [("AGE = 18", "AGE = 19"), ("3.0.5", "3.0.6")] {
+        let changed = serde_json::from_str(&statement.to_string().replace(old, new)).unwrap();
+        consortium.assert_mismatch(&changed, "not the job that was run");
+    }
+    // The last leaf belongs to the private output, so no reviewer has seen a file with that leaf.
+    let disguised = consortium.statement(&Run {
+        file_name: "metrics.json",
+        ..Run::default()
+    });
+    consortium.assert_mismatch(&disguised, "did not produce");
+}
+
+#[test]
+fn verifier_compares_every_file_of_a_project_or_notebook() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path();
+    let write = |name: &str, text: &str| std::fs::write(root.join(name), text).unwrap();
+    let cell = json!({"cell_type": "code", "source": ["print(1)"], "metadata": {}, "outputs": []});
+    write(
+        "My study.ipynb",
+        &json!({"nbformat": 4, "metadata": {}, "cells": [cell]}).to_string(),
+    );
+    write("sample.csv", "not part of the job");
+    let notebook = root.join("My study.ipynb");
+    let mut job = Consortium::new().verify_run(|_| ()).unwrap().job;
+    job.script = crate::jobs::Script::read(&notebook).unwrap().text;
+    assert_eq!(
+        [job.compare(&notebook), job.compare(root)],
+        [Ok(notebook.clone()), Ok(notebook.clone())]
+    );
+
+    job.main = Some("My-study.py".into());
+    job.files.insert("join.sql".into(), "SELECT 1\n".into());
+    let difference = |path| job.compare(path).unwrap_err();
+    assert!(difference(root).contains("is missing"));
+    write("join.sql", "SELECT 2\n");
+    assert!(difference(root).contains("\"join.sql\" differs"));
+    write("join.sql", "SELECT 1\r\n");
+    assert_eq!(job.compare(root), Ok(notebook.clone()));
+    assert!(difference(&notebook).contains("compare the project's directory"));
+    write("extra.py", "");
+    assert!(difference(root).contains("not part of the job"));
 }

@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 
 use client::TxId;
-use protocol::jobs::ScriptKind;
+use protocol::jobs::{JobEnvironment, ScriptKind};
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 use text_diff::{one_line, visible};
 
 use super::{runner::StatedRunner, signatures::MemberApproval};
-use crate::jobs::output::Outcome;
+use crate::jobs::{environment_name, output::Outcome};
 
 /// The sentences that state what every statement depends on.
 const RELIANCE: &str = "The service verified the runner's evidence and the approvals, so this statement is only as \
     trustworthy as the service.\nThe statement does not show whether a TEE protects the service. To check that, run \
     `cgs service verify`.";
+
+const PACKAGES_PER_LINE: usize = 4;
 
 /// What a statement proves, given an honest service. Members appear only by ID, because nothing in a statement proves
 /// a member's name.
@@ -56,6 +58,14 @@ pub struct StatedJob {
     pub kind: ScriptKind,
     pub script: String,
     pub script_sha256: String,
+    /// The script's file name, if the job specifies one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub main: Option<String>,
+    /// The text of the other source files, by path.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub environment: Option<JobEnvironment>,
 }
 
 /// An input, in the version that the run read.
@@ -80,6 +90,9 @@ pub struct StatedOutput {
     pub name: String,
     pub size: u64,
     pub sha256: String,
+    /// For a private output, the ID of the only member that could read the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recipient: Option<String>,
 }
 
 impl VerifiedStatement {
@@ -89,37 +102,84 @@ impl VerifiedStatement {
     pub fn facts(&self) -> Vec<(&'static str, String)> {
         let job = &self.job;
         let output = &self.output;
-        let language = match job.kind {
-            ScriptKind::Python => "Python",
-            ScriptKind::Sql => "SQL",
+        let reviewed = match output.recipient {
+            Some(_) => "approved the release",
+            None => "approved the output",
         };
-        let script = format!("{language}, SHA-256 {}", job.script_sha256);
-        let file = format!("SHA-256 {}, size {}", output.sha256, output.size);
         let at = |time: &str, transaction: TxId| vec![format!("{time}, in transaction {transaction}")];
         let mut facts = vec![
             ("contract", vec![self.contract_id.clone()]),
             ("job", vec![job.document_id.clone()]),
             ("run", vec![self.run_id.clone()]),
-            ("script", vec![script]),
-            ("parameters", list_values(&self.parameters)),
         ];
+        facts.extend(job.facts());
+        facts.push(("parameters", list_values(&self.parameters)));
         facts.extend(self.inputs.iter().map(|(name, input)| ("input", input.describe(name))));
         facts.extend([
             ("outcome", vec![describe_outcome(self.outcome)]),
-            ("output", vec![format!("{:?}", output.name), file]),
+            ("output", output.describe()),
             ("requested by", vec![format!("member {}", self.requested_by)]),
             ("owners", list_members(&self.approvals, "approved the job")),
-            ("reviewers", list_members(&self.reviews, "approved the output")),
+            ("reviewers", list_members(&self.reviews, reviewed)),
             ("answered", at(&self.answered_at, self.answer_transaction_id)),
             ("released", at(&self.released_at, self.release_transaction_id)),
             ("runner", self.runner.explanation.clone()),
-            ("platform", vec![self.runner.platform.clone()]),
+            ("platform", vec![self.runner.describe_platform()]),
             ("claims", list_values(&self.runner.claims)),
             ("relies on", RELIANCE.lines().map(str::to_owned).collect()),
         ]);
         let escape = |line: &String| visible(&one_line(line)).into_owned();
         let join = |lines: Vec<String>| lines.iter().map(escape).collect::<Vec<_>>().join("\n");
         facts.into_iter().map(|(label, lines)| (label, join(lines))).collect()
+    }
+}
+
+impl StatedJob {
+    fn facts(&self) -> Vec<(&'static str, Vec<String>)> {
+        let language = match self.kind {
+            ScriptKind::Python => "Python",
+            ScriptKind::Sql => "SQL",
+        };
+        let name = self.main.as_ref().map(|main| format!("{main}, ")).unwrap_or_default();
+        let mut facts = vec![(
+            "script",
+            vec![format!("{name}{language}, SHA-256 {}", self.script_sha256)],
+        )];
+        if !self.files.is_empty() {
+            let digest = |text: &str| hex::encode(crypto::sha256(text.as_bytes()));
+            let files = self
+                .files
+                .iter()
+                .map(|(path, text)| format!("{path}, SHA-256 {}", digest(text)));
+            facts.push(("other files", files.collect()));
+        }
+        if let Some(environment @ JobEnvironment { digest, packages }) = &self.environment {
+            let name = environment_name(environment).unwrap_or("custom");
+            facts.push(("environment", vec![format!("{name}, lock file with SHA-256 {digest}")]));
+            let pins: Vec<String> = packages
+                .iter()
+                .map(|(name, version)| format!("{name} {version}"))
+                .collect();
+            facts.push((
+                "packages",
+                pins.chunks(PACKAGES_PER_LINE).map(|line| line.join(", ")).collect(),
+            ));
+        }
+        facts
+    }
+}
+
+impl StatedOutput {
+    fn describe(&self) -> Vec<String> {
+        let mut lines = vec![
+            format!("{:?}", self.name),
+            format!("SHA-256 {}, size {}", self.sha256, self.size),
+        ];
+        if let Some(recipient) = &self.recipient {
+            lines.push(format!("This is a private output for member {recipient}."));
+            lines.push("The other reviewers DID NOT READ this file.".to_owned());
+        }
+        lines
     }
 }
 
