@@ -1,8 +1,9 @@
-"""The packages as their users install them, and `cgs dev`. Everything is below `target/packages`."""
+"""The packages as their users install them, and `cgs dev`. Everything is below `target`."""
 
 from __future__ import annotations
 
 import fcntl
+import hashlib
 import json
 import os
 import re
@@ -26,13 +27,20 @@ CGS = Path(os.environ.get("CGS_BIN") or TARGET.parent / "debug/cgs")
 BWRAP = Path(os.environ.get("CGS_BWRAP") or "/usr/bin/bwrap")
 JOB_LIBRARIES = re.findall(r"^\S+==\S+", (REPOSITORY / "packages/jobs/requirements.txt").read_text(), re.MULTILINE)
 SCIENCE = (*JOB_LIBRARIES, "opendp==0.16.0", "fsspec==2026.9.0", "pytest==9.2.0")
-JOB_IMPORTS = "import duckdb, pandas, pyarrow.parquet, sklearn.linear_model, sklearn.metrics, statsmodels.formula.api"
+DATA_HOME = TARGET.parent / "data"
+STANDARD_IMPORTS = """
+import duckdb, pandas, pyarrow.parquet, sklearn.ensemble, sklearn.linear_model, sklearn.metrics, statsmodels.formula.api
+import matplotlib.backends.backend_agg, matplotlib.pyplot
+"""
+ML_IMPORTS = "import onnxruntime, tokenizers, xgboost"
 RELEASE = "0.1.0+202601020304.abcdef012"
 """A version as `cargo xtask dist` gives it."""
 LIMIT = 120
 COMPILED = {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": str(TARGET.parent / "pycache")}
 """Has Python compile each module when it is first imported: most modules of the packages never are."""
 
+# Every cgs that a test starts finds the environments of jobs here.
+os.environ["XDG_DATA_HOME"] = str(DATA_HOME)
 sys.path.insert(0, str(REPOSITORY / "packages"))
 import build_packages  # noqa: E402
 
@@ -75,6 +83,7 @@ def installed() -> Installed:
     TARGET.mkdir(parents=True, exist_ok=True)
     with (TARGET / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
+        ml_python()
         python = environment()
         sources = sorted(file for file in (REPOSITORY / "packages").rglob("*") if file.is_file())
         known = [f"{file} {file.stat().st_mtime_ns}" for file in sources if "__pycache__" not in file.parts]
@@ -113,15 +122,47 @@ def environment() -> Path:
     stamp = directory / "packages.txt"
     if not stamp.exists() or stamp.read_text() != repr(SCIENCE):
         print(f"installing {', '.join(SCIENCE)} in {directory}", flush=True)
-        run([sys.executable, "-m", "venv", "--clear", "--without-pip", directory], TARGET)
-        done = start([*pip(python), *SCIENCE], TARGET, {})
-        said, _ = done.communicate()
-        if done.returncode:
-            raise UnreachableError(said)
-        # A job's sandbox has no bytecode cache, so compile the modules that the tests' scripts import in place.
-        run([python, "-c", JOB_IMPORTS], TARGET, {"PYTHONPYCACHEPREFIX": ""})
+        make_environment(directory, list(SCIENCE), standard_python())
         stamp.write_text(repr(SCIENCE))
     return python
+
+
+def standard_python() -> Path:
+    """Returns the Python that cgs uses for `--environment standard`."""
+    return job_environment("requirements.txt", STANDARD_IMPORTS, None)
+
+
+def ml_python() -> Path:
+    """Returns the Python that cgs uses for `--environment ml`."""
+    return job_environment("requirements-ml.txt", ML_IMPORTS, standard_python())
+
+
+def job_environment(name: str, imports: str, base: Path | None) -> Path:
+    """Installs a lock file where cgs would, but without needing cgs, which may still be compiling."""
+    requirements = REPOSITORY / "packages/jobs" / name
+    directory = DATA_HOME / f"cgs/python-{hashlib.sha256(requirements.read_bytes()).hexdigest()[:12]}"
+    python = directory / "bin/python3"
+    stamp = directory / "requirements.txt"
+    DATA_HOME.mkdir(parents=True, exist_ok=True)
+    with (DATA_HOME / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (stamp.exists() and python.exists()):
+            make_environment(directory, ["--only-binary=:all:", "--require-hashes", "-r", str(requirements)], base)
+            # A job's sandbox has no bytecode cache, so compile the modules that the tests' scripts import in place.
+            run([python, "-c", imports], directory, {"PYTHONPYCACHEPREFIX": "", "MPLCONFIGDIR": str(directory)})
+            shutil.copyfile(requirements, stamp)
+    return python
+
+
+def make_environment(directory: Path, packages: list[str], base: Path | None) -> None:
+    """Creates a virtual environment. The packages of the Python `base` are hard-linked instead of installed again."""
+    run([sys.executable, "-m", "venv", "--clear", "--without-pip", directory], REPOSITORY)
+    if base:
+        shutil.copytree(base.parents[1] / "lib", directory / "lib", copy_function=os.link, dirs_exist_ok=True)
+    done = start([*pip(directory / "bin/python"), *packages], directory, {})
+    said, _ = done.communicate()
+    if done.returncode:
+        raise UnreachableError(said)
 
 
 def pip(python: Path) -> list[str | Path]:

@@ -122,8 +122,8 @@ fn install_scitt_packages(python: &Path, folder: &Path) -> Result<()> {
     })
 }
 
-/// Installs the environment of `tests/packages`, which `tests/browser` also uses. Otherwise the first test would install
-/// it while the others wait.
+/// Installs the environments of `tests/packages` and of jobs, which `tests/browser` also uses. Otherwise the first test
+/// would install them while the others wait.
 pub(crate) fn prepare_package_tests(python: &Path) -> Result<()> {
     let mut command = Command::new(python);
     succeed(
@@ -131,6 +131,11 @@ pub(crate) fn prepare_package_tests(python: &Path) -> Result<()> {
             .arg(repository().join("tests/packages/tools.py"))
             .envs(bytecode_cache()),
     )
+}
+
+/// Returns the variable that makes cgs keep its Python environments under `target/`, where all tests share them.
+pub(crate) fn data_directory() -> (&'static str, PathBuf) {
+    ("XDG_DATA_HOME", target().join("data"))
 }
 
 /// Returns the environment variables that make Python keep compiled modules under `target/`. Packages are installed
@@ -153,11 +158,11 @@ pub(crate) fn tool(python: &Path, folder: &Path, words: &[&str]) -> Command {
     command
 }
 
-fn make_environment(directory: &Path) -> Result<()> {
+pub(crate) fn make_environment(directory: &Path) -> Result<()> {
     succeed(Command::new("python3").args(["-m", "venv", "--clear"]).arg(directory))
 }
 
-fn pip_install(python: &Path) -> Command {
+pub(crate) fn pip_install(python: &Path) -> Command {
     let mut command = Command::new(python);
     // Skip precompilation. Python compiles a module on first import, and most modules are never imported.
     command.args(["-m", "pip", "install", "--quiet", "--no-compile"]);

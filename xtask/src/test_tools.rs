@@ -58,6 +58,7 @@ impl Installation {
             settings.push((PYTHON, python.join().map_err(|_| INSTALLER_PANICKED)??));
         }
         settings.extend(python::bytecode_cache());
+        settings.push(python::data_directory());
         let mut results = self.system_programs.join().map_err(|_| INSTALLER_PANICKED)?;
         for (tool, thread) in self.tools {
             let path = thread.join().map_err(|_| INSTALLER_PANICKED)?;

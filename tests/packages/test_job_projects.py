@@ -1,0 +1,160 @@
+"""Projects, notebooks and environments, from `cgs job try` to a run's review."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import shlex
+import zipfile
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import pytest
+
+import tools
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+FAILED = 1
+ARGUMENTS = 2
+REFUSED = 4
+
+PROJECT = {
+    "report.py": """
+import pathlib, pkgutil, cgs_job
+from steps.total import total
+costs = cgs_job.inputs["costs"]
+names = sorted(str(path.relative_to(costs)) for path in costs.rglob("*"))
+(cgs_job.outputs / "total.txt").write_text(f"{costs.name} {names} {total(costs)} {pathlib.Path('unit').read_text()}")
+(cgs_job.outputs / "modules.txt").write_text(" ".join(sorted(module.name for module in pkgutil.iter_modules())))
+""",
+    "steps/total.py": "def total(costs):\n    return sum(int(file.read_text()) for file in costs.rglob('*.txt'))\n",
+    "unit": "EUR",
+    "sample.csv": "Ann Secret",
+    ".env": "TOKEN=Secret",
+}
+
+
+@dataclass
+class Author:
+    """Runs commands as ada."""
+
+    directory: Path
+    settings: dict[str, str]
+
+    def cgs(self, words: str, code: int = 0, **settings: str) -> str:
+        """Returns what the command says."""
+        command: list[str | Path] = [tools.CGS, "--profile", "ada", *shlex.split(words)]
+        return tools.run(command, self.directory, self.settings | settings, code)
+
+
+def write(directory: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(text)
+
+
+@pytest.fixture(scope="module")
+def ada(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Author]:
+    """Runs one service, whose runner has announced the environment `ml`."""
+    tools.ml_python()
+    directory = tmp_path_factory.mktemp("projects")
+    write(directory / "sample", {"a.txt": "1", "2026/b.txt": "2"})
+    with tools.trial(["--jobs", "--environment", "ml", "--data", "ada/costs=sample"], directory) as trial:
+        yield Author(directory, trial.settings)
+
+
+def test_try_and_run_give_the_same_files(ada: Author) -> None:
+    write(ada.directory / "study", PROJECT)
+    write(ada.directory / "extra", {"stray.py": ""})
+    trying = "job try study --include unit --environment ml --input ada/costs=sample --to study/tried"
+    ada.cgs(trying, PYTHONPATH=str(ada.directory / "extra"))
+    propose = "job propose trial study --include unit --input ada/costs"
+    said = ada.cgs(propose)
+    for note in (".env, sample.csv, tried/", "ml, which the contract's runner announced", "directory inputs/costs"):
+        assert note in said
+    shown = ada.cgs("job show trial report --output json")
+    assert [file["path"] for file in json.loads(shown)["files"]] == ["report.py", "steps/total.py", "unit"]
+    assert "unprotected_runner" in [warning["kind"] for warning in json.loads(shown)["warnings"]]
+    assert "Secret" not in shown
+    ada.cgs("job approve trial report")
+    ada.cgs("job run trial report --wait")
+    [run] = json.loads(ada.cgs("job list trial --output json"))["runs"]
+    ada.cgs(f"result review trial {run['id']} --to real")
+    tried, real = (
+        {file.name: file.read_text() for file in (ada.directory / name / "outputs").iterdir()}
+        for name in ("study/tried", "real")
+    )
+    assert tried == real
+    assert real["total.txt"] == "costs ['2026', '2026/b.txt', 'a.txt'] 3 EUR"
+    assert {"xgboost", "pip", "setuptools", "pytest", "stray"} & set(real["modules.txt"].split()) == {"xgboost"}
+
+    write(ada.directory / "study", {"unit": "G\u200bBP"})
+    assert "Runs will wait" in ada.cgs(f"{propose} --environment standard")
+    shown = ada.cgs("job show trial report")
+    for part in ("File steps/total.py:", "Changed unit", "+G\\u{200b}BP", "The file unit contains invisible"):
+        assert part in shown
+    assert "would publish it" in ada.cgs("job try study --input ada/model=study/steps", ARGUMENTS)
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({"main.py": "import a", "a.py": "\ndef"}, "a.py, line 2"),
+        ({"main.ipynb": json.dumps({"cells": [{"cell_type": "code", "source": "import torch"}]})}, "import torch"),
+        ({"main.py": "import pandas", "pandas.py": ""}, "pandas.py"),
+        ({"main.sql": "SELECT 1 FROM WHERE"}, "WHERE"),
+    ],
+)
+def test_faulty_code_is_not_proposed(ada: Author, tmp_path: Path, files: dict[str, str], expected: str) -> None:
+    write(tmp_path, files)
+    # Checking Python needs no libraries.
+    data_home = tools.DATA_HOME if "main.sql" in files else tmp_path / "data"
+    said = ada.cgs(f"job propose trial {tmp_path} --input ada/costs", REFUSED, XDG_DATA_HOME=str(data_home))
+    assert expected in said
+    assert not (tmp_path / "data").exists()
+    assert "main" not in [job["name"] for job in json.loads(ada.cgs("job list trial --output json"))["jobs"]]
+
+
+def test_author_without_python_can_still_propose(ada: Author) -> None:
+    write(ada.directory, {"plain.py": "print(1)"})
+    assert "not checked" in ada.cgs("job propose trial plain.py --input ada/costs", PATH="/nonexistent")
+
+
+def test_own_lock_gives_exactly_its_packages(ada: Author, tmp_path: Path) -> None:
+    wheel = tmp_path / "tiny_lib-1.0-py3-none-any.whl"
+    with zipfile.ZipFile(wheel, "w") as archive:
+        archive.writestr("tiny.py", "")
+        archive.writestr("tiny_lib-1.0.dist-info/METADATA", "Metadata-Version: 2.1\nName: tiny-lib\nVersion: 1.0\n")
+        archive.writestr("tiny_lib-1.0.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\n")
+        archive.writestr("tiny_lib-1.0.dist-info/RECORD", "tiny.py,,\n")
+    lock = f"Tiny_Lib==1.0 --hash=sha256:{hashlib.sha256(wheel.read_bytes()).hexdigest()}\n"
+    write(ada.directory, {"own.lock": lock, "own.py": "import tiny\nimport pip\n"})
+    settings = {"XDG_DATA_HOME": str(tmp_path / "data"), "PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(tmp_path)}
+    assert "No module named 'pip'" in ada.cgs("job try own.py --environment own.lock", FAILED, **settings)
+
+    # The same environment on the PATH is used instead of a new one, until it has anything else.
+    [environment] = tmp_path.glob("data/cgs/python-*")
+    settings |= {"XDG_DATA_HOME": str(tmp_path / "other"), "PATH": f"{environment}/bin:{os.environ['PATH']}"}
+    propose = "job propose trial own.py --environment own.lock --input ada/costs"
+    said = ada.cgs(propose, REFUSED, **settings)
+    assert "import pip" in said
+    assert "import tiny" not in said
+    assert not (tmp_path / "other").exists()
+    write(next(environment.glob("lib/*/site-packages")), {"stray.py": ""})
+    # A file in place of the data directory makes the installation fail immediately.
+    (tmp_path / "other").touch()
+    assert "imports were not checked" in ada.cgs(propose, 0, **settings)
+
+
+def test_shipped_module_lists_match_the_locks() -> None:
+    package = tools.REPOSITORY / "packages/jobs"
+    installed = {}
+    for name, python in (("standard", tools.standard_python()), ("ml", tools.ml_python())):
+        lock = python.parents[1] / "requirements.txt"
+        said = tools.run([python, "-m", "cgs_jobs", "modules", "--environment", lock], package / "src")
+        installed[name] = json.loads(said)
+    assert json.loads((package / "modules.json").read_text()) == installed, json.dumps(installed)
