@@ -12,7 +12,7 @@ import time
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import pytest
 
@@ -55,6 +55,15 @@ duckdb.register_filesystem(fsspec.filesystem("cgs"))
 print(pandas.read_parquet("cgs://ada/stays").query("year == 2026").cost.sum())
 print(*duckdb.sql("SELECT sum(cost) FROM read_parquet('cgs://ada/stays/*/*.parquet')").fetchall()[0])
 print(*(path.partition("/")[0] for path, _ in cgs.CleanRoom().files("ada/stays")))
+"""
+ENCRYPT = """
+import cgs, os, sys
+try:
+    cgs.CleanRoom().encrypt("large", "large.age", recipient="age1")
+except cgs.Refused as error:
+    print(error.code, os.path.exists("large.age"))
+for name in ("empty", "large"):
+    cgs.CleanRoom().encrypt(name, name + ".age", recipient=sys.argv[1])
 """
 
 # The exit codes of cgs.
@@ -127,6 +136,24 @@ class Consortium:
         *_, newest = (job for job in found["jobs"] if job["name"] == name)
         return newest["runsUsed"], [run["stage"] for run in found["runs"] if run["name"] == name]
 
+    def run(self, id: str) -> dict[str, Any]:
+        """Returns a run as `cgs job list` reports it."""
+        runs: list[dict[str, Any]] = json.loads(self.ada("job list trial --output json"))["runs"]
+        return next(run for run in runs if run["id"] == id)
+
+    @contextmanager
+    def further_runner(self, work: str, *options: str) -> Iterator[subprocess.Popen[str]]:
+        """Runs another runner with its own sidecar."""
+        evidence = tools.REPOSITORY / "tests/data/attestation/caci/encryption/attestation.json"
+        words: list[str | Path] = [tools.CGS, "--profile", "birch", "room", "run", "trial", "--jobs", "--port", "0"]
+        words += ["--attestation-report", evidence, "--data-dir", self.trial.about["data"], "--work-dir", work]
+        room = tools.start([*words, *options], self.directory, self.trial.settings)
+        try:
+            yield room
+        finally:
+            room.terminate()
+            print(room.communicate(timeout=tools.LIMIT)[0])
+
     def runner(self) -> int:
         """Returns the process ID of the runner that `cgs dev` has started."""
         return find_runner(self.trial.process.pid)
@@ -145,12 +172,12 @@ def parties(installed: tools.Installed, tmp_path_factory: pytest.TempPathFactory
         yield Consortium(trial, directory)
 
 
-def wait_for(find: Callable[[], T]) -> T:
+def wait_for(find: Callable[[], T], pause: float = 0.05) -> T:
     """Returns the first true value that `find` returns."""
     deadline = time.monotonic() + tools.LIMIT
     while not (found := find()):
         assert time.monotonic() < deadline
-        time.sleep(0.05)
+        time.sleep(pause)
     return found
 
 
@@ -248,7 +275,12 @@ def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties
     assert "\n  +rows = [path.read_text().splitlines()[0:]" in changes
     birch("job show trial count --version 1")
     assert "you last read version 1" in birch("job approve trial count", CONFLICT)
-    birch("job approve trial count --reject")
+    birch("job approve trial count --reason why", ARGUMENTS)
+    birch("job approve trial count --reject --reason 'counts the header\nnext: forged'")
+    for command in ("job show trial count --version 2", "job list trial", "inbox"):
+        shown = ada(command)
+        assert "by birch" in shown and "counts the header" in shown and "\nnext: forged" not in shown, shown
+    assert "rejected by birch" in ada("job run trial count --version 2 --set factor=2", CONFLICT)
 
     assert "from 1 to 10" in ada("job run trial count --set factor=11", ARGUMENTS)
     assert "job run trial count" in ada("ask trial count", ARGUMENTS)
@@ -308,6 +340,7 @@ def test_replaced_input_releases_nothing(parties: Consortium) -> None:
     ada("data grant trial visits --key visits.key")
     assert "InputReplaced" in ada("job run trial visits", REFUSED)
     assert parties.listed("visits") == (0, ["not_started"])
+    ada("secret delete trial visits")
 
 
 def test_hostile_script_ends_as_a_reviewed_result(parties: Consortium) -> None:
@@ -332,31 +365,45 @@ def test_hostile_script_ends_as_a_reviewed_result(parties: Consortium) -> None:
     assert "key has been deleted" in ada(f"result open trial {run}", FAILED)
 
 
-def test_killed_runner_costs_no_second_run_and_host_store_is_verified(parties: Consortium) -> None:
+def test_sidecar_encrypts_more_than_the_socket_buffers_hold(parties: Consortium, installed: tools.Installed) -> None:
+    parties.ada("data keygen model.key")
+    recipient = next(word for word in (parties.directory / "model.key").read_text().split() if word.startswith("age1"))
+    contents = {"empty": b"", "large": bytes(range(251)) * 200_000}
+    for name, content in contents.items():
+        (parties.directory / name).write_bytes(content)
+    said = installed.run(ENCRYPT, "python", parties.directory, parties.trial.settings, recipient)
+    assert said == "InvalidInput False\n"
+    for name, content in contents.items():
+        parties.ada(f"data decrypt {name}.age --key model.key --to {name}.copy")
+        assert (parties.directory / f"{name}.copy").read_bytes() == content
+
+
+def test_runners_share_runs_stop_on_request_and_replace_a_killed_runner(parties: Consortium) -> None:
     ada = parties.ada
     about = parties.trial.about
     parties.approve("killed", PAUSED_COUNT, "--input ada/patients --store host --output-kib 2048")
     runner = parties.runner()
-    evidence = tools.REPOSITORY / "tests/data/attestation/caci/encryption/attestation.json"
-    words: list[str | Path] = [tools.CGS, "--profile", "birch", "room", "run", "trial", "--jobs", "--port", "0"]
-    words += ["--attestation-report", evidence, "--data-dir", about["data"], "--skip-check", "ada/visits"]
-    words += ["--work-dir", "work", "--output-dir", about["outputs"]]
-    # `cgs dev` exits with its runner, so a second runner takes the run and is killed.
+    # `cgs dev` exits with its runner, so another runner takes the run and is killed.
     with suspended(runner):
         waited = parties.call("ada", "job run trial killed --wait --timeout 0", NOT_YET)
         assert "cgs room run trial --jobs" in waited.stderr
-        room = tools.start(words, parties.directory, parties.trial.settings)
-        try:
+        run = waited.stdout.strip()
+        with parties.further_runner("doomed", "--output-dir", about["outputs"]) as room:
             paused_script(room.pid)
             os.kill(find_runner(room.pid), signal.SIGKILL)
-            room.communicate(timeout=tools.LIMIT)
-        finally:
-            room.kill()
         assert parties.listed("killed") == (1, ["running"])
+
+        # These checks use the 90 seconds until the lease expires. Their runners cannot store the killed run's output.
+        with parties.further_runner("first") as first:
+            with parties.further_runner("second") as second:
+                assert_two_runners_execute_six_runs_once_each(parties, [first.pid, second.pid])
+            assert_withdrawal_and_cancellation_free_the_runner(parties, first.pid, parties.directory / "first")
+            assert_runners_obstacle_is_shown(parties)
+        assert wait_for(lambda: parties.run(run)["blocked"], 3)["code"] in {"LeaseExpired", "OutputDirMissing"}
     os.kill(paused_script(runner), signal.SIGCONT)
     wait_for(lambda: parties.listed("killed") == (1, ["in_review"]))
+    assert "in review (started 2 times)" in ada("job list trial")
 
-    run = waited.stdout.strip()
     [file] = Path(about["outputs"]).glob(f"{run}.*")
     assert file.name in ada(f"result review trial {run}", ARGUMENTS)
     (parties.directory / "cut.enc").write_bytes(file.read_bytes()[:-1])
@@ -366,18 +413,61 @@ def test_killed_runner_costs_no_second_run_and_host_store_is_verified(parties: C
     assert (parties.directory / "killed/outputs/count.txt").read_text() == "3"
 
 
-def test_consent_withdrawn_during_a_run_releases_nothing(parties: Consortium) -> None:
-    ada = parties.ada
-    parties.approve("withdrawn", PAUSED_COUNT)
-    parties.approve("later", COUNT)
-    run = ada("job run trial withdrawn").strip()
-    script = paused_script(parties.runner())
-    ada("consent withdraw trial --document trial.withdrawn.job-1")
-    os.kill(script, signal.SIGCONT)
-    # The runner handles one run at a time, so it has finished with the first run once it has answered another.
-    later = ada("job run trial later --wait").strip()
-    assert parties.listed("withdrawn") == (1, ["running"])
-    assert "has no output" in ada(f"result review trial {run}", REFUSED)
+def assert_two_runners_execute_six_runs_once_each(parties: Consortium, rooms: list[int]) -> None:
+    parties.approve("shared", PAUSED_COUNT, "--input ada/patients --runs 6")
+    runs = [parties.ada("job run trial shared").strip() for _ in range(6)]
+    for _ in range(3):
+        for script in [paused_script(room) for room in rooms]:
+            os.kill(script, signal.SIGCONT)
+    wait_for(lambda: parties.listed("shared") == (6, ["in_review"] * 6))
+    executions = parties.ada("event list trial --id jobs-run --output json")
+    assert [executions.count(run) for run in runs] == [1] * 6
 
+
+def assert_withdrawal_and_cancellation_free_the_runner(parties: Consortium, room: int, work: Path) -> None:
+    ada = parties.ada
+    birch = parties.birch
+
+    def stop(member: str, command: str) -> str:
+        script = Path(f"/proc/{paused_script(room)}")
+        assert list(work.rglob("patients.csv"))
+        said = parties.call(member, command).stdout
+        wait_for(lambda: not script.exists() and not list(work.rglob("patients.csv")))
+        return said
+
+    parties.approve("withdrawn", PAUSED_COUNT)
+    withdrawn = ada("job run trial withdrawn").strip()
+    stop("ada", "consent withdraw trial --document trial.withdrawn.job-1")
+    assert "blocked: UserDocumentRuntimeOptionDisabled" in ada("job list trial")
+    for command in ("job list trial", "status trial", "inbox"):
+        assert "Consent to the job was withdrawn by ada" in ada(command)
+    assert "has no output" in ada(f"result review trial {withdrawn}", REFUSED)
+    assert "CancellationNotAllowed" in birch(f"job cancel trial {withdrawn}", REFUSED)
+    ada(f"job cancel trial {withdrawn}")
+
+    # Birch owns no input, but can cancel the run that it has requested.
+    parties.approve("cancelled", PAUSED_COUNT)
+    cancel = f"job cancel trial {birch('job run trial cancelled')}"
+    said = stop("birch", cancel)
+    assert "cancelled by birch after it had started" in said
+    assert birch(cancel) == said
+    assert parties.listed("cancelled") == (1, ["cancelled"])
+
+    parties.approve("later", COUNT)
+    later = ada("job run trial later --wait").strip()
+    assert "QuestionAnswered" in ada(f"job cancel trial {later}", CONFLICT)
     ada("consent withdraw trial --document trial.later.job-1")
-    assert "UserDocumentRuntimeOptionDisabled" in parties.birch(f"result review trial {later}", REFUSED)
+    assert "UserDocumentRuntimeOptionDisabled" in birch(f"result review trial {later}", REFUSED)
+
+
+def assert_runners_obstacle_is_shown(parties: Consortium) -> None:
+    parties.approve("stored", COUNT, "--input ada/patients --store host")
+    words = ["--profile", "birch", "job", "run", "trial", "stored", "--wait", "--timeout", "60"]
+    with tools.start([tools.CGS, *words], parties.directory, parties.trial.settings) as waiting:
+        assert waiting.stdout
+        run = next(line for line in waiting.stdout if line.startswith("stored-")).strip()
+        assert any("the run is blocked" in line and "--output-dir" in line for line in waiting.stdout)
+        parties.ada(f"job cancel trial {run}")
+        assert "cancelled by ada before it started" in waiting.stdout.read()
+    assert waiting.returncode == NOT_AS_EXPECTED
+    assert parties.listed("stored") == (0, ["cancelled"])

@@ -15,7 +15,7 @@ pub use steps::{Step, StepKind};
 pub use task::{Task, TaskAction};
 
 /// Number of contracts that an inbox examines, so that its cost does not grow with the number of contracts.
-const MAX_INBOX_CONTRACTS: usize = 10;
+pub(crate) const MAX_INBOX_CONTRACTS: usize = 10;
 
 /// The state of a contract's six steps.
 #[derive(Debug, Clone, Serialize)]

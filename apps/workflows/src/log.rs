@@ -86,6 +86,7 @@ fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
         ),
         ("question", "begun", _) if is_run => ("started run {subject} of job {job}", ""),
         ("question", "failed", _) if is_run => ("could not start run {subject} of job {job}", ""),
+        ("question", "cancelled", _) if is_run => ("cancelled run {subject} of job {job}", ""),
         ("question", "answered", _) if is_run => ("submitted the output of run {subject} of job {job}", ""),
         ("charge", _, "") => ("charged {text}{ of}", "charged {text}"),
         ("charge", ..) => ("charged {text}{ of}, for {subject}", "charged {text}, for {subject}"),

@@ -20,8 +20,8 @@ use crate::{
 /// Shows pending proposals, clean room results, invitations and restarts, newest first. Each item is
 /// followed by the commands to run next. Times come from the service's clock.
 ///
-/// The text output also lists members that have not joined, and your next step in the ten most recent
-/// contracts. For any contract's next step, also as JSON, run `cgs status CONTRACT`.
+/// The text output also lists members that have not joined, and your next step and blocked runs in the ten
+/// most recent contracts. To see these for any contract, also as JSON, run `cgs status CONTRACT`.
 ///
 ///   cgs inbox
 ///   cgs inbox --output json
@@ -99,6 +99,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::Review if item.awaits_others() => "wait for the other reviewers:",
         InboxKind::Review | InboxKind::Rollback => "review:",
         InboxKind::Result => "open:",
+        InboxKind::JobRejection => "rejected:",
         InboxKind::Resume | InboxKind::RecoveryKey => "confirm:",
         InboxKind::Certificate | InboxKind::ServiceCertificate | InboxKind::CaBundle => "renew:",
         InboxKind::Recovery => "acknowledge the recovery:",
@@ -129,6 +130,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
             InboxKind::Review
             | InboxKind::Result
             | InboxKind::UserDocument
+            | InboxKind::JobRejection
             | InboxKind::Software
             | InboxKind::Budget
             | InboxKind::Limit
@@ -138,10 +140,15 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         (Some(contract), InboxKind::ExposedDeposit | InboxKind::WithheldDeposit) => format!(" (contract {contract})"),
         _ => String::new(),
     };
+    let preposition = if item.kind == InboxKind::JobRejection {
+        "by"
+    } else {
+        "from"
+    };
     let by = item
         .by_name
         .as_ref()
-        .map(|name| format!(", from {name}"))
+        .map(|name| format!(", {preposition} {name}"))
         .unwrap_or_default();
     let since = item
         .since

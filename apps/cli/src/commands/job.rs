@@ -1,6 +1,8 @@
 //! `cgs job`: scripts that run in a clean room once the owners of their inputs have approved them.
 
 pub(crate) mod approval;
+mod cancel;
+mod key;
 pub(crate) mod list;
 mod options;
 mod propose;
@@ -31,6 +33,7 @@ pub(crate) enum JobCommand {
     Show(options::JobName),
     Approve(approval::ApproveArgs),
     Run(run::RunArgs),
+    Cancel(cancel::CancelArgs),
     /// List a contract's jobs and their runs
     ///
     ///   cgs job list study
@@ -40,6 +43,7 @@ pub(crate) enum JobCommand {
         contract: String,
     },
     Statement(statement::StatementArgs),
+    Key(key::KeyArgs),
 }
 
 pub(crate) async fn run(verb: &JobCommand, context: &Context) -> Result {
@@ -49,7 +53,9 @@ pub(crate) async fn run(verb: &JobCommand, context: &Context) -> Result {
         JobCommand::Show(job) => approval::show(job, context).await,
         JobCommand::Approve(args) => approval::approve(args, context).await,
         JobCommand::Run(args) => run::run(args, context).await,
+        JobCommand::Cancel(args) => cancel::run(args, context).await,
         JobCommand::List { contract } => list::run(contract, context).await,
+        JobCommand::Key(args) => key::run(args, context).await,
         JobCommand::Statement(args) => statement::run(args, context).await,
     }
 }

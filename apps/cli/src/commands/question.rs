@@ -453,6 +453,9 @@ fn is_approved_by_caller(approvals: &[String], session: &Session) -> bool {
 /// Explains why a question will not be answered.
 fn explain_unanswered(question: &Question) -> String {
     let id = &question.id;
+    if question.state == QuestionState::Cancelled {
+        return format!("{id} was cancelled");
+    }
     let Some(code) = &question.failure else {
         return format!("{id} expired before a clean room answered it. Ask again once a clean room is running");
     };

@@ -1,20 +1,35 @@
 //! Prints a contract's checklist and the inbox's reminders, with the command for each task.
 
-use client::Names;
+use client::{ClientError, Names};
 use crypto::shell_word;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
     output::{Table, one_line, short},
 };
-use workflows::checklist::{self, Checklist, Reminder, TaskAction};
+use workflows::{
+    checklist::{self, Checklist, Reminder, TaskAction},
+    jobs::{Run, blocked_runs},
+};
 
 use crate::context::{Context, Session};
 
 pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &Context) -> Result {
     let members = session.members().await?;
-    let checklist = Checklist::read(session, contract, &members, &Names::new(&members)).await?;
+    let names = Names::new(&members);
+    let checklist = Checklist::read(session, contract, &members, &names).await?;
+    let blocked = match Run::list_blocked(session, contract).await {
+        // A draft has no runs, and not every caller can list them.
+        Err(ClientError::Refused { status: 400..500, .. }) => Vec::new(),
+        runs => runs?,
+    };
     let mut value = json!(checklist);
+    if let Some(fields) = value.as_object_mut() {
+        fields.insert(
+            "blockedRuns".into(),
+            blocked.iter().map(|run| run.to_json(&names)).collect(),
+        );
+    }
     let mut table = Table::pairs();
     for step in &checklist.steps {
         let mark = match (step.is_done, checklist.is_current(step)) {
@@ -28,6 +43,11 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
     if let Some(obstacle) = &checklist.obstacle {
         text += &format!("{}\n", one_line(obstacle));
     }
+    text.extend(
+        blocked
+            .iter()
+            .map(|run| describe_blocked(run, &names, session, context)),
+    );
     if let Some(task) = &checklist.next {
         let is_mine = session.me().is_some_and(|me| task.is_for(me));
         let words = command(&task.action, contract);
@@ -49,7 +69,7 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
                 ("yours".to_owned(), is_mine.into()),
             ]);
         }
-    } else if checklist.obstacle.is_none() {
+    } else if checklist.obstacle.is_none() && blocked.is_empty() {
         text += "nobody needs to act\n";
     }
     context.show(&value, || text)
@@ -62,10 +82,24 @@ pub(crate) async fn reminders(session: &Session, context: &Context) -> String {
     }
     let reading = async {
         let members = session.members().await?;
-        checklist::reminders(session, &members, &Names::new(&members)).await
+        let names = Names::new(&members);
+        let reminders = checklist::reminders(session, &members, &names).await?;
+        let mut text: String = reminders.iter().map(|reminder| describe(reminder, context)).collect();
+        if let Some(me) = members
+            .iter()
+            .find(|member| session.me() == Some(member.id.as_str()) && member.decides())
+        {
+            let blocked = blocked_runs(session, &me.id).await?;
+            text.extend(
+                blocked
+                    .iter()
+                    .map(|run| describe_blocked(run, &names, session, context)),
+            );
+        }
+        client::Result::<String>::Ok(text)
     };
     match reading.await {
-        Ok(reminders) => reminders.iter().map(|reminder| describe(reminder, context)).collect(),
+        Ok(text) => text,
         Err(why) => {
             context.note(format!(
                 "warning: could not find the next steps of your contracts: {why}"
@@ -88,6 +122,21 @@ fn describe(Reminder { contract, task }: &Reminder, context: &Context) -> String
         ),
     };
     format!("{}\n  {}\n", one_line(&head), context.command(&words))
+}
+
+fn describe_blocked(run: &Run, names: &Names, session: &Session, context: &Context) -> String {
+    let (contract, id) = (shell_word(&run.contract), shell_word(&run.question.id));
+    let mut text = format!(
+        "{}\n",
+        one_line(&format!("run {id} in {contract}: {}", run.describe(names)))
+    );
+    if session.me().is_some_and(|me| run.can_cancel(me)) {
+        text += &format!(
+            "  to cancel it: {}\n",
+            context.command(&format!("job cancel {contract} {id}"))
+        );
+    }
+    text
 }
 
 /// Returns the arguments of the command that starts an action. Words in capitals are placeholders.

@@ -1,7 +1,7 @@
 //! The rules that decide whether each step is done, and who must act if it is not.
 
 use attestation::TrustedOperator;
-use client::{Names, Principal};
+use client::Names;
 use serde::Serialize;
 
 use super::{
@@ -220,9 +220,7 @@ fn review(progress: &Progress, names: &Names) -> Step {
             kind.done("Every result has been reviewed")
         };
     };
-    let mut reviewers = without(&terms.reviewers, &result.approvals);
-    // A reviewer that is also a recipient can open a result only when no other approval is missing.
-    reviewers.retain(|id| result.approvals.len() + 1 >= result.needs || terms.looks_early(&Principal::member(id)));
+    let reviewers = crate::results::next_reviewers(terms, result);
     let task = Task::for_each(
         TaskAction::Review {
             result: result.id.clone(),

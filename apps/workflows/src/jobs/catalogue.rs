@@ -158,7 +158,10 @@ impl<'a> Catalogue<'a> {
         let version = self.version(name, number).await?;
         let reason = match version.state {
             VersionState::Approved => return Ok(version),
-            VersionState::Draft => format!("it is {}", version.state.label()),
+            VersionState::Draft => {
+                let names = Names::new(&self.service.members().await?);
+                format!("it is {}", version.state_label(&names))
+            }
             VersionState::Proposed => {
                 let names = Names::new(&self.service.members().await?);
                 format!("it awaits approval from {}", list_members(&version.awaited, &names))

@@ -1,14 +1,18 @@
 //! Starts a run of an approved job, and follows it from the queue to the release of its output.
 
+mod blocker;
+
 use std::collections::BTreeMap;
 
 use client::{CleanRoomResult, Names, Question, QuestionState, ResultState, Service};
-use protocol::jobs::parse_document_id;
+use protocol::{ResultTerms, jobs::parse_document_id};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{facts::list_members, refusal::refusal, version::JobVersion};
-use crate::tables::read_terms;
+use crate::{results::next_reviewers, tables::read_terms};
+pub use blocker::Blocker;
+use blocker::Obstacles;
 
 /// How far a run has progressed. Only reviewers can tell whether the script succeeded, so no stage says so.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -26,6 +30,8 @@ pub enum RunStage {
     NotStarted,
     /// No runner started or finished the run in time.
     Expired,
+    /// The member that requested the run, or an input's owner, has stopped it for good.
+    Cancelled,
 }
 
 /// A run of a job. Its question and its result have the same ID.
@@ -42,6 +48,13 @@ pub struct Run {
     pub result: Option<CleanRoomResult>,
     /// The member IDs of the reviewers that must still approve the output.
     pub awaited: Vec<String>,
+    /// The awaited reviewers that the reading order already allows to open the output.
+    pub next_reviewers: Vec<String>,
+    /// Why a waiting or running run makes no progress. This is not a stage, because programs stop waiting at any stage
+    /// other than those two.
+    pub blocked: Option<Blocker>,
+    /// The member IDs of the inputs' owners.
+    owners: Vec<String>,
 }
 
 impl RunStage {
@@ -55,6 +68,7 @@ impl RunStage {
             Self::Rejected => "rejected",
             Self::NotStarted => "not started",
             Self::Expired => "expired",
+            Self::Cancelled => "cancelled",
         }
     }
 
@@ -102,6 +116,15 @@ pub fn explain_start_failure(code: &str) -> String {
     why.to_owned()
 }
 
+/// Tells reviewers that a run's script was executed more than once. A host can cause this by stopping the runner.
+#[must_use]
+pub fn repetition_note(question: &Question) -> Option<String> {
+    let count = question.executions.filter(|count| *count > 1)?;
+    Some(format!(
+        "The script was started {count} times, because the run was interrupted. The run counts once."
+    ))
+}
+
 impl JobVersion {
     /// Asks for a run with these parameter values. Repeating a call with the same `run_id` starts no second run.
     /// Without a `run_id`, a random one is chosen.
@@ -122,6 +145,11 @@ impl JobVersion {
             None => format!("{}-{}", self.name, hex::encode(crypto::random_bytes::<4>()?)),
         };
         let question = service.ask(&self.contract, &id, &self.document.id, &values).await?;
+        if question.state != QuestionState::Asked {
+            // The response to a repeated request lacks the run's executions and obstacles.
+            return Run::find(service, &self.contract, &id).await;
+        }
+        // The caller must learn the ID of a new run, so the search for obstacles is left to later reads.
         Run::with_result(service, self, question).await
     }
 }
@@ -135,10 +163,28 @@ impl Run {
         let Some(question) = service.question(contract, id).await? else {
             return Ok(None);
         };
-        match JobVersion::fetch(service, contract, &question.analysis).await? {
-            Some(version) => Self::with_result(service, &version, question).await.map(Some),
-            None => Ok(None),
-        }
+        let Some(version) = JobVersion::fetch(service, contract, &question.analysis).await? else {
+            return Ok(None);
+        };
+        let obstacles = Box::pin(Obstacles::read(service, contract, std::slice::from_ref(&question))).await?;
+        let blocked = obstacles.find(&question, &version.definition.job);
+        let run = Self::with_result(service, &version, question).await?;
+        Ok(Some(Self { blocked, ..run }))
+    }
+
+    /// Like [`Self::read`], for a run that must exist.
+    ///
+    /// # Errors
+    /// 404 `RunNotFound`, or a failed request to the service.
+    pub async fn find(service: &Service, contract: &str, id: &str) -> client::Result<Self> {
+        let run = Self::read(service, contract, id).await?;
+        run.ok_or_else(|| {
+            refusal(
+                404,
+                "RunNotFound",
+                &format!("the contract {contract} has no run {id:?}"),
+            )
+        })
     }
 
     /// Lists the runs of one job or of all the contract's jobs, newest first.
@@ -151,11 +197,52 @@ impl Run {
             let job = parse_document_id(contract, &question.analysis);
             job.is_some_and(|(job, _)| name.is_none_or(|name| name == job))
         });
+        Self::from_questions(service, contract, questions).await
+    }
+
+    /// Lists a contract's blocked runs, newest first.
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails.
+    pub async fn list_blocked(service: &Service, contract: &str) -> client::Result<Vec<Self>> {
+        let mut questions = service.open_questions(contract).await?;
+        questions.retain(|question| is_run(contract, question));
+        let mut runs = Self::from_questions(service, contract, questions).await?;
+        runs.retain(|run| run.blocked.is_some());
+        Ok(runs)
+    }
+
+    /// Returns whether the run is open, and `member` has requested it or owns one of its inputs.
+    #[must_use]
+    pub fn can_cancel(&self, member: &str) -> bool {
+        self.question.is_open() && (self.question.by == member || self.owners.iter().any(|owner| owner == member))
+    }
+
+    /// Signs the run's cancellation, and returns the cancelled run. Repeating the call changes nothing.
+    ///
+    /// # Errors
+    /// See [`Service::cancel_run`].
+    pub async fn cancel(&self, service: &Service) -> client::Result<Self> {
+        let question = service.cancel_run(&self.contract, &self.question.id).await?;
+        Ok(Self {
+            stage: RunStage::Cancelled,
+            question,
+            blocked: None,
+            ..self.clone()
+        })
+    }
+
+    async fn from_questions(
+        service: &Service,
+        contract: &str,
+        mut questions: Vec<Question>,
+    ) -> client::Result<Vec<Self>> {
+        let obstacles = Box::pin(Obstacles::read(service, contract, &questions)).await?;
         questions.sort_by(|first, second| (&second.time, &second.id).cmp(&(&first.time, &first.id)));
         let answered = questions.iter().filter(|question| has_result(question));
         let ids: Vec<&str> = answered.map(|question| question.id.as_str()).collect();
         let results = service.results_with_ids(contract, &ids).await?;
-        let reviewers = current_reviewers(service, contract, &results).await?;
+        let terms = review_terms(service, contract, &results).await?;
         let mut results: BTreeMap<_, _> = results.into_iter().map(|result| (result.id.clone(), result)).collect();
         let mut versions = BTreeMap::new();
         let mut runs = Vec::new();
@@ -166,7 +253,11 @@ impl Run {
             }
             if let Some(Some(version)) = versions.get(&question.analysis) {
                 let result = results.remove(&question.id);
-                runs.push(Self::new(version, question, result, &reviewers));
+                let blocked = obstacles.find(&question, &version.definition.job);
+                runs.push(Self {
+                    blocked,
+                    ..Self::new(version, question, result, &terms)
+                });
             }
         }
         Ok(runs)
@@ -179,15 +270,15 @@ impl Run {
         } else {
             None
         };
-        let reviewers = current_reviewers(service, &version.contract, result.as_slice()).await?;
-        Ok(Self::new(version, question, result, &reviewers))
+        let terms = review_terms(service, &version.contract, result.as_slice()).await?;
+        Ok(Self::new(version, question, result, &terms))
     }
 
     pub(super) fn new(
         version: &JobVersion,
         question: Question,
         result: Option<CleanRoomResult>,
-        reviewers: &[String],
+        terms: &ResultTerms,
     ) -> Self {
         let stage = match (question.state, result.as_ref().map(|result| result.state)) {
             (_, Some(ResultState::Approved)) => RunStage::Released,
@@ -197,10 +288,11 @@ impl Run {
             (QuestionState::Begun | QuestionState::Answered, None) => RunStage::Running,
             (QuestionState::Failed, None) => RunStage::NotStarted,
             (QuestionState::Expired, None) => RunStage::Expired,
+            (QuestionState::Cancelled, None) => RunStage::Cancelled,
             (_, None) => RunStage::Waiting,
         };
         let pending = result.as_ref().filter(|_| stage == RunStage::InReview);
-        let mut awaited = reviewers.to_vec();
+        let mut awaited = terms.reviewers.clone();
         awaited.retain(|reviewer| pending.is_some_and(|result| !result.approvals.contains(reviewer)));
         Self {
             contract: version.contract.clone(),
@@ -208,14 +300,36 @@ impl Run {
             number: version.number,
             stage,
             question,
+            next_reviewers: pending.map(|result| next_reviewers(terms, result)).unwrap_or_default(),
             result,
             awaited,
+            blocked: None,
+            owners: version.definition.job.owners().into_iter().map(str::to_owned).collect(),
         }
+    }
+
+    /// Returns the run's state for a list.
+    #[must_use]
+    pub fn label(&self) -> &'static str {
+        if self.blocked.is_some() {
+            "blocked"
+        } else {
+            self.stage.label()
+        }
+    }
+
+    /// See [`repetition_note`].
+    #[must_use]
+    pub fn repetition_note(&self) -> Option<String> {
+        repetition_note(&self.question)
     }
 
     /// Says what the run is waiting for, or how it ended.
     #[must_use]
     pub fn describe(&self, names: &Names) -> String {
+        if let Some(blocker) = &self.blocked {
+            return format!("The run is blocked. {}", blocker.describe(names));
+        }
         match self.stage {
             RunStage::Waiting => "The run is waiting for the contract's job runner.".to_owned(),
             RunStage::Running => "The runner has started the script.".to_owned(),
@@ -233,6 +347,18 @@ impl Run {
                 let why = explain_start_failure(self.question.failure.as_deref().unwrap_or_default());
                 format!("{why} This run does not count towards the approved number.")
             }
+            RunStage::Cancelled => {
+                let member = self
+                    .question
+                    .cancelled_by
+                    .as_deref()
+                    .map_or("a member", |id| names.of(id));
+                let effect = match self.question.begun {
+                    Some(_) => "after it had started, so it counts",
+                    None => "before it started, so it does not count",
+                };
+                format!("The run was cancelled by {member} {effect} towards the approved number.")
+            }
             RunStage::Expired if self.question.begun.is_some() => {
                 "The run expired, because the runner started it but never delivered an output.".to_owned()
             }
@@ -244,32 +370,30 @@ impl Run {
 
     /// Returns the run as the command line and the agent report it.
     #[must_use]
-    pub fn to_json(&self) -> Value {
+    pub fn to_json(&self, names: &Names) -> Value {
+        let blocked = self.blocked.as_ref();
+        let blocked = blocked.map(|why| json!({ "code": why.code, "by": why.by, "message": why.describe(names) }));
         let question = &self.question;
         let result = self.result.as_ref();
         json!({
             "id": question.id, "contractId": self.contract, "name": self.name, "version": self.number,
             "documentId": question.analysis, "digest": question.digest, "stage": self.stage, "by": question.by,
             "parameters": question.parameters, "time": question.time, "begun": question.begun,
-            "failure": question.failure, "awaited": self.awaited,
+            "failure": question.failure, "awaited": self.awaited, "nextReviewers": self.next_reviewers,
+            "blocked": blocked, "cancelledBy": question.cancelled_by, "executions": question.executions,
             "approvals": result.map(|result| result.approvals.as_slice()).unwrap_or_default(),
             "rejectedBy": result.and_then(|result| result.rejected_by.as_deref()),
         })
     }
 }
 
-/// Returns the contract's reviewers if any of `results` awaits them. The job's own list would be out of date after a
-/// reviewer's member ID has changed.
-async fn current_reviewers(
-    service: &Service,
-    contract: &str,
-    results: &[CleanRoomResult],
-) -> client::Result<Vec<String>> {
+/// Returns the contract's result terms if any of `results` is pending. The job's own copy would be out of date after
+/// a reviewer's member ID has changed.
+async fn review_terms(service: &Service, contract: &str, results: &[CleanRoomResult]) -> client::Result<ResultTerms> {
     if results.iter().all(|result| result.state != ResultState::Pending) {
-        return Ok(Vec::new());
+        return Ok(ResultTerms::default());
     }
-    let terms = read_terms(service, contract).await?.results;
-    Ok(terms.map(|terms| terms.reviewers).unwrap_or_default())
+    Ok(read_terms(service, contract).await?.results.unwrap_or_default())
 }
 
 fn has_result(question: &Question) -> bool {

@@ -1,6 +1,8 @@
 //! One version of a job: its approval state, and an owner's decision on it.
 
-use client::{ChargedQuestions, ContractState, Service, UserBallot, UserDocument, UserProposal, UserVote};
+use client::{
+    ChargedQuestions, ContractState, JobRejection, Names, Service, UserBallot, UserDocument, UserProposal, UserVote,
+};
 use protocol::jobs::parse_document_id;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -12,7 +14,7 @@ use crate::tables::find_document;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum VersionState {
-    /// The version was never proposed, or its proposal was rejected or withdrawn. The service does not say which.
+    /// The version was never proposed, or its proposal was rejected or withdrawn. See [`JobVersion::rejection`].
     Draft,
     Proposed,
     Approved,
@@ -37,6 +39,8 @@ pub struct JobVersion {
     pub runs_used: u64,
     /// The member IDs of the owners that have withdrawn their consent to an approved version.
     pub paused_by: Vec<String>,
+    /// Who rejected a draft's last proposal, and why. Older services do not record this.
+    pub rejection: Option<JobRejection>,
 }
 
 impl VersionState {
@@ -111,6 +115,7 @@ impl JobVersion {
             awaited: Vec::new(),
             runs_used: 0,
             paused_by: Vec::new(),
+            rejection: None,
         })
     }
 
@@ -125,7 +130,7 @@ impl JobVersion {
     /// Adds what the document does not contain. `started` counts the contract's started questions.
     pub(super) async fn with_status(mut self, service: &Service, started: &[ChargedQuestions]) -> client::Result<Self> {
         match self.state {
-            VersionState::Draft => {}
+            VersionState::Draft => self.rejection = service.job_rejection(&self.document.id).await?,
             VersionState::Proposed => {
                 let ballots = service.user_proposal(&self.document.proposal_id).await?.ballots;
                 let owners = self.definition.job.owners().into_iter();
@@ -141,6 +146,15 @@ impl JobVersion {
             }
         }
         Ok(self)
+    }
+
+    /// Describes the state, for use after "is".
+    #[must_use]
+    pub fn state_label(&self, names: &Names) -> String {
+        match &self.rejection {
+            Some(rejection) => format!("rejected by {}", names.of(&rejection.by)),
+            None => self.state.label().to_owned(),
+        }
     }
 
     #[must_use]
@@ -168,6 +182,8 @@ impl JobVersion {
             "proposerId": Some(&self.document.proposer_id).filter(|id| !id.is_empty()),
             "signedBy": self.signed_by, "awaited": self.awaited, "pausedBy": self.paused_by,
             "runsUsed": self.runs_used, "runsLeft": self.runs_left(),
+            "rejectedBy": self.rejection.as_ref().map(|rejection| &rejection.by),
+            "rejectionReason": self.rejection.as_ref().and_then(|rejection| rejection.reason.as_ref()),
             "parameters": self.definition.parameters, "job": self.definition.job,
         })
     }
@@ -183,6 +199,29 @@ impl JobVersion {
         digest_shown: &str,
         ballot: UserBallot,
     ) -> client::Result<UserProposal> {
+        self.vote(service, digest_shown, ballot, None).await
+    }
+
+    /// Signs the caller's rejection. The reason is public in the ledger.
+    ///
+    /// # Errors
+    /// See [`Self::decide`] and [`Service::reject_job`].
+    pub async fn reject(
+        &self,
+        service: &Service,
+        digest_shown: &str,
+        reason: Option<&str>,
+    ) -> client::Result<UserProposal> {
+        self.vote(service, digest_shown, UserBallot::Rejected, reason).await
+    }
+
+    async fn vote(
+        &self,
+        service: &Service,
+        digest_shown: &str,
+        ballot: UserBallot,
+        reason: Option<&str>,
+    ) -> client::Result<UserProposal> {
         let version = format!("version {} of the job {}", self.number, self.name);
         if !self.digest.eq_ignore_ascii_case(digest_shown) {
             let why = format!(
@@ -197,13 +236,19 @@ impl JobVersion {
         }
         let why = match self.state {
             VersionState::Proposed if self.definition.job.owners().contains(me) => {
+                if ballot == UserBallot::Rejected {
+                    return service.reject_job(&self.document, reason).await;
+                }
                 return service.decide_user_document(&self.document, ballot).await;
             }
             VersionState::Proposed => {
                 let why = format!("only the owners of its inputs vote on {version}, and you own none of them");
                 return Err(refusal(403, "NotProposalApprover", &why));
             }
-            VersionState::Draft => format!("{version} is {}. Propose it again to vote on it", self.state.label()),
+            VersionState::Draft => {
+                let state = self.state_label(&Names::new(&service.members().await?));
+                format!("{version} is {state}. Propose it again to vote on it")
+            }
             VersionState::Approved => format!(
                 "{version} is already approved. An owner can stop it by withdrawing consent to the document {}",
                 self.document.id

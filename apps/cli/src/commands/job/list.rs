@@ -43,7 +43,7 @@ pub(super) async fn run(contract: &str, context: &Context) -> Result {
             let people = MemberDirectory::new(session.members().await.unwrap_or_default());
             let value = json!({
                 "jobs": versions.iter().map(JobVersion::to_json).collect::<Vec<Value>>(),
-                "runs": runs.iter().map(Run::to_json).collect::<Vec<Value>>(),
+                "runs": runs.iter().map(|run| run.to_json(people.names())).collect::<Vec<Value>>(),
             });
             context.show(&value, || {
                 let contract = shell_word(contract);
@@ -52,9 +52,10 @@ pub(super) async fn run(contract: &str, context: &Context) -> Result {
                     return format!("{contract} has no jobs yet. To propose one, run: {propose}");
                 }
                 format!(
-                    "{}\n{}\nto read a job: {}\nto see a run's review: {}",
+                    "{}\n{}{}\nto read a job: {}\nto see a run's review: {}",
                     version_table(&versions, &people),
                     run_table(&runs, &people),
+                    explanations(&versions, &runs, &people),
                     context.command(&format!("job show {contract} JOB")),
                     context.command(&format!("result show {contract} RUN"))
                 )
@@ -79,12 +80,11 @@ fn version_table(versions: &[JobVersion], people: &MemberDirectory) -> Table {
 
 fn run_table(runs: &[Run], people: &MemberDirectory) -> String {
     let rows = runs.iter().map(|run| {
-        let failure = run.question.failure.as_ref().map(|code| format!(": {code}"));
         [
             run.question.id.clone(),
             run.name.clone(),
             run.number.to_string(),
-            run.stage.label().to_owned() + &failure.unwrap_or_default(),
+            run_state(run, people),
             workflows::format_moment(&run.question.time),
             people.name(&run.question.by).to_owned(),
             format_values(&run.question),
@@ -92,6 +92,43 @@ fn run_table(runs: &[Run], people: &MemberDirectory) -> String {
     });
     let head = ["RUN", "JOB", "VERSION", "STATE", "REQUESTED", "BY", "PARAMETERS"];
     Table::list(head, rows, "no job has been run yet\n")
+}
+
+fn run_state(run: &Run, people: &MemberDirectory) -> String {
+    let question = &run.question;
+    let code = run.blocked.as_ref().map(|why| &why.code).or(question.failure.as_ref());
+    let details = [
+        code.map(|code| format!(": {code}")),
+        question
+            .cancelled_by
+            .as_ref()
+            .map(|id| format!(" by {}", people.name(id))),
+        question
+            .executions
+            .filter(|count| *count > 1)
+            .map(|count| format!(" (started {count} times)")),
+    ];
+    let details: String = details.into_iter().flatten().collect();
+    format!("{}{}", run.label(), one_line(&details))
+}
+
+/// Gives the reasons that are too long for the tables.
+fn explanations(versions: &[JobVersion], runs: &[Run], people: &MemberDirectory) -> String {
+    let rejected = versions.iter().filter_map(|version| {
+        let reason = version.rejection.as_ref()?.reason.as_ref()?;
+        Some(format!(
+            "{} was {}: {reason}",
+            text::label(version),
+            version.state_label(people.names())
+        ))
+    });
+    let blocked = runs.iter().filter(|run| run.blocked.is_some());
+    let blocked = blocked.map(|run| format!("{}: {}", run.question.id, run.describe(people.names())));
+    let lines: String = rejected
+        .chain(blocked)
+        .map(|line| format!("{}\n", one_line(&line)))
+        .collect();
+    if lines.is_empty() { lines } else { format!("\n{lines}") }
 }
 
 /// Warns about each job that reads a table with a privacy budget, since its runs are not among the budget's charges.

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use client::Names;
 use crypto::shell_word;
 use toolkit::{
-    error::{CliError, Exit, Result, usage},
+    error::{CliError, Exit, Result},
     members::MemberDirectory,
     output::{one_line, visible},
 };
@@ -25,8 +26,9 @@ const START_HINT_DELAY: Duration = Duration::from_secs(10);
 /// counts against the approved number once a runner starts it. Its output is a result with the same ID,
 /// which every reviewer must approve before the recipients can open it.
 ///
-/// With --wait, the exit code is 0 once the output is ready for review, 13 if the run could not start
-/// or was rejected, and 6 if --timeout passes first. Only the output shows whether the script succeeded.
+/// With --wait, the exit code is 0 once the output is ready for review, 13 if the run could not start,
+/// was cancelled or was rejected, and 6 if --timeout passes first. If the run is blocked, the command says
+/// why and keeps waiting. Only the output shows whether the script succeeded.
 ///
 ///   cgs job run study train --wait
 ///   cgs job run study overlap --set youngest=60 --wait --timeout 600
@@ -80,12 +82,13 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
                 context.output.line(visible(&run.question.id))?;
             }
             let waited = if args.wait {
-                wait(&mut run, args.timeout.map(Duration::from_secs), session, context).await
+                let timeout = args.timeout.map(Duration::from_secs);
+                wait(&mut run, timeout, people.names(), session, context).await
             } else {
                 Ok(())
             };
             if context.output.is_json() {
-                context.output.json(&run.to_json())?;
+                context.output.json(&run.to_json(people.names()))?;
             }
             waited?;
             report(&run, args.wait, &people, session, context)
@@ -94,20 +97,23 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
 }
 
 /// Updates `run` until the runner has finished with it, or `timeout` has passed.
-async fn wait(run: &mut Run, timeout: Option<Duration>, session: &Session, context: &Context) -> Result {
+async fn wait(run: &mut Run, timeout: Option<Duration>, names: &Names, session: &Session, context: &Context) -> Result {
     let start = Instant::now();
     let id = run.question.id.clone();
+    let mut last_read = start;
     let mut reported = None;
     let mut has_hinted = false;
     while run.stage.is_executing() {
         let elapsed = start.elapsed();
-        let is_waiting = run.stage == RunStage::Waiting;
-        if reported.replace(run.stage) != Some(run.stage) {
-            context.note(if is_waiting {
-                "waiting for a runner"
-            } else {
-                "the script is running"
-            });
+        let is_waiting = run.stage == RunStage::Waiting && run.blocked.is_none();
+        let progress = match &run.blocked {
+            Some(why) => format!("the run is blocked: {}", one_line(&why.describe(names))),
+            None if is_waiting => "waiting for a runner".to_owned(),
+            None => "the script is running".to_owned(),
+        };
+        if reported.as_ref() != Some(&progress) {
+            context.note(progress.as_str());
+            reported = Some(progress);
         }
         let left = timeout.map_or(Duration::MAX, |timeout| timeout.saturating_sub(elapsed));
         if is_waiting && !has_hinted && (elapsed >= START_HINT_DELAY || left.is_zero()) {
@@ -122,8 +128,12 @@ async fn wait(run: &mut Run, timeout: Option<Duration>, session: &Session, conte
             break;
         }
         tokio::time::sleep(poll_interval(elapsed).min(left)).await;
-        let found = Run::read(session, &run.contract, &id).await?;
-        *run = found.ok_or_else(|| usage!("the run {id} no longer exists"))?;
+        // Reading the whole run takes several requests, so frequent polls only look for a change.
+        let is_due = !run.question.is_open() || last_read.elapsed() >= MAX_POLL_INTERVAL.min(left);
+        if is_due || session.question(&run.contract, &id).await?.as_ref() != Some(&run.question) {
+            *run = Run::find(session, &run.contract, &id).await?;
+            last_read = Instant::now();
+        }
     }
     Ok(())
 }
@@ -136,6 +146,9 @@ fn poll_interval(elapsed: Duration) -> Duration {
 /// Says what comes next, or fails if the run has no output that could be reviewed or opened.
 fn report(run: &Run, has_waited: bool, people: &MemberDirectory, session: &Session, context: &Context) -> Result {
     let id = &run.question.id;
+    if let Some(note) = run.repetition_note() {
+        context.note(format!("note: {note}"));
+    }
     if let Some(next) = text::next_step_of_run(run, session.me(), people, context) {
         context.note(format!("the run has ended\n{next}"));
         return Ok(());

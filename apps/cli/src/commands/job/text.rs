@@ -9,7 +9,7 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, one_line},
 };
-use workflows::jobs::{ApprovalFacts, Fact, JobVersion, Run, VersionState, list_members, visible_script};
+use workflows::jobs::{ApprovalFacts, Fact, JobVersion, Run, VersionState, WarningKind, list_members, visible_script};
 
 use crate::context::Context;
 
@@ -49,6 +49,13 @@ pub(super) fn summary(version: &JobVersion, people: &MemberDirectory) -> Table {
     table.pair("contract", &version.contract);
     table.pair("digest", &version.digest);
     table.pair("state", state(version, people));
+    if let Some(reason) = version
+        .rejection
+        .as_ref()
+        .and_then(|rejection| rejection.reason.as_ref())
+    {
+        table.pair("reason", one_line(reason));
+    }
     if !version.document.proposer_id.is_empty() {
         table.pair("proposed by", one_line(people.name(&version.document.proposer_id)));
     }
@@ -65,7 +72,7 @@ pub(super) fn state(version: &JobVersion, people: &MemberDirectory) -> String {
     match version.state {
         VersionState::Proposed => format!("awaiting approval by {}", names(&version.awaited, people)),
         _ if !version.paused_by.is_empty() => format!("paused by {}", names(&version.paused_by, people)),
-        state => state.label().into(),
+        _ => one_line(&version.state_label(people.names())).into_owned(),
     }
 }
 
@@ -77,16 +84,18 @@ pub(super) fn facts(facts: &[Fact]) -> Table {
     table
 }
 
-/// Formats the notes that apply to every job, followed by the warnings about this job.
+/// Formats the notes that apply to every job, followed by the warnings about this job, the gravest last.
 pub(super) fn warnings(facts: &ApprovalFacts) -> String {
-    let format = |is_general: bool, prefix: &str| -> String {
+    let format = |is_selected: fn(WarningKind) -> bool, prefix: &str| -> String {
         let warnings = facts.warnings.iter();
         warnings
-            .filter(|warning| warning.kind.is_general() == is_general)
+            .filter(|warning| is_selected(warning.kind))
             .map(|warning| format!("{prefix}: {}\n", one_line(&warning.text)))
             .collect()
     };
-    format(true, "note") + &format(false, "warning")
+    format(WarningKind::is_general, "note")
+        + &format(|kind| !kind.is_general() && !kind.is_prominent(), "warning")
+        + &format(WarningKind::is_prominent, "WARNING")
 }
 
 /// Says what must happen to a version next, and who must do it.
@@ -133,10 +142,16 @@ pub(crate) fn next_step_of_run(
     let arguments = format!("{} {}", shell_word(&run.contract), shell_word(&run.question.id));
     match run.result.as_ref()?.state {
         ResultState::Pending => {
-            let is_mine = run.awaited.iter().any(|reviewer| Some(reviewer.as_str()) == me);
+            let is_mine = run.next_reviewers.iter().any(|reviewer| Some(reviewer.as_str()) == me);
             let review = own_or_other_command(&format!("result review {arguments}"), is_mine, context);
-            let reviewers = names(&run.awaited, people);
-            Some(format!("next: {reviewers} must review the output: {review}"))
+            let reviewers = names(&run.next_reviewers, people);
+            let mut later = run.awaited.clone();
+            later.retain(|reviewer| !run.next_reviewers.contains(reviewer));
+            let order = match later.as_slice() {
+                [] => String::new(),
+                later => format!(" before {} can read it", names(later, people)),
+            };
+            Some(format!("next: {reviewers} must review the output{order}: {review}"))
         }
         ResultState::Approved => {
             let open = context.command(&format!("result open {arguments} --to DIR"));

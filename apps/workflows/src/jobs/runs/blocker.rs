@@ -1,0 +1,255 @@
+//! Works out why an open run makes no progress.
+
+use std::collections::BTreeMap;
+
+use client::{Consent, Names, Question, QuestionState, Reason, Service};
+use protocol::{
+    codes,
+    jobs::{Job, JobEnvironment},
+};
+use serde::Deserialize;
+
+use super::explain_start_failure;
+use crate::jobs::{environment::environment_label, facts::list_members, runner_events::runner_events};
+
+/// The code for a job that none of the announced runners can execute.
+const RUNNER_MISSING: &str = "RunnerMissing";
+
+/// Maximum length of a runner's explanation, in characters.
+const MAX_REPORT_CHARS: usize = 500;
+
+/// The reason why an open run cannot continue until somebody acts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Blocker {
+    /// An error code from the service or a runner, such as `ContractDisabled` or `SpaceMissing`.
+    pub code: String,
+    /// The IDs of the members that have withdrawn their consent to the contract or the job.
+    pub by: Vec<String>,
+    /// Sentences that refer to members as the service does, in the form `m[ID,ID]`.
+    message: String,
+}
+
+impl Blocker {
+    /// Says what the obstacle is and who can remove it. The text can come from a clean room, so escape it.
+    #[must_use]
+    pub fn describe(&self, names: &Names) -> String {
+        let mut parts = self.message.split("m[");
+        let start = parts.next().unwrap_or_default().to_owned();
+        parts.fold(start, |text, part| match part.split_once(']') {
+            Some((ids, rest)) if ids.split(',').all(crypto::is_sha256) => {
+                text + &list_members(&Vec::from_iter(ids.split(',')), names) + rest
+            }
+            _ => text + "m[" + part,
+        })
+    }
+
+    fn new(code: &str, message: impl Into<String>) -> Self {
+        Self {
+            code: code.to_owned(),
+            by: Vec::new(),
+            message: message.into(),
+        }
+    }
+
+    fn from_reason(reason: &Reason) -> Self {
+        Self::new(&reason.code, &reason.message)
+    }
+
+    fn from_consent(consent: Consent, code: &str, subject: &str) -> Option<Self> {
+        let by = Some(consent.disabled_by).filter(|by| !by.is_empty())?;
+        let message = format!(
+            "Consent to the {subject} was withdrawn by m[{}]. The run waits until consent is given again.",
+            by.join(",")
+        );
+        Some(Self {
+            by,
+            ..Self::new(code, message)
+        })
+    }
+}
+
+/// What a contract's open runs can be waiting for. Each fact is read once, however many runs there are.
+#[derive(Default)]
+pub(super) struct Obstacles {
+    of_contract: Option<Blocker>,
+    /// Keyed by document ID.
+    of_jobs: BTreeMap<String, Option<Blocker>>,
+    reports: Vec<WaitingReport>,
+    runners: Vec<RunnerOffer>,
+}
+
+/// The event `jobs-waiting`.
+#[derive(Deserialize)]
+struct WaitingReport {
+    run: String,
+    code: String,
+    message: String,
+}
+
+/// The event `jobs`.
+#[derive(Deserialize)]
+struct RunnerOffer {
+    languages: Vec<String>,
+    environment: Option<JobEnvironment>,
+}
+
+impl Obstacles {
+    /// Sends no request unless one of `questions` is open.
+    pub(super) async fn read(service: &Service, contract: &str, questions: &[Question]) -> client::Result<Self> {
+        let mut found = Self::default();
+        let open: Vec<&Question> = questions.iter().filter(|question| question.is_open()).collect();
+        if open.is_empty() {
+            return Ok(found);
+        }
+        let (terms, consent) = tokio::try_join!(service.contract_terms(contract), service.contract_consent(contract))?;
+        let withdrawal = Blocker::from_consent(consent, codes::CONTRACT_DISABLED, "contract");
+        found.of_contract = terms.reason.as_ref().map(Blocker::from_reason).or(withdrawal);
+        for question in &open {
+            if !found.of_jobs.contains_key(&question.analysis) {
+                let consent = service.document_consent(contract, &question.analysis).await?;
+                let withdrawal = Blocker::from_consent(consent, codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED, "job");
+                found.of_jobs.insert(question.analysis.clone(), withdrawal);
+            }
+        }
+        if open
+            .iter()
+            .any(|question| question.state == QuestionState::Asked || question.release_code.is_some())
+        {
+            (found.reports, found.runners) = tokio::join!(
+                runner_events(service, contract, "jobs-waiting"),
+                runner_events(service, contract, "jobs")
+            );
+        }
+        Ok(found)
+    }
+
+    /// Returns the obstacle that must be removed first.
+    pub(super) fn find(&self, question: &Question, job: &Job) -> Option<Blocker> {
+        if !question.is_open() {
+            return None;
+        }
+        let refusal = question.blocked.as_ref().map(Blocker::from_reason);
+        let (lost_runner, refusal) = match refusal {
+            Some(lost) if lost.code == codes::LEASE_EXPIRED => (Some(lost), None),
+            refusal => (None, refusal),
+        };
+        self.of_contract
+            .clone()
+            .or_else(|| self.of_jobs.get(&question.analysis)?.clone())
+            .or(refusal)
+            .or_else(|| self.reported_by_runner(question))
+            .or(lost_runner)
+            .or_else(|| {
+                self.missing_runner(job)
+                    .filter(|_| question.state == QuestionState::Asked)
+            })
+    }
+
+    fn reported_by_runner(&self, question: &Question) -> Option<Blocker> {
+        let mut reports = self.reports.iter().rev().filter(|report| report.run == question.id);
+        let report = match &question.release_code {
+            Some(code) => {
+                let Some(report) = reports.find(|report| report.code == *code) else {
+                    return Some(Blocker::new(code, explain_start_failure(code)));
+                };
+                report
+            }
+            // A runner without leases only records the event, which is out of date once the run has started.
+            None => reports.next().filter(|_| question.state == QuestionState::Asked)?,
+        };
+        let message: String = report.message.chars().take(MAX_REPORT_CHARS).collect();
+        Some(Blocker::new(&report.code, format!("The runner reports: {message}")))
+    }
+
+    /// Runners do not announce their exit, so this can only tell that no suitable runner has ever started.
+    fn missing_runner(&self, job: &Job) -> Option<Blocker> {
+        let knows_language = |runner: &&RunnerOffer| runner.languages.iter().any(|known| known == job.language());
+        let capable: Vec<&RunnerOffer> = self.runners.iter().filter(knows_language).collect();
+        let has_libraries = |runner: &&RunnerOffer| job.environment.is_none() || runner.environment == job.environment;
+        if self.runners.is_empty() || capable.iter().any(has_libraries) {
+            return None;
+        }
+        let message = match job.environment.as_ref().filter(|_| !capable.is_empty()) {
+            Some(environment) => format!(
+                "No runner has the job's environment, {}. The clean room's operator must start a runner with it.",
+                environment_label(environment)
+            ),
+            None => "No runner supports this kind of job. The clean room's operator must upgrade a runner.".to_owned(),
+        };
+        Some(Blocker::new(RUNNER_MISSING, message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    fn environment(digest: &str) -> Value {
+        json!({"digest": digest, "packages": {}})
+    }
+
+    fn code(obstacles: &Obstacles, state: &str, refusal: Option<&str>, release: Option<&str>) -> String {
+        let question = json!({
+            "id": "r", "state": state, "by": "", "analysis": "", "digest": "", "parameters": {}, "time": "",
+            "blocked": refusal.map(|code| json!({"code": code, "message": ""})), "releaseCode": release,
+        });
+        let job = json!({
+            "kind": "sql", "inputs": {}, "limits": protocol::jobs::JobLimits::default(), "runs": 1,
+            "results": {"reviewers": [], "needs": 1, "recipients": []}, "store": {"kind": "host"},
+            "environment": environment("ml"),
+        });
+        let found = obstacles.find(&from_value(question).unwrap(), &from_value(job).unwrap());
+        found.map(|blocker| blocker.code).unwrap_or_default()
+    }
+
+    #[test]
+    fn refusal_precedes_runner_report_and_lost_lease() {
+        let obstacles = Obstacles {
+            reports: from_value(json!([{"run": "r", "code": "SpaceMissing", "message": ""}])).unwrap(),
+            ..Obstacles::default()
+        };
+        for (state, refusal, release, expected) in [
+            ("Asked", None, None, "SpaceMissing"),
+            ("Begun", None, None, ""),
+            ("Begun", Some("LeaseExpired"), None, "LeaseExpired"),
+            ("Begun", Some("LeaseExpired"), Some("LimitReached"), "LimitReached"),
+            (
+                "Begun",
+                Some("TableKeyDeleted"),
+                Some("LimitReached"),
+                "TableKeyDeleted",
+            ),
+            ("Cancelled", None, Some("LimitReached"), ""),
+        ] {
+            assert_eq!(code(&obstacles, state, refusal, release), expected);
+        }
+    }
+
+    #[test]
+    fn waiting_run_needs_one_runner_with_its_language_and_environment() {
+        let mut obstacles = Obstacles::default();
+        assert_eq!(code(&obstacles, "Asked", None, None), "");
+        for (runner, expected) in [
+            (json!({"languages": ["job_1"]}), RUNNER_MISSING),
+            (
+                json!({"languages": ["job_2"], "environment": environment("standard")}),
+                RUNNER_MISSING,
+            ),
+            (json!({"languages": ["job_2"], "environment": environment("ml")}), ""),
+            (json!({"languages": ["job_1"]}), ""),
+        ] {
+            obstacles.runners.push(from_value(runner).unwrap());
+            assert_eq!(code(&obstacles, "Asked", None, None), expected);
+        }
+    }
+
+    #[test]
+    fn only_member_ids_are_replaced_by_names() {
+        let (ada, birch) = ("a".repeat(64), "b".repeat(64));
+        let blocker = Blocker::new("", format!("m[{birch},{ada}] item[0] m["));
+        let names = Names::chosen([(ada, "ada".into()), (birch, "birch".into())].into());
+        assert_eq!(blocker.describe(&names), "ada and birch item[0] m[");
+    }
+}
