@@ -29,7 +29,7 @@ ada, birch = Member(sys.argv[1]), Member(sys.argv[2])
 
 # Continues with the variables of the manual's example.
 CHECKS = r"""
-import asyncio, dataclasses
+import asyncio, dataclasses, json
 from cgs import AsyncMember, CgsError, JobLimits
 
 def refusal(call, *arguments, **options):
@@ -67,7 +67,8 @@ assert (third.version, third.awaited, third.warnings[0].kind) == (3, ["ada"], "h
 assert third.changes.startswith("Changes since version 1, which you signed") and "\u202e" not in str(third)
 assert refusal(ada.approve_job, dataclasses.replace(third, digest=own.digest)) == "JobChanged"
 assert refusal(birch.run_job, "trial", "overlap", version=3) == "JobNotApproved"
-assert ada.reject_job(third).state == "draft"
+rejected = ada.reject_job(third, "line 3")
+assert (rejected.state, rejected.rejected_by, rejected.rejection_reason) == ("draft", "ada", "line 3")
 [summary] = ada.jobs("trial")
 assert (summary.newest.version, summary.approved.version) == (3, 2)
 
@@ -97,10 +98,51 @@ ada.reject(output.result, "it failed")
 assert {run.id: run.stage for run in birch.job_runs("trial", "overlap")} == {run.id: "released", failed.id: "rejected"}
 """
 
+PROJECT = r"""
+Path("study").mkdir()
+Path("study/fit.py").write_text("import cgs_job, weights\n(cgs_job.outputs / 'model').write_text(weights.read())\n")
+Path("study/weights.py").write_text("import unavailable\n")
+Path("study/start.txt").write_text("0.5")
+Path("study/sample.csv").write_text("Ann Secret")
+Path("study/link.py").symlink_to("../patients.csv")
+private = f"model=birch:1KiB:{birch.job_key('trial')}"
+options = {"main": "fit.py", "include": ["start.txt"], "private_outputs": [private]}
+assert refusal(ada.propose_job, "trial", "study", list(samples), **options) == "InvalidJob"
+Path("study/weights.py").write_text("def read():\n    return open('start.txt').read()\n")
+assert ada.try_job("study", {}, environment="standard", **options).files == {"model": b"0.5"}
+project = ada.propose_job("trial", "study", list(samples), **options)
+assert sorted(project.files) == ["start.txt", "weights.py"] and "link.py, sample.csv" in str(project), project.notes
+assert "return open('start.txt')" in project.visible_script
+options["private_outputs"] = ["model=birch:1KiB"]
+assert birch.propose_job("trial", "study", list(samples), **options).digest == project.digest
+ada.approve_job(project)
+birch.decide(birch.document("trial.fit.job-1"), accept=True)
+fitted = birch.wait_for_run(birch.run_job("trial", "fit"))
+assert (fitted.next_reviewers, fitted.executions) == (["ada"], 1), fitted
+output = ada.job_output(fitted)
+assert (output.files, output.private_outputs) == ({}, {"model": "withheld"}), output
+ada.approve(output.result)
+output = birch.job_output(fitted)
+assert (output.files, output.private_outputs) == ({"model": b"0.5"}, {"model": "decrypted"}), output
+birch.approve(output.result)
+assert birch.job_statement(fitted, "model").verified["output"]["name"] == "model"
+assert refusal(ada.job_statement, fitted, "model") == "StatementUnavailable"
+
+cell = {"cell_type": "code", "source": ["print(1)"], "outputs": [{"text": "x" * (2 << 20)}], "metadata": {}}
+Path("chart.ipynb").write_text(json.dumps({"nbformat": 4, "metadata": {}, "cells": [cell]}))
+Path("own.lock").write_text(f"six==1.17.0 --hash=sha256:{'0' * 64}\n")
+ada.approve_job(ada.propose_job("trial", "chart.ipynb", ["ada/patients"], environment="own.lock"))
+waiting = ada.job_run("trial", ada.run_job("trial", "chart").id)
+assert waiting.stage == "waiting" and waiting.blocked in {"RunnerMissing", "EnvironmentMismatch"}, waiting
+assert refusal(birch.cancel_run, waiting) == "CancellationNotAllowed"
+cancelled = ada.wait_for_run(ada.cancel_run(waiting))
+assert (cancelled.stage, cancelled.cancelled_by, cancelled.blocked) == ("cancelled", "ada", None)
+"""
+
 
 def assert_command_line_gives_notes(directory: Path, settings: dict[str, str]) -> None:
-    def cgs(line: str) -> subprocess.CompletedProcess[str]:
-        command: list[str | Path] = [tools.CGS, "--profile", "birch", *line.split()]
+    def cgs(line: str, member: str = "birch") -> subprocess.CompletedProcess[str]:
+        command: list[str | Path] = [tools.CGS, "--profile", member, *line.split()]
         environment = os.environ | settings
         return subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
 
@@ -109,8 +151,9 @@ def assert_command_line_gives_notes(directory: Path, settings: dict[str, str]) -
     assert "note:" not in cgs("job run trial overlap --version 3 --set depth=1").stderr
     notes = cgs("job run trial overlap --set depth=1").stderr
     assert "version 4 of the job overlap still awaits approval, so this request is for version 3" in notes
-    run = cgs("job run trial overlap --version 2 --wait").stdout
-    assert "add --to DIR to unpack it" in cgs(f"result approve trial {run}").stderr
+    run = cgs("job run trial overlap --version 2 --wait")
+    assert "next: ada must review the output before birch can read it" in run.stderr
+    assert "add --to DIR to unpack it" in cgs(f"result approve trial {run.stdout}", "ada").stderr
 
 
 def test_job_goes_from_trial_to_statement_as_the_manual_shows(installed: tools.Installed, tmp_path: Path) -> None:
@@ -120,9 +163,10 @@ def test_job_goes_from_trial_to_statement_as_the_manual_shows(installed: tools.I
     section = page.partition("## Run jobs from a notebook")[2].partition("\n## ")[0]
     example = "".join(re.findall(r"^```python [^\n]*\n(.*?)^```$", section, re.MULTILINE | re.DOTALL))
     data: list[str | Path] = ["--data", "ada/patients=patients.csv", "--data", "birch/claims=claims.csv"]
-    with tools.trial(["--jobs", *data], tmp_path) as trial:
+    with tools.trial(["--jobs", "--allow-private-outputs", *data], tmp_path) as trial:
         agents = [member["agent"] for member in trial.about["members"]]
-        said = installed.run(SETUP + example + CHECKS, "python", tmp_path, {}, *agents, trial.about["outputs"])
+        program = SETUP + example + CHECKS + PROJECT
+        said = installed.run(program, "python", tmp_path, {}, *agents, trial.about["outputs"])
         verify: list[str | Path] = [tools.CGS, "--profile", "ada", "receipt", "verify", "statement.json"]
         verified = json.loads(tools.run([*verify, "--output", "json"], tmp_path, trial.settings))
         assert_command_line_gives_notes(tmp_path, trial.settings)

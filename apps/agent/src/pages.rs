@@ -29,7 +29,7 @@ pub fn item_page(item: &InboxItem) -> String {
         | InboxKind::RecoveryKey
         | InboxKind::Custody => "/ui/risks".into(),
         InboxKind::Blocked => format!("/ui/contracts/{contract}"),
-        InboxKind::UserDocument => format!("/ui/user-documents/{id}"),
+        InboxKind::UserDocument | InboxKind::JobRejection => format!("/ui/user-documents/{id}"),
         InboxKind::Review | InboxKind::Result => format!("/ui/contracts/{contract}/results/{id}"),
         _ => format!("/ui/proposals/{id}"),
     }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use workflows::jobs::{
     Catalogue, Run, RunStage,
-    output::{EntryContents, OutputError, RunAnswer, RunOutput},
+    output::{EntryContents, OutputError, PrivateFile, RunAnswer, RunOutput},
     statement::{self, StatementError},
 };
 
@@ -30,6 +30,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     GET "/contracts/{id}/runs" => list;
     GET "/contracts/{id}/runs/{run}" => show;
     PUT "/contracts/{id}/runs/{run}" => start;
+    POST "/contracts/{id}/runs/{run}/cancel" => cancel;
     POST "/contracts/{id}/runs/{run}/output" [MAX_ARCHIVE_BODY_BYTES] => output;
     POST "/contracts/{id}/runs/{run}/statement" [MAX_ARCHIVE_BODY_BYTES] => export_statement;
 };
@@ -89,17 +90,17 @@ async fn start(call: Call) -> EndpointResult {
     reply(&service, &run).await
 }
 
-async fn find_run(call: &Call, service: &Service) -> Result<Run, Failure> {
-    let contract = call.param("id");
-    let id = call.param("run");
-    let run = Run::read(service, contract, id).await?;
-    run.ok_or_else(|| {
-        Failure::new(
-            404,
-            "RunNotFound",
-            format!("The contract {contract} has no run {id:?}."),
-        )
-    })
+async fn cancel(call: Call) -> EndpointResult {
+    let service = call.upstream.service().await?;
+    let run = find_run(&call, &service).await?;
+    let cancelling = call
+        .upstream
+        .signed(|service: Arc<Service>| async move { run.cancel(&service).await });
+    reply(&service, &cancelling.await?).await
+}
+
+async fn find_run(call: &Call, service: &Service) -> client::Result<Run> {
+    Run::find(service, call.param("id"), call.param("run")).await
 }
 
 async fn reply(service: &Service, run: &Run) -> EndpointResult {
@@ -112,8 +113,10 @@ fn run_json(run: &Run, names: &Names) -> Value {
     let decided = run.result.iter();
     let decided = decided.flat_map(|result| result.approvals.iter().chain(&result.rejected_by));
     let members = decided.chain(&run.awaited).chain([&run.question.by]);
+    let withdrawn = run.blocked.iter().flat_map(|why| &why.by);
+    let members = members.chain(withdrawn).chain(&run.question.cancelled_by);
     let named: Map<String, Value> = members.map(|id| (id.clone(), names.of(id).into())).collect();
-    let mut shown = run.to_json();
+    let mut shown = run.to_json(names);
     if let Some(shown) = shown.as_object_mut() {
         shown.insert("status".into(), run.describe(names).into());
         shown.insert("names".into(), named.into());
@@ -140,13 +143,14 @@ async fn output(call: Call) -> EndpointResult {
         service.remember_review(call.param("id"), &answer.result)?;
     }
     let content = |path: &str| BASE64_STANDARD.encode(contents.get(path).map_or(&[][..], Vec::as_slice));
-    let files = output.files.iter();
-    let files = files.map(|file| json!({ "name": file.name(), "content": content(&file.path) }));
+    let files = output.readable_files();
+    let files = files.map(|(_, file)| json!({ "name": file.name(), "content": content(&file.path) }));
     Ok(Reply::value(&json!({
         "result": result_json(&answer.result, &names), "record": output.record, "notes": answer.notes(&output),
         "summary": output.record.describe(&answer.job.limits), "inputs": answer.manifest.inputs,
         "stdout": content(&output.stdout.path), "stderr": content(&output.stderr.path),
         "files": files.collect::<Vec<_>>(),
+        "privateFiles": output.private.iter().map(PrivateFile::to_json).collect::<Vec<_>>(),
     })))
 }
 
@@ -170,13 +174,9 @@ async fn export_statement(call: Call) -> EndpointResult {
         return Err(Failure::new(403, "ResultNotApproved", message));
     }
     let opened = open(&call, &service).await?;
-    let files = &opened.output.record.files;
-    let file = files.iter().find(|file| file.name == name).ok_or_else(|| {
-        let missing = StatementError::NoSuchFile {
-            name: name.to_owned(),
-            available: files.iter().map(|file| file.name.clone()).collect(),
-        };
-        Failure::new(404, "OutputNotFound", missing.to_string())
+    let file = statement::find_file(&opened.output, name).map_err(|why| match why {
+        StatementError::PrivateOutput(_) => Failure::new(403, "StatementUnavailable", why.to_string()),
+        _ => Failure::new(404, "OutputNotFound", why.to_string()),
     })?;
     let manifest = &opened.answer.manifest_text;
     let exported = statement::assemble(&service, call.param("id"), call.param("run"), manifest, file).await;

@@ -96,7 +96,7 @@ pub(super) async fn submit_ballot(call: &Call, proposal: &str, ballot: &Value) -
     };
     let submit = |service: Arc<Service>| async move {
         let request = service.sign_user_ballot(proposal, choice).await?;
-        let body = json!({ "ballot": choice, "request": request });
+        let body = json!({ "ballot": choice, "request": request, "checksOutputKey": true });
         relay_status(call, &path, Body::Json(body)).await
     };
     call.upstream.signed(submit).await

@@ -349,6 +349,7 @@ fn kind_label(item: &InboxItem) -> &'static str {
         InboxKind::Proposal => "proposal",
         InboxKind::UserDocument if item.job().is_some() => "approval",
         InboxKind::UserDocument => "document",
+        InboxKind::JobRejection => "rejection",
         InboxKind::Review => "review",
         InboxKind::Result => "result",
         InboxKind::Resume => "restart",
