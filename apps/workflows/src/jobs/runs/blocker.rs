@@ -58,7 +58,7 @@ impl Blocker {
     fn from_consent(consent: Consent, code: &str, subject: &str) -> Option<Self> {
         let by = Some(consent.disabled_by).filter(|by| !by.is_empty())?;
         let message = format!(
-            "Consent to the {subject} was withdrawn by m[{}]. The run waits until consent is given again.",
+            "Consent to the {subject} was withdrawn by m[{}]. The run cannot continue without that consent.",
             by.join(",")
         );
         Some(Self {
