@@ -24,6 +24,8 @@ pub(super) const CPU_MODEL: &str = "EPYC-v4";
 /// The `SEV_FEATURES` that QEMU gives a guest by default: SEV-SNP and nothing else.
 const SEV_FEATURES: u64 = 1;
 
+const MIB_PER_GIB: u32 = 1024;
+
 /// The program that a guest image runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -32,6 +34,8 @@ pub enum GuestRole {
     Node,
     /// A clean room with the query engine.
     CleanRoom,
+    /// A clean room with the job runner.
+    Jobs,
 }
 
 /// A guest image whose firmware, kernel and initramfs match the digests in its manifest.
@@ -47,6 +51,8 @@ pub struct GuestImage {
     version: String,
     programs: BTreeMap<String, String>,
     manifest_digest: String,
+    environment: Option<String>,
+    unpacked_mib: u32,
 }
 
 #[derive(Deserialize)]
@@ -64,6 +70,9 @@ struct Manifest {
     initrd: BootFile,
     command_line: String,
     programs: BTreeMap<String, String>,
+    environment: Option<String>,
+    #[serde(rename = "unpackedMiB")]
+    unpacked_mib: Option<u32>,
 }
 
 /// A file in the manifest's directory.
@@ -121,6 +130,8 @@ impl GuestImage {
             role: parsed.role,
             version: parsed.version,
             programs: parsed.programs,
+            environment: parsed.environment,
+            unpacked_mib: parsed.unpacked_mib.unwrap_or_default(),
             manifest_digest: hex::encode(crypto::sha256(&bytes)),
         })
     }
@@ -129,6 +140,37 @@ impl GuestImage {
     #[must_use]
     pub fn role(&self) -> GuestRole {
         self.role
+    }
+
+    /// Returns the SHA-256 digest of the lock file that lists a job runner's libraries.
+    #[must_use]
+    pub fn environment(&self) -> Option<&str> {
+        self.environment.as_deref()
+    }
+
+    /// Returns the memory that the image needs to start, in MiB. The kernel unpacks the whole image into memory, and
+    /// uses at most half of the memory for it.
+    #[must_use]
+    pub fn min_memory(&self) -> u32 {
+        match self.role {
+            GuestRole::Node => MIB_PER_GIB,
+            GuestRole::CleanRoom => 2 * MIB_PER_GIB,
+            GuestRole::Jobs => {
+                // The last third is for the kernel, its bounce buffers and the compressed image.
+                let gib = self.unpacked_mib.saturating_mul(3).div_ceil(MIB_PER_GIB);
+                gib.max(2).saturating_mul(MIB_PER_GIB)
+            }
+        }
+    }
+
+    /// Returns the memory that a guest gets unless its operator chooses otherwise, in MiB. A job runner then has room
+    /// for a job with the default limits.
+    #[must_use]
+    pub fn default_memory(&self) -> u32 {
+        match self.role {
+            GuestRole::Node | GuestRole::CleanRoom => 4 * MIB_PER_GIB,
+            GuestRole::Jobs => self.min_memory().saturating_add(4 * MIB_PER_GIB),
+        }
     }
 
     /// Returns the cgs version in the image.
@@ -210,6 +252,7 @@ impl Manifest {
         let digests = boot_files.iter().map(|boot_file| &boot_file.sha256);
         if let Some(digest) = digests
             .chain(self.programs.values())
+            .chain(&self.environment)
             .find(|digest| !crypto::is_sha256(digest))
         {
             return Err(format!("{digest:?} is not a SHA-256 digest"));
@@ -219,9 +262,12 @@ impl Manifest {
                 return Err(format!("{field} must be printable ASCII text, but is {text:?}"));
             }
         }
+        if self.role == GuestRole::Jobs && (self.environment.is_none() || self.unpacked_mib.is_none()) {
+            return Err("a job runner's manifest must contain environment and unpackedMiB".into());
+        }
         let program = match self.role {
             GuestRole::Node => "cgs-node",
-            GuestRole::CleanRoom => "cgs-sidecar",
+            GuestRole::CleanRoom | GuestRole::Jobs => "cgs-sidecar",
         };
         if !self.programs.contains_key(program) {
             return Err(format!("the image does not contain {program}"));

@@ -78,7 +78,7 @@ impl QemuLaunch {
         let disk = absolute_text(&self.disk)?.replace(',', ",,");
         let access = match image.role() {
             GuestRole::Node => "",
-            GuestRole::CleanRoom => ",readonly=on",
+            GuestRole::CleanRoom | GuestRole::Jobs => ",readonly=on",
         };
         let with_values = [
             ("-accel", "kvm".to_owned()),

@@ -106,6 +106,28 @@ fn policies_are_accepted_and_bind_a_clean_room_to_its_service_and_contract() {
 }
 
 #[test]
+fn job_runner_gets_more_memory_and_its_environment_is_shown() {
+    let scratch = tempfile::tempdir().unwrap();
+    let person = TestUser::new(scratch.path(), "config");
+    write_images(&person);
+    let lock = fs::read(project().join("packages/jobs/requirements-ml.txt")).unwrap();
+    let clean_room = fs::read(person.directory.join("clean-room.guest.json")).unwrap();
+    let mut manifest: Value = serde_json::from_slice(&clean_room).unwrap();
+    manifest["role"] = json!("jobs");
+    manifest["environment"] = json!(hex::encode(crypto::sha256(&lock)));
+    manifest["unpackedMiB"] = json!(900);
+    fs::write(person.directory.join("jobs.guest.json"), manifest.to_string()).unwrap();
+    person.run_line("member keygen any --dir .").expect_exit(0);
+
+    let line = "deployment guest jobs.guest.json --service-cert any_cert.pem --contract study";
+    let script = person.run_line(line).out;
+    for expected in ["# Environment for jobs: ml ", "-m 7168M", "readonly=on", "host-data="] {
+        assert!(script.contains(expected), "{script}");
+    }
+    assert_ne!(person.run_line(&format!("{line} --memory 3071")).code, 0);
+}
+
+#[test]
 fn invalid_options_are_refused_and_no_policy_is_written() {
     let scratch = tempfile::tempdir().unwrap();
     let person = TestUser::new(scratch.path(), "config");

@@ -10,7 +10,7 @@ use toolkit::{
     error::{CliError, Result, argument},
     files, key_files,
 };
-use workflows::policy_change::PolicyChange;
+use workflows::{jobs::Lock, policy_change::PolicyChange};
 
 use super::strict::StrictArgs;
 use crate::{context::Context, support::expected_programs::release_measurements};
@@ -19,10 +19,6 @@ const QEMU: &str = "qemu-system-x86_64";
 
 /// The port forward of a node that listens on the default port of `cgs node init`.
 const DEFAULT_NODE_FORWARD: &str = "8080:8080";
-
-/// Minimum memory in MiB. The kernel unpacks the whole image into memory, and uses at most half of the memory for it.
-const MIN_NODE_MEMORY: u32 = 1024;
-const MIN_CLEAN_ROOM_MEMORY: u32 = 2048;
 
 /// Print the QEMU command line and the policy for a guest image
 ///
@@ -43,6 +39,9 @@ const MIN_CLEAN_ROOM_MEMORY: u32 = 2048;
 ///   cgs deployment guest clean-room.guest.json --service-cert service_cert.pem --contract study \
 ///       --strict --disk room.img --policy policy.json > start.sh
 ///   cgs policy propose study --file policy.json
+///
+/// The job runner's image, jobs.guest.json, is a clean room too. It runs only the jobs that were
+/// approved for its environment, which the script states in a comment.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct GuestArgs {
@@ -54,9 +53,10 @@ pub(crate) struct GuestArgs {
     /// Number of vCPUs, which is part of the measurement
     #[arg(long, value_name = "NUMBER", default_value_t = GuestImage::DEFAULT_PROCESSORS)]
     processors: u32,
-    /// Memory of the virtual machine, in MiB. A node needs at least 1024, and a clean room 2048
-    #[arg(long, value_name = "MIB", default_value_t = 4096)]
-    memory: u32,
+    /// Memory of the virtual machine, in MiB. A node needs at least 1024, the query engine 2048, and the job runner
+    /// an amount that depends on its libraries [default: 4096, or 4096 more than the job runner's minimum]
+    #[arg(long, value_name = "MIB")]
+    memory: Option<u32>,
     /// Forward a TCP port of the host to a node; can be repeated. ADDRESS defaults to 127.0.0.1 [default: 8080:8080]
     #[arg(long, value_name = "[ADDRESS:]PORT:GUEST_PORT")]
     forward: Vec<PortForward>,
@@ -83,7 +83,7 @@ pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
     }
     let failed = |why: measurement::machines::Error| CliError::usage(why.to_string());
     let image = GuestImage::open(&args.manifest).map_err(failed)?;
-    let launch = args.launch(image.role())?;
+    let launch = args.launch(&image)?;
     let options = launch.options(&image).map_err(failed)?;
     let measurement = image.measurement(args.processors).map_err(failed)?;
     let host_data = hex::encode(launch.host_data.unwrap_or_default());
@@ -112,6 +112,7 @@ pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
     let value = json!({
         "role": image.role(),
         "version": image.version(),
+        "environment": image.environment(),
         "command": command,
         "measurement": measurement,
         "hostData": host_data,
@@ -121,15 +122,12 @@ pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
 }
 
 impl GuestArgs {
-    fn launch(&self, role: GuestRole) -> Result<QemuLaunch> {
-        let min_memory = match role {
-            GuestRole::Node => MIN_NODE_MEMORY,
-            GuestRole::CleanRoom => MIN_CLEAN_ROOM_MEMORY,
-        };
-        if self.memory < min_memory {
+    fn launch(&self, image: &GuestImage) -> Result<QemuLaunch> {
+        let memory = self.memory.unwrap_or_else(|| image.default_memory());
+        let min_memory = image.min_memory();
+        if memory < min_memory {
             return Err(argument!(
-                "--memory is {}, but this image needs at least {min_memory} MiB",
-                self.memory
+                "--memory is {memory}, but this image needs at least {min_memory} MiB"
             ));
         }
         let mut forwards = self.forward.clone();
@@ -137,7 +135,7 @@ impl GuestArgs {
         if let Some(repeated) = forwards.iter().find(|forward| !hosts.insert(forward.host)) {
             return Err(argument!("--forward uses the host address {} twice", repeated.host));
         }
-        let host_data = match (role, self.service_cert.as_ref().zip(self.contract.as_ref())) {
+        let host_data = match (image.role(), self.service_cert.as_ref().zip(self.contract.as_ref())) {
             (GuestRole::Node, None) => {
                 if forwards.is_empty() {
                     forwards.extend(DEFAULT_NODE_FORWARD.parse::<PortForward>());
@@ -149,29 +147,29 @@ impl GuestArgs {
                     "--service-cert and --contract apply only to clean rooms, but this manifest describes a node"
                 ));
             }
-            (GuestRole::CleanRoom, _) if self.strictness.node_config.is_some() => {
+            _ if self.strictness.node_config.is_some() => {
                 return Err(argument!(
                     "--node-config applies only to nodes, but this manifest describes a clean room"
                 ));
             }
-            (GuestRole::CleanRoom, None) => {
+            (_, None) => {
                 return Err(argument!(
                     "a clean room is bound to one service and one contract. Add --service-cert and --contract"
                 ));
             }
-            (GuestRole::CleanRoom, Some(_)) if !forwards.is_empty() => {
+            _ if !forwards.is_empty() => {
                 return Err(argument!(
                     "--forward applies only to nodes, because a clean room accepts no connections"
                 ));
             }
-            (GuestRole::CleanRoom, Some((file, contract))) => Some(cgs_init::host_data(
+            (_, Some((file, contract))) => Some(cgs_init::host_data(
                 &key_files::read_service_certificate(file)?,
                 contract,
             )),
         };
         Ok(QemuLaunch {
             processors: self.processors,
-            memory: self.memory,
+            memory,
             disk: self.disk.clone(),
             forwards,
             host_data,
@@ -186,7 +184,7 @@ fn policy(role: GuestRole, measurement: &str, host_data: &str, is_strict: bool) 
             Action::new("add_snp_measurement", json!({"measurement": measurement})),
             Action::new("add_snp_host_data", json!({"host_data": host_data, "security_policy": ""})),
         ]}),
-        GuestRole::CleanRoom => {
+        GuestRole::CleanRoom | GuestRole::Jobs => {
             let mut change = PolicyChange::for_guest(measurement, host_data);
             if is_strict {
                 change = change.requiring_nonce(&Map::new());
@@ -204,6 +202,11 @@ fn shell_script(image: &GuestImage, options: &[(&str, Option<String>)], policy: 
     );
     for line in format!("{policy:#}").lines() {
         script += &format!("# {line}\n");
+    }
+    if let Some(digest) = image.environment() {
+        let is_in_image = |name: &&str| Lock::named(name).is_some_and(|lock| lock.environment().digest == digest);
+        let name = ["standard", "ml"].into_iter().find(is_in_image).unwrap_or("custom");
+        script += &format!("# Environment for jobs: {name} (lock file with SHA-256 {digest})\n");
     }
     script += &format!("exec {QEMU}");
     for (option, value) in options {

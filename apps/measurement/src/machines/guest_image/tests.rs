@@ -82,6 +82,32 @@ fn invalid_manifests_are_rejected() {
 }
 
 #[test]
+fn job_runner_manifest_gives_the_environment_and_the_memory() {
+    let open = |environment: Value, size: Value| {
+        let directory = tempfile::tempdir().unwrap();
+        GuestImage::open(&write_image(directory.path(), |manifest| {
+            manifest["role"] = json!("jobs");
+            manifest["programs"] = json!({"cgs-sidecar": "ab".repeat(32)});
+            manifest["environment"] = environment;
+            manifest["unpackedMiB"] = size;
+        }))
+    };
+    let digest = "cd".repeat(32);
+    for (size, memory) in [
+        (1100, (4096, 8192)),
+        (100, (2048, 6144)),
+        (u32::MAX, (u32::MAX, u32::MAX)),
+    ] {
+        let image = open(json!(digest), json!(size)).unwrap();
+        assert_eq!(image.environment(), Some(digest.as_str()));
+        assert_eq!((image.min_memory(), image.default_memory()), memory);
+    }
+    assert!(open(json!(digest), Value::Null).is_err());
+    assert!(open(Value::Null, json!(1100)).is_err());
+    assert!(open(json!("ml\nreboot"), json!(1100)).is_err());
+}
+
+#[test]
 fn aml_runs_unless_the_command_line_disables_it() {
     for (command_line, runs_aml) in [
         ("console=ttyS0", true),
