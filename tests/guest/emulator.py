@@ -11,6 +11,7 @@ Environment variables:
     EMULATOR_CHIP       the simulated chip's directory. Without it, the image boots unmodified and has no device
     EMULATOR_SIMULATOR  the `simulated-guest` executable
     EMULATOR_BUSYBOX    a static BusyBox executable
+    EMULATOR_EXTRA      a directory to add as /emulator/extra. Its shell script `prepare` runs before `/init`
 """
 
 import base64
@@ -26,8 +27,9 @@ from sevsnpmeasure.sev_hashes import SevHashes
 
 QEMU = "qemu-system-x86_64"
 
-# The simulator accesses its callers' memory through /proc, which the image forbids with Yama.
-KERNEL_PARAMETERS = "rdinit=/emulator/start lsm=lockdown,capability,landlock"
+# The simulator accesses its callers' memory through /proc, which the image forbids with Yama. A guest with extra files
+# keeps Yama, and therefore gets no report after `cgs-init` has hardened the kernel.
+WITHOUT_YAMA = "lsm=lockdown,capability,landlock"
 
 START_SCRIPT = """#!/emulator/busybox sh
 set -e
@@ -39,6 +41,7 @@ $busybox mkfifo /emulator/ready
     --measurement {measurement} --host-data {host_data} >/emulator/ready &
 read -r line </emulator/ready
 $busybox ln -s /emulator/guest/sev-guest /dev/sev-guest
+[ ! -e /emulator/extra ] || . /emulator/extra/prepare
 exec /init
 """
 
@@ -85,7 +88,11 @@ def simulator_archive(arguments: list[str], chip: Path) -> bytes:
         "simulated-guest": Path(os.environ["EMULATOR_SIMULATOR"]).read_bytes(),
     }
     files |= {f"chip/{file.name}": file.read_bytes() for file in chip.iterdir()}
-    entries = [cpio_entry(name, stat.S_IFDIR | 0o755) for name in ("emulator", "emulator/chip")]
+    if extra := os.environ.get("EMULATOR_EXTRA"):
+        found = filter(Path.is_file, Path(extra).rglob("*"))
+        files |= {f"extra/{file.relative_to(extra)}": file.read_bytes() for file in found}
+    directories = sorted({"emulator" / parent for name in files for parent in Path(name).parents})
+    entries = [cpio_entry(str(name), stat.S_IFDIR | 0o755) for name in directories]
     entries += [cpio_entry(f"emulator/{name}", stat.S_IFREG | 0o755, content) for name, content in files.items()]
     return b"".join([*entries, cpio_entry("TRAILER!!!", 0)])
 
@@ -93,7 +100,10 @@ def simulator_archive(arguments: list[str], chip: Path) -> bytes:
 def add_simulator(arguments: list[str], chip: Path) -> dict[str, str]:
     """Returns new values for `-initrd` and `-append`."""
     initrd = padded(Path(value(arguments, "-initrd")).read_bytes()) + simulator_archive(arguments, chip)
-    return {"-initrd": anonymous_file(initrd), "-append": f"{value(arguments, '-append')} {KERNEL_PARAMETERS}"}
+    parameters = [value(arguments, "-append"), "rdinit=/emulator/start"]
+    if "EMULATOR_EXTRA" not in os.environ:
+        parameters.append(WITHOUT_YAMA)
+    return {"-initrd": anonymous_file(initrd), "-append": " ".join(parameters)}
 
 
 def anonymous_file(content: bytes) -> str:

@@ -11,6 +11,7 @@ from typing import Any
 from guest_vm import Launch, build_disk
 from programs import BackgroundProcess, wait_until
 
+REPOSITORY = Path(__file__).parents[2]
 BINARIES = Path(os.environ["CGS_BIN"]).parent
 IMAGES = Path(os.environ["CGS_GUEST_IMAGES"])
 EMULATOR = Path(__file__).with_name("emulator.py")
@@ -21,8 +22,8 @@ KDS_PORT = 8081
 # QEMU's user network leads from 10.0.2.2 to the host's loopback address.
 KDS_URL = f"http://10.0.2.2:{KDS_PORT}"
 MOCK_ENDORSEMENTS = {"snp_endorsements_servers": [{"type": "AMD", "url": KDS_URL}]}
-# Debug builds start slowly under emulation.
-SECONDS = 600
+# Debug builds and the job runner's large image start slowly under emulation.
+SECONDS = 1200
 
 
 def manifest(role: str, images: Path = IMAGES) -> Path:
@@ -86,14 +87,19 @@ class Service:
 
     def run(self, line: str, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
         """Runs cgs with the words of `line`, followed by `arguments`."""
+        return self.execute([BINARIES / "cgs", *line.split(), *arguments], SECONDS)
+
+    def execute(self, command: Sequence[str | Path], seconds: int) -> subprocess.CompletedProcess[str]:
+        """Runs a program that can call cgs with the members' profiles."""
+        variables = {"CGS_PROFILE_DIR": str(self.directory / "profiles"), "PATH": f"{BINARIES}:{os.environ['PATH']}"}
         return subprocess.run(
-            [BINARIES / "cgs", *line.split(), *arguments],
+            command,
             cwd=self.directory,
-            env=os.environ | {"CGS_PROFILE_DIR": str(self.directory / "profiles")},
+            env=os.environ | variables,
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=SECONDS,
+            timeout=seconds,
             check=False,
         )
 
@@ -104,6 +110,10 @@ class Service:
 
     def json(self, line: str, *arguments: str | Path) -> Any:  # noqa: ANN401
         return json.loads(self.cgs(f"--output json {line}", *arguments))
+
+    def binding(self, contract: str = "study") -> list[str]:
+        """Returns the options of `cgs deployment guest` that bind a clean room to this service."""
+        return ["--service-cert", str(self.directory / "service_cert.pem"), "--contract", contract]
 
     def write_node_disk(self, attestation: dict[str, Any]) -> Path:
         """Builds the data disk of a new service with the given `attestation` settings."""
@@ -130,6 +140,18 @@ class Service:
     def power_off(self) -> None:
         if self._guest:
             self._guest.power_off()
+
+
+def build_room_disk(
+    service: Service, directory: Path, settings: dict[str, str] | None = None, certificate: str = "service_cert.pem"
+) -> Path:
+    files = directory / "room"
+    shutil.copytree(service.directory / "data", files / "data")
+    shutil.copy(service.directory / certificate, files / "service_cert.pem")
+    usual = {"endpoints": [service.url], "contract": "study", "endorsements_servers": [f"AMD={KDS_URL}"]}
+    (files / "clean-room.json").write_text(json.dumps(usual | (settings or {})))
+    build_disk(files, directory / "room.img")
+    return directory / "room.img"
 
 
 def is_node_ready() -> bool:

@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 from machines import HOST_ADDRESS, IMAGES, MOCK_ENDORSEMENTS, Guest, Service, build_node_disk, manifest
-from ward_study import assert_clean_room_answers, binding, set_up_study
+from ward_study import assert_clean_room_answers, set_up_study
 
 OLD = f"{HOST_ADDRESS}:8080"
 NEW = f"{HOST_ADDRESS}:8082"
@@ -40,7 +40,7 @@ def test_successor_releases_an_earlier_deposit(service: Service, tmp_path: Path)
 
         study.url = f"https://{NEW}"
         (study.directory / "service_cert.pem").write_text(study.cgs("service certificate"))
-        study.cgs("deployment guest --policy new-policy.json", manifest("clean-room"), *binding(study))
+        study.cgs("deployment guest --policy new-policy.json", manifest("clean-room"), *study.binding())
         study.cgs("policy replace study --file new-policy.json --vote")
         assert_clean_room_answers(study, tmp_path)
     finally:

@@ -18,8 +18,8 @@ Planner = Callable[..., Launch]
 ROLES = {"node": "cgs-node", "clean-room": "cgs-sidecar"}
 
 
-def build(binaries: Path, directory: Path, umask: int = 0o022) -> None:
-    command = [os.environ["CGS_XTASK"], "dist", "--only", "guests"]
+def build(selection: str, binaries: Path, directory: Path, umask: int = 0o022) -> None:
+    command = [os.environ["CGS_XTASK"], "dist", "--only", selection]
     subprocess.run([*command, "--binary", binaries / "cgs", "--to", directory], umask=umask, check=True)
 
 
@@ -33,7 +33,7 @@ def plan(tmp_path: Path) -> Planner:
 
 
 def test_second_build_is_identical(tmp_path: Path) -> None:
-    build(BINARIES, tmp_path / "another/directory", umask=0o077)
+    build("guests", BINARIES, tmp_path / "another/directory", umask=0o077)
     assert (tmp_path / "another/directory/SHA256SUMS").read_text() == (IMAGES / "SHA256SUMS").read_text()
 
 
@@ -53,8 +53,8 @@ def test_measurement_changes_with_one_byte_of_the_program(plan: Planner, tmp_pat
         content[len(content) // 2] ^= 1
         (binaries / program).write_bytes(content)
         (binaries / program).chmod(0o755)
-    build(binaries, tmp_path / "images")
     for role in ROLES:
+        build(f"{role}-guest", binaries, tmp_path / "images")
         original, changed = (json.loads(manifest(role, images).read_text()) for images in (IMAGES, tmp_path / "images"))
         assert {field for field in original if original[field] != changed[field]} == {"initrd", "programs"}
         assert plan(role, tmp_path / "images").measurement != plan(role, IMAGES).measurement

@@ -1,13 +1,11 @@
 """A contract whose clean room counts patients by ward."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
 
-from guest_vm import build_disk
-from machines import KDS_URL, Guest, Service, manifest
+from machines import Guest, Service, build_room_disk, manifest
 
 PEOPLE = 600
 ANALYSIS = {
@@ -18,10 +16,6 @@ ANALYSIS = {
 }
 
 
-def binding(service: Service) -> list[str]:
-    return ["--service-cert", str(service.directory / "service_cert.pem"), "--contract", "study"]
-
-
 def set_up_study(service: Service) -> Service:
     """Sets up the contract `study` with a table, an analysis and the clean room image's policy."""
     directory = service.directory
@@ -29,7 +23,7 @@ def set_up_study(service: Service) -> Service:
     terms = ["--party", "ada", "--reviewer", "ada", "--recipient", "ada", "--budget", "privacy of people: 8"]
     service.cgs("contract create study --file study.json", *terms)
     service.cgs("contract propose study --vote")
-    service.cgs("deployment guest --policy policy.json", manifest("clean-room"), *binding(service))
+    service.cgs("deployment guest --policy policy.json", manifest("clean-room"), *service.binding())
     service.cgs("policy propose study --file policy.json --vote")
 
     rows = [f"p{number}@people.example,{'heart' if number % 3 else 'lungs'}\n" for number in range(PEOPLE)]
@@ -48,21 +42,9 @@ def set_up_study(service: Service) -> Service:
     return service
 
 
-def write_disk(
-    service: Service, directory: Path, settings: dict[str, str] | None = None, certificate: str = "service_cert.pem"
-) -> Path:
-    files = directory / "room"
-    shutil.copytree(service.directory / "data", files / "data")
-    shutil.copy(service.directory / certificate, files / "service_cert.pem")
-    usual = {"endpoints": [service.url], "contract": "study", "endorsements_servers": [f"AMD={KDS_URL}"]}
-    (files / "clean-room.json").write_text(json.dumps(usual | (settings or {})))
-    build_disk(files, directory / "room.img")
-    return directory / "room.img"
-
-
 def assert_clean_room_answers(study: Service, directory: Path) -> None:
     study.cgs("ask study wards")
-    room = Guest.boot("clean-room", write_disk(study, directory), binding(study))
+    room = Guest.boot("clean-room", build_room_disk(study, directory), study.binding())
     try:
         room.wait_until(lambda: bool(study.json("result list study")))
     finally:
