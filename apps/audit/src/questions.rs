@@ -111,11 +111,7 @@ pub(crate) fn describe_lease(
     let mut tx = Tx::new(base.state.clone());
     if let Some(why) = lease_inconsistency(&mut tx, (contract, &id), written, starts_run) {
         let mut description = Description::new(Kind::Question, format!("The lease on {name} is inconsistent."));
-        description.contradict(
-            &format!("lease on {name}"),
-            "a step that the previous lease allows",
-            why,
-        );
+        description.contradict(format!("lease on {name}"), "a step that the previous lease allows", why);
         return Some(description);
     }
     let lease = json(written?);

@@ -18,6 +18,7 @@ mod custody;
 mod deck;
 mod forgery;
 mod growth;
+mod leases;
 mod network;
 mod recovery;
 mod removals;

@@ -58,6 +58,7 @@ const UNGOVERNED_TABLES: [(&str, &[&str]); 6] = [
             "public:cgs.oidc_expiries",
             "public:cgs.oidc_retired_keys",
             "public:cgs.open_user_proposals",
+            "public:cgs.rejected_jobs",
             "public:contracts_execution_status",
             "public:documents",
             "public:oidc_issuer.tenantid_issuer_url",

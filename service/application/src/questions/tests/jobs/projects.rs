@@ -138,7 +138,7 @@ fn term_for_private_outputs_needs_current_nodes_and_rules() {
     let mut world = World::for_jobs();
     let [ada, birch] = world.owners();
     let results = json!({"reviewers": [ada], "needs": 1, "recipients": [{"id": birch, "idType": "member"}]});
-    let draft = json!({"data": "text", "terms": {"results": results, "privateOutputs": true}});
+    let draft = json!({"data": "text", "terms": {"parties": [ada, birch], "results": results, "privateOutputs": true}});
     let request = input("contractId", "new", "", draft.to_string().as_bytes());
     for (level, rules, refusal) in [
         (4, "features privateOutputs", Some("UpgradeIncomplete")),
@@ -147,7 +147,7 @@ fn term_for_private_outputs_needs_current_nodes_and_rules() {
     ] {
         world.switch_to_level(level);
         world.tx.put(CONSTITUTION, kv::UNIT_KEY.to_vec(), rules);
-        let written = put_contract(&mut world.tx, &member(ANALYST), (&request).into());
+        let written = put_contract(&mut world.tx, &member(&ada), (&request).into());
         assert_eq!(written.err().map(|why| why.code), refusal);
     }
 }
