@@ -1,0 +1,196 @@
+"""Outputs for one party (D66), with three owners and a real service, sidecar, runner and sandbox."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import pytest
+
+import tools
+from test_jobs import CONFLICT, FAILED, NOT_AS_EXPECTED, REFUSED, Consortium, paused_script
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+OWNERS = ("ada", "birch", "cedar")
+INPUTS = " ".join(f"--input {owner}/{owner}" for owner in OWNERS)
+TERMS = " ".join(f"--party {owner} --reviewer {owner}" for owner in OWNERS)
+TERMS += " --recipient ada --recipient birch --first-reviewer ada"
+POLICY = {
+    "x-ms-sevsnpvm-hostdata": ["73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"],
+    "x-ms-sevsnpvm-is-debuggable": [False],
+}
+TRAIN = """\
+import cgs_job, os, signal
+from fitting import fit
+mode = cgs_job.parameters.get("mode")
+if mode == "paused":
+    os.kill(os.getpid(), signal.SIGSTOP)
+(cgs_job.outputs / "metrics.txt").write_text("0.9")
+(cgs_job.outputs / "model.txt").write_text(fit(cgs_job.inputs) * (100 if mode == "large" else 1))
+"""
+FITTING = "def fit(inputs):\n    return ''.join(path.read_text() for path in sorted(inputs.values()))\n"
+MODEL = "".join(f"secret row of {owner}\n" for owner in OWNERS)
+
+
+@dataclass
+class Study(Consortium):
+    """The contract `study`, in which birch reviews last."""
+
+    room: int = 0
+    """The process ID of `cgs room run`."""
+
+    def accept(self, proposing: str) -> None:
+        """Has ada make a proposal, and all parties accept it."""
+        self.ada(f"{proposing} --vote")
+        for member in OWNERS[1:]:
+            self.call(member, "proposal show")
+            self.call(member, "proposal vote --accept")
+
+    def sign(self, name: str, options: str, author: str = "birch") -> None:
+        """Proposes the project as a job, and has every owner approve it."""
+        self.call(author, propose(name, options))
+        for owner in OWNERS:
+            self.call(owner, f"job approve study {name} --unread")
+
+    def assert_hidden(self, member: str, words: str, name: str) -> str:
+        """Unpacks an output into the directory `name`, checks that it has no model, and returns what was printed."""
+        shown = self.call(member, f"{words} --to {name}").stdout
+        files = {file.name: file.read_text() for file in (self.directory / name).rglob("*.*")}
+        assert sorted(files) == ["metrics.txt", "run.json", "stderr.txt", "stdout.txt"]
+        assert "secret row" not in shown + "".join(files.values())
+        return shown
+
+
+def propose(name: str, options: str, contract: str = "study") -> str:
+    """Returns the command that proposes the project. `options` starts with the model's recipient and size."""
+    return f"job propose {contract} project --main train.py --name {name} {INPUTS} --private-output model.txt={options}"
+
+
+@pytest.fixture(scope="module")
+def study(installed: tools.Installed, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Study]:
+    """Runs one service and one runner for all tests."""
+    assert installed.python.exists()
+    directory = tmp_path_factory.mktemp("private")
+    for name in ("project", "data", "outputs"):
+        (directory / name).mkdir()
+    (directory / "project/train.py").write_text(TRAIN)
+    (directory / "project/fitting.py").write_text(FITTING)
+    (directory / "study.md").write_text("Birch receives a model.\n")
+    (directory / "policy.json").write_text(json.dumps(POLICY))
+    with tools.trial([f"--secret={owner}/unused=0" for owner in OWNERS], directory) as trial:
+        study = Study(trial, directory)
+        study.ada(f"contract create study --file study.md {TERMS} --allow-private-outputs")
+        study.accept("contract propose study --policy policy.json")
+        for owner in OWNERS:
+            (directory / f"{owner}.txt").write_text(f"secret row of {owner}\n")
+            study.call(owner, f"data provide study {owner}.txt --to data")
+        evidence = tools.REPOSITORY / "tests/data/attestation/caci/encryption/attestation.json"
+        words: list[str | Path] = [tools.CGS, "--profile", "ada", "room", "run", "study", "--jobs", "--port", "0"]
+        words += ["--attestation-report", evidence, "--data-dir", "data"]
+        room = tools.start([*words, "--work-dir", "work", "--output-dir", "outputs"], directory, trial.settings)
+        study.room = room.pid
+        try:
+            yield study
+        finally:
+            room.terminate()
+            room.communicate(timeout=tools.LIMIT)
+
+
+def test_private_output_needs_the_term_a_last_reviewer_and_a_fitting_store(study: Study) -> None:
+    assert "private outputs" in study.birch("contract show study")
+    study.ada(f"contract create plain --file study.md {TERMS}")
+    study.accept("contract propose plain")
+    assert "--allow-private-outputs" in study.birch(propose("refused", "birch:1KiB", "plain"), REFUSED)
+    assert "first reviewer" in study.ada(propose("refused", "ada:1KiB"), REFUSED)
+    assert "a recipient of the contract" in study.call("cedar", propose("refused", "cedar:1KiB"), REFUSED).stderr
+    assert "cgs job key study" in study.ada(propose("refused", "birch:1KiB"), REFUSED)
+    assert "--store host" in study.birch(propose("refused", "birch:1MiB"), REFUSED)
+    assert "refused" not in study.ada("user-document list")
+
+
+def test_recipient_cannot_sign_a_job_with_another_key(study: Study) -> None:
+    swapped = propose("swapped", f"birch:1KiB:{study.ada('job key study').strip()}")
+    assert "OutputKeyMismatch" in study.birch(swapped, CONFLICT)
+    study.ada(swapped)
+    study.birch("job show study swapped")
+    study.birch("user-document show study.swapped.job-1")
+    for words in ("job approve study swapped", "user-document vote study.swapped.job-1 --accept"):
+        assert "OutputKeyMismatch" in study.birch(words, CONFLICT)
+    study.birch("job approve study swapped --reject")
+
+
+def test_only_the_recipient_gets_the_model_after_all_others_approve(study: Study) -> None:
+    birch = study.birch
+    study.sign("train", "birch:1KiB")
+    run = birch("job run study train --wait").strip()
+    review = f"result review study {run}"
+    for reviewer in ("cedar", "ada"):
+        assert "ResultNotApproved" in birch(review, REFUSED)
+        shown = study.assert_hidden(reviewer, f"{review} --approve", reviewer)
+        assert "You cannot read the private output model.txt" in shown
+    birch(f"{review} --approve")
+    birch(f"result open study {run} --to received")
+    assert (study.directory / "received/outputs/model.txt").read_text() == MODEL
+    study.assert_hidden("ada", f"result open study {run}", "released")
+
+    export = f"job statement study {run} model.txt --file statement.json"
+    assert "only its recipient" in study.ada(export, FAILED)
+    assert "DID NOT READ" not in study.ada(export.replace("model", "metrics"))
+    birch(export)
+    verify = "receipt verify statement.json --output-file received/outputs/model.txt --script"
+    assert "DID NOT READ" in birch(f"{verify} project")
+    assert "fitting.py" in birch(f"{verify} project/train.py", NOT_AS_EXPECTED)
+    (study.directory / "project/fitting.py").write_text(FITTING + "# changed\n")
+    assert "fitting.py" in birch(f"{verify} project", NOT_AS_EXPECTED)
+
+
+def test_recipient_with_the_stored_archive_needs_the_approvals_and_its_previous_key(study: Study) -> None:
+    birch = study.birch
+    key = birch("job key study").strip()
+    study.sign("stored", f"birch:2MiB:{key} --store host --runs 2", author="ada")
+    runs = [birch("job run study stored --wait").strip() for _ in range(2)]
+    rejected, approved = (f"study {run} {next(study.directory.glob(f'outputs/{run}.*'))}" for run in runs)
+
+    study.assert_hidden("cedar", f"result review {rejected} --approve", "first")
+    birch(f"result approve study {runs[0]} --unread")
+    assert "ResultNotApproved" in birch(f"result review {rejected} --to nothing", REFUSED)
+    study.ada(f"result reject study {runs[0]} --reason overfitted")
+    assert "key has been deleted" in birch(f"result open {rejected} --to nothing", FAILED)
+    assert not (study.directory / "nothing").exists()
+
+    for owner in OWNERS:
+        study.call(owner, f"result approve study {runs[1]} --unread")
+    birch("member renew")
+    assert birch("job key study").strip() != key
+    birch(f"result open {approved} --to renewed")
+    assert (study.directory / "renewed/outputs/model.txt").read_text() == MODEL
+
+
+def test_oversized_model_is_left_out(study: Study) -> None:
+    study.sign("large", "birch:1KiB --parameter mode=large,small")
+    run = study.birch("job run study large --set mode=large --wait").strip()
+    for member in ("ada", "cedar", "birch"):
+        shown = study.assert_hidden(member, f"result review study {run} --approve", f"large-{member}")
+        assert "exceeds its 1 KiB" in shown
+
+
+def test_recipient_that_becomes_a_first_reviewer_during_the_run_gets_nothing(study: Study) -> None:
+    """Changes the terms for good, so this test must be the last."""
+    study.sign("paused", "birch:1KiB --parameter mode=paused,small")
+    run = study.birch("job run study paused --set mode=paused").strip()
+    script = paused_script(study.room)
+    study.accept("contract extend study --first-reviewer birch")
+    with suppress(ProcessLookupError):
+        os.kill(script, signal.SIGCONT)
+    # The runner handles one run at a time, so it has finished with the first run once it has answered another.
+    study.ada("job propose study project/fitting.py --input ada/ada")
+    study.ada("job approve study fitting")
+    study.ada("job run study fitting --wait")
+    assert "has no output" in study.birch(f"result review study {run}", REFUSED)
