@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import json
+import os
 import re
 import shlex
 import shutil
@@ -24,6 +25,18 @@ people = pd.read_csv("patients.csv").merge(pd.read_csv("claims.csv")).query("age
 features = people[["age", "stays", "refills", "visits"]].assign(Intercept=1)
 print(json.dumps(sm.Logit(people["readmitted"], features).fit(disp=False).params.to_dict()))
 """
+PLAIN_TRAINING = """
+import json, pandas as pd, xgboost
+people = pd.read_csv("patients.csv").merge(pd.read_csv("claims.csv"))
+test = people.sample(frac=0.25, random_state=0)
+training = people.drop(test.index)
+features = ["age", "stays", "refills", "visits"]
+plain = xgboost.XGBClassifier(n_estimators=60, max_depth=3, learning_rate=0.1, min_child_weight=5, n_jobs=1)
+plain.fit(training[features], training["readmitted"])
+received = xgboost.Booster({"nthread": 1}, model_file="result/outputs/model.json")
+columns = test["readmitted"], plain.predict_proba(test[features])[:, 1], received.inplace_predict(test[features])
+print(json.dumps([column.tolist() for column in columns]))
+"""
 
 
 def blocks(fence: str) -> list[str]:
@@ -36,9 +49,14 @@ def read_rows(file: Path) -> list[dict[str, str]]:
     return list(csv.DictReader(file.read_text().splitlines()))
 
 
-def run_example(name: str, directory: Path) -> tuple[Path, str]:
+def read_outputs(result: Path) -> dict[str, bytes]:
+    """Returns the output files of an unpacked result."""
+    return {file.name: file.read_bytes() for file in (result / "outputs").iterdir()}
+
+
+def run_example(name: str, directory: Path, *arguments: str) -> tuple[Path, str]:
     """Runs an example, and returns its working directory and its output."""
-    output = tools.run([EXAMPLES / name / "run.sh"], directory, {"TMPDIR": str(directory)})
+    output = tools.run([EXAMPLES / name / "run.sh", *arguments], directory, {"TMPDIR": str(directory)})
     [result] = directory.glob("*/result")
     return result.parent, output
 
@@ -97,3 +115,36 @@ def test_overlap_report_leaves_out_small_groups(tmp_path: Path) -> None:
     reported = {(row["ward"], row["plan"]): int(row["people"]) for row in rows}
     assert reported == {group: count for group, count in counts.items() if count >= 20}
     assert "a minimum group size of 1 was refused" in output
+
+
+@pytest.mark.usefixtures("installed")
+def test_training_equals_plain_xgboost_and_only_the_insurer_gets_the_model(tmp_path: Path) -> None:
+    directory, _ = run_example("training", tmp_path)
+    labels, risks, received = json.loads(tools.run([tools.ml_python(), "-c", PLAIN_TRAINING], directory))
+    assert received == pytest.approx(risks, abs=1e-6)
+    people = list(zip(labels, risks, strict=True))
+    pairs = [(high, low) for label, high in people if label for other, low in people if not other]
+    auc = sum((high > low) + (high == low) / 2 for high, low in pairs) / len(pairs)
+    brier = sum((label - risk) ** 2 for label, risk in people) / len(people)
+
+    reviewed = read_outputs(directory / "ada-review")
+    assert sorted(reviewed) == ["metrics.json", "roc.png"]
+    assert json.loads(reviewed["metrics.json"]) == {"auc": round(auc, 3), "brier": round(brier, 3)}
+    assert reviewed["roc.png"].startswith(b"\x89PNG")
+    assert reviewed.items() < read_outputs(directory / "result").items()
+    assert read_outputs(directory / "ada-result") == reviewed
+    assert not any(b"split_conditions" in file.read_bytes() for file in directory.glob("ada-*/**/*.*"))
+    assert (directory / "result/stderr.txt").read_text() == ""
+
+
+@pytest.mark.usefixtures("installed")
+def test_onnx_scoring_gives_the_same_files_when_tried_and_run(tmp_path: Path) -> None:
+    directory, _ = run_example("scoring", tmp_path, os.environ["CGS_ONNX_MODEL"])
+    assert read_outputs(directory / "result") == read_outputs(directory / "tried")
+    reviewed = read_outputs(directory / "ada-review")
+    assert sorted(reviewed) == ["topics.csv", "topics.png"]
+    assert reviewed["topics.png"].startswith(b"\x89PNG")
+    # Each message's ID starts with the topic of its template.
+    scores = read_rows(directory / "result/outputs/scores.csv")
+    assert len(scores) == 36 and sum(row["message"].startswith(row["topic"]) for row in scores) >= 32
+    assert (directory / "result/stderr.txt").read_text() == ""

@@ -17,7 +17,7 @@ const RERUN_COMMAND: &str = "cargo xtask lint";
 const REFERENCE_SCRIPT: &str = "packages/reference.py";
 
 /// The mypy runs, as (working directory, arguments, directory of additional modules to import).
-const MYPY_TARGETS: [(&str, &[&str], &str); 10] = [
+const MYPY_TARGETS: [(&str, &[&str], &str); 12] = [
     ("packages/python", &["src"], ""),
     // Ignore missing imports, because the dependencies of the query engine and the examples are not installed in this
     // environment.
@@ -31,7 +31,14 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 10] = [
         &["--ignore-missing-imports", "src"],
         "packages/python/src",
     ),
-    ("examples/jobs", &["--ignore-missing-imports", "."], ""),
+    (
+        "examples/jobs",
+        &["--ignore-missing-imports", "--exclude", "training/", "."],
+        "",
+    ),
+    // This example is checked separately, because `regression` also has a module called `train`.
+    ("examples/jobs/training", &["--ignore-missing-imports", "."], ""),
+    ("tests/workloads", &["--ignore-missing-imports", "."], ""),
     (
         "bench",
         &["--ignore-missing-imports", "answers.py", "jobs.py"],
@@ -76,6 +83,7 @@ pub(crate) fn check(report: &mut Report, python: &Path) -> Result<()> {
         "packages",
         "examples",
         "tests/packages",
+        "tests/workloads",
         "bench/answers.py",
         "bench/jobs.py",
     ];

@@ -27,6 +27,12 @@ pub(crate) const MINIO_VARIABLE: &str = "CGS_MINIO";
 /// The npm package of Microsoft's emulator of Azure Blob Storage.
 const AZURITE: &str = "azurite@3.35.0";
 
+/// The PyPI package of Hugging Face's client.
+const HUB_CLIENT: &str = "huggingface_hub==2.8.0";
+
+/// The name of the model that `examples/jobs/scoring` uses, followed by its files.
+const ONNX_MODEL: [&str; 3] = ["Xenova/all-MiniLM-L6-v2", "tokenizer.json", "onnx/model.onnx"];
+
 /// An external program or library that some tests need.
 pub(crate) struct Tool {
     /// Environment variable that passes the tool's path to the tests.
@@ -37,7 +43,7 @@ pub(crate) struct Tool {
     pub(crate) find: fn(&str) -> Result<PathBuf>,
 }
 
-pub(crate) static TOOLS: [Tool; 13] = [
+pub(crate) static TOOLS: [Tool; 14] = [
     Tool {
         variable: chromium::VARIABLE,
         name: "Chromium",
@@ -105,6 +111,11 @@ pub(crate) static TOOLS: [Tool; 13] = [
         variable: "CGS_AZURITE",
         name: "Azurite",
         find: |variable| provide(variable, || npm_package("azurite", AZURITE)),
+    },
+    Tool {
+        variable: "CGS_ONNX_MODEL",
+        name: "an ONNX model",
+        find: |variable| provide(variable, onnx_model),
     },
 ];
 
@@ -191,6 +202,20 @@ pub(crate) fn minio(variable: &str) -> Result<PathBuf> {
 pub(crate) fn actionlint() -> Result<PathBuf> {
     let install = || Ok(conda_packages("actionlint", &["actionlint=1"])?.join("bin/actionlint"));
     provide("CGS_ACTIONLINT", install)
+}
+
+/// Downloads [`ONNX_MODEL`], and returns the model's directory.
+fn onnx_model() -> Result<PathBuf> {
+    let directory = target().join("onnx-model");
+    let model = directory.join("model");
+    install_once(&directory, &ONNX_MODEL.join("\n"), || {
+        python::make_environment(&directory)?;
+        succeed(python::pip_install(&directory.join("bin/python")).arg(HUB_CLIENT))?;
+        let mut download = Command::new(directory.join("bin/hf"));
+        download.args(["download", "--quiet"]).args(ONNX_MODEL);
+        succeed(download.arg("--local-dir").arg(&model))
+    })?;
+    Ok(model)
 }
 
 /// Installs an npm package in `target/NAME`, and returns that directory, which contains `node_modules`.

@@ -22,7 +22,7 @@ cgs --profile birch result open trial "$run" --to result
 
 # Birch can prove which code and which data produced the model.
 cgs --profile birch job statement trial "$run" model.json --file statement.json
-cgs receipt verify statement.json --output-file result/outputs/model.json
+cgs receipt verify statement.json --script project --output-file result/outputs/model.json
 
 cat result/outputs/metrics.json
 ls "$PWD/ada-result/outputs" "$PWD/result/outputs"

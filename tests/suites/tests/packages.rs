@@ -6,8 +6,14 @@ use std::process::Command;
 use suites::{Result, cgs_binary, python, repository, run};
 
 fn test(script: &str) -> Result<()> {
+    test_matching(script, "")
+}
+
+/// Runs the tests that a pytest `-k` expression selects. An empty expression selects all of them.
+fn test_matching(script: &str, expression: &str) -> Result<()> {
     let mut command = Command::new(python());
     command.args(["-m", "pytest", "-q", "--tb=short", "-rs", "-p", "no:cacheprovider"]);
+    command.args(["-k", expression]);
     command
         .env("CGS_BIN", cgs_binary())
         // Do not load other packages' pytest plugins, which would only slow the run down.
@@ -115,14 +121,40 @@ fn members_use_jobs_from_python() -> Result<()> {
 #[test]
 #[ignore = "needs bubblewrap, a working job sandbox"]
 fn job_runner_passes_its_tests_tutorial_and_examples() -> Result<()> {
-    test("test_job_examples.py")
+    test_matching("test_job_examples.py", "not onnx")
+}
+
+#[test]
+#[ignore = "needs bubblewrap, a working job sandbox, an ONNX model"]
+fn scoring_example_gives_the_same_files_when_tried_and_run() -> Result<()> {
+    test_matching("test_job_examples.py", "onnx")
+}
+
+#[test]
+#[ignore = "needs bubblewrap, a working job sandbox"]
+fn projects_run_as_they_were_tried() -> Result<()> {
+    test("test_job_projects.py")
+}
+
+#[test]
+#[ignore = "needs bubblewrap, a working job sandbox"]
+fn d66_private_outputs_reach_only_their_recipient() -> Result<()> {
+    test("test_private_outputs.py")
+}
+
+/// Runs `tests/workloads`. PyTorch is a download of several gigabytes, so only `cargo xtask seeds` includes it.
+#[test]
+#[ignore = "needs bubblewrap, a working job sandbox"]
+fn public_workloads_run_as_jobs() -> Result<()> {
+    let expression = std::env::var_os("EVERY_WORKLOAD").map_or("not pytorch", |_| "");
+    test_matching("test_job_workloads.py", expression)
 }
 
 #[test]
 fn every_test_script_is_run() -> Result<()> {
     for entry in std::fs::read_dir(repository().join("tests/packages"))? {
         let name = entry?.file_name().display().to_string();
-        let is_run = include_str!("packages.rs").contains(&format!("test({name:?})"));
+        let is_run = include_str!("packages.rs").contains(&format!("({name:?}"));
         assert!(is_run || !name.starts_with("test_"), "no test runs {name}");
     }
     Ok(())

@@ -81,6 +81,7 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("tests/data/agent-api.txt", &["agent::"]),
     ("tests/data/member-removed.tar.xz", &["recompute::"]),
     ("tests/data/released/", &["recompute::"]),
+    ("tests/workloads/", &["packages::public_workloads_"]),
     ("tools/audit/", &["recompute::"]),
 ];
 
