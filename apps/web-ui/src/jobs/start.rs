@@ -159,7 +159,12 @@ impl<'a> StartPage<'a> {
         facts.retain(|fact| {
             matches!(
                 fact.kind,
-                FactKind::Input | FactKind::CodeInput | FactKind::Expiry | FactKind::Reviewers | FactKind::Recipients
+                FactKind::Input
+                    | FactKind::CodeInput
+                    | FactKind::Expiry
+                    | FactKind::Reviewers
+                    | FactKind::Recipients
+                    | FactKind::PrivateOutput
             )
         });
         let versions = versions?;

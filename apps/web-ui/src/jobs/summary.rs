@@ -1,7 +1,7 @@
 //! Describes a job for its headline, for a list row and in full.
 
 use askama::{Template, filters::Safe};
-use workflows::jobs::{ApprovalFacts, FactKind, JobDefinition, JobVersion, VersionState, Warning};
+use workflows::jobs::{ApprovalFacts, Fact, FactKind, JobDefinition, JobVersion, VersionState, Warning};
 
 use super::{listing, urls};
 use crate::{
@@ -116,6 +116,13 @@ impl JobDetails<'_> {
         let mut warnings: Vec<_> = all.filter(|warning| warning.kind.is_general() == is_general).collect();
         warnings.sort_by_key(|warning| !warning.kind.is_prominent());
         warnings
+    }
+
+    /// The placement is listed separately, because a signature on the job does not cover it.
+    fn facts(&self, is_placement: bool) -> Vec<&Fact> {
+        let all = self.facts.facts.iter();
+        all.filter(|fact| (fact.kind == FactKind::Placement) == is_placement)
+            .collect()
     }
 
     /// Describes the script's language and length.
