@@ -43,10 +43,15 @@ def test_stopped_run_leaves_no_input_and_no_result(setup, monkeypatch, caplog, c
     assert (setup.fake.answers, list((setup.directory / "run").iterdir())) == ({}, [])
 
 
-def test_short_outage_does_not_stop_the_script(setup, monkeypatch):
+def faulty(_question):
+    raise Refused("ServiceAnswerInvalid", "The response is damaged", 502)
+
+
+@pytest.mark.parametrize("renew", [unreachable, faulty])
+def test_short_outage_does_not_stop_the_script(setup, monkeypatch, renew):
     setup.approve("import time\ntime.sleep(0.6)")
     run = setup.fake.ask(NAME)
-    while_executing(monkeypatch, lambda: monkeypatch.setattr(Question, "renew", unreachable))
+    while_executing(monkeypatch, lambda: monkeypatch.setattr(Question, "renew", renew))
     setup.serve()
     assert setup.manifest(run)["outcome"] == "succeeded"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from contextlib import suppress
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Self
 
 from cgs import CgsError, Refused
@@ -63,9 +64,10 @@ class Lease:
         while not self._ended.wait(RENEWAL_SECONDS):
             try:
                 self._question.renew()
-            except Refused as why:
-                self._refusal = why
-                return
-            except CgsError:
-                continue
-            self._confirmed = time.monotonic()
+            except CgsError as why:
+                # A server error says nothing about consent, so it counts as an outage.
+                if isinstance(why, Refused) and (why.status or 0) < HTTPStatus.INTERNAL_SERVER_ERROR:
+                    self._refusal = why
+                    return
+            else:
+                self._confirmed = time.monotonic()
