@@ -5,6 +5,7 @@ Neither a pod nor an ordinary user can create a cgroup, so the kernel cannot add
 
 import contextlib
 import os
+import re
 import socket
 import threading
 from dataclasses import dataclass
@@ -18,6 +19,8 @@ from .sandbox import MAX_DESCRIPTORS, ProcessTree
 MAX_SHARING = 4
 
 _PROC = Path("/proc")
+# A process chooses its name, but the kernel escapes line feeds in it.
+_FIELD = re.compile(rb"\n(Threads|FDSize|RssAnon|VmSwap|VmPTE|Pss_Anon|SwapPss):\s+(\d+)")
 _PIPE_BYTES = 16 * os.sysconf("SC_PAGE_SIZE")
 
 
@@ -44,6 +47,8 @@ class UsageMonitor:
         self._scratch = scratch
         self._limits = limits
         self._namespace = (_PROC / f"{tree.init}/ns/pid").readlink() if tree.is_sandboxed else None
+        self._has_proc = (_PROC / "self/status").exists()
+        self._present: set[tuple[str, int]] = set()
         self._unrelated: set[tuple[str, int]] = set()
         self._measurement: threading.Thread | None = None
         self._memory_exceeded = False
@@ -62,12 +67,14 @@ class UsageMonitor:
         return Outcome.SCRATCH_LIMIT if self._exceeds_scratch() else None
 
     def _pids(self) -> list[str]:
-        if not (_PROC / "self/status").exists():
+        if not self._has_proc:
             return []
         # A reused process ID gets a new inode number.
         with os.scandir(_PROC) as entries:
             present = {(entry.name, entry.inode()) for entry in entries if entry.name.isdigit()}
-        self._unrelated = {key for key in present if key in self._unrelated or not self._belongs_to_script(key[0])}
+        self._unrelated &= present
+        self._unrelated |= {key for key in present - self._present if not self._belongs_to_script(key[0])}
+        self._present = present
         return [pid for pid, _ in present - self._unrelated]
 
     def _belongs_to_script(self, pid: str) -> bool:
@@ -151,10 +158,9 @@ def _proportional_bytes(process: _Process) -> int:
 
 
 def _read_numbers(path: Path) -> dict[str, int]:
-    """Reads the numeric fields of a /proc file. The result is empty if the process has gone."""
+    """Reads the needed fields of a /proc file. The result is empty if the process has gone."""
     try:
-        # Not `splitlines`: a process can put a carriage return into its name, whereas the kernel escapes line feeds.
-        lines = [line.split() for line in path.read_bytes().split(b"\n")]
+        with path.open("rb", buffering=0) as file:
+            return {name.decode(): int(value) for name, value in _FIELD.findall(file.readall())}
     except (FileNotFoundError, ProcessLookupError):
         return {}
-    return {words[0][:-1].decode(): int(words[1]) for words in lines if len(words) > 1 and words[1].isdigit()}
