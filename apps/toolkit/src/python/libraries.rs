@@ -29,6 +29,9 @@ const MAX_ERROR_OUTPUT_BYTES: usize = 2000;
 /// The highest minor version of Python 3 that is looked for by name if `python3` is too old.
 const NEWEST_PYTHON: u8 = 14;
 const LOG: &str = "install.log";
+/// A sandbox cannot cache bytecode. pip would also compile the packages' tests, which takes much of its time.
+const COMPILE_MODULES: &str =
+    "import compileall, re, sys; compileall.compile_dir(sys.prefix, quiet=2, rx=re.compile('site-packages/.*/tests/'))";
 
 /// The third-party libraries that a workload needs.
 #[derive(Debug, Clone)]
@@ -216,7 +219,7 @@ impl Libraries {
         fs::write(&requirements, self.requirements.as_bytes()).map_err(CliError::file(&requirements))?;
         let mut install = Command::new(folder.join("bin/python3"));
         install
-            .args(["-I", "-m", "pip", "install"])
+            .args(["-I", "-m", "pip", "install", "--no-compile"])
             .args(["--disable-pip-version-check", "--no-input", "--no-cache-dir"])
             .args(["--only-binary", ":all:", "--require-hashes", "--requirement"])
             .arg(&requirements);
@@ -240,6 +243,9 @@ impl Libraries {
             remove.args(["-I", "-m", "pip", "uninstall", "--yes"]).args(installers);
             run(remove, folder, "check the directory's permissions", || work.check())?;
         }
+        let mut compile = Command::new(folder.join("bin/python3"));
+        compile.args(["-I", "-c", COMPILE_MODULES]);
+        run(compile, folder, "check the free disk space", || work.check())?;
         // Under root, a job's script runs as another user, which must be able to read the libraries.
         let mut publish = Command::new("chmod");
         publish.args(["-R", "go+rX"]).arg(folder);
