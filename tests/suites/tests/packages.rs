@@ -93,6 +93,11 @@ fn question_is_charged_and_answered_once() -> Result<()> {
 }
 
 #[test]
+fn workloads_claim_runs_where_leases_are_available() -> Result<()> {
+    test("test_leases.py")
+}
+
+#[test]
 fn packages_install_from_files_and_git_url() -> Result<()> {
     test("test_install.py")
 }
