@@ -28,7 +28,13 @@ def select(run_script, tmp_path, request):
     ],
 )
 def test_parts_have_one_view_with_their_partitions(select, kind, first, second):
-    files = {"_SUCCESS": "", f"ward=007/[0].{kind}": first, f"ward=8/0.{kind}": second, "ward=8/.0.crc": "x"}
+    files = {
+        "_SUCCESS": "",
+        "desktop.ini": "x",
+        f"ward=007/[0].{kind}": first,
+        f"ward=8/0.{kind}": second,
+        "ward=8/.0.crc": "x",
+    }
     rows, log = select(kind, files, "SELECT id, cost::DOUBLE, ward FROM claims ORDER BY id")
     assert rows == ["b,0.5,8", "longest,1.0,007"], log
 

@@ -1,11 +1,15 @@
 """Runs of `job_2`: several files, directories, environments and private outputs."""
 
+import errno
 import json
+import os
 
 import pytest
+from cgs import CleanRoom, NotFound
 from job_documents import BIRCH, NAME
 from test_staging import archive_of
 
+from cgs_jobs import staging
 from cgs_jobs.libraries import Libraries
 from cgs_jobs.model import OutputFile
 
@@ -28,9 +32,9 @@ def run_project(setup):
 
 def test_script_imports_its_files_as_reviewers_read_them(setup):
     # In UTF-7, +AAo- is a line feed.
-    files = {"lib/__init__.py": "", "lib/a.py": "# coding: utf-7\nx = 1 #+AAo-x = 2\n", "size.txt": "3"}
+    files = {"lib/__init__.py": "", "lib/a.py": "# coding: utf-7\nx = 1 #+AAo-x = 2\n", "size.txt": "#coding=ICD"}
     approve_project(setup, "from lib.a import x\nprint(x, open('size.txt').read())", files=files)
-    assert setup.archive(run_project(setup))["stdout.txt"] == b"1 3\n"
+    assert setup.archive(run_project(setup))["stdout.txt"] == b"1 #coding=ICD\n"
 
 
 @pytest.mark.parametrize("path", ["../a.py", "/a.py", "outputs/a", "main.py", "json.py", "pandas.py"])
@@ -60,6 +64,32 @@ def test_invalid_archive_is_reported_to_the_reviewers(setup):
     approve_project(setup, "pass")["inputs"]["patients"]["format"] = "tar"
     record = json.loads(setup.archive(run_project(setup))["run.json"])
     assert record["outcome"] == "runner_error" and "patients cannot be unpacked" in record["notes"][0]
+
+
+@pytest.mark.parametrize(("number", "code"), [(errno.ENOSPC, "SpaceMissing"), (errno.ENOMEM, None)])
+def test_log_never_gives_the_name_of_a_file_in_an_input(setup, monkeypatch, caplog, number, code):
+    def fail(_data, file, _checkpoint):
+        raise OSError(number, os.strerror(number), str(file))
+
+    monkeypatch.setattr(staging, "stage_file", fail)
+    setup.replace_patients(archive_of("scans/diagnosis"))
+    approve_project(setup, "pass")["inputs"]["patients"]["format"] = "tar"
+    run = run_project(setup)
+    assert run in caplog.text and "diagnosis" not in caplog.text
+    assert setup.fake.obstacles.get(run) == code
+
+
+def test_runner_without_the_file_leaves_the_run_to_another(setup, monkeypatch, tmp_path):
+    def missing(*_arguments, **_options):
+        raise NotFound("DataNotFound", "No such file", 404)
+
+    approve_project(setup, "pass")
+    with monkeypatch.context() as patch:
+        patch.setattr(CleanRoom, "open", missing)
+        run = run_project(setup)
+    assert setup.fake.obstacles == {run: "DataMissing"}
+    setup.serve(libraries=LIBRARIES, directory=tmp_path / "second")
+    assert setup.manifest(run)["outcome"] == "succeeded"
 
 
 def test_reviewers_learn_neither_content_nor_size_of_a_private_output(setup):

@@ -29,6 +29,7 @@ def archive_of(*names, **attributes):
         (["./", "./a/b"], ["a", "a/b"]),
         (["a/b", "c"], ["a", "a/b", "c"]),
         (["a"], ["a"]),
+        (["year=1/a"], ["year=1", "year=1/a"]),
         (["m/" + "é" * 100], ["é" * 100]),
     ],
 )
@@ -46,6 +47,7 @@ INVALID = {
     "symbolic link": archive_of("m/secret", type=tarfile.SYMTYPE),
     "hard link": archive_of("m/secret", type=tarfile.LNKTYPE),
     "sparse": archive_of("m/secret", pax_headers={"GNU.sparse.map": "0,1", "GNU.sparse.size": "99999"}),
+    "invalid number": archive_of("m/a", pax_headers={"GNU.sparse.map": "secret"}),
     "huge header": archive_of("m/secret", pax_headers={"comment": "x" * 10_000}),
     "long name": archive_of("m/secret" + "x" * 255),
     "repeated": archive_of("m/secret", "m/secret"),

@@ -132,6 +132,7 @@ def parse_script(job: Mapping[str, Any], name: str = "script") -> Script:
     files = job.get("files", {})
     require(isinstance(files, dict) and len(files) < MAX_SOURCE_FILES, f"a job has at most {MAX_SOURCE_FILES} files")
     main = text(job.get("main"), "main", FILE_NAME) if files or job.get("main") is not None else None
+    require(job["kind"] == "sql" or main is None or main.endswith(".py"), "main must end in .py")
     for path, content in files.items():
         require(text(path, "the path of a file", SOURCE_PATH) != main, f"{path} would replace the script")
         require(isinstance(content, str), f"{path} must be text")

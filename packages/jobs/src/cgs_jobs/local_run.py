@@ -15,7 +15,7 @@ from typing import IO, Any, BinaryIO, cast
 from .execution import INPUT_NAME, execute
 from .job import parse_script
 from .local_check import add_environment_option, installed_modules
-from .model import MIB, Limits, Outcome, RunRecord, Script, is_directory_format
+from .model import KIB, MIB, Limits, Outcome, RunRecord, Script, is_directory_format
 from .private_outputs import HEADER_BYTES, PrivateOutput
 from .sandbox import Sandbox, SandboxError
 from .self_test import open_sandbox
@@ -135,6 +135,11 @@ def _read_inputs(options: Sequence[str], unpacked: Path, is_project: bool) -> di
         if path.is_dir() and (is_directory or is_project):
             if link := next((entry for entry in path.rglob("*") if entry.is_symlink()), None):
                 raise ValueError(f"--input {identifier}: {link} is a symbolic link. Replace it with a copy")
+        elif path.is_dir() and name == f"{identifier}.tar":
+            # `cgs data encrypt` also puts the directory's name before each path.
+            with tarfile.open(unpacked / name, "x") as packed:
+                packed.add(path.resolve(), path.resolve().name)
+            path = unpacked / name
         elif not path.is_file():
             raise ValueError(f"--input {identifier}: {path} is not a file")
         elif is_directory:
@@ -203,9 +208,11 @@ def _print_run(script: Script, record: RunRecord, directory: Path) -> None:
         _report(f"note: {note}")
     for file in record.files:
         _report(f"Wrote {directory / 'outputs' / file.name} ({file.size} bytes)")
-    for path in (directory / "outputs" / private.name for private in record.private_files):
-        if path.exists():
-            _report(f"Wrote {path} ({path.stat().st_size} bytes, only for its recipient)")
+    for private in record.private_files:
+        if (path := directory / "outputs" / private.name).exists():
+            _report(f"Wrote {path} ({private.plain_size} bytes, only for its recipient)")
+        elif private.plain_size:
+            _report(f"note: {private.name} needs {-(-private.plain_size // KIB)} KiB on these inputs.")
     if record.outcome is Outcome.SUCCEEDED and not (record.files or record.private_files):
         place = "cgs_job.outputs" if script.kind == "python" else "outputs/"
         _report(f"note: The script wrote no output files. Only files in {place} are kept.")

@@ -114,6 +114,8 @@ class PrivateFile:
     sha256: str
     leaf: str
     path: Path
+    #: The size of the file that the script wrote, which only `cgs job try` may report.
+    plain_size: int | None
 
     def to_json(self) -> dict[str, Any]:
         return {"name": self.name, "size": self.size, "sha256": self.sha256, "leaf": self.leaf}

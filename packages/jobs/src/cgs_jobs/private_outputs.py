@@ -59,4 +59,6 @@ def _encrypt(output: PrivateOutput, file: OutputFile | None, outputs: Outputs, d
     with encrypted.open("rb") as stored:
         digest = hashlib.file_digest(stored, "sha256").hexdigest()
     leaf = file.leaf if file else secrets.token_hex(32)
-    return PrivateFile(output.name, encrypted.stat().st_size, digest, leaf, encrypted)
+    return PrivateFile(
+        output.name, encrypted.stat().st_size, digest, leaf, encrypted, outputs.private_sizes.get(output.name)
+    )

@@ -6,6 +6,7 @@ script's outcome or output.
 
 from __future__ import annotations
 
+import errno
 import logging
 import time
 import traceback
@@ -28,7 +29,7 @@ from .job import LANGUAGE, PROJECT_LANGUAGE, Job, JobInput, OwnerStore
 from .lease import Lease
 from .model import KIB, RunRecord, RunStoppedError
 from .private_outputs import PrivateOutput
-from .source_check import shadowing_files
+from .source_check import misleading_files
 from .staging import InvalidArchiveError, stage_directory, stage_file
 from .stores import store_in_answer, store_on_host, store_with_owner
 from .workspace import Workspace
@@ -68,6 +69,8 @@ FAILURE_CODES = {
 """The failure code of a run, by the code with which the sidecar refused to open an input or to start the run."""
 TAKEN = ("QuestionClaimed", "QuestionCancelled", "QuestionAnswered")
 """The codes with which a claim is refused if the run was taken or ended after it had been listed."""
+SPACE_MISSING = "SpaceMissing"
+TOO_SMALL = "The inputs and the output do not fit into the runner's directory. The operator must enlarge it."
 LIMIT_REACHED = "LimitReached"
 ATTEMPT_LIMIT_REACHED = "AttemptLimitReached"
 
@@ -128,14 +131,19 @@ class JobRoom:
             # The error's message can contain the addresses of private services, so the parties do not get it.
             problem = f"The run is waiting, because {why.step} failed. The data's owner must check its service."
             why = ObstacleError(why.code, problem, str(why))
+        elif isinstance(why, OSError) and why.errno == errno.ENOSPC:
+            why = ObstacleError(SPACE_MISSING, TOO_SMALL)
         if isinstance(why, ObstacleError):
             log.warning("run %s is waiting: %s", question.id, why)
             self._report(question, why.code, why.problem)
             return why.code
         if isinstance(why, RunStoppedError):
             log.warning("run %s was stopped, and its files were deleted: %s", question.id, why)
-        elif isinstance(why, (CgsError, OSError, RefusalError)):
+        elif isinstance(why, (CgsError, RefusalError)):
             log.warning("run %s has no result yet: %s", question.id, why)
+        elif isinstance(why, OSError):
+            # The whole message can include the name of a file inside an input.
+            log.warning("run %s has no result yet: %s", question.id, why.strerror or type(why).__name__)
         else:
             log.error("run %s has no result yet. %s", question.id, describe_fault(why))
         return why.code if isinstance(why, RefusalError) and why.code != CONSENT_MISSING else None
@@ -190,10 +198,10 @@ class JobRoom:
         if job.environment is None:
             return
         if self._libraries is None or self._libraries.to_json() != job.environment:
-            problem = "The job needs other libraries than this runner has. Start a runner with the job's environment."
+            problem = "The job needs other libraries than this runner has, and waits for a runner that has them."
             raise ObstacleError("EnvironmentMismatch", problem)
-        if shadowing := next(shadowing_files(job.script, self._libraries.modules), None):
-            raise RefusalError(NOT_UNDERSTOOD, str(shadowing))
+        if misleading := next(misleading_files(job.script, self._libraries.modules), None):
+            raise RefusalError(NOT_UNDERSTOOD, str(misleading))
 
     def _run(self, question: Question, job: Job, lease: Lease) -> None:
         if job.private_outputs and not lease.is_held:
@@ -289,6 +297,10 @@ class JobRoom:
             if why.code == LIMIT_REACHED:
                 problem = f"The contract's limit on key releases does not allow the input {one.identifier} to be read."
                 raise ObstacleError(why.code, problem, str(why)) from None
+            if why.code == "DataNotFound" and one.is_project:
+                # Another runner may have the file.
+                problem = f"The encrypted file of the input {one.identifier} is missing. The operator must add it."
+                raise ObstacleError("DataMissing", problem, str(why)) from None
             code = failure_code(why) or ("DataMissing" if isinstance(why, NotFound) else "KeyDoesNotOpen")
             raise RefusalError(code, f"input {one.identifier}: {why}") from None
 
@@ -298,8 +310,7 @@ class JobRoom:
         # A private output is padded and then encrypted before it is archived.
         needed += sum(2 * terms.size_kib * KIB for terms in job.private_outputs.values())
         if not self._workspace.has_space_for(needed):
-            problem = "The inputs and the output do not fit into the runner's directory. The operator must enlarge it."
-            raise ObstacleError("SpaceMissing", problem, f"The run needs {needed} bytes in {self._workspace.private}.")
+            raise ObstacleError(SPACE_MISSING, TOO_SMALL, f"The run needs {needed} bytes in {self._workspace.private}.")
 
     def _report(self, question: Question, code: str, problem: str) -> None:
         """Tells the parties once why a run is waiting."""

@@ -1,8 +1,11 @@
 """Finds the faults in a job's code that would waste an approval. None of the code is executed."""
 
 import ast
+import io
 import math
+import re
 import sys
+import tokenize
 import warnings
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
@@ -15,6 +18,8 @@ from .model import Script
 
 _RUNNER_MODULES = {path.stem for path in Path(__file__).with_name("inside").glob("[!_]*.py")}
 _BUILT_IN = sys.stdlib_module_names | _RUNNER_MODULES | {"__main__"}
+#: The comment that precedes each cell in the script that cgs extracts from a notebook.
+_CELL = re.compile(r"^# %% Cell (\d+)$", re.MULTILINE)
 _IMPORT_ERRORS = {"ImportError", "ModuleNotFoundError", "Exception", "BaseException"}
 
 
@@ -33,7 +38,7 @@ class Problem:
 
 def find_problems(script: Script, modules: Collection[str] | None) -> list[Problem]:
     """Checks a job's files. `modules` lists what the job's environment provides, if that is known."""
-    problems = list(shadowing_files(script, modules or ()))
+    problems = list(misleading_files(script, modules or ()))
     if script.kind == "sql":
         return [*problems, *_check_sql(script, modules)]
     for path, text in script.sources.items():
@@ -47,8 +52,13 @@ def can_parse(script: Script) -> bool:
     return script.kind == "python" or find_spec("duckdb") is not None
 
 
-def shadowing_files(script: Script, modules: Collection[str]) -> Iterator[Problem]:
-    """Finds the files that share their name with another module, so that a reviewer could misread an import."""
+def misleading_files(script: Script, modules: Collection[str]) -> Iterator[Problem]:
+    """Finds the files that Python would import or decode differently than a reviewer expects."""
+    for path, text in script.files.items():
+        if path.endswith((".so", ".pyc")):
+            yield Problem(path, None, "ShadowedModule", "Python would take this file for a compiled module. Rename it")
+        elif not path.endswith(".py") and _declares_other_encoding(text):
+            yield Problem(path, None, "SyntaxError", "a job's files are UTF-8. Remove the encoding declaration")
     sources = [path for path in script.sources if path.endswith(".py")]
     for path in sources:
         stem = path.removesuffix(".py")
@@ -61,6 +71,14 @@ def shadowing_files(script: Script, modules: Collection[str]) -> Iterator[Proble
             yield Problem(path, None, "ShadowedModule", f"{owner} already has a module named {top}. Rename yours")
         elif any(other.startswith(f"{stem}/") for other in sources):
             yield Problem(path, None, "ShadowedModule", f"the directory {stem} has the same module name. Rename one")
+
+
+def _declares_other_encoding(text: str) -> bool:
+    """The runner disables such a declaration in a Python file, but must not alter any other file."""
+    try:
+        return not tokenize.detect_encoding(io.BytesIO(text.encode()).readline)[0].startswith("utf-8")
+    except SyntaxError:
+        return False
 
 
 def _check_sql(script: Script, modules: Collection[str] | None) -> Iterator[Problem]:
@@ -86,11 +104,14 @@ def _check_python(path: str, text: str, script: Script, modules: Collection[str]
             compile(source, path, "exec", dont_inherit=True)
             tree = ast.parse(source, path)
     except SyntaxError as error:
-        yield Problem(path, error.lineno, "SyntaxError", error.msg)
+        cells = _CELL.findall("\n".join(text.split("\n")[: error.lineno]))
+        yield Problem(path, error.lineno, "SyntaxError", error.msg + (f" (in cell {cells[-1]})" if cells else ""))
         return
     except (ValueError, RecursionError, MemoryError):
         yield Problem(path, None, "SyntaxError", "Python cannot compile this file")
         return
+    if _CELL.match(text):
+        yield from _jupyter_calls(path, tree)
     if modules is None:
         return
     known = {*_BUILT_IN, *modules, *_own_modules(path, script)}
@@ -101,7 +122,19 @@ def _check_python(path: str, text: str, script: Script, modules: Collection[str]
         if name not in known and line < last_line:
             known.add(name)
             message = f"the module {name} is neither in the job's environment nor one of its files"
-            yield Problem(path, line, "MissingLibrary", message)
+            advice = "The environment ml adds machine learning libraries, and a lock file can add any other"
+            yield Problem(path, line, "MissingLibrary", f"{message}. {advice}")
+
+
+def _jupyter_calls(path: str, tree: ast.Module) -> Iterator[Problem]:
+    """Finds a notebook's calls of `display`, unless the notebook defines or imports that name."""
+    nodes = list(ast.walk(tree))
+    calls = [node for node in nodes if isinstance(node, ast.Name) and node.id == "display"]
+    is_defined = any(
+        getattr(node, field, "") in ("display", "*") for node in nodes for field in ("name", "asname", "arg")
+    )
+    if calls and not is_defined and all(isinstance(node.ctx, ast.Load) for node in calls):
+        yield Problem(path, calls[0].lineno, "MissingLibrary", "display exists only in Jupyter. Use print instead")
 
 
 def _own_modules(importer: str, script: Script) -> Iterator[str]:

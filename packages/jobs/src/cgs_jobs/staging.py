@@ -46,8 +46,9 @@ def stage_directory(data: BinaryIO, directory: Path, checkpoint: Callable[[], No
         with tarfile.open(fileobj=data, mode="r|", bufsize=_TAR_BUFFER_BYTES, tarinfo=_StrictHeader) as archive:
             tops = _unpack(archive, unpacked, checkpoint)
         top = unpacked / tops.pop() if len(tops) == 1 else unpacked
-        (top if top.is_dir() else unpacked).rename(directory)
-    except (InvalidArchiveError, tarfile.TarError, RecursionError, FileExistsError, NotADirectoryError) as error:
+        # A name such as year=2026 holds a column's value.
+        (top if top.is_dir() and "=" not in top.name else unpacked).rename(directory)
+    except (ValueError, tarfile.TarError, RecursionError, FileExistsError, NotADirectoryError) as error:
         reason = error if isinstance(error, InvalidArchiveError) else "it is damaged, or contains a path twice"
         raise InvalidArchiveError(f"The input {directory.name} cannot be unpacked, because {reason}.") from None
     finally:
@@ -98,7 +99,7 @@ def _unpack(archive: tarfile.TarFile, directory: Path, checkpoint: Callable[[], 
         names = _components(entry)
         tops.add(names[0])
         parent = directory
-        count += 1
+        count += not entry.isdir()
         for name in names if entry.isdir() else names[:-1]:
             parent /= name
             if not parent.is_dir():

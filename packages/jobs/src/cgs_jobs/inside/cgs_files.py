@@ -40,7 +40,9 @@ def _format(name: str) -> str:
 
 
 def _is_data(path: Path) -> bool:
-    """Leaves out markers and checksums, as Spark does."""
+    """Leaves out markers and checksums, as Spark does, and the files that Windows adds to a folder."""
+    if path.name.lower() in ("desktop.ini", "thumbs.db"):
+        return False
     return not any(name.startswith(".") or (name.startswith("_") and "=" not in name) for name in path.parts)
 
 

@@ -61,7 +61,11 @@ def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script:
             case "parquet":
                 view = _parquet_view(connection, files)
             case None:
-                print(f"The input {name} has no view, because its files differ in their format.", file=sys.stderr)
+                print(
+                    f"The input {name} has no view, because its files differ in their format. Read them with "
+                    f"read_parquet('inputs/{path.name}/**/*.parquet').",
+                    file=sys.stderr,
+                )
                 return
             case _:
                 return

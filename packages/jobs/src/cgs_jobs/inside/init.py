@@ -21,7 +21,10 @@ def main() -> None:
     control = socket.socket(fileno=int(sys.argv[1]))
     settings = json.loads(Path(__file__).with_name("job.json").read_bytes())
     work = Path(settings["work"])
-    sources = {work / path: cgs_launcher.encode_source(text) for path, text in settings["sources"].items()}
+    sources = {
+        work / path: cgs_launcher.encode_source(text) if path.endswith(".py") else text.encode()
+        for path, text in settings["sources"].items()
+    }
     os.umask(0o022)
     if settings["confinement"] is not None:
         import cgs_confinement  # noqa: PLC0415 (it needs Linux)
