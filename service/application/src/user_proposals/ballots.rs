@@ -16,7 +16,7 @@ use crate::{
     format_level::{has_level_2, has_level_5, require_level_5},
     jobs,
     principal::{is_registered, stored_approvers},
-    records::{self, DocumentRecord, JsonFields as _, UserProposalRecord, add_some, invalid},
+    records::{self, DocumentRecord, UserProposalRecord, add_some, invalid},
     signed_ballot, signed_message, user_proposals,
 };
 
@@ -39,7 +39,7 @@ pub struct UserBallot {
     /// is ignored for other documents.
     reason: Option<UncheckedField<String>>,
     /// Confirms that the client has compared the key of each private output for this member with the member's own key.
-    /// Required if the member approves a job with such an output.
+    /// Required if the member approves a job with any private output.
     #[serde(rename = "checksOutputKey")]
     checks_output_key: Option<UncheckedField<bool>>,
 }
@@ -87,7 +87,7 @@ pub fn submit_ballot(
     if ballot == ACCEPTED && is_job {
         check_job_approval(tx, &proposal, &voter, signed.is_some())?;
         if body.checks_output_key.as_deref() != Some(&Value::Bool(true)) {
-            check_not_recipient(&proposal, &voter)?;
+            require_no_private_output(&proposal)?;
         }
     }
     add_ballot(&mut proposal.info, &voter, (ballot, reason), signed);
@@ -112,20 +112,16 @@ fn check_job_approval(tx: &mut Tx, proposal: &Proposal, voter: &Principal, is_si
     jobs::drafts::require_party(tx, contract, voter, "approve a job")
 }
 
-/// Stops an older client from approving a private output for its own member. It would sign the job as an ordinary
-/// document, and so bind a key that the job's author chose.
-fn check_not_recipient(proposal: &Proposal, voter: &Principal) -> Result {
+/// Stops an older client from approving a private output. It would sign the job as an ordinary document, without warning
+/// an owner, and a recipient would bind a key that the job's author chose.
+fn require_no_private_output(proposal: &Proposal) -> Result {
     let data = DocumentRecord::new(proposal.document()).data;
     let outputs = data.pointer("/analysis/job/privateOutputs").and_then(Value::as_object);
-    if !outputs
-        .into_iter()
-        .flatten()
-        .any(|(_, output)| output.text("recipient") == Some(voter.id.as_str()))
-    {
+    if outputs.is_none_or(serde_json::Map::is_empty) {
         return Ok(());
     }
-    let message = "This job has a private output for you, but your client has not checked that it uses your key. \
-         Upgrade cgs, and approve the job with `cgs job approve`.";
+    let message = "This job has a private output, which your client cannot show or check. Upgrade cgs, and approve the \
+         job with `cgs job approve`.";
     Err(ApiError::bad_request(codes::OUTPUT_KEY_NOT_CHECKED, message))
 }
 

@@ -98,18 +98,13 @@ fn d66_private_output_needs_the_term_a_checked_key_and_the_reading_order() {
     assert_eq!(world.draft_refusal(&draft), Some("PrivateOutputsNotAllowed"));
     agree(&mut world, "privateOutputs", true.into());
     world.propose(&draft);
-    world.vote(|world| &world.birch, true).unwrap();
-    assert_eq!(
-        refused(world.vote(|world| &world.ada, true)),
-        (400, "OutputKeyNotChecked")
-    );
-    world
-        .cast(
-            |world| &world.ada,
-            &json!({"ballot": "accepted"}),
-            &json!({"checksOutputKey": true}),
-        )
-        .unwrap();
+    let unchecked = (400, "OutputKeyNotChecked");
+    assert_eq!(refused(world.vote(|world| &world.ada, true)), unchecked);
+    assert_eq!(refused(world.vote(|world| &world.birch, true)), unchecked);
+    let ballot = json!({"ballot": "accepted"});
+    let checked = json!({"checksOutputKey": true});
+    world.cast(|world| &world.ada, &ballot, &checked).unwrap();
+    world.cast(|world| &world.birch, &ballot, &checked).unwrap();
     world.request_run("r").unwrap();
     let attempt = world.claim_as(RUNNER).unwrap();
     world.send(begin, "r", &attempt).unwrap();
