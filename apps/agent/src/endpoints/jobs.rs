@@ -7,9 +7,7 @@ use std::sync::Arc;
 use client::{Names, Service, UserBallot};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use workflows::jobs::{
-    ApprovalFacts, Catalogue, JobDefinition, JobVersion, changed_facts, changed_files, visible_script,
-};
+use workflows::jobs::{ApprovalFacts, Catalogue, JobVersion, changed_facts, changed_files, visible_script};
 
 use self::request::JobRequest;
 use crate::{
@@ -123,38 +121,22 @@ async fn describe(call: &Call, name: &str, number: Option<u32>, notes: &[String]
     let catalogue = Catalogue::read(&service, call.param("id")).await?;
     let version = catalogue.version(name, number).await?;
     let baseline = catalogue.baseline(&version, call.upstream.member_id()).await?;
-    let shown = visible_code(&version.definition);
+    let code = version.definition.whole_code();
     let changes = baseline.map(|baseline| {
         let earlier = &baseline.version.definition;
         let (removed, added) = changed_facts(earlier, &version.definition, &names);
         json!({
             "version": baseline.version.number, "isSignedByViewer": baseline.is_signed_by_viewer,
-            "label": baseline.label(), "visibleScript": visible_code(earlier),
+            "label": baseline.label(), "visibleScript": visible_script(&earlier.whole_code()),
             "removedFacts": removed, "addedFacts": added, "files": changed_files(earlier, &version.definition),
         })
     });
     let details = json!({
-        "script": version.definition.script, "visibleScript": shown, "baseline": changes,
+        "script": code, "visibleScript": visible_script(&code), "baseline": changes,
         "files": version.definition.source_files(), "notes": notes,
         "approval": ApprovalFacts::read(&service, &version, &names).await?,
     });
     Ok(Reply::value(&version_json(&version, &names, details)))
-}
-
-/// Returns all of a job's code as one text, so that a program that only displays `visibleScript` hides no file from an
-/// owner. In a project, each line has a margin, so that code cannot imitate a file's heading.
-fn visible_code(definition: &JobDefinition) -> String {
-    if definition.job.files.is_empty() {
-        return visible_script(&definition.script);
-    }
-    let mut lines = Vec::new();
-    for file in definition.source_files() {
-        let role = if file.is_main { "Main script" } else { "File" };
-        lines.push(format!("{role} {:?}:", file.path));
-        let numbered = file.visible_text.lines().zip(1_usize..);
-        lines.extend(numbered.map(|(line, number)| format!("{number:4} | {line}")));
-    }
-    lines.join("\n")
 }
 
 /// Serialises a version with the fields of `details`, and with the names of the members that it mentions.

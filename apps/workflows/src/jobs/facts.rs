@@ -147,7 +147,7 @@ fn code_facts(job: &Job) -> Vec<Fact> {
         let text = match job.files.is_empty() {
             true => format!("The script is {main}."),
             false => format!(
-                "The script {main} can use {}.",
+                "The script {main} comes with {}. A file can run even if no other file imports it.",
                 join(job.files.keys().cloned().collect())
             ),
         };

@@ -59,6 +59,24 @@ impl JobDefinition {
         self.texts(main).map(describe).collect()
     }
 
+    /// Returns all of the code as one text, so that a program that checks or displays only a job's `script` misses no
+    /// file. In a project, each line has a margin, so that code cannot imitate a file's heading.
+    #[must_use]
+    pub fn whole_code(&self) -> String {
+        if self.job.files.is_empty() {
+            return self.script.clone();
+        }
+        let main = self.main_path();
+        let mut lines = Vec::new();
+        for (path, text) in self.texts(main) {
+            let role = if path == main { "Main script" } else { "File" };
+            lines.push(format!("{role} {path:?}:"));
+            let numbered = text.lines().zip(1_usize..);
+            lines.extend(numbered.map(|(line, number)| format!("{number:4} | {line}")));
+        }
+        lines.join("\n")
+    }
+
     fn main_path(&self) -> &str {
         self.job.main.as_deref().unwrap_or(match self.job.kind {
             ScriptKind::Python => "script.py",

@@ -82,7 +82,7 @@ class Job(JobVersion):
     """A `JobVersion` with everything that an owner must read. To see all of it, print the job."""
 
     script: str = field(repr=False)
-    """The exact script. Unlike `visible_script`, it can contain characters that disguise code."""
+    """The exact script, or a listing of all files. Unlike `visible_script`, it can contain disguising characters."""
     visible_script: str = field(repr=False)
     """All the job's code. For a job with several files, each file has a heading and numbered lines."""
     facts: list[JobFact] = field(repr=False)

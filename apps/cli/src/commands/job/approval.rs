@@ -212,7 +212,7 @@ impl JobReview {
         files::extend(
             &mut value,
             "",
-            json!({ "script": definition.script, "files": definition.source_files() }),
+            json!({ "script": definition.whole_code(), "files": definition.source_files() }),
         );
         files::extend(&mut value, "", json!(self.facts));
         let baseline = self.baseline.as_ref().map(|baseline| {
@@ -278,7 +278,7 @@ impl JobReview {
 
     fn script_diff(&self, old: &JobVersion) -> String {
         let name = |version: &JobVersion| format!("version {}", version.number);
-        let script = |version: &JobVersion| visible_script(&version.definition.script);
+        let script = |version: &JobVersion| visible_script(&version.definition.whole_code());
         text_diff::texts(&name(old), &name(&self.version), &script(old), &script(&self.version))
     }
 }
