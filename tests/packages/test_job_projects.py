@@ -97,7 +97,26 @@ def test_try_and_run_give_the_same_files(ada: Author) -> None:
     shown = ada.cgs("job show trial report")
     for part in ("File steps/total.py:", "Changed unit", "+G\\u{200b}BP", "The file unit contains invisible"):
         assert part in shown
+    # A program that predates projects reads only these fields.
+    fields = json.loads(ada.cgs("job show trial report --output json"))
+    assert "def total" in fields["script"]
+    assert "EUR" in fields["baseline"]["diff"]
     assert "would publish it" in ada.cgs("job try study --input ada/model=study/steps", ARGUMENTS)
+
+
+def test_script_that_opens_its_archive_still_gets_a_tar_file(ada: Author) -> None:
+    script = "import cgs_job, tarfile\nprint(sorted(tarfile.open(cgs_job.inputs['costs']).getnames()))"
+    write(ada.directory, {"packed.py": script})
+    names = "['sample', 'sample/2026', 'sample/2026/b.txt', 'sample/a.txt']"
+    assert names in ada.cgs("job try packed.py --input ada/costs=sample")
+    propose = "job propose trial packed.py --input ada/costs"
+    assert "gets tar files" in ada.cgs(propose)
+    ada.cgs("job approve trial packed")
+    ada.cgs("job run trial packed --wait")
+    runs = json.loads(ada.cgs("job list trial --output json"))["runs"]
+    [run] = [run["id"] for run in runs if run["id"].startswith("packed")]
+    assert names in ada.cgs(f"result review trial {run}")
+    assert "directory inputs/costs" in ada.cgs(f"{propose} --environment ml")
 
 
 @pytest.mark.parametrize(

@@ -95,18 +95,33 @@ impl PreparedJob {
         let target = Target::read(service, contract).await?;
         let needs_project = script.main.is_some() || !options.private_outputs.is_empty();
         let (environment, note) = target.choose(&options.environment, needs_project)?;
-        let modules = environment.as_ref().and_then(|chosen| target.modules_of(chosen));
-        let mut notes: Vec<String> = script.left_out_note().into_iter().chain([note]).collect();
+        let keeps_archives =
+            script.opens_archives() && !needs_project && options.environment == EnvironmentChoice::Announced;
+        let mut notes = Vec::from_iter(script.left_out_note());
         let private =
             private_outputs::resolve(service, contract, &terms, grants.members, &options.private_outputs).await?;
-        let job = NewJob::build(script, options, &grants, results, environment, private)?;
-        if job.definition.job.environment.is_some() {
-            let inputs = job.definition.job.inputs.iter();
-            notes.extend(inputs.filter_map(|(identifier, input)| unpacking_note(identifier, &input.format)));
+        let modules = environment.as_ref().and_then(|chosen| target.modules_of(chosen));
+        let mut job = NewJob::build(script, options, &grants, results, environment, private)?;
+        let inputs = job.definition.job.inputs.iter();
+        let unpacked: Vec<String> = inputs
+            .filter_map(|(identifier, input)| unpacking_note(identifier, &input.format))
+            .collect();
+        if job.definition.job.environment.is_none() {
+            notes.push(note);
+        } else if keeps_archives && !unpacked.is_empty() {
+            job.definition.job.environment = None;
+            notes.push(PACKED_NOTE.into());
+        } else {
+            notes.push(note);
+            notes.extend(unpacked);
         }
         Ok(Self { job, notes, modules })
     }
 }
+
+/// The note for a script that stays in `job_1` because it [opens archives](Script::opens_archives).
+pub const PACKED_NOTE: &str = "The script opens archives itself, so it gets tar files, and its libraries are not locked. \
+     To get directories and locked libraries, choose an environment.";
 
 /// Tells an author that an input in this format is unpacked, because scripts for `job_1` open the archive themselves.
 #[must_use]

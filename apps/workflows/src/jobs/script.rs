@@ -51,6 +51,16 @@ impl Script {
         Self::from_text(kind, text, false)
     }
 
+    /// Returns whether this is a single script that opens tar archives itself. Unless its author uses an option of
+    /// `job_2`, such a script stays in `job_1`, where an archive arrives as a file (D101).
+    #[must_use]
+    pub fn opens_archives(&self) -> bool {
+        let mut words = self.text.split(|c: char| !c.is_alphanumeric() && c != '_');
+        self.kind == ScriptKind::Python
+            && self.main.is_none()
+            && words.any(|word| matches!(word, "tarfile" | "unpack_archive"))
+    }
+
     /// Returns the code of an existing job.
     #[must_use]
     pub fn of_definition(definition: &JobDefinition) -> Self {

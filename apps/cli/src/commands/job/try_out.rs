@@ -17,8 +17,8 @@ use toolkit::{
     program::Program,
 };
 use workflows::jobs::{
-    InputName, Lock, Script, format_of, guess_value, identifiers, parse_parameters, split_assignment, unpacking_note,
-    unresolved_private_outputs,
+    InputName, Lock, PACKED_NOTE, Script, format_of, guess_value, identifiers, parse_parameters, split_assignment,
+    unpacking_note, unresolved_private_outputs,
 };
 
 use super::options::{LimitArgs, ProjectArgs};
@@ -67,7 +67,8 @@ pub(crate) struct TryArgs {
 pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     let script = args.project.read(&args.script).map_err(CliError::usage)?;
     let lock = Lock::select(args.environment.as_deref()).map_err(CliError::Argument)?;
-    let options = args.runner_options()?;
+    let keeps_archives = args.keeps_archives(&script);
+    let options = args.runner_options(keeps_archives)?;
     args.require_separate_samples(&script)?;
     for note in args.notes(&script)? {
         context.note(format!("note: {note}"));
@@ -78,8 +79,14 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     let directory = tempfile::Builder::new().prefix("cgs-job-").tempdir()?;
     // The runner names a single script after this file.
     let name = Some(script.default_name.as_str()).filter(|name| !name.is_empty());
-    let copy = directory.path().join(format!("{}.json", name.unwrap_or("script")));
-    fs::write(&copy, Value::Object(project).to_string()).map_err(CliError::file(&copy))?;
+    let (extension, content) = match keeps_archives {
+        true => ("py", script.text.clone()),
+        false => ("json", Value::Object(project).to_string()),
+    };
+    let copy = directory
+        .path()
+        .join(format!("{}.{extension}", name.unwrap_or("script")));
+    fs::write(&copy, content).map_err(CliError::file(&copy))?;
     let runner = job_runner::set_up(&lock, &directory.path().join("python"), context.reporter()).await?;
     let mut command = runner.command();
     command.arg("try").arg(&copy).args(options).stdin(Stdio::null());
@@ -104,7 +111,7 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
 
 impl TryArgs {
     /// Checks the arguments, and returns them as options of `python3 -m cgs_jobs try`.
-    fn runner_options(&self) -> Result<Vec<OsString>> {
+    fn runner_options(&self, keeps_archives: bool) -> Result<Vec<OsString>> {
         let mut limits = self.limits.limits();
         limits.check().map_err(CliError::Argument)?;
         limits.output_kib += self
@@ -121,7 +128,7 @@ impl TryArgs {
         ];
         for (identifier, (name, file)) in self.identifiers()?.iter().zip(&self.inputs) {
             let format = if file.is_dir() {
-                String::new()
+                String::from(if keeps_archives { "tar" } else { "" })
             } else if file.is_file() {
                 format_of(&file.to_string_lossy())
             } else {
@@ -131,6 +138,13 @@ impl TryArgs {
             options.push(with_path(&format!("--input={identifier}{dot}{format}="), file));
         }
         Ok(options)
+    }
+
+    /// Returns whether the script would be proposed in `job_1`, and so gets each directory as a tar file.
+    fn keeps_archives(&self, script: &Script) -> bool {
+        let is_archive = |file: &Path| file.is_dir() || format_of(&file.to_string_lossy()) == "tar";
+        let has_new_option = self.environment.is_some() || !self.project.private_outputs.is_empty();
+        script.opens_archives() && !has_new_option && self.inputs.iter().any(|(_, file)| is_archive(file))
     }
 
     fn identifiers(&self) -> Result<Vec<String>> {
@@ -149,6 +163,10 @@ impl TryArgs {
             notes.push(format!("A proposal would publish {main}, {}.", others.join(", ")));
         }
         notes.extend(script.left_out_note());
+        if self.keeps_archives(script) {
+            notes.push(PACKED_NOTE.into());
+            return Ok(notes);
+        }
         for (identifier, (_, file)) in self.identifiers()?.iter().zip(&self.inputs) {
             notes.extend(unpacking_note(identifier, &format_of(&file.to_string_lossy())));
         }
@@ -217,7 +235,7 @@ mod tests {
     }
 
     fn options(line: &str) -> Result<Vec<OsString>> {
-        Line::parse_from(line.split(' ')).args.runner_options()
+        Line::parse_from(line.split(' ')).args.runner_options(false)
     }
 
     #[test]
