@@ -15,6 +15,9 @@ use crate::jobs::{environment::environment_label, facts::list_members, runner_ev
 /// The code for a job that none of the announced runners can execute.
 const RUNNER_MISSING: &str = "RunnerMissing";
 
+/// The code with which a runner releases a run that needs other libraries.
+const ENVIRONMENT_MISMATCH: &str = "EnvironmentMismatch";
+
 /// Maximum length of a runner's explanation, in characters.
 const MAX_REPORT_CHARS: usize = 500;
 
@@ -76,6 +79,8 @@ pub(super) struct Obstacles {
     of_jobs: BTreeMap<String, Option<Blocker>>,
     reports: Vec<WaitingReport>,
     runners: Vec<RunnerOffer>,
+    /// Whether a runner is known to be executing a run.
+    is_busy: bool,
 }
 
 /// The event `jobs-waiting`.
@@ -101,6 +106,9 @@ impl Obstacles {
         if open.is_empty() {
             return Ok(found);
         }
+        found.is_busy = open
+            .iter()
+            .any(|run| run.state == QuestionState::Begun && run.blocked.is_none());
         let (terms, consent) = tokio::try_join!(service.contract_terms(contract), service.contract_consent(contract))?;
         let withdrawal = Blocker::from_consent(consent, codes::CONTRACT_DISABLED, "contract");
         found.of_contract = terms.reason.as_ref().map(Blocker::from_reason).or(withdrawal);
@@ -133,11 +141,15 @@ impl Obstacles {
             Some(lost) if lost.code == codes::LEASE_EXPIRED => (Some(lost), None),
             refusal => (None, refusal),
         };
+        // An idle runner with other libraries is no obstacle while a suitable runner may only be busy.
+        let is_queued = |report: &Blocker| {
+            report.code == ENVIRONMENT_MISMATCH && self.is_busy && self.missing_runner(job).is_none()
+        };
         self.of_contract
             .clone()
             .or_else(|| self.of_jobs.get(&question.analysis)?.clone())
             .or(refusal)
-            .or_else(|| self.reported_by_runner(question))
+            .or_else(|| self.reported_by_runner(question).filter(|report| !is_queued(report)))
             .or(lost_runner)
             .or_else(|| {
                 self.missing_runner(job)
@@ -242,6 +254,10 @@ mod tests {
         ] {
             obstacles.runners.push(from_value(runner).unwrap());
             assert_eq!(code(&obstacles, "Asked", None, None), expected);
+        }
+        for (is_busy, expected) in [(false, ENVIRONMENT_MISMATCH), (true, "")] {
+            obstacles.is_busy = is_busy;
+            assert_eq!(code(&obstacles, "Asked", None, Some(ENVIRONMENT_MISMATCH)), expected);
         }
     }
 
