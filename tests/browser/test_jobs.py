@@ -255,6 +255,8 @@ def test_a_project_is_rejected_cancelled_and_released_to_one_party(trial: Trial)
     open_archive(trial.ada, archive)
     review_images(trial.ada)
     review_table(trial.ada)
+    approval = trial.ada.locator("summary", has_text="Approve")
+    expect(approval).to_contain_text(re.compile("birch will .* private outputs as soon as you approve, even if"))
     release_private_output(trial, archive)
 
 
@@ -307,6 +309,7 @@ def reject_and_revise(ada: Page, birch: Page) -> None:
     press(ada, "Sign: reject this job")
     follow_inbox(birch, "ada rejected version 1 of the job train.")
     expect(birch.locator("blockquote")).to_contain_text(f"Remove {MARKUP}")
+    expect(birch.get_by_role("region", name="Next steps").locator(".verb")).to_have_text(["Remove"])
     birch.get_by_role("link", name="propose the next version").click()
     birch.locator("summary", has_text="lib/old.py").click()
     birch.get_by_label("Remove lib/old.py").check()

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import tools
-from test_jobs import CONFLICT, FAILED, NOT_AS_EXPECTED, REFUSED, Consortium, paused_script
+from test_jobs import CONFLICT, FAILED, NOT_AS_EXPECTED, REFUSED, Consortium, paused_script, wait_for
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -109,6 +109,7 @@ def test_private_output_needs_the_term_a_last_reviewer_and_a_fitting_store(study
     study.accept("contract propose plain")
     assert "--allow-private-outputs" in study.birch(propose("refused", "birch:1KiB", "plain"), REFUSED)
     assert "first reviewer" in study.ada(propose("refused", "ada:1KiB"), REFUSED)
+    assert "first reviewer" in study.birch(propose("refused", "ada:1KiB"), REFUSED)
     assert "a recipient of the contract" in study.call("cedar", propose("refused", "cedar:1KiB"), REFUSED).stderr
     assert "cgs job key study" in study.ada(propose("refused", "birch:1KiB"), REFUSED)
     assert "--store host" in study.birch(propose("refused", "birch:1MiB"), REFUSED)
@@ -129,12 +130,21 @@ def test_recipient_cannot_sign_a_job_with_another_key(study: Study) -> None:
 def test_only_the_recipient_gets_the_model_after_all_others_approve(study: Study) -> None:
     birch = study.birch
     study.sign("train", "birch:1KiB")
+    wait_for(lambda: "job run study train" in birch("status study"))
+    birch("consent withdraw study --document study.train.job-1")
+    assert "birch withdrew consent" in study.ada("job run study train", REFUSED)
+    assert "job propose study" in birch("status study")
+    birch("consent give study --document study.train.job-1")
     run = birch("job run study train --wait").strip()
     review = f"result review study {run}"
-    for reviewer in ("cedar", "ada"):
+    for reviewer, when in (("cedar", "once you and 1 more reviewer approve"), ("ada", "as soon as you approve")):
+        access = "birch will be able to read the shared files, the log and their own private outputs"
+        assert f"{access} {when}, even if they then reject" in study.call(reviewer, review).stderr
         assert "ResultNotApproved" in birch(review, REFUSED)
         shown = study.assert_hidden(reviewer, f"{review} --approve", reviewer)
         assert "You cannot read the private output model.txt" in shown
+    birch(f"{review} --to undecided")
+    assert (study.directory / "undecided/outputs/model.txt").read_text() == MODEL
     birch(f"{review} --approve")
     birch(f"result open study {run} --to received")
     assert (study.directory / "received/outputs/model.txt").read_text() == MODEL
@@ -146,7 +156,7 @@ def test_only_the_recipient_gets_the_model_after_all_others_approve(study: Study
     birch(export)
     verify = "receipt verify statement.json --output-file received/outputs/model.txt --script"
     assert "DID NOT READ" in birch(f"{verify} project")
-    assert "fitting.py" in birch(f"{verify} project/train.py", NOT_AS_EXPECTED)
+    assert "Pass the project's directory" in birch(f"{verify} project/train.py", NOT_AS_EXPECTED)
     (study.directory / "project/fitting.py").write_text(FITTING + "# changed\n")
     assert "fitting.py" in birch(f"{verify} project", NOT_AS_EXPECTED)
 
@@ -158,10 +168,16 @@ def test_recipient_with_the_stored_archive_needs_the_approvals_and_its_previous_
     runs = [birch("job run study stored --wait").strip() for _ in range(2)]
     rejected, approved = (f"study {run} {next(study.directory.glob(f'outputs/{run}.*'))}" for run in runs)
 
+    for words in ("status study", f"result show study {runs[0]}"):
+        assert "ENCRYPTED_FILE --to DIR" in study.ada(words)
     study.assert_hidden("cedar", f"result review {rejected} --approve", "first")
     birch(f"result approve study {runs[0]} --unread")
     assert "ResultNotApproved" in birch(f"result review {rejected} --to nothing", REFUSED)
     study.ada(f"result reject study {runs[0]} --reason overfitted")
+    for member in OWNERS:
+        shown = study.call(member, f"result show study {runs[0]}")
+        assert ("overfitted" in shown.stdout) == (member != "birch")
+        assert "Only ada and cedar can read the reason" in shown.stderr
     assert "key has been deleted" in birch(f"result open {rejected} --to nothing", FAILED)
     assert not (study.directory / "nothing").exists()
 

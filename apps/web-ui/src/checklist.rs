@@ -5,7 +5,7 @@ use std::sync::Arc;
 use askama::{Template, filters::Safe};
 use client::TxId;
 use supervisor::Mutex;
-use workflows::checklist::{Checklist, Reminder, Task, TaskAction, reminders};
+use workflows::checklist::{Checklist, JobTask, Reminder, Task, TaskAction, reminders};
 
 use crate::{context::PartContext, error_page::Result, page::render, text::segment};
 
@@ -39,13 +39,22 @@ pub(crate) fn task_url(task: &Task, contract: &str) -> String {
         TaskAction::ProposePolicy => page + "#policy",
         TaskAction::ProvideData { .. } | TaskAction::AllowTrustedHost => page + "/data",
         TaskAction::PublishTable => page + "#tables",
+        TaskAction::RunCleanRoom { .. } if terminal_command(task).is_none() => page + "#jobs",
         TaskAction::RunCleanRoom { .. } => page + "#progress",
         TaskAction::GiveConsent => page + "#consent",
     }
 }
 
-fn needs_terminal(task: &Task) -> bool {
-    matches!(task.action, TaskAction::RunCleanRoom { .. })
+/// Returns the command for a task that cannot be done in the web UI.
+fn terminal_command(task: &Task) -> Option<&'static str> {
+    match task.action {
+        TaskAction::RunCleanRoom { jobs: None, .. } => Some("cgs room run"),
+        TaskAction::RunCleanRoom {
+            jobs: Some(JobTask::StartRunner),
+            ..
+        } => Some("cgs room run --jobs"),
+        _ => None,
+    }
 }
 
 /// Keeps the reminders until the service's next transaction, because an open inbox polls for them.

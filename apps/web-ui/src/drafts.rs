@@ -168,12 +168,14 @@ struct NextSteps<'a> {
     /// Warnings of the answers that would be lost with the contract that the draft replaces.
     losses: Vec<String>,
     obstacle: Option<&'a ProposalObstacle>,
+    /// A job is revised in the job form, which checks its code.
+    is_job: bool,
 }
 
 impl NextSteps<'_> {
     /// Returns whether the viewer could propose the draft, possibly after changing its terms.
     fn may_propose(&self) -> bool {
-        self.obstacle.is_none_or(|obstacle| obstacle.is_in_terms)
+        !self.is_job && self.obstacle.is_none_or(|obstacle| obstacle.is_in_terms)
     }
 
     fn consequence(&self) -> RichText {
@@ -288,6 +290,7 @@ pub(crate) async fn render_next_steps(
         None => Vec::new(),
     };
     let next = NextSteps {
+        is_job: now.kind == TextKind::UserDocument && workflows::jobs::is_job(&now.data),
         losses: losses.iter().map(|loss| text_diff::sentence(&loss.text)).collect(),
         now,
         form_token: visit.site.form_token(),

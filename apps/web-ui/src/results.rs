@@ -15,6 +15,7 @@ use protocol::{
     terms::{TermsDocument, key},
 };
 use serde::Deserialize;
+use workflows::jobs::output::{ReaderGroup, describe_reason_readers};
 
 use crate::{
     FormPermission,
@@ -286,6 +287,10 @@ struct ResultView {
     /// When the result last changed.
     changed: Option<i64>,
     recipients: Vec<String>,
+    /// Who can read the result if the member approves it. Lists do not load this.
+    readers: Vec<ReaderGroup>,
+    /// A sentence that says who can read the reason for a rejection.
+    reason_readers: String,
     /// The reviewers that have approved, with their reasons.
     approved: Vec<(String, Option<String>)>,
     /// The reviewer that rejected the result, with its reason.
@@ -328,6 +333,8 @@ impl ResultView {
             // it can review yet. A reviewer that is also a recipient must wait until all other reviewers have approved.
             awaits_me: !mine.is_empty() && result.name.is_some(),
             may_reject: !mine.is_empty(),
+            readers: Vec::new(),
+            reason_readers: describe_reason_readers(terms, &view.names),
             transaction: None,
             run: None,
             result,
@@ -371,11 +378,6 @@ impl ResultView {
             .description
             .as_ref()
             .is_some_and(|description| description.size > MAX_FILE_BYTES)
-    }
-
-    /// Returns the number of approvals that would still be needed after the member's own.
-    fn left(&self) -> usize {
-        self.result.needs.saturating_sub(self.result.approvals.len() + 1)
     }
 }
 

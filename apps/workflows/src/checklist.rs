@@ -1,6 +1,7 @@
 //! A contract's steps from its members to a reviewed result, and who acts next. `cgs status`, the contract page and
 //! both inboxes show this checklist. It is only advice: the service decides what is released.
 
+mod jobs;
 mod progress;
 mod steps;
 mod task;
@@ -10,6 +11,7 @@ use futures_util::future::join_all;
 use serde::Serialize;
 
 use crate::recent_contracts::recent_contracts;
+pub use jobs::JobTask;
 use progress::Progress;
 pub use steps::{Step, StepKind};
 pub use task::{Task, TaskAction};

@@ -11,14 +11,21 @@ use std::{
     io::{self, IsTerminal as _},
 };
 
-use client::{ChangeKind, CleanRoomResult, ResultState, ResultStep};
+use client::{ChangeKind, CleanRoomResult, Names, ResultState, ResultStep, ResultTerms};
 use protocol::jobs::parse_document_id;
 use toolkit::{
     error::{Result, bail},
     members::MemberDirectory,
     output::{Table, confirmation, one_line, short},
 };
-use workflows::{jobs::Run, results::is_inline};
+use workflows::{
+    jobs::{
+        Run,
+        output::{describe_reason_readers, readers_after_approval},
+    },
+    results::is_inline,
+    tables::read_terms,
+};
 
 use crate::{
     commands::{job, question::format_values},
@@ -26,6 +33,7 @@ use crate::{
     support::{
         dates::ChangeDates,
         history::{self, Entry, FollowOptions},
+        next_steps::archive_arguments,
     },
 };
 pub(crate) use content::check_content;
@@ -209,7 +217,8 @@ pub(crate) struct ApproveArgs {
 pub(crate) struct RejectArgs {
     #[command(flatten)]
     which: ShowArgs,
-    /// Reason for the rejection, which is shown to the other reviewers
+    /// Reason for the rejection. It could quote the result, so only first reviewers and reviewers that are not
+    /// recipients can read it
     #[arg(long, value_name = "TEXT")]
     reason: String,
 }
@@ -234,6 +243,9 @@ async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Resu
     )
     .await?;
     let has_approved = result.approvals.iter().any(|id| session.me() == Some(id));
+    if !has_approved && args.reject.is_none() {
+        explain_approval(contract, &result, session, context).await?;
+    }
     let decision = if is_decided {
         Some(args.approve)
     } else if !is_json && !has_approved && io::stdout().is_terminal() && session.has_reviewed(contract, &result)? {
@@ -262,7 +274,10 @@ async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Resu
         Some(false) => {
             let reason = match &args.reject {
                 Some(reason) => reason.clone(),
-                None => confirmation::ask_line("Reason, for the other reviewers:")?.unwrap_or_default(),
+                None => {
+                    context.note(reason_note(contract, session).await?);
+                    confirmation::ask_line("Reason:")?.unwrap_or_default()
+                }
             };
             if reason.is_empty() {
                 bail!("nothing was signed, because a rejection needs a reason. Run the command again");
@@ -272,13 +287,41 @@ async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Resu
     }
 }
 
+async fn terms_and_names(contract: &str, session: &Session) -> Result<(ResultTerms, Names)> {
+    let (terms, members) = tokio::try_join!(read_terms(session, contract), session.members())?;
+    Ok((terms.results.unwrap_or_default(), Names::new(&members)))
+}
+
+/// Says who can read the result if the caller approves it.
+async fn explain_approval(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
+    let (terms, names) = terms_and_names(contract, session).await?;
+    let run = match result.has_content {
+        true => Run::read(session, contract, &result.id).await?,
+        false => None,
+    };
+    for group in readers_after_approval(&terms, result, run.as_ref(), session.me().unwrap_or_default(), &names) {
+        context.note(format!("note: {}", one_line(&group.sentence())));
+    }
+    Ok(())
+}
+
+async fn reason_note(contract: &str, session: &Session) -> Result<String> {
+    let (terms, names) = terms_and_names(contract, session).await?;
+    Ok(format!("note: {}", one_line(&describe_reason_readers(&terms, &names))))
+}
+
 async fn approve(args: &ApproveArgs, session: &Session, context: &Context) -> Result {
     let ShowArgs { contract, result } = &args.which;
     let result = find(contract, result, session).await?;
     let id = &result.id;
     if !args.unread && !session.has_reviewed(contract, &result)? {
-        let review = context.command(&format!("result review {contract} {id}{}", file_arguments(&result)));
-        if let Ok(Some(_)) = Run::read(session, contract, id).await {
+        let run = Run::read(session, contract, id).await.ok().flatten();
+        let files = run
+            .as_ref()
+            .and_then(archive_arguments)
+            .unwrap_or(file_arguments(&result));
+        let review = context.command(&format!("result review {contract} {id}{files}"));
+        if run.is_some() {
             bail!(
                 "nothing was signed, because you have not reviewed the whole output of {id}. Review it first: \
                  {review}\nIf part of the output cannot be shown, add --to DIR to unpack it.\n(programs that check \
@@ -321,7 +364,13 @@ async fn print(contract: &str, result: &CleanRoomResult, session: &Session, cont
     context.show(result, || match &run {
         Some(run) => run_text(run, result, &people, session, context),
         None => context.complete(&text(contract, result, session.me(), &people)),
-    })
+    })?;
+    if result.state == ResultState::Rejected
+        && let Ok(note) = reason_note(contract, session).await
+    {
+        context.note(note);
+    }
+    Ok(())
 }
 
 /// Formats a run and the review of its output, followed by the next step.
@@ -447,6 +496,10 @@ fn text(contract: &str, result: &CleanRoomResult, me: Option<&str>, people: &Mem
     table.pair("result", id);
     add_review(&mut table, result, people);
     let Some(description) = &result.description else {
+        if *state == ResultState::Rejected {
+            table.pair("description", "visible only to those who can read the reason");
+            return table.to_string();
+        }
         let readers = "visible only to reviewers, and to recipients after approval";
         let condition = match result.has_content {
             true => ", as long as consent for its analysis and tables is in force",

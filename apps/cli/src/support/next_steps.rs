@@ -8,7 +8,7 @@ use toolkit::{
     output::{Table, one_line, short},
 };
 use workflows::{
-    checklist::{self, Checklist, Reminder, TaskAction},
+    checklist::{self, Checklist, JobTask, Reminder, TaskAction},
     jobs::{Run, blocked_runs},
 };
 
@@ -50,7 +50,12 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
     );
     if let Some(task) = &checklist.next {
         let is_mine = session.me().is_some_and(|me| task.is_for(me));
-        let words = command(&task.action, contract);
+        let mut words = command(&task.action, contract);
+        if let TaskAction::Review { result } = &task.action
+            && let Ok(Some(run)) = Run::read(session, contract, result).await
+        {
+            words += archive_arguments(&run).unwrap_or_default();
+        }
         // The caller's profile options would be wrong in another member's command.
         let command = if is_mine {
             context.command(&words)
@@ -139,6 +144,11 @@ fn describe_blocked(run: &Run, names: &Names, session: &Session, context: &Conte
     text
 }
 
+/// Returns the placeholder arguments without which a run's output cannot be reviewed or opened.
+pub(crate) fn archive_arguments(run: &Run) -> Option<&'static str> {
+    run.is_stored_on_host.then_some(" ENCRYPTED_FILE --to DIR")
+}
+
 /// Returns the arguments of the command that starts an action. Words in capitals are placeholders.
 fn command(action: &TaskAction, contract: &str) -> String {
     let contract = shell_word(contract);
@@ -152,14 +162,25 @@ fn command(action: &TaskAction, contract: &str) -> String {
             format!("data provide {contract} PATH --allow-trusted-host")
         }
         TaskAction::PublishTable => "table publish --help".into(),
-        TaskAction::RunCleanRoom { trusted_host, answers } => {
+        TaskAction::RunCleanRoom {
+            trusted_host,
+            answers,
+            jobs,
+        } => {
             let key = if *trusted_host {
                 " --trusted-host-key KEY --data-dir DIR"
             } else {
                 ""
             };
-            let workload = if *answers { "--answers" } else { "-- PROGRAM" };
-            format!("room run {contract}{key} {workload}")
+            match jobs {
+                None if *answers => format!("room run {contract}{key} --answers"),
+                None => format!("room run {contract}{key} -- PROGRAM"),
+                Some(JobTask::StartRunner) => format!("room run {contract}{key} --jobs"),
+                Some(JobTask::Propose) => format!("job propose {contract} PATH --input OWNER/NAME"),
+                Some(JobTask::Approve { name, .. }) => format!("job show {contract} {}", shell_word(name)),
+                Some(JobTask::Run { name }) => format!("job run {contract} {}", shell_word(name)),
+                Some(JobTask::Follow) => format!("job list {contract}"),
+            }
         }
         TaskAction::Review { result } => format!("result review {contract} {}", shell_word(result)),
         TaskAction::GiveConsent => format!("consent give {contract}"),

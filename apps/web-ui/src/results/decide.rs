@@ -9,7 +9,7 @@ use client::{ChangeKind, CleanRoomResult, ResultState};
 use http::StatusCode;
 use protocol::jobs::OutputStore;
 use serde::Deserialize;
-use workflows::results::ResultVerdict;
+use workflows::{jobs::output::readers_after_approval, results::ResultVerdict};
 
 use super::{
     ResultView,
@@ -155,22 +155,13 @@ impl<'a> ReviewPanel<'a> {
     }
 
     fn approval_consequence(&self) -> RichText {
-        let access = if self.shown.run.as_ref().is_some_and(|run| run.has_private_outputs) {
-            "read the shared files, the log and their own private outputs"
-        } else if self.shown.run.is_some() {
-            "read all files and the log"
-        } else if self.shown.result.has_content {
-            "read the answer"
-        } else {
-            "open the file"
-        };
-        let condition = match self.shown.left() {
-            0 => String::new(),
-            1 => " once 1 more reviewer approves".to_owned(),
-            left => format!(" once {left} more reviewers approve"),
-        };
-        RichText::from_names(&self.shown.recipients, "/ui/members")
-            .add_text(&format!(" will be able to {access}{condition}. This cannot be undone."))
+        let mut text = RichText::from_text("");
+        for group in &self.shown.readers {
+            text = text
+                .append(&RichText::from_names(&group.names, "/ui/members"))
+                .add_text(&format!(" {} ", group.predicate));
+        }
+        text.add_text("An approval cannot be undone.")
     }
 
     fn rejection_consequence(&self) -> String {
@@ -217,12 +208,21 @@ pub(super) async fn load_result(view: ContractContext<'_>, id: &str) -> Result<R
     let change = changes?.pop();
     let time = change.as_ref().and_then(|change| change.time);
     let result = result?;
+    let run = match result.has_content {
+        true => RunDetails::load(view, id).await?,
+        false => None,
+    };
+    let me = view.session.member_id().unwrap_or_default();
     Ok(ResultView {
         transaction: change.map(|change| change.transaction_id),
-        run: match result.has_content {
-            true => RunDetails::load(view, id).await?,
-            false => None,
-        },
+        readers: readers_after_approval(
+            &terms,
+            &result,
+            run.as_ref().map(|details| &details.run),
+            me,
+            &view.names,
+        ),
+        run,
         ..ResultView::new(view, result, &terms, time)
     })
 }

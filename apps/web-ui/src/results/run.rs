@@ -40,7 +40,7 @@ const NOT_OPENED: &str = "The output could not be opened.";
 pub(super) struct RunDetails {
     pub(super) heading: RunHeading,
     pub(super) store: OutputStore,
-    pub(super) has_private_outputs: bool,
+    pub(super) run: Run,
     /// The size of the archive, to which every output of the job is padded.
     archive_bytes: u64,
 }
@@ -55,7 +55,7 @@ impl RunDetails {
         Ok(version.map(|version| Self {
             heading: RunHeading::new(&view, &run),
             archive_bytes: version.definition.job.limits.output_kib.saturating_mul(1024),
-            has_private_outputs: !version.definition.job.private_outputs.is_empty(),
+            run,
             store: version.definition.job.store,
         }))
     }

@@ -1,4 +1,5 @@
-//! Fetches the facts that a checklist is based on, with a fixed number of requests.
+//! Fetches the facts that a checklist is based on. Only the jobs of a contract without results take a varying
+//! number of requests.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +7,7 @@ use client::{ChangeKind, CleanRoomResult, ClientError, ContractState, Member, Re
 use protocol::{SecretId, terms::Terms};
 use serde_json::{Map, Value};
 
+use super::jobs::JobTask;
 use crate::TextKind;
 
 /// The owner in the ID of a secret that a clean room has stored.
@@ -27,6 +29,7 @@ pub(super) struct Progress {
     /// The owners that allow trusted hosts to receive a secret.
     pub(super) trusting_owners: Vec<String>,
     pub(super) has_run: bool,
+    pub(super) jobs: Option<JobTask>,
     pub(super) has_released_keys: bool,
     pub(super) results: usize,
     pub(super) pending: Vec<CleanRoomResult>,
@@ -107,6 +110,9 @@ impl Progress {
         let expects_result = self.terms.results.is_some() && !self.is_for_questions();
         self.has_released_keys = !releases.is_empty();
         self.has_run = self.results > 0 || (!expects_result && !releases.is_empty());
+        if expects_result && !self.has_run && !self.policy.is_empty() {
+            self.jobs = Box::pin(JobTask::read(service, id)).await?;
+        }
         if self.needs_trusted_host() {
             self.trusting_owners = owners(&service.trusted_host_secrets(id).await?);
         }

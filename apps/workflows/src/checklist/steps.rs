@@ -5,6 +5,7 @@ use client::Names;
 use serde::Serialize;
 
 use super::{
+    jobs::JobTask,
     progress::{OpenVote, Progress},
     task::{Task, TaskAction},
 };
@@ -191,8 +192,15 @@ fn clean_room(progress: &Progress, names: &Names) -> Step {
     let action = TaskAction::RunCleanRoom {
         trusted_host,
         answers: progress.is_for_questions(),
+        jobs: progress.jobs.clone(),
     };
-    let mut task = Task::for_any_party(action, &progress.parties);
+    let mut task = match &progress.jobs {
+        Some(JobTask::Approve { awaited, .. }) => Task::for_each(action, awaited, names),
+        _ => Task::for_any_party(action, &progress.parties),
+    };
+    if !matches!(progress.jobs, None | Some(JobTask::StartRunner)) {
+        return StepKind::CleanRoom.open("A job runner has started, but there is no output yet", Some(task));
+    }
     if trusted_host {
         // The policy identifies an operator only by a name, and the operator does not have to be a member.
         let operators = operators(progress);

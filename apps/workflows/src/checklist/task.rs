@@ -3,6 +3,7 @@
 use client::Names;
 use serde::Serialize;
 
+use super::jobs::JobTask;
 use crate::jobs::list_members;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -36,6 +37,8 @@ pub enum TaskAction {
     RunCleanRoom {
         trusted_host: bool,
         answers: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        jobs: Option<JobTask>,
     },
     Review {
         result: String,
@@ -79,6 +82,7 @@ impl TaskAction {
             Self::ProvideData { trusted_host: true } => "provide data that the host's operator may read",
             Self::PublishTable => "publish a table",
             Self::AllowTrustedHost => "decide whether the trusted host's operator may read the data",
+            Self::RunCleanRoom { jobs: Some(task), .. } => task.instruction(),
             Self::RunCleanRoom { .. } => "start the clean room",
             Self::Review { .. } => "review the result",
             Self::GiveConsent => "decide whether to give consent again",
@@ -89,7 +93,14 @@ impl TaskAction {
     pub(super) fn needs_reminder(&self) -> bool {
         !matches!(
             self,
-            Self::Join { .. } | Self::Vote { .. } | Self::Review { .. } | Self::GiveConsent
+            Self::Join { .. }
+                | Self::Vote { .. }
+                | Self::Review { .. }
+                | Self::GiveConsent
+                | Self::RunCleanRoom {
+                    jobs: Some(JobTask::Approve { .. } | JobTask::Follow),
+                    ..
+                }
         )
     }
 }

@@ -6,6 +6,7 @@
 //! receives it like any other output file.
 
 mod archive;
+mod readers;
 mod record;
 
 use std::{
@@ -28,6 +29,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use super::{JobVersion, repetition_note};
 use archive::{ArchiveReader, Destination, ReaderKeys};
 pub use archive::{Entry, PrivateContent, PrivateFile, RunOutput};
+pub use readers::{ReaderGroup, describe_reason_readers, readers_after_approval};
 pub use record::{FileRecord, Manifest, Outcome, PrivateFileRecord, RunRecord};
 
 /// The reason why a run's output could not be read.

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, str::FromStr};
 use client::{Member, Service};
 use crypto::{age::Recipient, shell_word};
 use protocol::{
+    Principal,
     jobs::{Job, MAX_SERVICE_OUTPUT_KIB, OutputStore, PrivateOutput},
     terms::Terms,
 };
@@ -102,6 +103,17 @@ pub(super) async fn resolve(
             let PrivateOutput {
                 recipient, size_kib, ..
             } = output;
+            // Do not send the author for a key that the job's validation would make useless.
+            if terms
+                .results
+                .as_ref()
+                .is_some_and(|results| results.looks_early(&Principal::member(id)))
+            {
+                return Err(invalid_job(&format!(
+                    "private output {name}: {recipient} is a first reviewer or not a recipient of the contract. Use a \
+                     contract in which {recipient} is a recipient and reviews last"
+                )));
+            }
             return Err(invalid_job(&format!(
                 "the private output {name} needs the public key of {recipient}. To get the key, they should run: cgs \
                  job key {}. Then append it, as in {name}={recipient}:{size_kib}KiB:KEY",

@@ -5,11 +5,14 @@ mod blocker;
 use std::collections::BTreeMap;
 
 use client::{CleanRoomResult, Names, Question, QuestionState, ResultState, Service};
-use protocol::{ResultTerms, jobs::parse_document_id};
+use protocol::{
+    ResultTerms,
+    jobs::{OutputStore, parse_document_id},
+};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::{facts::list_members, refusal::refusal, version::JobVersion};
+use super::{facts::list_members, refusal::refusal, runner_events::runner_events, version::JobVersion};
 use crate::{results::next_reviewers, tables::read_terms};
 pub use blocker::Blocker;
 use blocker::Obstacles;
@@ -53,6 +56,9 @@ pub struct Run {
     /// Why a waiting or running run makes no progress. This is not a stage, because programs stop waiting at any stage
     /// other than those two.
     pub blocked: Option<Blocker>,
+    /// Whether the output stays on the clean room's host, so that a reader must supply the encrypted file.
+    pub is_stored_on_host: bool,
+    pub(super) has_private_outputs: bool,
     /// The member IDs of the inputs' owners.
     owners: Vec<String>,
 }
@@ -212,6 +218,12 @@ impl Run {
         Ok(runs)
     }
 
+    /// Returns whether a job runner has ever started under the contract. Runners do not announce their exit.
+    pub(crate) async fn is_runner_announced(service: &Service, contract: &str) -> bool {
+        let events = runner_events::<Value>(service, contract, "jobs").await;
+        events.iter().any(|event| event.get("languages").is_some())
+    }
+
     /// Returns whether the run is open, and `member` has requested it or owns one of its inputs.
     #[must_use]
     pub fn can_cancel(&self, member: &str) -> bool {
@@ -304,6 +316,8 @@ impl Run {
             result,
             awaited,
             blocked: None,
+            is_stored_on_host: matches!(version.definition.job.store, OutputStore::Host {}),
+            has_private_outputs: !version.definition.job.private_outputs.is_empty(),
             owners: version.definition.job.owners().into_iter().map(str::to_owned).collect(),
         }
     }
@@ -345,7 +359,10 @@ impl Run {
             }
             RunStage::NotStarted => {
                 let why = explain_start_failure(self.question.failure.as_deref().unwrap_or_default());
-                format!("{why} This run does not count towards the approved number.")
+                format!(
+                    "{why} This run does not count towards the approved number, and will not resume. Once the cause is \
+                     fixed, request the run again."
+                )
             }
             RunStage::Cancelled => {
                 let member = self

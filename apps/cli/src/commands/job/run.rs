@@ -4,12 +4,13 @@ use std::time::{Duration, Instant};
 
 use client::Names;
 use crypto::shell_word;
+use protocol::codes;
 use toolkit::{
     error::{CliError, Exit, Result},
     members::MemberDirectory,
     output::{one_line, visible},
 };
-use workflows::jobs::{Catalogue, Run, RunStage, VersionState, split_assignment};
+use workflows::jobs::{Catalogue, JobVersion, Run, RunStage, VersionState, list_members, split_assignment};
 
 use super::{options::JobName, text};
 use crate::context::{Context, Session};
@@ -71,7 +72,8 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             }
             let values = version.definition.values_from_text(&args.values);
             let values = values.map_err(CliError::Argument)?;
-            let mut run = version.run(session, None, &values).await?;
+            let requested = version.run(session, None, &values).await;
+            let mut run = requested.map_err(|why| explain_pause(why.into(), &version, people.names()))?;
             context.note(format!(
                 "requested the run {} of {}",
                 run.question.id,
@@ -94,6 +96,24 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             report(&run, args.wait, &people, session, context)
         })
         .await
+}
+
+/// Says who has paused the job, if that is why a request was refused.
+fn explain_pause(error: CliError, version: &JobVersion, names: &Names) -> CliError {
+    let code = codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED;
+    if version.paused_by.is_empty() || !error.is_refused_with(code) {
+        return error;
+    }
+    CliError::Named {
+        text: format!(
+            "the job is paused, because {} withdrew consent to it ({code}). To resume it, they must run: cgs consent \
+             give {} --document {}",
+            one_line(&list_members(&version.paused_by, names)),
+            shell_word(&version.contract),
+            shell_word(&version.document.id)
+        ),
+        source: Box::new(error),
+    }
 }
 
 /// Updates `run` until the runner has finished with it, or `timeout` has passed.

@@ -140,10 +140,15 @@ pub(crate) fn next_step_of_run(
     context: &Context,
 ) -> Option<String> {
     let arguments = format!("{} {}", shell_word(&run.contract), shell_word(&run.question.id));
+    let archive = crate::support::next_steps::archive_arguments(run);
     match run.result.as_ref()?.state {
         ResultState::Pending => {
             let is_mine = run.next_reviewers.iter().any(|reviewer| Some(reviewer.as_str()) == me);
-            let review = own_or_other_command(&format!("result review {arguments}"), is_mine, context);
+            let review = own_or_other_command(
+                &format!("result review {arguments}{}", archive.unwrap_or_default()),
+                is_mine,
+                context,
+            );
             let reviewers = names(&run.next_reviewers, people);
             let mut later = run.awaited.clone();
             later.retain(|reviewer| !run.next_reviewers.contains(reviewer));
@@ -154,7 +159,7 @@ pub(crate) fn next_step_of_run(
             Some(format!("next: {reviewers} must review the output{order}: {review}"))
         }
         ResultState::Approved => {
-            let open = context.command(&format!("result open {arguments} --to DIR"));
+            let open = context.command(&format!("result open {arguments}{}", archive.unwrap_or(" --to DIR")));
             Some(format!("next: the recipients can open the output: {open}"))
         }
         _ => None,

@@ -105,6 +105,15 @@ fn compare_script(path: &Path, statement: &VerifiedStatement) -> Result<PathBuf>
     if !path.is_dir() && files::bytes(path)? == stated.script.as_bytes() && stated.files.is_empty() {
         return Ok(path.to_owned());
     }
+    if !path.is_dir()
+        && let Some(other) = stated.files.keys().next()
+    {
+        return Err(CliError::NotAsExpected(format!(
+            "{} is a single file, but the job is a project that also has {other:?}. Pass the project's directory to \
+             --script",
+            path.display()
+        )));
+    }
     stated.compare(path).map_err(|why| {
         CliError::NotAsExpected(format!(
             "{} is not the script that ran: {why}. With --output json and without --script, the field \

@@ -1,7 +1,10 @@
 //! Finds a result by its ID, ID prefix or file name.
 
 use client::{CleanRoomResult, Names, ResultState};
-use toolkit::error::{CliError, Result, argument};
+use toolkit::{
+    error::{CliError, Result, argument},
+    output::one_line,
+};
 use workflows::jobs::Run;
 
 use crate::context::Session;
@@ -25,8 +28,9 @@ pub(super) async fn find(contract: &str, named: &str, session: &Session) -> Resu
     if error.is_refused_with("ResultNotFound")
         && let Ok(Some(run)) = Run::read(session, contract, id).await
     {
+        let names = Names::new(&session.members().await.unwrap_or_default());
         return Err(CliError::Named {
-            text: format!("the run {id} has no output. {}", run.describe(&Names::default())),
+            text: format!("the run {id} has no output. {}", one_line(&run.describe(&names))),
             source: Box::new(error),
         });
     }

@@ -68,8 +68,9 @@ impl PrivateFile {
         let name = &self.name;
         match self.content {
             PrivateContent::Withheld => format!(
-                "You cannot read the private output {name}. It is encrypted for {recipient}, who receives it once the \
-                 other reviewers have approved. It can contain up to {size_kib} KiB of anything that the script read."
+                "You cannot read the private output {name}. If the run delivered it, only {recipient} can read it, once \
+                 the other reviewers have approved, and it can contain up to {size_kib} KiB of anything that the \
+                 script read."
             ),
             PrivateContent::KeyMissing => format!(
                 "The private output {name} is for you, but WAS NOT DECRYPTED, because it needs the signing key with \
