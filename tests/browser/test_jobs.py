@@ -152,7 +152,7 @@ def test_a_script_is_approved_run_and_reviewed(trial: Trial) -> None:
 
 def propose_and_run(ada: Page, birch: Page) -> None:
     """Birch's mistake keeps the uploaded script and the choices, and Ada reads the script as it will run."""
-    birch.get_by_role("link", name="Propose a job").click()
+    birch.get_by_role("link", name="Propose a job", exact=True).click()
     birch.get_by_label("Script file").set_input_files(upload("count.py", SCRIPT))
     birch.get_by_label("patients").select_option(label="Current version only")
     birch.get_by_label("Parameters").fill("age=90..18")
@@ -270,7 +270,7 @@ def propose_project(birch: Page) -> None:
     decide(birch, "Receive a private output", "Show my public key")
     key = birch.locator("pre").inner_text()
     birch.go_back()
-    birch.get_by_role("link", name="Propose a job").click()
+    birch.get_by_role("link", name="Propose a job", exact=True).click()
     notebook = {"cells": [{"cell_type": "code", "source": CELL, "outputs": [{"text": "sample row"}]}]}
     birch.get_by_label("Script file").set_input_files(upload("train.ipynb", json.dumps(notebook)))
     birch.get_by_text("Additional files").click()
