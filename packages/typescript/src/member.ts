@@ -416,7 +416,7 @@ export class Member {
   /**
    * Rejects a result. The rejection applies only to the version that you fetched.
    *
-   * Rejection is final and deletes the result's key. The other reviewers can see the reason.
+   * Rejection is final and deletes the result's key. Only reviewers who read first see the reason.
    */
   async reject(result: CleanRoomResult, reason: string): Promise<CleanRoomResult> {
     return await this.#decideResult(result, "reject", { reason });

@@ -391,7 +391,7 @@ class Member:
     def reject(self, result: CleanRoomResult, reason: str) -> CleanRoomResult:
         """Rejects a result. The rejection applies only to the version that you fetched.
 
-        Rejection is final and deletes the result's key. The other reviewers can see the reason.
+        Rejection is final and deletes the result's key. Only reviewers who read first see the reason.
         """
         return self._decide_result(result, "reject", {"reason": reason})
 
