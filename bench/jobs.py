@@ -1,85 +1,250 @@
-"""Measures the time from `cgs job run` to a result that is ready for review, for a script that does nothing.
+"""Measures jobs in `cgs dev --jobs --environment ml`, and exits with code 1 if a goal is missed.
 
 python3 bench/jobs.py target/release/cgs
 
-Starts `cgs dev --jobs` with two parties, and times `cgs job run --wait`. The time includes that command's start-up and
-its own polling, so it is an upper bound for what the runner adds. Exits with code 1 if a run misses the goal.
+latency     The time that `cgs job run --wait` takes for a script that does nothing.
+withdrawal  The time from withdrawing consent to a running job until the next job's script starts.
+training    The CPU time of `examples/jobs/training` as a job, and as a plain Python process.
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
+import json
 import os
 import random
+import runpy
 import shutil
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
+from dataclasses import dataclass
 from pathlib import Path
 
-GOAL_SECONDS = 2.0
+LATENCY_GOAL_SECONDS = 2.0
+WITHDRAWAL_GOAL_SECONDS = 15.0
+TRAINING_GOAL_RATIO = 1.15
+RENEWAL_SECONDS = 5
+TIMEOUT_SECONDS = 600
+TRAINING_PEOPLE = (3200, 1_000_000)
+
+EXAMPLES = Path(__file__).resolve().parents[1] / "examples/jobs"
 PARTIES = ("ada", "birch")
-SCRIPTS = {"python.py": "pass\n", "sql.sql": "SELECT 1\n"}
+ONE_ROW_INPUTS = [f"--input={party}/{party}_rows" for party in PARTIES]
+EMPTY_SCRIPTS = {"python.py": "pass\n", "sql.sql": "SELECT 1\n"}
+FILES = {
+    **EMPTY_SCRIPTS,
+    "rows.csv": "person,age\n1,71\n",
+    "endless.py": "while True:\n    pass\n",
+    "clock.py": "import time\nprint(time.time())\n",
+    "variables.py": "import json, os\nprint(json.dumps(dict(os.environ)))\n",
+}
+#: The module `cgs_job` for the training outside cgs.
+PLAIN_JOB_MODULE = """
+from pathlib import Path
+inputs = {name: Path(f"{name}.csv") for name in ("patients", "claims")}
+outputs = Path("plain")
+"""
 
 
-def cgs(binary: str, party: str, *words: str) -> None:
-    """Runs a command as one party, and exits with its output if it fails."""
-    command = [binary, "--profile", party, *words]
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-    if done.returncode:
-        sys.exit(f"cgs {' '.join(words)} failed:\n{done.stdout}{done.stderr}")
+@dataclass(frozen=True)
+class Parties:
+    """Runs commands under the contract `trial`."""
+
+    binary: str
+
+    def cgs(self, party: str, *words: str) -> str:
+        """Returns a command's standard output, and exits if the command fails."""
+        command = [self.binary, "--profile", party, *words]
+        done = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=TIMEOUT_SECONDS
+        )
+        if done.returncode:
+            sys.exit(f"cgs {' '.join(words)} failed:\n{done.stdout}{done.stderr}")
+        return done.stdout.strip()
+
+    def approve(self, name: str, source: str, options: list[str]) -> None:
+        """Proposes a job, and approves it as both parties."""
+        self.cgs("birch", "job", "propose", "trial", source, "--name", name, "--environment=ml", "--runs=100", *options)
+        for party in PARTIES:
+            self.cgs(party, "job", "approve", "trial", name, "--unread")
+
+    def run(self, name: str, *options: str) -> str:
+        """Requests a run, and returns its ID."""
+        return self.cgs("birch", "job", "run", "trial", name, *options)
+
+    def wait_for_stage(self, run: str, stage: str) -> None:
+        """Waits until `cgs job list` reports this stage."""
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while time.monotonic() < deadline:
+            runs = json.loads(self.cgs("ada", "job", "list", "trial", "--output=json"))["runs"]
+            if any(listed["id"] == run and listed["stage"] == stage for listed in runs):
+                return
+            time.sleep(0.5)
+        sys.exit(f"the run {run} has not reached the stage {stage}")
+
+    def read(self, run: str, file: str) -> str:
+        """Returns a file from the output of a run, which must have succeeded."""
+        shown = self.cgs("ada", "result", "review", "trial", run, "--to", run)
+        if json.loads(Path(run, "run.json").read_text())["outcome"] != "succeeded":
+            sys.exit(shown)
+        return Path(run, file).read_text()
 
 
-def measure(binary: str, script: str, runs: int) -> list[float]:
-    """Has a script approved, and returns the seconds that each run took."""
-    name = Path(script).stem
-    inputs = [word for party in PARTIES for word in ("--input", f"{party}/{party}_rows")]
-    cgs(binary, "ada", "job", "propose", "trial", script, *inputs, "--runs", str(runs + 1))
-    for party in PARTIES:
-        cgs(binary, party, "job", "approve", "trial", name, "--unread")
-    # The first run can overlap with the runner's start-up.
-    cgs(binary, "ada", "job", "run", "trial", name, "--wait")
-    seconds = []
-    for _ in range(runs):
-        # Without a pause, every run would arrive at the same point of the runner's polling cycle.
-        time.sleep(random.random())
-        began = time.monotonic()
-        cgs(binary, "ada", "job", "run", "trial", name, "--wait")
-        seconds.append(time.monotonic() - began)
-    return seconds
+def spread(figures: list[float]) -> str:
+    """Returns the table cells for the lowest, the median and the highest figure."""
+    return " | ".join(f"{pick(figures):.2f}" for pick in (min, statistics.median, max))
 
 
-def report(binary: str, runs: int) -> int:
-    """Prints a table. This runs as the command of `cgs dev`."""
-    print(f"{os.cpu_count()} processors, load average {os.getloadavg()[0]:.1f}, goal {GOAL_SECONDS:.0f} s\n")
-    print("| script | runs | fastest, s | median, s | slowest, s |\n|---|---|---|---|---|")
+def measure_latency(parties: Parties, runs: int) -> bool:
+    """Includes the command's start-up and polling, so the time is an upper bound for what the runner adds."""
+    print("\n| script | fastest, s | median, s | slowest, s | goal, s |\n|---|---|---|---|---|")
     slowest = 0.0
-    for script, text in SCRIPTS.items():
-        seconds = measure(binary, script, runs)
-        figures = " | ".join(f"{figure(seconds):.2f}" for figure in (min, statistics.median, max))
-        print(f"| `{text.strip()}` | {runs} | {figures} |", flush=True)
+    for script, text in EMPTY_SCRIPTS.items():
+        name = Path(script).stem
+        parties.approve(name, script, ONE_ROW_INPUTS)
+        # The first run can overlap with the runner's start-up.
+        parties.run(name, "--wait")
+        seconds = []
+        for _ in range(runs):
+            # Without a pause, every run would arrive at the same point of the runner's polling cycle.
+            time.sleep(random.random())
+            began = time.monotonic()
+            parties.run(name, "--wait")
+            seconds.append(time.monotonic() - began)
+        print(f"| `{text.strip()}` | {spread(seconds)} | {LATENCY_GOAL_SECONDS} |", flush=True)
         slowest = max(slowest, *seconds)
-    return int(slowest > GOAL_SECONDS)
+    return slowest <= LATENCY_GOAL_SECONDS
+
+
+def measure_withdrawal(parties: Parties, runs: int) -> bool:
+    """Times from the start of `cgs consent withdraw` to the first statement of a script that was already waiting."""
+    parties.approve("clock", "clock.py", ONE_ROW_INPUTS)
+    seconds = []
+    for number in range(runs):
+        name = f"endless-{number}"
+        parties.approve(name, "endless.py", ONE_ROW_INPUTS)
+        parties.wait_for_stage(parties.run(name), "running")
+        waiting = parties.run("clock")
+        # The runner notices a withdrawal when it renews its lease, so spread the withdrawals over that cycle.
+        time.sleep(RENEWAL_SECONDS * (number + random.random()) / runs)
+        began = time.time()
+        parties.cgs("ada", "consent", "withdraw", "trial", "--document", f"trial.{name}.job-1")
+        parties.wait_for_stage(waiting, "in_review")
+        seconds.append(float(parties.read(waiting, "stdout.txt")) - began)
+    if min(seconds) < 0:
+        sys.exit("the endless script ended before the withdrawal")
+    print("\n| | fastest, s | median, s | slowest, s | goal, s |\n|---|---|---|---|---|")
+    print(f"| withdrawal to next script | {spread(seconds)} | {WITHDRAWAL_GOAL_SECONDS} |", flush=True)
+    return max(seconds) <= WITHDRAWAL_GOAL_SECONDS
+
+
+def read_stat(process: Path) -> list[str]:
+    """Returns the fields of a process's `stat` file, starting with its state (proc_pid_stat(5))."""
+    return (process / "stat").read_text().rpartition(")")[2].split()
+
+
+def find_component(argument: str) -> tuple[Path, str]:
+    """Returns the /proc directory and the program of the process that `cgs dev` started with this argument."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if int(read_stat(process)[1]) == os.getppid():
+                words = (process / "cmdline").read_text().split("\0")
+                if argument in words:
+                    return process, words[0]
+    sys.exit(f"cgs dev has no process with the argument {argument}")
+
+
+def cpu_seconds(*processes: Path) -> float:
+    """Returns the user and system time of these processes and of their descendants that have exited."""
+    return sum(int(ticks) for process in processes for ticks in read_stat(process)[11:15]) / os.sysconf("SC_CLK_TCK")
+
+
+def approve_training(parties: Parties, count: int) -> None:
+    """Provides two tables with `count` people, and has the training example approved for them."""
+    tables = runpy.run_path(str(EXAMPLES / "tables.py"))
+    people = tables["generate_people"](count, random.Random(7))
+    for party, file, columns in (("ada", "patients.csv", "PATIENT_COLUMNS"), ("birch", "claims.csv", "CLAIM_COLUMNS")):
+        tables["write_table"](file, tables[columns], people)
+        parties.cgs(party, "data", "provide", "trial", file, "--to", os.environ["CGS_DATA_DIR"])
+    options = "--main train.py --input ada/patients --input birch/claims --private-output model.json=birch:200KiB"
+    parties.approve("training", "project", options.split())
+
+
+def measure_training(parties: Parties, runs: int) -> bool:
+    """Alternates the job with a plain process that has the same interpreter, libraries and thread counts.
+
+    The job's time includes the runner, which supervises the script, and the sidecar, which decrypts the inputs.
+    """
+    parties.approve("variables", "variables.py", ONE_ROW_INPUTS)
+    variables = json.loads(parties.read(parties.run("variables", "--wait"), "stdout.txt"))
+    threads = {name: value for name, value in variables.items() if name.endswith(("_THREADS", "_WAIT_POLICY"))}
+    shutil.copytree(EXAMPLES / "training/project", "project")
+    plain = Path("plain").absolute()
+    plain.mkdir()
+    (plain / "cgs_job.py").write_text(PLAIN_JOB_MODULE)
+    environment = threads | {"HOME": str(plain), "PYTHONPATH": str(plain), "PATH": os.environ["PATH"]}
+    runner, python = find_component("cgs_jobs")
+    sidecar, _ = find_component("sidecar")
+    benchmark = Path("/proc/self")
+
+    def measure_pair() -> tuple[float, float]:
+        before = cpu_seconds(benchmark)
+        subprocess.run([python, "-B", "project/train.py"], env=environment, stdout=subprocess.DEVNULL, check=True)
+        outside = cpu_seconds(benchmark) - before
+        before = cpu_seconds(runner, sidecar)
+        run = parties.run("training", "--wait")
+        inside = cpu_seconds(runner, sidecar) - before
+        if parties.read(run, "outputs/metrics.json") != (plain / "metrics.json").read_text():
+            sys.exit("the job and the plain process have different metrics")
+        if inside < outside / 2:
+            sys.exit("the runner's CPU time does not include its script")
+        return outside, inside
+
+    print(f"\nmedian CPU time with {threads['OMP_NUM_THREADS']} threads, and the ratio of each pair of runs\n")
+    print("| people | plain, s | job, s | lowest ratio | median | highest | goal |\n|---|---|---|---|---|---|---|")
+    worst = 0.0
+    for count in TRAINING_PEOPLE:
+        approve_training(parties, count)
+        # The first pair fills the page cache, and the plain process's font cache.
+        pairs = [measure_pair() for _ in range(runs + 1)][1:]
+        medians = " | ".join(f"{statistics.median(seconds):.2f}" for seconds in zip(*pairs, strict=True))
+        ratios = [inside / outside for outside, inside in pairs]
+        print(f"| {count:,} | {medians} | {spread(ratios)} | {TRAINING_GOAL_RATIO} |", flush=True)
+        worst = max(worst, statistics.median(ratios))
+    return worst <= TRAINING_GOAL_RATIO
+
+
+#: Each benchmark prints a table, and returns whether its goal was met.
+BENCHMARKS = {"latency": measure_latency, "withdrawal": measure_withdrawal, "training": measure_training}
 
 
 def main() -> int:
-    """Starts the simulated clean room, and returns the exit code."""
+    """Starts the simulated clean room with this script as its command, and returns the exit code."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("cgs", help="the cgs binary")
-    parser.add_argument("--runs", type=int, default=20, choices=range(1, 41), metavar="1..40", help="runs per script")
-    parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--only", choices=BENCHMARKS, help="run one benchmark")
+    parser.add_argument("--runs", type=int, default=20, choices=range(1, 41), metavar="1..40", help="runs per case")
+    parser.add_argument("--inside", choices=BENCHMARKS, help=argparse.SUPPRESS)
     options = parser.parse_args()
     binary = str(Path(shutil.which(options.cgs) or options.cgs).absolute())
     if options.inside:
-        return report(binary, options.runs)
-    with tempfile.TemporaryDirectory() as folder:
-        for name, text in {**SCRIPTS, "rows.csv": "person,age\n1,71\n"}.items():
-            (Path(folder) / name).write_text(text)
-        data = [word for party in PARTIES for word in ("--data", f"{party}/{party}_rows=rows.csv")]
-        inside = [sys.executable, str(Path(__file__).resolve()), binary, "--runs", str(options.runs), "--inside"]
-        return subprocess.run([binary, "dev", "--jobs", *data, "--", *inside], cwd=folder, check=False).returncode
+        print(f"\n{os.cpu_count()} processors, load average {os.getloadavg()[0]:.1f}, {options.runs} runs per case")
+        return int(not BENCHMARKS[options.inside](Parties(binary), options.runs))
+    data = [f"--data={party}/{party}_rows=rows.csv" for party in PARTIES]
+    dev = [binary, "dev", "--jobs", "--environment=ml", "--allow-private-outputs", *data, "--"]
+    inside = [sys.executable, str(Path(__file__).resolve()), binary, "--runs", str(options.runs), "--inside"]
+    codes = []
+    # Each benchmark gets a new service, so that it is not affected by the runs that another has left open.
+    for benchmark in [options.only] if options.only else BENCHMARKS:
+        with tempfile.TemporaryDirectory() as folder:
+            for name, text in FILES.items():
+                Path(folder, name).write_text(text)
+            codes.append(subprocess.run([*dev, *inside, benchmark], cwd=folder, check=False).returncode)
+    return int(any(codes))
 
 
 if __name__ == "__main__":
