@@ -100,7 +100,6 @@ impl PreparedJob {
         let mut notes = Vec::from_iter(script.left_out_note());
         let private =
             private_outputs::resolve(service, contract, &terms, grants.members, &options.private_outputs).await?;
-        let modules = environment.as_ref().and_then(|chosen| target.modules_of(chosen));
         let mut job = NewJob::build(script, options, &grants, results, environment, private)?;
         let inputs = job.definition.job.inputs.iter();
         let unpacked: Vec<String> = inputs
@@ -115,6 +114,8 @@ impl PreparedJob {
             notes.push(note);
             notes.extend(unpacked);
         }
+        let environment = job.definition.job.environment.as_ref();
+        let modules = environment.and_then(|chosen| target.modules_of(chosen));
         Ok(Self { job, notes, modules })
     }
 }

@@ -3,9 +3,26 @@
 use std::time::Duration;
 
 use client::{Events, Range, Service};
-use serde::de::DeserializeOwned;
+use protocol::jobs::JobEnvironment;
+use serde::{Deserialize, de::DeserializeOwned};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The data of the event that a runner records when it starts.
+#[derive(Deserialize)]
+pub(super) struct Announcement {
+    pub(super) languages: Vec<String>,
+    /// `None` if the runner serves only `job_1`.
+    pub(super) environment: Option<JobEnvironment>,
+    pub(super) modules: Option<Vec<String>>,
+}
+
+/// Returns the valid announcements, oldest first. Runners do not announce their exit.
+pub(super) async fn announcements(service: &Service, contract: &str) -> Vec<Announcement> {
+    let mut found: Vec<Announcement> = runner_events(service, contract, "jobs").await;
+    found.retain(|runner| runner.environment.iter().all(|environment| environment.check().is_ok()));
+    found
+}
 
 /// Returns the data of the events with this ID, oldest first.
 ///

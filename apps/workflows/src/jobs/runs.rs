@@ -12,7 +12,7 @@ use protocol::{
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::{facts::list_members, refusal::refusal, runner_events::runner_events, version::JobVersion};
+use super::{facts::list_members, refusal::refusal, runner_events::announcements, version::JobVersion};
 use crate::{results::next_reviewers, tables::read_terms};
 pub use blocker::Blocker;
 use blocker::Obstacles;
@@ -220,8 +220,7 @@ impl Run {
 
     /// Returns whether a job runner has ever started under the contract. Runners do not announce their exit.
     pub(crate) async fn is_runner_announced(service: &Service, contract: &str) -> bool {
-        let events = runner_events::<Value>(service, contract, "jobs").await;
-        events.iter().any(|event| event.get("languages").is_some())
+        !announcements(service, contract).await.is_empty()
     }
 
     /// Returns whether the run is open, and `member` has requested it or owns one of its inputs.

@@ -2,12 +2,11 @@
 
 use client::Service;
 use protocol::{codes, jobs::JobEnvironment};
-use serde::Deserialize;
 
 use super::{
     environment::{EnvironmentChoice, Lock, environment_label, shipped_modules},
     refusal::{invalid_job, refusal},
-    runner_events::runner_events,
+    runner_events::{Announcement, announcements},
 };
 
 /// What can run a contract's jobs.
@@ -17,26 +16,11 @@ pub(super) struct Target {
     pub(super) runner: Option<Announcement>,
 }
 
-/// The data of the event that a runner records when it starts.
-#[derive(Deserialize)]
-pub(super) struct Announcement {
-    ready: String,
-    /// `None` if the runner serves only `job_1`.
-    environment: Option<JobEnvironment>,
-    modules: Option<Vec<String>>,
-}
-
 impl Target {
     pub(super) async fn read(service: &Service, contract: &str) -> client::Result<Self> {
-        let is_valid = |found: &Announcement| {
-            found.ready == "jobs" && found.environment.iter().all(|environment| environment.check().is_ok())
-        };
         Ok(Self {
             supports_projects: service.supports_job_projects().await?,
-            runner: runner_events(service, contract, "jobs")
-                .await
-                .into_iter()
-                .rfind(is_valid),
+            runner: announcements(service, contract).await.pop(),
         })
     }
 
@@ -105,8 +89,8 @@ mod tests {
 
     #[test]
     fn environment_follows_the_author_then_the_runner_and_older_versions_get_job_1() {
-        let old = json!({"ready": "jobs"});
-        let ml = json!({"ready": "jobs", "environment": Lock::named("ml").unwrap().environment()});
+        let old = json!({"languages": ["job_1"]});
+        let ml = json!({"languages": ["job_2"], "environment": Lock::named("ml").unwrap().environment()});
         for (supports_projects, runner, chosen, needs_project, expected) in [
             (true, &Value::Null, "", false, "standard"),
             (true, &ml, "", false, "ml"),

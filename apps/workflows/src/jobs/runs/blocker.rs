@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use client::{Consent, Names, Question, QuestionState, Reason, Service};
-use protocol::{
-    codes,
-    jobs::{Job, JobEnvironment},
-};
+use protocol::{codes, jobs::Job};
 use serde::Deserialize;
 
 use super::explain_start_failure;
-use crate::jobs::{environment::environment_label, facts::list_members, runner_events::runner_events};
+use crate::jobs::{
+    environment::environment_label,
+    facts::list_members,
+    runner_events::{Announcement, announcements, runner_events},
+};
 
 /// The code for a job that none of the announced runners can execute.
 const RUNNER_MISSING: &str = "RunnerMissing";
@@ -78,7 +79,7 @@ pub(super) struct Obstacles {
     /// Keyed by document ID.
     of_jobs: BTreeMap<String, Option<Blocker>>,
     reports: Vec<WaitingReport>,
-    runners: Vec<RunnerOffer>,
+    runners: Vec<Announcement>,
     /// Whether a runner is known to be executing a run.
     is_busy: bool,
 }
@@ -91,13 +92,6 @@ struct WaitingReport {
     message: String,
 }
 
-/// The event `jobs`.
-#[derive(Deserialize)]
-struct RunnerOffer {
-    languages: Vec<String>,
-    environment: Option<JobEnvironment>,
-}
-
 impl Obstacles {
     /// Sends no request unless one of `questions` is open.
     pub(super) async fn read(service: &Service, contract: &str, questions: &[Question]) -> client::Result<Self> {
@@ -106,9 +100,15 @@ impl Obstacles {
         if open.is_empty() {
             return Ok(found);
         }
-        found.is_busy = open
+        if open
             .iter()
-            .any(|run| run.state == QuestionState::Begun && run.blocked.is_none());
+            .any(|run| run.release_code.as_deref() == Some(ENVIRONMENT_MISMATCH))
+        {
+            let is_executing = |run: &Question| {
+                run.state == QuestionState::Begun && run.blocked.is_none() && run.release_code.is_none()
+            };
+            found.is_busy = service.open_questions(contract).await?.iter().any(is_executing);
+        }
         let (terms, consent) = tokio::try_join!(service.contract_terms(contract), service.contract_consent(contract))?;
         let withdrawal = Blocker::from_consent(consent, codes::CONTRACT_DISABLED, "contract");
         found.of_contract = terms.reason.as_ref().map(Blocker::from_reason).or(withdrawal);
@@ -125,7 +125,7 @@ impl Obstacles {
         {
             (found.reports, found.runners) = tokio::join!(
                 runner_events(service, contract, "jobs-waiting"),
-                runner_events(service, contract, "jobs")
+                announcements(service, contract)
             );
         }
         Ok(found)
@@ -175,9 +175,9 @@ impl Obstacles {
 
     /// Runners do not announce their exit, so this can only tell that no suitable runner has ever started.
     fn missing_runner(&self, job: &Job) -> Option<Blocker> {
-        let knows_language = |runner: &&RunnerOffer| runner.languages.iter().any(|known| known == job.language());
-        let capable: Vec<&RunnerOffer> = self.runners.iter().filter(knows_language).collect();
-        let has_libraries = |runner: &&RunnerOffer| job.environment.is_none() || runner.environment == job.environment;
+        let knows_language = |runner: &&Announcement| runner.languages.iter().any(|known| known == job.language());
+        let capable: Vec<&Announcement> = self.runners.iter().filter(knows_language).collect();
+        let has_libraries = |runner: &&Announcement| job.environment.is_none() || runner.environment == job.environment;
         if self.runners.is_empty() || capable.iter().any(has_libraries) {
             return None;
         }
