@@ -92,6 +92,30 @@ def test_run_waits_at_a_release_limit(setup, monkeypatch):
     assert (setup.fake.obstacles, setup.fake.failures) == ({run: "LimitReached"}, {})
 
 
+def test_server_error_does_not_cost_a_finished_output(setup, monkeypatch):
+    answer = Question.answer
+
+    def fail_once(question, _content):
+        monkeypatch.setattr(Question, "answer", answer)
+        faulty(question)
+
+    monkeypatch.setattr(Question, "answer", fail_once)
+    monkeypatch.setattr(runner, "FIRST_PAUSE", 0)
+    setup.approve()
+    run = setup.fake.ask(NAME)
+    setup.serve()
+    assert (setup.manifest(run)["outcome"], setup.events("run")) == ("succeeded", [run])
+
+
+def test_runs_that_lack_space_release_each_key_only_once(setup, monkeypatch):
+    monkeypatch.setattr(runner, "has_space", lambda _, size: size <= 32 << 10)
+    setup.approve()
+    runs = [setup.fake.ask(NAME, id=f"run-{number}") for number in range(3)]
+    setup.serve()
+    assert setup.fake.obstacles == dict.fromkeys(runs, "SpaceMissing")
+    assert setup.fake.releases == ["ada/patients", "birch/claims"]
+
+
 def test_two_runners_cannot_share_a_directory(tmp_path):
     with lock(tmp_path), pytest.raises(BlockingIOError):
         lock(tmp_path)

@@ -8,7 +8,7 @@ from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Self
 
-from cgs import CgsError, Refused
+from cgs import CgsError, Refused, Unavailable
 
 from .model import RunStoppedError
 
@@ -17,7 +17,15 @@ if TYPE_CHECKING:
 
 RENEWAL_SECONDS = 5.0
 MAX_OUTAGE_SECONDS = 600.0
-"""How long a script continues while the service cannot confirm consent."""
+"""How long a script continues, or its output is kept, while the service cannot confirm consent."""
+TRANSPORT_FAULTS = ("AnswerInvalid", "ServiceAnswerInvalid", "NonceUnknown")
+
+
+def is_outage(why: CgsError) -> bool:
+    """Returns whether a request failed for a reason that says nothing about consent or the data."""
+    return (
+        isinstance(why, Unavailable) or why.status == HTTPStatus.INTERNAL_SERVER_ERROR or why.code in TRANSPORT_FAULTS
+    )
 
 
 class Lease:
@@ -65,8 +73,7 @@ class Lease:
             try:
                 self._question.renew()
             except CgsError as why:
-                # A server error says nothing about consent, so it counts as an outage.
-                if isinstance(why, Refused) and (why.status or 0) < HTTPStatus.INTERNAL_SERVER_ERROR:
+                if isinstance(why, Refused) and not is_outage(why):
                     self._refusal = why
                     return
             else:

@@ -8,17 +8,18 @@ from __future__ import annotations
 
 import errno
 import logging
+import math
 import time
 import traceback
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 
-from cgs import CgsError, CleanRoom, ConsentMissing, NotFound, Question, Refused, Unavailable
+from cgs import CgsError, CleanRoom, ConsentMissing, NotFound, Question, Refused
 
 from . import __version__
 from .answer import build_answer
@@ -26,13 +27,13 @@ from .approval import CONSENT_MISSING, NOT_UNDERSTOOD, RefusalError, approved_jo
 from .archive import write_failure
 from .execution import execute
 from .job import LANGUAGE, PROJECT_LANGUAGE, Job, JobInput, OwnerStore
-from .lease import Lease
+from .lease import MAX_OUTAGE_SECONDS, Lease, is_outage
 from .model import KIB, RunRecord, RunStoppedError
 from .private_outputs import PrivateOutput
 from .source_check import misleading_files
 from .staging import InvalidArchiveError, stage_directory, stage_file
 from .stores import store_in_answer, store_on_host, store_with_owner
-from .workspace import Workspace
+from .workspace import Workspace, has_space
 
 if TYPE_CHECKING:
     from cgs.data import Data
@@ -50,8 +51,7 @@ FIRST_PAUSE = 5
 LONGEST_PAUSE = 300
 MAX_ATTEMPTS = 5
 """How often a started run is attempted before its result is a runner error."""
-MAX_DELIVERIES = 10
-"""How often a finished run's output is sent during an outage. The SDK retries each request for a minute."""
+REMEMBERED_INPUTS = 2000
 REMEMBERED_REPORTS = 100
 ABANDONED = (
     f"The run was abandoned after {MAX_ATTEMPTS} attempts. The runner stopped, could not read the approved inputs or "
@@ -105,6 +105,7 @@ class JobRoom:
         self._output_dir = output_dir
         self._libraries = libraries
         self._languages = [LANGUAGE, PROJECT_LANGUAGE] if libraries else [LANGUAGE]
+        self._input_sizes: dict[JobInput, int] = {}
         self._reported: deque[tuple[str, str]] = deque(maxlen=REMEMBERED_REPORTS)
 
     def serve(self, *, wait: float | None = None) -> None:
@@ -235,6 +236,8 @@ class JobRoom:
         if directory is None:
             problem = "The job stores its output on the host. The operator must restart the runner with --output-dir."
             raise ObstacleError("OutputDirMissing", problem)
+        if not has_space(directory, job.limits.archive_bytes):
+            raise ObstacleError(SPACE_MISSING, "The runner's output directory is full. The operator must free space.")
         return with_consent(lease, lambda: store_on_host(archive, question.id, directory))
 
     def _attempt(
@@ -245,9 +248,8 @@ class JobRoom:
             raise AttemptLimitError
         with self._workspace.run_directory() as directory:
             with ExitStack() as files:
-                opened = {one: files.enter_context(self._open(one)) for one in job.inputs}
-                versions = {one.identifier: str(data.granted_version) for one, data in opened.items()}
-                self._require_space(job, opened)
+                opened = self._open_inputs(job, files)
+                versions = {one.identifier: str(opened[one].granted_version) for one in job.inputs}
                 begin(question, job)
                 about = {"run": question.id, "job": question.analysis, "inputs": versions}
                 self._room.event({**about, "message": "The clean room is executing the script."}, id="jobs-run")
@@ -281,6 +283,20 @@ class JobRoom:
                 archive.truncate()
                 return versions, write_failure(archive, job.limits, describe_fault(why))
 
+    def _open_inputs(self, job: Job, files: ExitStack) -> dict[JobInput, Data]:
+        """Opens the inputs if they fit. Each costs a key release, so whatever failed last time is tried first."""
+        sizes = self._input_sizes
+        if len(sizes) > REMEMBERED_INPUTS:
+            sizes.clear()
+        self._require_space(job, sum(sizes.get(one, 0) for one in job.inputs if not one.allows_later_versions))
+        opened = {}
+        for one in sorted(job.inputs, key=lambda one: one in sizes):
+            sizes.pop(one, None)
+            opened[one] = files.enter_context(self._open(one))
+            sizes[one] = opened[one].size or 0
+        self._require_space(job, sum(sizes[one] for one in job.inputs))
+        return opened
+
     def _open(self, one: JobInput) -> Data:
         """Opens the approved version of an input, for which the service records a key release."""
         try:
@@ -292,7 +308,7 @@ class JobRoom:
                     "key service, its storage and its grant."
                 )
                 raise ObstacleError(why.code, problem, str(why)) from None
-            if not isinstance(why, Refused):
+            if not isinstance(why, Refused) or is_outage(why):
                 raise
             if why.code == LIMIT_REACHED:
                 problem = f"The contract's limit on key releases does not allow the input {one.identifier} to be read."
@@ -304,12 +320,12 @@ class JobRoom:
             code = failure_code(why) or ("DataMissing" if isinstance(why, NotFound) else "KeyDoesNotOpen")
             raise RefusalError(code, f"input {one.identifier}: {why}") from None
 
-    def _require_space(self, job: Job, opened: Mapping[JobInput, Data]) -> None:
+    def _require_space(self, job: Job, input_bytes: int) -> None:
         archives = 2 if isinstance(job.store, OwnerStore) else 1
-        needed = sum(data.size or 0 for data in opened.values()) + archives * job.limits.archive_bytes
+        needed = input_bytes + archives * job.limits.archive_bytes
         # A private output is padded and then encrypted before it is archived.
         needed += sum(2 * terms.size_kib * KIB for terms in job.private_outputs.values())
-        if not self._workspace.has_space_for(needed):
+        if not has_space(self._workspace.private, needed):
             raise ObstacleError(SPACE_MISSING, TOO_SMALL, f"The run needs {needed} bytes in {self._workspace.private}.")
 
     def _report(self, question: Question, code: str, problem: str) -> None:
@@ -363,10 +379,13 @@ def with_consent(lease: Lease, store: Callable[[], T]) -> Callable[[], T]:
 
 def despite_outage(deliver: Callable[[], T]) -> T:
     """Repeats a request while a service is unavailable, because the alternative is to execute the script again."""
-    for _ in range(MAX_DELIVERIES - 1):
+    deadline = math.inf
+    while True:
         try:
             return deliver()
-        except Unavailable as why:
+        except CgsError as why:
+            deadline = min(deadline, time.monotonic() + MAX_OUTAGE_SECONDS)
+            if not is_outage(why) or time.monotonic() >= deadline:
+                raise
             log.warning("cannot deliver an output yet: %s", why)
             time.sleep(FIRST_PAUSE)
-    return deliver()

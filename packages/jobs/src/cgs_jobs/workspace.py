@@ -36,11 +36,6 @@ class Workspace:
         with tempfile.TemporaryDirectory(dir=self.private) as directory:
             yield Path(directory)
 
-    def has_space_for(self, size: int) -> bool:
-        """Returns whether `size` bytes fit. A file system without a size limit reports a total of zero."""
-        usage = shutil.disk_usage(self.private)
-        return usage.total == 0 or size <= usage.free
-
     def attempts(self, run: str) -> int:
         """Returns the number of attempts at an unanswered run that the service has not counted."""
         try:
@@ -74,6 +69,12 @@ def _runner_id(file: Path) -> str:
     if not (file.exists() and re.fullmatch(rb"[0-9a-f]{32}", file.read_bytes())):
         file.write_text(secrets.token_hex(16))
     return file.read_text()
+
+
+def has_space(directory: Path, size: int) -> bool:
+    """Returns whether `size` bytes fit. A file system without a size limit reports a total of zero."""
+    usage = shutil.disk_usage(directory)
+    return usage.total == 0 or size <= usage.free
 
 
 def is_in_memory(directory: Path) -> bool:
