@@ -19,6 +19,8 @@ from .sandbox import MAX_DESCRIPTORS, ProcessTree
 MAX_SHARING = 4
 
 _PROC = Path("/proc")
+_LAST_PID = _PROC / "sys/kernel/ns_last_pid"
+_QUIET_SCAN_INTERVAL = 10
 # A process chooses its name, but the kernel escapes line feeds in it.
 _FIELD = re.compile(rb"\n(Threads|FDSize|RssAnon|VmSwap|VmPTE|Pss_Anon|SwapPss):\s+(\d+)")
 _PIPE_BYTES = 16 * os.sysconf("SC_PAGE_SIZE")
@@ -48,6 +50,8 @@ class UsageMonitor:
         self._limits = limits
         self._namespace = (_PROC / f"{tree.init}/ns/pid").readlink() if tree.is_sandboxed else None
         self._has_proc = (_PROC / "self/status").exists()
+        self._newest_pid = b""
+        self._quiet_samples = 0
         self._present: set[tuple[str, int]] = set()
         self._unrelated: set[tuple[str, int]] = set()
         self._measurement: threading.Thread | None = None
@@ -69,13 +73,22 @@ class UsageMonitor:
     def _pids(self) -> list[str]:
         if not self._has_proc:
             return []
+        newest = _newest_pid()
+        self._quiet_samples = self._quiet_samples + 1 if newest and newest == self._newest_pid else 0
+        self._newest_pid = newest
+        # Listing /proc is half the cost of a sample, and finds nothing unless the kernel has allocated an ID. A process
+        # appears a moment after its ID, so the list is also read at the next sample, and then at intervals.
+        if self._quiet_samples == 0 or self._quiet_samples % _QUIET_SCAN_INTERVAL == 1:
+            self._scan()
+        return [pid for pid, _ in self._present - self._unrelated]
+
+    def _scan(self) -> None:
         # A reused process ID gets a new inode number.
         with os.scandir(_PROC) as entries:
             present = {(entry.name, entry.inode()) for entry in entries if entry.name.isdigit()}
         self._unrelated &= present
         self._unrelated |= {key for key in present - self._present if not self._belongs_to_script(key[0])}
         self._present = present
-        return [pid for pid, _ in present - self._unrelated]
 
     def _belongs_to_script(self, pid: str) -> bool:
         if int(pid) == self._tree.init:
@@ -122,6 +135,15 @@ class UsageMonitor:
                 count += len(directories) + len(files)
                 size += sum(os.lstat(name, dir_fd=parent).st_size for name in files)
         return size > self._limits.scratch_mib * MIB or count >= MAX_SCRATCH_FILES
+
+
+def _newest_pid() -> bytes:
+    """Returns the last process ID that the kernel allocated, or nothing if the kernel does not report it."""
+    try:
+        with _LAST_PID.open("rb", buffering=0) as file:
+            return file.read(16)
+    except OSError:
+        return b""
 
 
 def _read_process(pid: str) -> _Process | None:
