@@ -10,6 +10,7 @@ from job_documents import BIRCH, NAME
 from test_staging import archive_of
 
 from cgs_jobs import staging
+from cgs_jobs.font_cache import with_font_cache
 from cgs_jobs.libraries import Libraries
 from cgs_jobs.model import OutputFile
 
@@ -116,3 +117,11 @@ def test_reviewers_learn_neither_content_nor_size_of_a_private_output(setup):
         assert OutputFile(**header).leaf == leaf if content else header is None
         sizes.add((len(files["private/model"]), len(json.dumps(setup.fake.answers[run]))))
     assert len(sizes) == 1
+
+
+def test_each_run_gets_its_own_copy_of_the_font_list(run_script, sandbox):
+    prepared = with_font_cache(sandbox)
+    [path] = prepared.caches
+    assert run_script(f"open({path!r}, 'w').write('rows')", sandbox=prepared).record.outcome == "succeeded"
+    script = "import logging\nlogging.basicConfig(level=logging.DEBUG)\nimport matplotlib.font_manager"
+    assert "Using fontManager instance" in run_script(script, sandbox=prepared).stderr

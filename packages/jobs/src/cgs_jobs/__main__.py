@@ -13,6 +13,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from . import __version__, local_check, local_run
+from .font_cache import with_font_cache
 from .libraries import Libraries, LockError
 from .sandbox import SandboxError
 from .self_test import open_sandbox
@@ -94,7 +95,7 @@ def _serve_in(workspace: Workspace, output_dir: Path | None, libraries: Librarie
     # The sandbox's temporary files must not reach another file system, or outlast a crash.
     tempfile.tempdir = str(workspace.private)
     try:
-        sandbox = open_sandbox()
+        sandbox = with_font_cache(open_sandbox())
     except SandboxError as why:
         log.error("the job runner cannot start without its sandbox: %s", why)
         return 1

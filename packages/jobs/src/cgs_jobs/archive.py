@@ -98,6 +98,14 @@ def write_failure(archive: BinaryIO, limits: Limits, note: str) -> RunRecord:
     return failure.record
 
 
+def read_log(archive: BinaryIO, name: str) -> str:
+    """Returns `stdout.txt` or `stderr.txt` from the archive of one of the runner's own scripts."""
+    archive.seek(0)
+    with tarfile.open(fileobj=archive, mode="r:") as tar:
+        log = tar.extractfile(name)
+        return log.read().decode(errors="replace") if log else ""
+
+
 def _write_entry(destination: BinaryIO, name: str, content: BinaryIO, size: int) -> int:
     header = tarfile.TarInfo(name)
     header.size = size

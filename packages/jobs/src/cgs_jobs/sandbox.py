@@ -14,7 +14,7 @@ import stat
 import struct
 import subprocess
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Self
 
@@ -81,6 +81,8 @@ class Sandbox:
     bwrap: str
     runtime_mounts: tuple[str, ...]
     seccomp_filter: bytes
+    #: The libraries' cache files with which every run starts, by their paths in the working directory.
+    caches: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def find(cls) -> Self:
@@ -110,7 +112,7 @@ class Sandbox:
             "descriptors": MAX_DESCRIPTORS,
             "seccomp_filter": self.seccomp_filter.hex(),
         }
-        launcher = _write_launcher(launch, _WORK, confinement)
+        launcher = _write_launcher(launch, _WORK, confinement, self.caches)
         variables = environment.variables(launch.limits, _LAUNCHER, _WORK / ".tmp")
         # Without procfs, the dynamic loader cannot expand `$ORIGIN` in the interpreter's library path.
         if libraries := filesystem.private_library_directories():
@@ -149,7 +151,7 @@ def start_unconfined(launch: Launch) -> ProcessTree:
         (work / name).mkdir(parents=True)
     for name, path in launch.inputs.items():
         (work / "inputs" / name).symlink_to(path.resolve())
-    launcher = _write_launcher(launch, work, None)
+    launcher = _write_launcher(launch, work, None, {})
     variables = environment.variables(launch.limits, launcher, work / ".tmp")
     child = _spawn(_init_command(launcher, launch), variables, [launch.control])
     return ProcessTree(child, child.pid, is_sandboxed=False)
@@ -227,7 +229,9 @@ def _prepare_process(pid: int, changes_user: bool) -> None:
     (process / "oom_score_adj").write_text("1000")
 
 
-def _write_launcher(launch: Launch, work: Path, confinement: Mapping[str, Any] | None) -> Path:
+def _write_launcher(
+    launch: Launch, work: Path, confinement: Mapping[str, Any] | None, caches: Mapping[str, str]
+) -> Path:
     """Writes the code that runs inside the sandbox, and its settings, to a directory that any user can read."""
     launcher = launch.directory / "launcher"
     launcher.mkdir()
@@ -237,6 +241,7 @@ def _write_launcher(launch: Launch, work: Path, confinement: Mapping[str, Any] |
         "kind": launch.script.kind,
         "file_name": launch.script.file_name,
         "sources": launch.script.sources,
+        "caches": dict(caches),
         "parameters": dict(launch.script.parameters),
         "inputs": list(launch.inputs),
         "work": str(work),

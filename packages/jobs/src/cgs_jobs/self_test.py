@@ -1,10 +1,10 @@
 """Decides whether the sandbox works on this machine, by running a script that tests it from the inside."""
 
 import io
-import tarfile
 import tempfile
 from pathlib import Path
 
+from .archive import read_log
 from .execution import execute
 from .model import MIB, Limits, Outcome, Script
 from .sandbox import Sandbox, SandboxError
@@ -40,19 +40,13 @@ def check(sandbox: Sandbox) -> None:
             f"the sandbox does not start: {record.notes[0].removesuffix('.')}. It needs user namespaces, in which "
             "seccomp and AppArmor must allow it to mount file systems"
         )
-    problems = _read_lines(archive, "stdout.txt")
+    problems = read_log(archive, "stdout.txt").splitlines()
     if problems[-1:] != ["checked"]:
-        problems += _read_lines(archive, "stderr.txt")[-1:] or [f"the test ended with the outcome {record.outcome}"]
+        errors = read_log(archive, "stderr.txt").splitlines()
+        problems += errors[-1:] or [f"the test ended with the outcome {record.outcome}"]
     else:
         problems.pop()
         if record.outcome is not Outcome.MEMORY_LIMIT:
             problems.append("the memory limit does not work")
     if problems:
         raise SandboxError(f"the sandbox failed its self-test: {'; '.join(problems)}")
-
-
-def _read_lines(archive: io.BytesIO, name: str) -> list[str]:
-    archive.seek(0)
-    with tarfile.open(fileobj=archive, mode="r:") as tar:
-        log = tar.extractfile(name)
-        return log.read().decode(errors="replace").splitlines() if log else []

@@ -23,7 +23,7 @@ def main() -> None:
     work = Path(settings["work"])
     sources = {
         work / path: cgs_launcher.encode_source(text) if path.endswith(".py") else text.encode()
-        for path, text in settings["sources"].items()
+        for path, text in (settings["sources"] | settings["caches"]).items()
     }
     os.umask(0o022)
     if settings["confinement"] is not None:
@@ -38,7 +38,7 @@ def main() -> None:
     for path, source in sources.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(source)
-    if len(sources) > 1:
+    if len(settings["sources"]) > 1:
         # The job's files come last, so that they cannot replace a library.
         sys.path.append(str(work))
 
