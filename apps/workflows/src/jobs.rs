@@ -41,6 +41,7 @@ pub use parameters::{Parameter, guess_value, parse_parameters, split_assignment}
 pub use private_outputs::{PrivateOutputOption, unresolved_private_outputs};
 pub use project::FileSelection;
 pub use proposal::{JobOptions, NewJob, PACKED_NOTE, PreparedJob, ProposedJob, unpacking_note};
+pub(crate) use runs::next_reviewers;
 pub use runs::{Blocker, Run, RunStage, explain_start_failure, is_run, repetition_note};
 pub use script::{HiddenCharacter, Script, visible_script};
 pub use sources::{FileChange, FileChangeKind, SourceFile, changed_files};

@@ -1,17 +1,7 @@
 //! Reviewer decisions on clean room results.
 
-use client::{CleanRoomResult, Principal, ResultState, Service};
+use client::{CleanRoomResult, ResultState, Service};
 use crypto::streaming_aead::Plaintext;
-use protocol::ResultTerms;
-
-/// Returns the IDs of the reviewers that must still approve a pending result, and can already open it. A reviewer that
-/// is also a recipient can open a result only when no other approval is missing.
-pub(crate) fn next_reviewers(terms: &ResultTerms, result: &CleanRoomResult) -> Vec<String> {
-    let is_last = result.approvals.len() + 1 >= result.needs;
-    let mut reviewers = terms.reviewers.clone();
-    reviewers.retain(|id| !result.approvals.contains(id) && (is_last || terms.looks_early(&Principal::member(id))));
-    reviewers
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResultVerdict {

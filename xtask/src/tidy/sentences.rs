@@ -31,7 +31,12 @@ const TRANSPARENT_METHODS: [&str; 6] = ["as_deref", "as_ref", "as_str", "message
 /// Exceptions to the rule that code must not search text written for people, because rewording would break it. Each
 /// is (file, the string searched for or the variable searched in, reason). An exception that is no longer needed is
 /// reported, so the list can only shrink.
-const ALLOWED: [(&str, &str, &str); 23] = [
+const ALLOWED: [(&str, &str, &str); 24] = [
+    (
+        "apps/workflows/src/jobs/runs/blocker.rs",
+        "message",
+        "member IDs in a refusal are replaced with names, only for display",
+    ),
     (
         "apps/audit/src/compare.rs",
         "reason",

@@ -228,7 +228,7 @@ fn review(progress: &Progress, names: &Names) -> Step {
             kind.done("Every result has been reviewed")
         };
     };
-    let reviewers = crate::results::next_reviewers(terms, result);
+    let reviewers = crate::jobs::next_reviewers(terms, result);
     let task = Task::for_each(
         TaskAction::Review {
             result: result.id.clone(),

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 
 use client::{CleanRoomResult, Names, Question, QuestionState, ResultState, Service};
 use protocol::{
-    ResultTerms,
+    Principal, ResultTerms,
     jobs::{OutputStore, parse_document_id},
 };
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{facts::list_members, refusal::refusal, runner_events::announcements, version::JobVersion};
-use crate::{results::next_reviewers, tables::read_terms};
+use crate::tables::read_terms;
 pub use blocker::Blocker;
 use blocker::Obstacles;
 
@@ -414,4 +414,13 @@ async fn review_terms(service: &Service, contract: &str, results: &[CleanRoomRes
 
 fn has_result(question: &Question) -> bool {
     question.state == QuestionState::Answered
+}
+
+/// Returns the IDs of the reviewers that must still approve a pending result, and can already open it. A reviewer that
+/// is also a recipient can open a result only when no other approval is missing.
+pub(crate) fn next_reviewers(terms: &ResultTerms, result: &CleanRoomResult) -> Vec<String> {
+    let is_last = result.approvals.len() + 1 >= result.needs;
+    let mut reviewers = terms.reviewers.clone();
+    reviewers.retain(|id| !result.approvals.contains(id) && (is_last || terms.looks_early(&Principal::member(id))));
+    reviewers
 }
