@@ -441,7 +441,11 @@ mod tests {
         let mut result: CleanRoomResult = serde_json::from_value(result).unwrap();
         let description = json!({"name": "model", "digest": "cd34", "size": 1, "summary": ""});
         result.description = Some(serde_json::from_value(description).unwrap());
+        let terms = json!({"reviewers": ["a", "b"], "needs": 2, "recipients": [{"id": "c", "idType": "member"}]});
+        let names = client::Names::chosen([("c".into(), "R&D".into())].into());
         let shown = ResultView {
+            readers: readers_after_approval(&serde_json::from_value(terms).unwrap(), &result, None, "a", &names),
+            reason_readers: String::new(),
             result,
             name: "model".into(),
             changed: None,
@@ -482,7 +486,7 @@ mod tests {
         assert_eq!(approval.wants, "release model");
         assert_eq!(
             approval.follows,
-            "R&D will be able to open the file once 1 more reviewer approves. This cannot be undone."
+            "R&D will be able to open the file once you and 1 more reviewer approve. An approval cannot be undone."
         );
         assert_eq!(
             view.intent("/ui/r/reject", &[]).unwrap().wants,
