@@ -138,6 +138,19 @@ def test_faulty_code_is_not_proposed(ada: Author, tmp_path: Path, files: dict[st
     assert "main" not in [job["name"] for job in json.loads(ada.cgs("job list trial --output json"))["jobs"]]
 
 
+def test_plain_script_suits_any_runner_until_one_has_announced_itself(ada: Author) -> None:
+    write(ada.directory, {"early.json": "{}", "rows.csv": "n\n1\n", "early.py": "print(1)", "late.py": "import torch"})
+    ada.cgs("contract create early --file early.json --party ada --reviewer ada --recipient ada")
+    ada.cgs("contract propose early --vote")
+    ada.cgs("data keygen rows.key")
+    ada.cgs("data encrypt rows.csv --key rows.key")
+    ada.cgs("data grant early rows --key rows.key")
+    propose = "job propose early early.py --input ada/rows"
+    assert "whichever libraries" in ada.cgs(propose)
+    assert "the environment standard" in ada.cgs(f"{propose} --environment standard")
+    assert "torch" in ada.cgs("job propose early late.py --input ada/rows", REFUSED)
+
+
 def test_author_without_python_can_still_propose(ada: Author) -> None:
     write(ada.directory, {"plain.py": "print(1)"})
     assert "not checked" in ada.cgs("job propose trial plain.py --input ada/costs", PATH="/nonexistent")

@@ -237,9 +237,7 @@ impl DevEnvironment {
         self.start_room(&trial, &data, answers.as_ref()).await?;
         if let Some(runner) = &runner {
             self.start_runner(runner, &trial)?;
-            if args.environment.is_some() {
-                self.wait_for_announcement(service.first()?).await?;
-            }
+            self.wait_for_announcement(service.first()?).await?;
         }
         let sample = match &answers {
             Some(engine) => self.start_sample(&service, &tables?, engine).await?,
@@ -312,7 +310,7 @@ impl DevEnvironment {
         Ok(())
     }
 
-    /// Waits until the job runner has announced its environment, because an earlier job would default to `standard`.
+    /// Waits until the job runner has announced its environment, which becomes the default for new jobs.
     async fn wait_for_announcement(&mut self, service: &Service) -> Result {
         let announced = async {
             let which = Events {

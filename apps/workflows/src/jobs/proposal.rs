@@ -95,8 +95,11 @@ impl PreparedJob {
         let target = Target::read(service, contract).await?;
         let needs_project = script.main.is_some() || !options.private_outputs.is_empty();
         let (environment, note) = target.choose(&options.environment, needs_project)?;
-        let keeps_archives =
-            script.opens_archives() && !needs_project && options.environment == EnvironmentChoice::Announced;
+        let has_new_option = needs_project || options.environment != EnvironmentChoice::Announced;
+        let keeps_archives = script.opens_archives() && !has_new_option;
+        // A runner that starts later may have no lock, and would never be offered the job (D101).
+        let serves_any_runner = !has_new_option && target.runner.is_none() && !service.is_strict()?;
+        let mut modules = environment.as_ref().and_then(|chosen| target.modules_of(chosen));
         let mut notes = Vec::from_iter(script.left_out_note());
         let private =
             private_outputs::resolve(service, contract, &terms, grants.members, &options.private_outputs).await?;
@@ -105,20 +108,27 @@ impl PreparedJob {
         let unpacked: Vec<String> = inputs
             .filter_map(|(identifier, input)| unpacking_note(identifier, &input.format))
             .collect();
+        let is_parts = |input: &JobInput| input.format.rsplit('.').next() == Some("parts");
+        let has_directory = !unpacked.is_empty() || job.definition.job.inputs.values().any(is_parts);
         if job.definition.job.environment.is_none() {
             notes.push(note);
         } else if keeps_archives && !unpacked.is_empty() {
             job.definition.job.environment = None;
+            modules = None;
             notes.push(PACKED_NOTE.into());
+        } else if serves_any_runner && !has_directory {
+            job.definition.job.environment = None;
+            notes.push(UNLOCKED_NOTE.into());
         } else {
             notes.push(note);
             notes.extend(unpacked);
         }
-        let environment = job.definition.job.environment.as_ref();
-        let modules = environment.and_then(|chosen| target.modules_of(chosen));
         Ok(Self { job, notes, modules })
     }
 }
+
+const UNLOCKED_NOTE: &str = "No runner has announced its libraries, so the job uses whichever libraries the runner has. \
+     To lock them, choose an environment.";
 
 /// The note for a script that stays in `job_1` because it [opens archives](Script::opens_archives).
 pub const PACKED_NOTE: &str = "The script opens archives itself, so it gets tar files, and its libraries are not locked. \
