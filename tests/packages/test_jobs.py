@@ -428,11 +428,15 @@ def assert_withdrawal_and_cancellation_free_the_runner(parties: Consortium, room
     ada = parties.ada
     birch = parties.birch
 
+    def has_input() -> bool:
+        # Unlike `rglob`, this tolerates a directory that the runner is deleting.
+        return any("patients.csv" in files for _, _, files in os.walk(work))
+
     def stop(member: str, command: str) -> str:
         script = Path(f"/proc/{paused_script(room)}")
-        assert list(work.rglob("patients.csv"))
+        assert has_input()
         said = parties.call(member, command).stdout
-        wait_for(lambda: not script.exists() and not list(work.rglob("patients.csv")))
+        wait_for(lambda: not script.exists() and not has_input())
         return said
 
     parties.approve("withdrawn", PAUSED_COUNT)
