@@ -449,8 +449,8 @@ fn approval_says_where_the_job_runs_and_who_can_read_its_inputs() {
 
 #[test]
 fn statement_of_a_released_version_still_verifies() {
-    let file = include_bytes!("../../../../tests/data/job-statement-afc90b5/statement.json");
-    let service = include_str!("../../../../tests/data/job-statement-afc90b5/service_cert.pem");
+    let file = include_bytes!("../../tests/data/job-statement-afc90b5/statement.json");
+    let service = include_str!("../../tests/data/job-statement-afc90b5/service_cert.pem");
     let verified = super::statement::verify(file, &crypto::Certificate::from_pem(service).unwrap()).unwrap();
     let shown = serde_json::json!(verified);
     assert_eq!(shown["output"]["name"], "names.txt");
