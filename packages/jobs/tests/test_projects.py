@@ -9,7 +9,7 @@ from cgs import CleanRoom, NotFound
 from job_documents import BIRCH, NAME
 from test_staging import archive_of
 
-from cgs_jobs import staging
+from cgs_jobs import local_run, staging
 from cgs_jobs.font_cache import with_font_cache
 from cgs_jobs.libraries import Libraries
 from cgs_jobs.model import OutputFile
@@ -59,6 +59,15 @@ def test_tar_input_is_a_directory_only_in_job_2(setup):
     assert setup.archive(run_project(setup))["stdout.txt"] == b"inputs/patients.tar\n"
     approve_project(setup, script)["inputs"]["patients"]["format"] = "tar"
     assert setup.archive(run_project(setup))["stdout.txt"] == b"inputs/patients inputs/patients/a.csv\n"
+
+
+def test_try_refuses_a_single_partition(tmp_path, capsys):
+    (tmp_path / "year=2026").mkdir()
+    project = tmp_path / "job.json"
+    project.write_text('{"kind": "python", "text": "pass"}')
+    with pytest.raises(SystemExit):
+        local_run.main([str(project), f"--input=claims={tmp_path}/year=2026", f"--to={tmp_path}/out"])
+    assert "is one partition" in capsys.readouterr().err
 
 
 def test_invalid_archive_is_reported_to_the_reviewers(setup):

@@ -133,6 +133,9 @@ def _read_inputs(options: Sequence[str], unpacked: Path, is_project: bool) -> di
             name += "".join(path.suffixes[-2:]) if path.suffix in (".gz", ".zst") else path.suffix
         is_directory = is_directory_format(name.partition(".")[2], is_project=is_project)
         if path.is_dir() and (is_directory or is_project):
+            if "=" in path.resolve().name:
+                # A run can keep such a top directory, so the script would find other paths there.
+                raise ValueError(f"--input {identifier}: {path} is one partition. Use its parent directory")
             if link := next((entry for entry in path.rglob("*") if entry.is_symlink()), None):
                 raise ValueError(f"--input {identifier}: {link} is a symbolic link. Replace it with a copy")
         elif path.is_dir() and name == f"{identifier}.tar":
