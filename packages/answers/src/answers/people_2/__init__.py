@@ -1,1 +1,1 @@
-"""The query language `people_2`, which docs/reference/people_2.md defines."""
+"""The query language `people_2`, which docs/reference/query-language.md defines."""
