@@ -42,17 +42,18 @@ let current;
  * Calls a function of a module, see `run` in scripts.mjs. The outcome is {ended} if the script ends its process.
  *
  * @param {Call} call
+ * @param {number} [heapMiB] the memory limit, if the call starts a new process
  * @returns {Promise<any>}
  */
-export async function run(call) {
+export async function run(call, heapMiB = MOST_HEAP_MIB) {
   const isNew = current === undefined;
-  current ??= new ScriptProcess();
+  current ??= new ScriptProcess(heapMiB);
   const outcome = await current.run(call);
   if (current.isFull || outcome.ended) {
     await stop();
   }
   // The process may have been full of earlier modules.
-  return outcome.ended && !isNew ? run(call) : outcome;
+  return outcome.ended && !isNew ? run(call, heapMiB) : outcome;
 }
 
 /** Ends the process, if there is one. */
@@ -72,12 +73,13 @@ class ScriptProcess {
   // The modules that the process has, by their number: a constitution is long.
   #texts = new Map();
 
-  constructor() {
+  /** @param {number} heapMiB */
+  constructor(heapMiB) {
     const isStable = process.allowedNodeEnvironmentFlags.has("--permission");
     const flags = [
       "--no-warnings",
       "--experimental-vm-modules",
-      `--max-old-space-size=${MOST_HEAP_MIB}`,
+      `--max-old-space-size=${heapMiB}`,
       isStable ? "--permission" : "--experimental-permission",
       `--allow-fs-read=${HERE}/*`,
     ];

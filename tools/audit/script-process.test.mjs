@@ -11,9 +11,12 @@ const TABLE = "public:ccf.gov.members.info";
 const request = { createdAt: 1_700_000_000n, seed: Buffer.alloc(32) };
 const draft = { get: (table, key) => `${table} ${key}`, entries: () => [["a", "1"]], written: () => 7 };
 
-/** @param {string} body */
-function vote(body) {
-  return run({ text: `export function vote() { ${body} }`, name: "vote", parameters: [], draft, request });
+/**
+ * @param {string} body
+ * @param {number} [heapMiB]
+ */
+function vote(body, heapMiB) {
+  return run({ text: `export function vote() { ${body} }`, name: "vote", parameters: [], draft, request }, heapMiB);
 }
 
 after(stop);
@@ -45,7 +48,11 @@ test("a call can be interrupted while it reads a table", async () => {
 });
 
 test("a script that needs all memory ends alone", async () => {
-  const outcome = await vote("const all = []; for (;;) { all.push(new Array(1e6).fill(all.length + 0.5)) }");
+  // On a busy machine, a script can reach the time limit before it has filled a heap of the usual size.
+  const heapMiB = 64;
+  await stop();
+  await vote("return true", heapMiB);
+  const outcome = await vote("const all = []; for (;;) { all.push(new Array(1e6).fill(all.length + 0.5)) }", heapMiB);
   assert.deepEqual(outcome, { ended: true });
   await isUsable();
 });

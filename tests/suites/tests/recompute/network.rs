@@ -134,20 +134,15 @@ async fn renew_certificates(group: &Group) -> Result<()> {
         .pass(&api, &[action("set_all_nodes_certificate_validity", &nodes)])
         .await?;
     let path = format!("/gov/service/nodes?{API_VERSION}");
-    let voted = api.get(&path).await?.expect_status(200)?.json()?;
-    let certificates = |shown: &Value| -> Vec<Value> {
-        shown["value"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(|node| node["certificate"].clone())
-            .collect()
+    // The primary may renew the certificates before the first request, so compare with the voted expiry date.
+    let voted_expiry = (time::OffsetDateTime::now_utc() + time::Duration::days(10)).unix_timestamp();
+    let is_renewed = |node: &Value| {
+        crypto::Certificate::from_pem(node["certificate"].as_str().unwrap_or_default())
+            .is_ok_and(|certificate| certificate.not_after() > voted_expiry)
     };
-    let voted = certificates(&voted);
     wait_for(&api, &path, |shown| {
-        certificates(shown)
-            .iter()
-            .all(|certificate| !voted.contains(certificate))
+        let nodes = shown["value"].as_array().into_iter().flatten();
+        nodes.filter(|node| is_renewed(node)).count() == group.nodes.len()
     })
     .await
 }
