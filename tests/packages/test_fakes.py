@@ -123,6 +123,7 @@ for wrong in (
     {"title": "two\\nlines"},
     {"tables": {"patients": "AB" * 32}},
     {"language": "people_2"},
+    {"language": "people_3"},
     {"language": "people_1", "amounts": {"gaussian": "0.02"}},
 ):
     say(lambda: ada.propose_analysis("trial", "wrong", {**analysis, **wrong}))

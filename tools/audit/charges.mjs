@@ -142,10 +142,15 @@ function hasChangedUnit(contract, { name, unit }, state) {
   return versions.some((other) => other.name === name && (other.unit ?? null) !== (unit ?? null));
 }
 
-// people_1 charges epsilon, and people_2 charges rho. Before format level 2, the service had no rule for people_2.
+// The languages that charge rho, each with the format level from which the service enforces that. people_1 charges epsilon.
+const RHO_SINCE_LEVEL = new Map([
+  ["people_2", 2],
+  ["people_3", 5],
+]);
+
 function suitsUnit(language, { unit }, state) {
-  if (language === "people_2") {
-    return unit === "rho" || (jsonOf(state.get(FORMAT, ONLY)) ?? 1) < 2;
+  if (RHO_SINCE_LEVEL.has(language)) {
+    return unit === "rho" || (jsonOf(state.get(FORMAT, ONLY)) ?? 1) < RHO_SINCE_LEVEL.get(language);
   }
   return language !== "people_1" || (unit ?? null) === null;
 }

@@ -90,13 +90,13 @@ test("an analysis that names its askers runs for a question only, and until its 
 });
 
 test("each language charges its own unit, and a budget keeps its unit", () => {
-  const faultOf = (language, unit, previousUnit) => {
+  const faultOf = (language, unit, previousUnit, level = 2) => {
     const data = { analysis: { language, text: "people", amounts: { privacy: 500 } } };
     const votes = { approvers: [{ approverId: "birch", approverIdType: "member" }], finalVotes: [{ approverId: "birch", ballot: "accepted" }] };
     const termsOf = (unit) => ({ parties: ["birch"], budgets: [{ name: "privacy", most: 500, unit }] });
     const state = new State();
     state.apply(1, tablesOf([
-      [FORMAT, ONLY, 2],
+      [FORMAT, ONLY, level],
       [CONTRACT_TERMS, "first", { terms: termsOf(previousUnit) }],
       [CONTRACT_TERMS, "second", { terms: { replaces: "first" } }],
       [CONTRACT_TERMS, "trial", { terms: { ...termsOf(unit), replaces: "second" } }],
@@ -112,5 +112,7 @@ test("each language charges its own unit, and a budget keeps its unit", () => {
   assert.equal(faultOf("people_2", "rho", "rho") + faultOf("people_1") + faultOf("sql", "rho", "rho"), "");
   assert.match(faultOf("people_1", "rho", "rho"), /people_1 cannot charge the unit/);
   assert.match(faultOf("people_2"), /people_2 cannot charge the unit/);
+  assert.equal(faultOf("people_3") + faultOf("people_3", "rho", "rho", 5), "");
+  assert.match(faultOf("people_3", undefined, undefined, 5), /people_3 cannot charge the unit/);
   assert.match(faultOf("people_2", "rho"), /has another unit/);
 });

@@ -288,7 +288,7 @@ export class CleanRoom {
    * has been handled. If `wait` is set, the iterator also stops when no question has arrived for that many seconds.
    *
    * If you list the analysis `languages` that the workload understands, it receives only questions in those languages.
-   * Otherwise, it receives all questions except those in `people_2` and the runs of jobs.
+   * Otherwise, it receives all questions except those in `people_2` or `people_3` and the runs of jobs.
    */
   questions(
     options: { readonly wait?: number; readonly languages?: readonly string[] } = {},

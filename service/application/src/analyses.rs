@@ -361,6 +361,9 @@ fn check_document(tx: &mut Tx, analysis: &Analysis, document: &NewDocument<'_>) 
             return Err(invalid(format!("{language} needs the field job")));
         }
     }
+    if analysis.language == languages::PEOPLE_3 {
+        require_level_5(tx, &format!("the language {}", analysis.language))?;
+    }
     if languages::is_opt_in(&analysis.language) {
         require_level_2(tx, &format!("the language {}", analysis.language))?;
     }

@@ -12,9 +12,17 @@ pub(crate) const PEOPLE_1: &str = "people_1";
 /// The query engine's language with Gaussian noise, whose cost is rho.
 pub(crate) const PEOPLE_2: &str = "people_2";
 
+/// The successor of [`PEOPLE_2`], which has the same noise and cost, and requires format level 5.
+pub(crate) const PEOPLE_3: &str = "people_3";
+
 /// The languages whose questions go only to clean rooms that ask for them. A clean room that predates a language would
 /// fail every such question, even if another clean room could answer it.
-const OPT_IN: [&str; 3] = [PEOPLE_2, protocol::jobs::LANGUAGE, protocol::jobs::PROJECT_LANGUAGE];
+const OPT_IN: [&str; 4] = [
+    PEOPLE_2,
+    PEOPLE_3,
+    protocol::jobs::LANGUAGE,
+    protocol::jobs::PROJECT_LANGUAGE,
+];
 
 pub(crate) fn is_opt_in(language: &str) -> bool {
     OPT_IN.contains(&language)
@@ -30,7 +38,7 @@ pub(crate) fn is_offered(language: &str, understood: &[&str]) -> bool {
 }
 
 /// Rejects a charge whose unit differs from the budget's. A budget without a unit may be measured in epsilon, so
-/// `people_2` cannot charge it even if it counts something else, such as money.
+/// rho cannot be charged to it even if it counts something else, such as money.
 ///
 /// # Errors
 /// 403 `BudgetUnitMismatch`
@@ -38,12 +46,12 @@ pub(crate) fn check_unit(language: &str, budget: &Budget) -> Result {
     let name = &budget.name;
     let message = match (language, &budget.unit) {
         (PEOPLE_1, Some(unit)) => format!(
-            "Budget '{name}' is measured in {}, but {PEOPLE_1} charges epsilon. Write the analysis in {PEOPLE_2}, or \
+            "Budget '{name}' is measured in {}, but {PEOPLE_1} charges epsilon. Write the analysis in {PEOPLE_3}, or \
              charge a budget without a unit.",
             unit.name()
         ),
-        (PEOPLE_2, unit) if *unit != Some(BudgetUnit::Rho) => format!(
-            "Budget '{name}' is not measured in rho, which {PEOPLE_2} charges. Write the analysis in {PEOPLE_1}, or \
+        (PEOPLE_2 | PEOPLE_3, unit) if *unit != Some(BudgetUnit::Rho) => format!(
+            "Budget '{name}' is not measured in rho, which {language} charges. Write the analysis in {PEOPLE_1}, or \
              add a budget with the unit rho in a new version of the contract."
         ),
         _ => return Ok(()),

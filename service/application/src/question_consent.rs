@@ -19,7 +19,7 @@ use crate::{
     authorisation::PrincipalKind,
     drafts::USER_DOCUMENT,
     jobs,
-    languages::{PEOPLE_1, PEOPLE_2},
+    languages::{PEOPLE_1, PEOPLE_2, PEOPLE_3},
     principal::stored_approvers,
     question_record::QuestionRecord,
     records::{self, DocumentRecord},
@@ -182,7 +182,7 @@ fn possible_table_names<'a>(language: &str, text: &'a str) -> BTreeSet<&'a str> 
         // The first term of each line is a keyword or a parameter.
         PEOPLE_1 => 1,
         // A line that defines a subset does not start with a keyword.
-        PEOPLE_2 => 0,
+        PEOPLE_2 | PEOPLE_3 => 0,
         _ => return words(text).collect(),
     };
     // The query engine treats more characters as word and line separators than Rust does, such as U+001F, so split at
@@ -230,6 +230,12 @@ mod tests {
                 .all(|table| names.contains(table))
         );
         assert!(!names.contains("kind") && !names.contains("day"), "{names:?}");
+    }
+
+    #[test]
+    fn people_3_tables_are_found_in_parentheses() {
+        let names = possible_table_names(PEOPLE_3, "let cost be (sales.price)times(rates.factor)");
+        assert_eq!(Vec::from_iter(names).join(" "), "be cost let rates sales times");
     }
 
     #[test]

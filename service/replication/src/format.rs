@@ -34,7 +34,7 @@ use crate::{
 /// At level 4, nodes keep a bound key within its program, and stop after a [handover](protocol::handover).
 ///
 /// At level 5, a [job](protocol::jobs) can be a project and can be rejected with a reason, and its runs can be leased and
-/// cancelled.
+/// cancelled. Analyses can use the language `people_3`.
 pub const FORMAT_LEVEL: u64 = protocol::jobs::LEVEL;
 
 /// Returns the format level in use. An unreadable level counts as newer than any version supports, so the node stops

@@ -85,13 +85,13 @@ function checkUnits(contract: Contract, { language, amounts }: Fields, status: n
     const unit = contract.budgetUnits.get(name);
     if (language === "people_1" && unit !== undefined) {
       const message =
-        `Budget '${name}' is measured in ${unit}, but people_1 charges epsilon. Write the analysis in people_2, or ` +
+        `Budget '${name}' is measured in ${unit}, but people_1 charges epsilon. Write the analysis in people_3, or ` +
         "charge a budget without a unit.";
       throw new Refusal(status, "BudgetUnitMismatch", message);
     }
-    if (language === "people_2" && unit !== "rho") {
+    if ((language === "people_2" || language === "people_3") && unit !== "rho") {
       const message =
-        `Budget '${name}' is not measured in rho, which people_2 charges. Write the analysis in people_1, or add a ` +
+        `Budget '${name}' is not measured in rho, which ${language} charges. Write the analysis in people_1, or add a ` +
         "budget with the unit rho in a new version of the contract.";
       throw new Refusal(status, "BudgetUnitMismatch", message);
     }

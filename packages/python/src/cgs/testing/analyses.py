@@ -79,13 +79,13 @@ def check_units(contract: Contract, analysis: Mapping[str, Any], status: int) ->
         unit = contract.budget_units.get(name)
         if analysis.get("language") == "people_1" and unit is not None:
             message = (
-                f"Budget '{name}' is measured in {unit}, but people_1 charges epsilon. Write the analysis in people_2, "
+                f"Budget '{name}' is measured in {unit}, but people_1 charges epsilon. Write the analysis in people_3, "
                 "or charge a budget without a unit."
             )
             raise RefusalError(status, "BudgetUnitMismatch", message)
-        if analysis.get("language") == "people_2" and unit != "rho":
+        if (language := analysis.get("language")) in ("people_2", "people_3") and unit != "rho":
             message = (
-                f"Budget '{name}' is not measured in rho, which people_2 charges. Write the analysis in people_1, or "
+                f"Budget '{name}' is not measured in rho, which {language} charges. Write the analysis in people_1, or "
                 "add a budget with the unit rho in a new version of the contract."
             )
             raise RefusalError(status, "BudgetUnitMismatch", message)

@@ -35,7 +35,7 @@ FAILURES = (
     "InputReplaced",
 )
 OPEN = ("Asked", "Begun")
-OPT_IN = ("people_2", *JOB_LANGUAGES)
+OPT_IN = ("people_2", "people_3", *JOB_LANGUAGES)
 """The languages whose questions go only to clean rooms that ask for them."""
 
 

@@ -55,8 +55,13 @@ impl World {
 
 #[test]
 fn each_language_charges_only_its_own_unit() {
-    for (language, right, wrong) in [("people_1", None, Some("rho")), ("people_2", Some("rho"), None)] {
+    for (language, right, wrong) in [
+        ("people_1", None, Some("rho")),
+        ("people_2", Some("rho"), None),
+        ("people_3", Some("rho"), None),
+    ] {
         let mut world = World::in_language(language);
+        world.set_level("5");
         world.set_unit(right);
         world.draft(&json!({ "language": language })).unwrap();
         world.ask("q", 60).unwrap();
@@ -81,6 +86,17 @@ fn each_language_charges_only_its_own_unit() {
         world.set_unit(right);
         assert_eq!(world.begin("q").unwrap()["left"], json!({"privacy": 700}));
     }
+}
+
+#[test]
+fn people_3_needs_upgraded_nodes_and_a_clean_room_that_asks_for_it() {
+    let mut world = World::in_language("sql");
+    world.set_level("4");
+    let draft = world.draft(&json!({"language": "people_3", "amounts": {}}));
+    assert_eq!(refused(draft), (400, "UpgradeIncomplete"));
+    let rooms: [&[&str]; 3] = [&[], &["people_1", "people_2"], &["people_3"]];
+    let offered = rooms.map(|understood| crate::languages::is_offered("people_3", understood));
+    assert_eq!(offered, [false, false, true]);
 }
 
 #[test]
