@@ -199,6 +199,11 @@ impl fmt::Display for LeftOut {
                  extreme values. You can enter a range yourself."
             ),
             Self::TooManyColumns => write!(f, "A description can have at most {MAX_COLUMNS} columns."),
+            Self::Nested => f.write_str("It contains lists, maps or structures. To use it, export it as flat columns."),
+            Self::UnsupportedType => {
+                f.write_str("Its Parquet type is not supported. To use it, export it as text, numbers or dates.")
+            }
+            Self::MergedCells => f.write_str("Its cells are merged, so too few rows have a value of their own."),
             Self::NoPerson => f.write_str("Its values will be suggested after you choose the person column."),
         }
     }
@@ -301,4 +306,10 @@ pub enum LeftOut {
     NoPerson,
     /// The description already has the maximum number of columns.
     TooManyColumns,
+    /// The column holds lists, maps or structures.
+    Nested,
+    /// The column has a Parquet type without a text form.
+    UnsupportedType,
+    /// Most of the column's cells are covered by merged cells.
+    MergedCells,
 }
