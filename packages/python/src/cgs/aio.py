@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
     from types import TracebackType
 
+    from pandas import DataFrame  # type: ignore[import, unused-ignore]
+
     from .amounts import Amount
     from .budgets import Analysis, Budget, Charge, Parameter, Spending
     from .job_runs import JobOutput, JobRun, JobStatement, Milestone, ScriptOutput
@@ -450,6 +452,10 @@ class AsyncMember:
     async def read_answer(self, result: CleanRoomResult) -> Any:
         """See `Member.read_answer`."""
         return await self._threads.run(self._member.read_answer, result)
+
+    async def read_frame(self, result: CleanRoomResult) -> DataFrame:
+        """See `Member.read_frame`."""
+        return await self._threads.run(self._member.read_frame, result)
 
     async def open_result(self, result: CleanRoomResult, file: Content | FilePath | None = None) -> BinaryIO:
         """See `Member.open_result`. The returned file is in memory, so you can read it without `await`."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 from .amounts import warn_about_integers
 from .budgets import Budget, Spending, budget_of, spending_of
 from .errors import Refused
+from .frames import to_frame
 from .job_runs import (
     JobOutput,
     JobRun,
@@ -33,6 +34,8 @@ from .transport import Endpoint, encoded, get, path
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
+
+    from pandas import DataFrame  # type: ignore[import, unused-ignore]
 
     from .budgets import Parameter
     from .clean_room import FilePath
@@ -351,6 +354,18 @@ class Member:
         The same access rules apply as for `open_result`.
         """
         return json.load(self.open_result(result))
+
+    def read_frame(self, result: CleanRoomResult) -> DataFrame:
+        """Like `read_answer`, but returns the query engine's answer as a data frame. Requires pandas.
+
+        Each row is a group, with its labels as text and its unrounded figures. A figure `X` is followed by its margin
+        of error `X within`, or by its interval `X low` and `X high`. Hidden figures are NaN.
+
+        `attrs["columns"]` gives each column's `heading` (what was computed), `unit`, `total` and `isCut`, where the
+        answer has them. The rest of `attrs` holds the caveats, such as `cuts` and `notes`. Raises `ValueError` if the
+        query failed, or if the answer is in another format.
+        """
+        return to_frame(self.read_answer(result))
 
     def results(self, contract: str) -> list[CleanRoomResult]:
         """Lists the results that a contract's clean rooms have submitted, without their sizes and summaries."""
