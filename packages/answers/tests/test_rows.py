@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import duckdb
@@ -17,10 +18,12 @@ from answers import database as database_module
 from answers.database import Database, QueryError, RowsError
 from answers.language import parse
 from answers.queries import counts
-from answers.tables import Table
+from answers.rows import HOUR_STEP
+from answers.tables import Table, TableRefusedError
 
+YEAR = {"type": "date", "least": "2025-01-01", "most": "2025-12-31"}
 COLUMNS = {
-    "day": {"type": "date", "least": "2025-01-01", "most": "2025-12-31"},
+    "day": YEAR,
     "place": {"type": "text", "choices": ["Köln", "O'Neill\"s", "NULL"]},
     "amount": {"type": "integer", "least": -(2**53) + 1, "most": 2**53 - 1},
 }
@@ -214,6 +217,42 @@ def test_file_of_a_wider_description_is_folded_and_clamped(database: Database) -
     ]
     age = {"type": "integer", "least": 10, "most": 90, "clamp": True}
     assert stored_values(database, table_of("b", {"kind": "id"}, age=age), "age", ["5", "120", ""]) == [0, 80, None]
+
+
+def dated(**flags: object) -> Table:
+    return table_of("visits", {"kind": "id"}, n={"type": "integer", "least": 0, "most": 99}, day={**YEAR, **flags})
+
+
+def selected(database: Database, table: Table, rows: list[str], *parts: str) -> list[tuple[object, ...]]:
+    """Loads one person's days and times, and returns parts of them in the order of the file."""
+    lines = "".join(f"a\t{number}\t{row}\n" for number, row in enumerate(rows))
+    database.load(table, io.BytesIO(f"who\tn\tday\tday.time\n{lines}".encode()))
+    stored = database.stored(table)
+    columns = ", ".join(getattr(stored, part)("day") for part in parts)
+    return database.select(f"SELECT {columns} FROM {stored.name} ORDER BY {stored.column('n')}", 5)
+
+
+def test_time_loads_only_if_it_is_described_and_valid(database: Database) -> None:
+    last = 24 * HOUR_STEP - 1
+    rows = [f"2025-01-01\t{clock}" for clock in (0, last, last + 1, -1, "1e3", "09:30", "")] + ["2024-12-31\t5"]
+    assert selected(database, dated(time=True), rows, "time", "hour") == [(0, 0), (last, 23), *[(None, None)] * 6]
+    assert selected(database, dated(), rows, "time", "hour") == [(None, None)] * 8
+    with pytest.raises(RowsError, match=r"no column named day\.time"):
+        database.load(dated(time=True), io.BytesIO(b"who\tn\tday\n"))
+    with pytest.raises(TableRefusedError, match="must be true or false"):
+        dated(time="yes")
+
+
+def test_dropped_date_is_not_empty(database: Database) -> None:
+    rows = [f"{day}\t" for day in ("", ">", "2026-01-01", "?", "2024-12-31", "2026/01/01", "2025-12-31")]
+    states = selected(database, dated(openEnded=True), rows, "is_empty", "is_late")
+    assert states == [(True, False), *[(False, True)] * 2, *[(False, False)] * 4]
+
+
+def test_row_limit_keeps_the_earliest_times(database: Database) -> None:
+    table = replace(dated(time=True), has_several=True, day="day", most_rows=2)
+    rows = ["2025-01-03\t1", "2025-01-02\t", "2025-01-02\t7", "2025-01-02\t6", "2025-01-01\t9"]
+    assert selected(database, table, rows, "time") == [(6,), (9,)]
 
 
 @pytest.mark.parametrize(("matching", "people"), [({}, 1), ({"case": "keep"}, 2)])

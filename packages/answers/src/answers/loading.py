@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from .rows import HOUR_STEP, LATE_MARK, TIME_SUFFIX
 from .tables import Column, Dates, Integers, Table, Texts
 
 if TYPE_CHECKING:
@@ -16,6 +17,9 @@ TYPES = {"UTINYINT": 1 << 8, "USMALLINT": 1 << 16, "UINTEGER": 1 << 32}
 """Types for small numbers, and the first number that each cannot hold."""
 BUCKET_HEADROOM = 4
 """The row limit is at least this many times the mean number of rows in a bucket of people."""
+EMPTY = 1
+LATE = 2
+"""The states of a date that is empty in the file, and of one after the column's range. Any other date has state 0."""
 
 
 @dataclass(frozen=True)
@@ -24,6 +28,7 @@ class Stored:
 
     Its columns are `person`, a 128-bit number, and one for each described column, which holds the value's distance from
     the lower bound or its position among the choices. No text of an owner or a person therefore appears in a statement.
+    Each date also has a state, and can have a time of day.
     """
 
     table: Table
@@ -34,6 +39,37 @@ class Stored:
     def column(self, name: str) -> str:
         """Returns the name of a column in statements."""
         return f"c{list(self.table.columns).index(name)}"
+
+    def time(self, name: str) -> str:
+        """Returns a number below 2^42 that orders the dates of one day, or NULL if the time is unknown."""
+        column = self.table.columns[name]
+        return f"{self.column(name)}_time" if isinstance(column, Dates) and column.has_time else "NULL::BIGINT"
+
+    def hour(self, name: str) -> str:
+        """Returns a date's hour from 0 to 23, or NULL if the time is unknown."""
+        return f"({self.time(name)} // {HOUR_STEP})"
+
+    def state(self, name: str) -> str:
+        """Returns the name of the column that says why a date is missing."""
+        return f"{self.column(name)}_state"
+
+    def is_empty(self, name: str) -> str:
+        """Returns whether a date is missing because its field is empty, rather than invalid or out of range."""
+        return f"({self.state(name)} = {EMPTY})"
+
+    def is_late(self, name: str) -> str:
+        """Returns whether a date is missing because it is after the column's range."""
+        return f"({self.state(name)} = {LATE})"
+
+    def types(self) -> dict[str, str]:
+        """Returns the type of each column after `person`, with the described columns first."""
+        types = {self.column(name): number_type(column) for name, column in self.table.columns.items()}
+        for name, column in self.table.columns.items():
+            if isinstance(column, Dates):
+                types[self.state(name)] = "UTINYINT"
+                if column.has_time:
+                    types[self.time(name)] = "BIGINT"
+        return types
 
     def choices_type(self, column: str) -> str:
         """Returns the name of the enum type that lists the choices of a text column."""
@@ -47,7 +83,7 @@ def needs_sha256(tables: Iterable[Table]) -> bool:
 
 def creation(stored: Stored) -> str:
     """Returns the statement that creates the empty table."""
-    columns = [f"{stored.column(name)} {number_type(column)}" for name, column in stored.table.columns.items()]
+    columns = [f"{name} {kind}" for name, kind in stored.types().items()]
     return f"CREATE TABLE {stored.name} ({', '.join(['person UHUGEINT', *columns])})"
 
 
@@ -58,30 +94,44 @@ def insertion(stored: Stored, rows: Rows, is_plain: bool) -> str:
     """
     table = stored.table
     parsed = [f"{identifier(table, f'f{rows.place(table.person)}', is_plain)} AS person"]
-    values = [f"CASE WHEN {is_identifier(table)} THEN {person_number(stored)} END"]
+    checked = [f"CASE WHEN {is_identifier(table)} THEN {person_number(stored)} END AS person"]
+    derived = {}
     for name, column in table.columns.items():
         field = f"f{rows.place(name)}"
         value = stored.column(name)
         parsed += [field, f"TRY_CAST({field} AS {text_type(column, stored.choices_type(name))}) AS {value}"]
-        values.append(f"({distance(column, field, value)})::{number_type(column)}")
+        checked.append(f"{distance(column, field, value)} AS {value}")
+        if not isinstance(column, Dates):
+            continue
+        checked.append(f"{date_state(column, field, value)} AS {stored.state(name)}")
+        if column.has_time:
+            field = f"f{rows.place(name + TIME_SUFFIX)}"
+            time = stored.time(name)
+            parsed += [field, f"TRY_CAST({field} AS BIGINT) AS {time}"]
+            checked.append(f"{distance(Integers(0, 24 * HOUR_STEP - 1), field, time)} AS {time}")
+            derived[time] = f"CASE WHEN {value} IS NOT NULL THEN {time} END"
+    values = ["person", *(f"({derived.get(name, name)})::{kind}" for name, kind in stored.types().items())]
     fields = ", ".join(f"f{place}: 'VARCHAR'" for place in range(1, len(rows.names) + 1))
     source = (
         f"read_csv($path, columns = {{{fields}}}, delim = '\t', quote = '', escape = '', new_line = '\\n',"
         " header = true, auto_detect = false, compression = 'none', hive_partitioning = false,"
         " max_line_size = $size, buffer_size = $size)"
     )
-    return f"INSERT INTO {stored.name} SELECT {', '.join(values)} FROM (SELECT {', '.join(parsed)} FROM {source})"
+    for step in (parsed, checked):
+        source = f"(SELECT {', '.join(step)} FROM {source})"
+    return f"INSERT INTO {stored.name} SELECT {', '.join(values)} FROM {source}"
 
 
 def excess_rows_deletion(stored: Stored, rows: int) -> str:
     """Returns the statement that deletes a person's rows beyond the cap, so that nobody adds much work to a question.
 
-    The earliest rows stay, and among those of one day the lowest, column by column. Rows that tie are equal, so the
-    choice depends neither on other people nor on the order of the file.
+    The earliest rows stay, by day and time, and among simultaneous rows the lowest, column by column. Rows that tie
+    are equal, so the choice depends neither on other people nor on the order of the file.
     """
     table = stored.table
-    names = sorted(table.columns, key=lambda name: name != table.day)
-    order = ", ".join(f"{stored.column(name)} NULLS LAST" for name in names) or "rowid"
+    when = (stored.column(table.day), stored.time(table.day)) if table.day else ()
+    names = sorted(stored.types(), key=lambda name: name not in when)
+    order = ", ".join(f"{name} NULLS LAST" for name in names) or "rowid"
     # Counting by buckets is much faster than by people, and a bucket that is within the cap has no person above it.
     bucket = f"hash(person) & {(1 << (BUCKET_HEADROOM * rows // table.most_rows).bit_length()) - 1}"
     having = f"HAVING count(*) > {table.most_rows}"
@@ -127,6 +177,12 @@ def person_number(stored: Stored) -> str:
     somebody else's would take a second preimage.
     """
     return "md5_number(sha256(person))" if stored.uses_sha256 and not stored.table.is_hashed else "md5_number(person)"
+
+
+def date_state(column: Dates, field: str, value: str) -> str:
+    """Returns the state of a date. A file for a wider version of the description contains late dates unmarked."""
+    is_late = f"{field} = '{LATE_MARK}' OR ({value} > DATE '{column.most}' AND {value}::VARCHAR = {field})"
+    return f"CASE WHEN {field} IS NULL THEN {EMPTY} WHEN {is_late} THEN {LATE} ELSE 0 END"
 
 
 def distance(column: Column, field: str, value: str) -> str:

@@ -11,6 +11,16 @@ MOST_FIELDS = 4096
 """Columns that a file can have, including those that the description does not list."""
 CONTROLS = bytes((*range(32), 127))
 OTHERS = bytes(sorted(set(range(256)) - set(CONTROLS)))
+TIME_SUFFIX = ".time"
+"""Follows the name of a date column in the name of the column with its times of day."""
+HOUR_STEP = 10**11
+"""A time of day is written as the hour times this number, plus the microseconds since that hour began.
+
+When clocks go back, the hour continues beyond 60 minutes. The numbers therefore stay in chronological order, and the
+rest of that day remains comparable with times that have no time zone.
+"""
+LATE_MARK = ">"
+"""Replaces a date after the range in an open-ended column. Any other dropped date is written as `?`."""
 
 
 class RowsError(Exception):

@@ -51,6 +51,12 @@ class Dates:
 
     least: date
     most: date
+    has_time: bool = False
+    """Whether the rows also contain the time of day."""
+    time_zone: str | None = None
+    """The time zone of the dates and times, if the description specifies one."""
+    hides_dropped: bool = False
+    """Whether the owner's converter empties the dates that it drops, so that they look like open ends."""
 
     @property
     def width(self) -> int:
@@ -229,7 +235,11 @@ def column_of(value: object, field: str) -> Column:
         return Texts(choices, fields["other"] if fields.get("other") in choices else None)
     if kind not in ("date", "integer"):
         raise TableRefusedError(f"{field}.type", "must be date, integer or text")
-    bounds = members(value, field, {"type", "least", "most"}, FOR_FILES | {"clamp", "decimals"})
+    flags = {"time", "openEnded"} if kind == "date" else set()
+    bounds = members(value, field, {"type", "least", "most"}, FOR_FILES | {"clamp", "decimals"} | flags)
+    for flag in sorted(flags):
+        if not isinstance(bounds.get(flag, False), bool):
+            raise TableRefusedError(f"{field}.{flag}", "must be true or false")
     least = bounds["least"]
     most = bounds["most"]
     column: Column
@@ -238,7 +248,14 @@ def column_of(value: object, field: str) -> Column:
         last = day_of(most)
         if first is None or last is None:
             raise TableRefusedError(field, "least and most must be dates such as 2025-01-31")
-        column = Dates(first, last)
+        zone = bounds.get("timeZone")
+        column = Dates(
+            first,
+            last,
+            has_time=bounds.get("time", False),
+            time_zone=zone if isinstance(zone, str) else None,
+            hides_dropped=not bounds.get("openEnded"),
+        )
     else:
         decimals = bounds.get("decimals", 0)
         if not is_integer(decimals) or not 0 <= decimals <= MOST_DECIMALS:
