@@ -114,7 +114,7 @@ def test_a_comparison_that_takes_too_long_gives_no_figures(monkeypatch: pytest.M
 
 @pytest.mark.parametrize(
     ("asked", "figures"),
-    [(request("people in patients"), (12, 35)), (examples.request("people in patients"), (14, 32))],
+    [(request("people in patients"), (12, 35)), (examples.request("people in patients"), (10, 26))],
 )
 def test_the_command_needs_no_libraries(asked: dict[str, Any], figures: tuple[int, int]) -> None:
     # With -S, Python finds no installed packages.

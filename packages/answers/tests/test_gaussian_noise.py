@@ -59,8 +59,12 @@ def test_opendp_proves_that_the_shares_add_up_to_the_charge(text: str, percents:
     assert [float(100 * loss / Fraction(rho)) for loss in losses] == pytest.approx(percents)
 
 
+@pytest.mark.parametrize(("line", "within"), [("", 10), ("by ads", 14), ("by each claims.day each month, up to 7", 26)])
+def test_a_person_cannot_change_more_groups_than_there_are(line, within):
+    assert prepared(f"people in claims\n{line}")[1].accuracy()["peopleWithin"] == within
+
+
 def test_100_counts_within_20_cost_less_than_epsilon_8() -> None:
-    assert prepared("people in patients", "0.02")[1].accuracy()["peopleWithin"] == 14
     mechanism = prepared("people in patients\nby patients.ward", "0.01")[1]
     assert mechanism.accuracy()["peopleWithin"] == 20
     [release] = mechanism.noise.measures
@@ -107,6 +111,18 @@ def test_margins_and_thresholds_hold_exactly_at_every_scale(draws: int) -> None:
         rare = intervals.rarely_exceeded(variance)
         assert sum(chance for value, chance in noise.items() if abs(value) > within) <= 0.05, scale
         assert sum(chance for value, chance in noise.items() if value > rare) <= 0.001, scale
+        for groups in (1, 12, 365, 10_000):
+            threshold = intervals.threshold(variance, 1, groups)
+            assert groups * sum(chance for value, chance in noise.items() if value >= threshold) <= 0.005, scale
+
+
+@pytest.mark.parametrize("rho", ["0.005", "0.02", "0.5"])
+def test_an_answer_by_day_rarely_shows_any_empty_group(rho):
+    plan, mechanism = prepared("people in claims\nby each claims.day each day, up to 30\nby each claims.kind", rho)
+    threshold = mechanism.accuracy()["smallestShown"]
+    noise = distribution(mechanism.noise.measures[0].scale)
+    is_hidden = sum(chance for value, chance in noise.items() if value < threshold)
+    assert 1 - is_hidden**plan.size <= 0.005
 
 
 def repeated(text: str, rho: str, copies: int, *numbers: tuple[int, ...]) -> dict[str, Any]:
@@ -179,13 +195,15 @@ def test_numbers_that_pass_the_threshold_by_luck_are_marked() -> None:
     assert sum(value >= answer["probablyTooHighBelow"] for value in wrong) < 0.05 * len(shown)
 
 
-def test_totals_cover_groups_that_pass_the_threshold_by_luck() -> None:
-    """Each of 1,000 groups has 33 people with a total of 100, and the threshold is 43."""
+@pytest.mark.parametrize(("kind", "people", "each"), [("people", 38, 1), ("sum", 59, 100)])
+def test_totals_cover_groups_that_pass_the_threshold_by_luck(kind, people, each):
+    """Each of 1,000 groups has ten people too few for the measure to be shown, and each person has a total of 100."""
     text = "people in claims\nsum total claims.amount 0 to 1000"
-    answer = repeated(text, "0.02", 1000, (33,), (33 * (100 - 500),))
-    shown = sum(value is not None for value in measure(answer, "people")["values"])
-    for kind, truth in (("people", 33 * shown), ("sum", 3300 * shown)):
-        total = measure(answer, kind)["total"]
-        assert 0 < total["value"] - truth < total["within"], kind
-    mean = measure(answer, "mean")["total"]
-    assert mean["low"] < 100 < mean["value"]
+    answer = repeated(text, "0.02", 1000, (people,), (people * (100 - 500),))
+    assert (answer["smallestShown"], answer["probablyTooHighBelow"]) == (48, 69)
+    shown = sum(value is not None for value in measure(answer, kind)["values"])
+    total = measure(answer, kind)["total"]
+    assert 0 < total["value"] - people * each * shown < total["within"]
+    if kind == "sum":
+        mean = measure(answer, "mean")["total"]
+        assert mean["low"] < 100 < mean["value"]

@@ -52,6 +52,29 @@ def test_sample_files_are_what_the_engine_writes(name: str) -> None:
             assert promised.get("within") == given.get("within")
 
 
+def test_a_marginal_group_has_no_sum_or_mean():
+    _, mechanism = prepared("people in patients\nby claims\nsum total claims.amount 0 to 100")
+    enough = mechanism.accuracy()["probablyTooHighBelow"]
+    people, total, mean = mechanism.answer_from(Exact(((enough - 1, enough), (0, 0)), (0,), 0))["measures"]
+    assert people["values"] == [enough - 1, enough]
+    assert (total["values"], mean["values"]) == ([None, 50 * enough], [None, 50])
+
+
+def test_requested_measures_have_their_rank_label_and_unit():
+    asked = request('people in claims\nmean total claims.amount 0 to 9 as "Cost" in "EUR"\ncount people')
+    asked["analysis"]["language"] = "people_3"
+    people, total, mean = accuracy_of(asked)["measures"]
+    assert (mean["rank"], mean["label"], mean["unit"]) == (0, "Cost", "EUR")
+    assert (people["rank"], total.get("rank")) == (1, None)
+
+
+def test_an_approved_analysis_at_the_size_limit_loses_only_its_annotations(monkeypatch):
+    text = "people in claims\nby last claims.kind"
+    limit = prepared(text)[1].longest
+    monkeypatch.setattr("answers.people_2.answer.MOST_BYTES", limit)
+    assert prepared(text)[1].longest < limit - 100
+
+
 def test_totals_and_shares_leave_out_hidden_groups() -> None:
     _, mechanism = prepared("people in patients\nby patients.ward\nmean total claims.amount 0 to 100", NO_NOISE)
     answers = [
@@ -173,8 +196,8 @@ NUMBER = {"type": "integer", "least": 1, "most": 3}
 @pytest.mark.parametrize(
     ("lines", "within", "groups"),
     [
-        ("with patients.age $n", 14, 1),
-        ("with wide.a $region\nwith wide.b $product", 14, 1),
+        ("with patients.age $n", 10, 1),
+        ("with wide.a $region\nwith wide.b $product", 10, 1),
         ("by patients.age each $n", 14, None),
         ("by $group", 14, None),
         ("with claims.day 2025-01-01 to $day\nby first claims.day", 14, None),

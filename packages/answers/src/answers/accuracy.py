@@ -11,7 +11,7 @@ from contextlib import suppress
 from itertools import pairwise, product
 from typing import TYPE_CHECKING, Any
 
-from .approved import PEOPLE_1, PEOPLE_2, Approved, Language, language_of, with_defaults
+from .approved import PEOPLE_1, Approved, Language, language_of, with_defaults
 from .language import check_size
 from .people_2 import language as language_2
 from .people_2.answer import STATIC_FIELDS
@@ -49,9 +49,9 @@ def accuracy_of(request: Mapping[str, Any]) -> dict[str, Any]:
         figures = common_figures(language, analysis, usual, tables)
     except RefusedError as why:
         return why.as_response()
-    if language is PEOPLE_2:
+    if language is not PEOPLE_1:
         with suppress(RefusedError):
-            figures["explanation"] = explain(language_2.parse(analysis["text"], usual, tables))
+            figures["explanation"] = explain(language_2.parse(analysis["text"], usual, tables, language.name))
     return figures
 
 
@@ -120,6 +120,8 @@ def without_sampled(language: Language, figures: dict[str, Any], lines: list[str
     keywords = {"with" if is_condition(line) else keyword(line) for line in varying}
     changes_bounds = bool(keywords - {"people", "with", "then", "by"})
     if language is PEOPLE_1:
+        if "by" in keywords:
+            figures = figures | {"smallestShown": None}
         return (
             figures | {"sumWithin": None, "sumBounds": None} if changes_bounds and "sumWithin" in figures else figures
         )
@@ -129,8 +131,9 @@ def without_sampled(language: Language, figures: dict[str, Any], lines: list[str
     if changes_bounds or (changes_groups and any(one["several"] for one in groupings)):
         return figures | unknown(language) | {"tables": figures["tables"]}
     if "by" in keywords:
-        figures = figures | {"by": [one | {"heading": None} for one in groupings]}
-    return figures | {"groups": None} if changes_groups else figures
+        figures = figures | {"by": [one | {"heading": None, "label": None} for one in groupings]}
+    # The thresholds grow with the number of groups.
+    return figures | dict.fromkeys(("groups", "smallestShown", "probablyTooHighBelow")) if changes_groups else figures
 
 
 def samples(lines: list[str], ranges: Mapping[str, Any]) -> Iterator[dict[str, int]]:
@@ -186,6 +189,9 @@ def common_value(name: str, values: list[Any]) -> Any:
     """Returns the value that a field always has. Groupings, measures and cuts are compared entry by entry."""
     if all(value == values[0] for value in values):
         return values[0]
+    if name == "notes":
+        # Approvers must see each note that an answer can have.
+        return list({note["text"]: note for notes in values for note in notes or ()}.values())
     if (
         name in STATIC_FIELDS
         and None not in values

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from .figures import MEAN_DECIMALS, encoded, mean_format
 from .noise import Noise
+from .notes import notes_of_people_1
 from .plan import Group
 from .tables import Integers
 
@@ -34,6 +35,7 @@ class LaplaceMechanism:
         self._accuracy = self._noise.accuracy(smallest_group)
         self._deviation_within = self._noise.deviation_within() if plan.sum else 0
         self._has_means = False
+        self._notes: dict[str, Any] = {}
         widest_sum = 10 ** (18 + (plan.sum.decimals if plan.sum else 0))
         self._widest = self.answer_from([Group(group, 10**12, widest_sum) for group in plan.groups])
         self.longest = len(encoded(self._widest))
@@ -43,6 +45,10 @@ class LaplaceMechanism:
             # An analysis that fits only without means must still be answered.
             self._has_means = self.longest + means + PADDING_BYTES <= MOST_BYTES
             self.longest += means if self._has_means else 0
+        notes = {"notes": notes_of_people_1(plan)}
+        if notes["notes"] and self.longest + len(encoded(notes)) + PADDING_BYTES <= MOST_BYTES:
+            self._notes = notes
+            self.longest += len(encoded(notes))
 
     def private_answer(self, result: Sequence[Group]) -> dict[str, Any]:
         """Returns the answer that may leave the clean room."""
@@ -56,7 +62,7 @@ class LaplaceMechanism:
 
     def accuracy(self) -> dict[str, Any]:
         """Returns the figures that all answers have in common."""
-        return {name: self._widest[name] for name in FIGURES if name in self._widest}
+        return {name: self._widest[name] for name in FIGURES if name in self._widest} | self._notes
 
     def _written(self, people: list[int], sums: list[int]) -> dict[str, Any]:
         """Returns the answer with these numbers. Groups that are too small have none."""
@@ -85,6 +91,7 @@ class LaplaceMechanism:
             **row_cuts(plan.query),
             "smallestShown": accuracy.smallest_shown,
             "probablyTooHighBelow": accuracy.smallest_shown + accuracy.people_within,
+            **self._notes,
         }
 
     def _mean(self, bounds: Sum, centred: int, people: int) -> dict[str, int | float]:

@@ -1,9 +1,10 @@
-"""An analysis with its parameter values, in either language: what it counts, and with how much noise."""
+"""An analysis with its parameter values, in any language: what it counts, and with how much noise."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from decimal import Decimal
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from . import answer, language
@@ -11,7 +12,7 @@ from .figures import encoded
 from .noise import TooWideError
 from .people_2 import language as language_2
 from .people_2 import plan as plan_2
-from .people_2.answer import GaussianMechanism
+from .people_2.answer import MOST_BYTES, GaussianMechanism
 from .people_2.work import work_factor
 from .words import RefusedError
 
@@ -54,8 +55,9 @@ class Language:
 
 
 PEOPLE_1 = Language(language.LANGUAGE, "epsilon", answer.MOST_BYTES, language.parse, answer.LaplaceMechanism)
-PEOPLE_2 = Language(plan_2.LANGUAGE, "rho", 512 << 10, language_2.parse, GaussianMechanism)
-LANGUAGES = {one.name: one for one in (PEOPLE_1, PEOPLE_2)}
+PEOPLE_2 = Language(plan_2.LANGUAGE, "rho", MOST_BYTES, language_2.parse, GaussianMechanism)
+PEOPLE_3 = replace(PEOPLE_2, name=plan_2.LANGUAGE_3, parse=partial(language_2.parse, language=plan_2.LANGUAGE_3))
+LANGUAGES = {one.name: one for one in (PEOPLE_1, PEOPLE_2, PEOPLE_3)}
 
 
 class BudgetError(RefusedError):

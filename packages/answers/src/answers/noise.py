@@ -22,6 +22,8 @@ OUTSIDE = 0.05
 """Share of the numbers that are farther from the true ones than an answer says."""
 TOO_SMALL = 0.001
 """Probability that a group is shown although it has fewer people than agreed."""
+ANY_EMPTY = 0.005
+"""Probability that an answer shows any group that has no people, however many groups it has."""
 FINEST = 50
 """Steps of the accuracy's grid for the scale of the widest noise."""
 SLACK = Fraction(2**40 + 1, 2**40)
@@ -113,10 +115,11 @@ class Noise:
             middle = abs(self._plan.sum.middle)
             added = [Laplace(self._people.scale * middle, middle)] if middle else []
             sum_within = spread_of((self._sum, *added) * max(self._plan.steps, 1)).exceeded_by(OUTSIDE / 2)
+        above_empty = people.exceeded_by(ANY_EMPTY / len(self._plan.groups)) + 1
         return Accuracy(
             people_within=people.exceeded_by(OUTSIDE / 2),
             sum_within=sum_within,
-            smallest_shown=smallest_group + people.exceeded_by(TOO_SMALL),
+            smallest_shown=max(smallest_group + people.exceeded_by(TOO_SMALL), above_empty),
         )
 
 

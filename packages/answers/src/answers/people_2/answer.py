@@ -1,11 +1,13 @@
-"""The answer to a `people_2` analysis, in the format that docs/reference/answers.md defines."""
+"""The answer to a `people_2` or `people_3` analysis, in the format that docs/reference/answers.md defines."""
 
 from __future__ import annotations
 
 import math
 from typing import TYPE_CHECKING, Any
 
+from ..answer import PADDING_BYTES
 from ..figures import NumberFormat, bounds_of, encoded
+from ..notes import notes_of_people_2
 from . import intervals
 from .estimates import MOST_PEOPLE, SHARE, Measures, Writer
 from .noise import Noise
@@ -15,29 +17,32 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from decimal import Decimal
 
-    from .plan import Cut, Plan
+    from .plan import Cut, Grouping, Mean, Measure, Plan
 
+MOST_BYTES = 512 << 10
 PEOPLE = NumberFormat(0, MOST_PEOPLE)
 STATIC_FIELDS = {
-    "by": ("heading", "kind", "several"),
-    "measures": ("kind", "heading", "decimals", "within", "bounds"),
+    "by": ("heading", "label", "unit", "kind", "several"),
+    "measures": ("kind", "heading", "label", "unit", "rank", "decimals", "within", "bounds"),
     "cuts": ("kind", "of", "bounds", "within"),
 }
 """The fields in an answer's lists that follow from the analysis alone."""
 
 
 class GaussianMechanism:
-    """Turns the exact result of a `people_2` analysis into an answer."""
+    """Turns the exact result of an analysis into an answer."""
 
     def __init__(self, plan: Plan, rho: Decimal, smallest_group: int) -> None:
         """Calibrates the noise to the charge. Raises `TooWideError`."""
         self.noise = Noise(plan, rho)
         self._plan = plan
         self._smallest_group = smallest_group
-        writer = Writer()
-        nobody = Exact(((0,) * plan.size,) * len(plan.measures), (0,) * len(plan.cuts), 0)
-        self._empty = self._written(nobody, writer)
-        self.longest = len(encoded(self._empty)) + writer.spare
+        self._is_annotated = True
+        self._empty, self.longest = self._empty_answer()
+        if plan.language == LANGUAGE and self.longest + PADDING_BYTES > MOST_BYTES:
+            # An approved analysis that fits only without labels and notes must still be answered.
+            self._is_annotated = False
+            self._empty, self.longest = self._empty_answer()
 
     def private_answer(self, result: Exact) -> dict[str, Any]:
         """Returns the answer that may leave the clean room."""
@@ -62,6 +67,20 @@ class GaussianMechanism:
             "peopleWithin": answer["measures"][0]["within"],
         }
 
+    def _empty_answer(self) -> tuple[dict[str, Any], int]:
+        """Returns the answer about nobody, and the length of the longest answer."""
+        plan = self._plan
+        writer = Writer()
+        answer = self._written(Exact(((0,) * plan.size,) * len(plan.measures), (0,) * len(plan.cuts), 0), writer)
+        return answer, len(encoded(answer)) + writer.spare
+
+    def _caption(self, column: Grouping | Measure | Mean, request: tuple[str, int] | None = None) -> dict[str, Any]:
+        """Returns the label and unit of a column, and its rank if the analysis has requested it."""
+        requested = list(dict.fromkeys(self._plan.requested)) or [("measure", 0)]
+        rank = next((rank for rank, one in enumerate(requested) if one == request), None)
+        fields = {"label": column.label or None, "unit": column.unit, "rank": rank} if self._is_annotated else {}
+        return {name: value for name, value in fields.items() if value is not None}
+
     def _written(self, numbers: Exact, writer: Writer) -> dict[str, Any]:
         plan = self._plan
         measures = Measures(plan, self.noise, self._smallest_group, numbers, writer)
@@ -72,26 +91,30 @@ class GaussianMechanism:
             return {"isCut": writer.flag(any(affects(cut, plan, index) for cut in clear))}
 
         entries = []
-        for index in range(len(plan.measures)):
+        for index, measure in enumerate(plan.measures):
             at_least = {"isAtLeast": writer.flag(is_at_least(clear, plan, index))}
-            entries.append(measures.measure(index) | cut_flag(index) | at_least)
+            caption = self._caption(measure, ("measure", index))
+            entries.append(measures.measure(index) | caption | cut_flag(index) | at_least)
             if index == 0 and plan.steps:
                 entries.append(measures.conversion() | cut_flag(index))
-            for mean in plan.means:
+            for number, mean in enumerate(plan.means):
                 if mean.sum == index:
                     at_least = {"isAtLeast": writer.flag(is_mean_at_least(clear, plan, index))}
-                    entries.append(measures.mean(mean) | cut_flag(index) | at_least)
+                    caption = self._caption(mean, ("mean", number))
+                    entries.append(measures.mean(mean) | caption | cut_flag(index) | at_least)
         quantiles = []
         if asked := plan.quantiles:
             quantiles = [measures.quantile(asked, percent) | cut_flag(asked.count) for percent in asked.percents]
-        limits = {
+        caveats = {
             "rowBounds": {name: bounds_of(one.least, one.most, one.decimals) for name, one in plan.row_bounds.items()},
             "rowLimits": dict(plan.row_limits),
+            "notes": notes_of_people_2(plan) if self._is_annotated else [],
         }
         return {
-            "language": LANGUAGE,
+            "language": plan.language,
             "by": [
                 {"heading": one.heading, "kind": one.kind, "labels": list(one.labels), "several": one.several}
+                | self._caption(one)
                 for one in plan.groupings
             ],
             "measures": entries,
@@ -99,7 +122,7 @@ class GaussianMechanism:
             "cuts": cuts,
             "smallestShown": measures.smallest_shown(),
             "probablyTooHighBelow": measures.probably_too_high_below(),
-            **{name: limit for name, limit in limits.items() if limit},
+            **{name: caveat for name, caveat in caveats.items() if caveat},
         }
 
     def _cut(self, index: int, numbers: Exact, measures: Measures, writer: Writer) -> dict[str, Any]:

@@ -82,12 +82,12 @@ class Measures:
         self._is_marginal = [self._marginal_groups(index) for index in range(len(plan.measures))]
 
     def smallest_shown(self, index: int = 0) -> int:
-        """Returns the threshold that a count smaller than the agreed minimum passes at most once in 1,000."""
-        return self._smallest_group + intervals.rarely_exceeded(self._variances[index] * self._steps)
+        """Returns the noisy count below which a group is hidden."""
+        return intervals.threshold(self._variances[index] * self._steps, self._smallest_group, self._plan.size)
 
     def probably_too_high_below(self, index: int = 0) -> int:
         """Returns the count from which a group would almost certainly have been shown without its noise."""
-        return self.smallest_shown(index) + self.within(index)
+        return self.smallest_shown(index) + intervals.margin(self._variances[index] * self._steps)
 
     def within(self, index: int = 0) -> int:
         """Returns the scaled margin of a measure. In a funnel, it is the first step's, which is the largest."""
@@ -131,7 +131,7 @@ class Measures:
                 return None
             centred, count = (sum(self._released[one][group] for group in groups) for one in (mean.sum, measure.count))
             draws = sum(map(self._draws, groups))
-            bias = self._selection_bias(measure.count, self._marginal_among(measure.count, groups))
+            bias = self._selection_bias(measure.count, self._marginal_among(mean.sum, groups))
             of_count = intervals.with_bias(self._variances[measure.count] * draws, bias)
             variances = (self._variances[mean.sum] * draws, of_count)
             return intervals.ratio(centred, count, variances, bounds).shifted(measure.middle)
@@ -203,7 +203,10 @@ class Measures:
         most_values = measure.most_values * MOST_PEOPLE
         form = NumberFormat(min(measure.least, 0) * most_values, max(measure.most, 0) * most_values, measure.decimals)
         variance += measure.middle**2 * self._variances[measure.count]
-        return Column(sums, variance, self._is_shown_with(measure.count), form)
+        # The sum of a group that may be shown only by luck would be mostly noise.
+        enough = self.probably_too_high_below()
+        groups = zip(self._is_shown_with(measure.count), self._released[0], strict=True)
+        return Column(sums, variance, [is_shown and people >= enough for is_shown, people in groups], form)
 
     def _is_large(self, index: int) -> list[bool]:
         threshold = self.smallest_shown(index)
@@ -218,6 +221,9 @@ class Measures:
         measure = self._plan.measures[index]
         count = measure.count if isinstance(measure, Sum) else index
         limit = self.probably_too_high_below(count)
+        if isinstance(measure, Sum) and count == 0:
+            # The threshold of people for a sum is one margin higher.
+            limit += self.within()
         return [value < limit for value in self._released[count]]
 
     def _marginal_among(self, index: int, groups: Iterable[int]) -> int:
@@ -245,8 +251,10 @@ class Measures:
         if shown_among(groups, self._has_people):
             return True
         repeats = self._plan.most_groups if self._plan.groupings[-1].several else 1
-        noise = intervals.rarely_exceeded(self._variances[0] * sum(map(self._draws, groups)))
-        return sum(self._released[0][group] for group in groups) >= self._smallest_group * repeats + noise
+        variance = self._variances[0] * sum(map(self._draws, groups))
+        histograms = self._plan.size // len(self._plan.groupings[-1].labels)
+        threshold = intervals.threshold(variance, self._smallest_group * repeats, histograms)
+        return sum(self._released[0][group] for group in groups) >= threshold
 
     def _draws(self, group: int) -> int:
         """Returns how many draws of noise are added up in a group."""

@@ -8,9 +8,11 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 from itertools import accumulate
+from statistics import NormalDist
 from typing import TYPE_CHECKING
 
 from ..figures import rounded_up
+from ..noise import ANY_EMPTY
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -56,6 +58,16 @@ def with_bias(variance: float, bias: int) -> float:
 def rarely_exceeded(variance: float) -> int:
     """Returns a number that integer noise exceeds with a probability of at most 0.1%."""
     return rounded_up(math.floor(Z_RARE * math.sqrt(variance)))
+
+
+def threshold(variance: float, smallest: int, groups: int) -> int:
+    """Returns the noisy count from which a group is shown.
+
+    A group with fewer than `smallest` people reaches it with a probability of at most 0.1%. If all `groups` are empty,
+    the probability that any of them reaches it is at most `ANY_EMPTY`, by the union bound.
+    """
+    deviations = -NormalDist().inv_cdf(ANY_EMPTY / groups)
+    return max(smallest + rarely_exceeded(variance), math.floor(deviations * math.sqrt(variance)) + 1)
 
 
 def ratio(

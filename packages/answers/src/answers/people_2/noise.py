@@ -45,7 +45,9 @@ class Noise:
         """Divides the charge among the releases. Raises `TooWideError`."""
         for_cuts = Fraction(rho) * CUTS_SHARE if plan.cuts else Fraction(0)
         for_each = (Fraction(rho) - for_cuts) / len(plan.measures)
-        self.measures = tuple(Release(squared_sensitivity(one, plan.most_groups), for_each) for one in plan.measures)
+        self.measures = tuple(
+            Release(squared_sensitivity(one, plan.most_groups, plan.size), for_each) for one in plan.measures
+        )
         # One person changes each cut's count, and the number of people that their shares refer to, by at most 1.
         self.cuts = Release(len(plan.cuts) + 1, for_cuts) if plan.cuts else None
         for measure, release in zip(plan.measures, self.measures, strict=True):
@@ -66,15 +68,18 @@ class Noise:
         return Exact(measures, tuple(cuts), people)
 
 
-def squared_sensitivity(measure: Measure, most_groups: int) -> int:
-    """Returns the squared L2 sensitivity of a measure, if a person contributes to at most `most_groups` groups.
+def squared_sensitivity(measure: Measure, most_groups: int, groups: int) -> int:
+    """Returns the squared L2 sensitivity of a measure, if a person contributes to at most `most_groups` of `groups`.
 
-    A group that has the person on both inputs changes by at most the width of the contribution's range. Otherwise the
-    person leaves one group and enters another, and both change by at most the largest contribution. In a funnel, a
-    person counts only at the furthest step, so the same bound applies.
+    A group that has the person on both inputs changes by at most the width of the contribution's range. A group that
+    the person leaves or enters changes by at most the largest contribution, and each input has `most_groups` places for
+    the two kinds together. In a funnel, a person counts only at the furthest step, so the same bound applies.
     """
     least, most = measure.contribution
-    return most_groups * max((most - least) ** 2, 2 * max(-least, most) ** 2)
+    return max(
+        shared * (most - least) ** 2 + min(2 * (most_groups - shared), groups - shared) * max(-least, most) ** 2
+        for shared in range(min(most_groups, groups) + 1)
+    )
 
 
 def with_noise(numbers: Sequence[int], scale: float) -> list[int]:

@@ -1,0 +1,75 @@
+"""The notes with which an answer says that a rule of its older language can mislead.
+
+A note follows from the analysis alone, so it does not reveal whether any row was affected.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from .people_2.plan import LANGUAGE
+from .people_2.query import Field, Overlap, Periods, Picked, RowCount, parts_of, values_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from .people_2 import plan as plan_2
+    from .plan import Plan
+
+TEXTS = {
+    "TiesByValue": (
+        "If a person has several rows on one day in {}, “first” takes the lowest value of that day and “last” the "
+        "highest, separately for each column. This favours some groups, and can combine different rows. An analysis "
+        "in people_3 chooses one whole row by its time."
+    ),
+    "OpenPeriodsIgnored": (
+        "A period with no date in {} is ignored, even if it has not ended yet. An analysis in people_3 treats it as "
+        "still open."
+    ),
+    "RepeatedInEachPeriod": (
+        "The rows of {} are not divided by date, so all of a person's rows count again in every period. An analysis "
+        "in people_3 can put two tables on one calendar."
+    ),
+}
+
+
+def notes_of_people_1(plan: Plan) -> list[dict[str, str]]:
+    """Returns the notes for an analysis in `people_1`."""
+    ordered = [value for value in plan.query.values if value.pick in ("first", "last")]
+    return note("TiesByValue", (one.table for one in ordered if one.column != plan.query.described[one.table].day))
+
+
+def notes_of_people_2(plan: plan_2.Plan) -> list[dict[str, str]]:
+    """Returns the notes for an analysis in `people_2`. An analysis in `people_3` has none of these rules."""
+    if plan.language != LANGUAGE:
+        return []
+    tied = []
+    ends = []
+    for part in (part for value in values_of(plan.query) for part in parts_of(value)):
+        if isinstance(part, Picked) and part.pick in ("first", "last"):
+            table = plan.described[plan.query.sources[part.source].table]
+            if not isinstance(part.value, Field) or part.value.column != table.day:
+                tied.append(table.name)
+        elif isinstance(part, Overlap):
+            periods = ((part.start, part.end), (part.other_start, part.other_end))
+            ends += [f"{end.source}.{end.column}" for start, end in periods if start != end and isinstance(end, Field)]
+    return note("TiesByValue", tied) + note("OpenPeriodsIgnored", ends) + note("RepeatedInEachPeriod", repeated(plan))
+
+
+def repeated(plan: plan_2.Plan) -> Iterator[str]:
+    """Yields the sources whose rows are counted or summed in each period of another source."""
+    query = plan.query
+    calendars = {axis.each for axis in query.axes if axis.each and isinstance(axis.scale, Periods)}
+    for term in query.measures if calendars else ():
+        value = term.value
+        source = term.each
+        if isinstance(value, RowCount) or (isinstance(value, Picked) and value.pick == "total"):
+            source = value.source
+        if source and query.divider(source) not in calendars and plan.described[query.sources[source].table].when:
+            yield source
+
+
+def note(code: str, names: Iterable[str]) -> list[dict[str, str]]:
+    """Returns the note about some tables or columns, unless there are none."""
+    listed = " or ".join(sorted(set(names)))
+    return [{"code": code, "text": TEXTS[code].format(listed)}] if listed else []
