@@ -107,6 +107,11 @@ PEOPLE_2 = [
     "people in claims and not patients\nwith claims 0 to 9 days after first patients\nsum total claims.amount 0 to 9",
     "people in patients\nby each claims.day, up to 2\nthen claims 1 to 30 days after first patients",
 ]
+PEOPLE_3 = [
+    "people in patients\nwith patients.amount 99\nsum last nearest patients.amount 0 to 9 days before claims 0 to 9",
+    "people in claims\nwith claims.amount 2 or count patients 1 or more\nsum count distinct claims.day 0 to 9",
+    "people in patients or claims\nby each patients.day and claims.day, up to 2\ncount people with patients.amount 99",
+]
 
 
 def test_people_2_work_does_not_depend_on_a_person_with_many_rows(database: Database) -> None:
@@ -115,12 +120,13 @@ def test_people_2_work_does_not_depend_on_a_person_with_many_rows(database: Data
     many = 8_000_000 if "SEEDS" in os.environ else 20_000
     load(database, tables["claims"], [f"p{n}\t1\t2025-03-05" for n in range(3000)] + ["x\t1\t2025-03-05"] * many)
     patients = [f"p{number}\t1\t2025-03-01" for number in range(500)]
-    work: dict[str, list[list[int]]] = {text: [] for text in PEOPLE_2}
+    work: dict[str, list[list[int]]] = {text: [] for text in PEOPLE_2 + PEOPLE_3}
     for lines in (patients, [*patients, "x\t99\t2025-03-01"]):
         load(database, tables["patients"], lines)
         stored = {name: database.stored(table) for name, table in tables.items()}
         for text, found in work.items():
-            written = statement_2.statement(language_2.parse(text, {}, tables), stored, b"key")
+            plan = language_2.parse(text, {}, tables, "people_3" if text in PEOPLE_3 else "people_2")
+            written = statement_2.statement(plan, stored, b"key")
             [(_, profile)] = database.select(f"EXPLAIN (ANALYZE, FORMAT JSON) {written}", 60)
             found.append(processed_rows(json.loads(profile)["operator"][0]))
     for text, (absent, present) in work.items():

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from oracle import COLUMNS
-from oracle_analyses import description
+from oracle_rows import TABLES
 
 from answers.people_2.language import parse
 from answers.people_2.work import work_factor
-from answers.tables import Table
-
-TABLES = {name: Table.of(name, description(name)) for name in COLUMNS}
 
 
 def test_work_factor_covers_sorting_and_combined_cells() -> None:
@@ -20,3 +16,15 @@ def test_work_factor_covers_sorting_and_combined_cells() -> None:
     assert factor("with drugs 1 to 3 days after any stays") == 3
     assert factor("by each stays.kind, up to 2", "by each drugs.drug") == 5 * 3
     assert factor("by each stays.kind, up to 2", "then drugs 1 to 3 days after any stays") == 5 * 2
+
+
+def test_work_factor_covers_ties_times_and_nearest_rows() -> None:
+    def factor(line: str) -> int:
+        return work_factor(parse(f"people in stays and drugs\n{line}", {}, TABLES, "people_3"))
+
+    assert factor("by first stays.start") == 1
+    assert factor("by first stays.kind") == 4
+    assert factor("with drugs 1 to 3 days after any stays") == 3
+    assert factor("with drugs 0 to 3 days after any stays") == 5
+    assert factor("by most nearest stays.kind 0 to 3 days before drugs") == 7
+    assert factor("by each stays.start and drugs.day, up to 2") == 5

@@ -29,6 +29,7 @@ MOST_TEXT_BYTES = 256 << 10
 MOST_PARAMETER_USES = 256
 """Occurrences of `$name` in a text. Each is replaced by a value, so their number multiplies the work."""
 MOST_LINES = 64
+MOST_LINES_3 = 128
 MOST_GROUPS = 1000
 MOST_GROUPINGS = 2
 MOST_DAYS = 36_600
@@ -53,15 +54,22 @@ def parse(text: str, parameters: Mapping[str, object], tables: Mapping[str, Tabl
     return reader.plan()
 
 
-def lines_of(text: str, parameters: Mapping[str, object], *, has_commas: bool = False) -> list[Line]:
+def lines_of(
+    text: str, parameters: Mapping[str, object], *, has_commas: bool = False, is_extended: bool = False
+) -> list[Line]:
     """Divides an analysis into its non-empty lines. With `has_commas`, a comma can follow a parameter."""
     check_size(text, parameters)
     numbered = enumerate(text.splitlines(), 1)
-    lines = [Line.of(number, line, parameters, has_commas=has_commas) for number, line in numbered if line.strip()]
+    lines = [
+        Line.of(number, line, parameters, has_commas=has_commas, is_extended=is_extended)
+        for number, line in numbered
+        if line.strip()
+    ]
     if not lines:
         raise RefusedError(1, "The analysis is empty.", FIRST)
-    if len(lines) > MOST_LINES:
-        raise lines[MOST_LINES].refused(f"The analysis has more than {MOST_LINES} lines.", "Remove some lines.")
+    most = MOST_LINES_3 if is_extended else MOST_LINES
+    if len(lines) > most:
+        raise lines[most].refused(f"The analysis has more than {most} lines.", "Remove some lines.")
     return lines
 
 

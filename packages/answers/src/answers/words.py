@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
 
 WORD = re.compile(r'"((?:[^"]|"")*)"(?=\s|$)|(\S+)')
 """A text in quotation marks, which are doubled within it, or signs without blanks."""
+EXTENDED_WORD = re.compile(r'"((?:[^"]|"")*)"(?=[\s(),]|$)|([()]|[^\s()]+)')
+"""The same in `people_3`, where a parenthesis is a word of its own."""
 PLACE = re.compile(r"\$([A-Za-z0-9_]+)")
 
 
@@ -37,6 +39,12 @@ class Word:
     is_quoted: bool = False
     is_place: bool = False
     """Whether this is the whole value of a place, which can have several words."""
+    is_supplied: bool = field(default=False, compare=False)
+    """Whether this word comes from the value of a place."""
+
+    def is_keyword(self, *texts: str) -> bool:
+        """Returns whether the analysis itself has one of these words here, outside quotation marks."""
+        return self.text in texts and not (self.is_quoted or self.is_place or self.is_supplied)
 
 
 class Line:
@@ -45,16 +53,26 @@ class Line:
     The value of a place `$name` stands there as words of this line. It cannot end the line, or begin a place.
     """
 
-    def __init__(self, number: int, words: list[Word]) -> None:
+    def __init__(self, number: int, words: list[Word], *, is_extended: bool = False) -> None:
+        self.is_extended = is_extended
+        """Whether the line is in `people_3`."""
         self.number = number
         self._words = deque(words)
         self._read: list[str] = []
 
     @classmethod
-    def of(cls, number: int, text: str, parameters: Mapping[str, object], *, has_commas: bool = False) -> Line:
+    def of(
+        cls,
+        number: int,
+        text: str,
+        parameters: Mapping[str, object],
+        *,
+        has_commas: bool = False,
+        is_extended: bool = False,
+    ) -> Line:
         """Divides a line into words, with the values of its places."""
-        line = cls(number, [])
-        for match in WORD.finditer(text):
+        line = cls(number, [], is_extended=is_extended)
+        for match in (EXTENDED_WORD if is_extended else WORD).finditer(text):
             quoted, plain = match.groups()
             if plain is None:
                 line._words.append(Word(quoted.replace('""', '"'), is_quoted=True))
@@ -102,6 +120,19 @@ class Line:
             return None
         return self.expect("a word", "")
 
+    def keyword(self, *texts: str) -> str | None:
+        """Reads a word that gives the line its structure, which a parameter cannot supply."""
+        return self.takes(*texts) if self.peek().is_keyword(*texts) else None
+
+    def peek(self, index: int = 0) -> Word:
+        """Returns a word or a whole parameter without reading it. Beyond the end, the word is empty."""
+        return self._words[index] if index < len(self._words) else Word("")
+
+    def remaining(self) -> Iterator[Word]:
+        """Yields the unread words, including those of parameters."""
+        for word in self._words:
+            yield from (Word(text, is_supplied=True) for text in word.text.split()) if word.is_place else [word]
+
     def choice(self, choices: tuple[str, ...]) -> str | None:
         """Reads a text up to the next `or`. The value of a place is taken as a whole if it is one of the choices."""
         if self.has_parameter_among(choices):
@@ -141,14 +172,17 @@ class Line:
         return bool(self._words) and self._words[0].is_place and self._words[0].text in choices
 
     def drop_commas(self) -> None:
-        """Removes the comma from the end of each remaining word."""
+        """Removes the comma from the end of each remaining word, except in conditions, where it can be in a choice."""
         words = []
-        while self._open_place():
+        conditions = 0
+        while self._words and (conditions or self._open_place()):
             word = self._words.popleft()
-            if word.is_quoted:
+            if self.is_extended:
+                conditions += word.is_keyword("if", "with") - word.is_keyword("then")
+            if word.is_quoted or conditions:
                 words.append(word)
             elif word.text != ",":
-                words.append(Word(word.text.removesuffix(",")))
+                words.append(replace(word, text=word.text.removesuffix(",")))
         self._words.extend(words)
 
     def takes_ending(self, *texts: str) -> str | None:
@@ -158,7 +192,20 @@ class Line:
             return None
         for _ in ending:
             self._words.pop()
+        self._drop_last_comma()
         return ending[-1].text
+
+    def takes_quoted_ending(self, keyword: str) -> str | None:
+        """If the line ends with a keyword and a quoted text, removes both and returns the text."""
+        if len(self._words) < 2 or not self._words[-2].is_keyword(keyword) or not self._words[-1].is_quoted:
+            return None
+        return self.takes_ending(keyword)
+
+    def _drop_last_comma(self) -> None:
+        if self.is_extended and self._words and not (self._words[-1].is_quoted or self._words[-1].is_place):
+            last = self._words.pop()
+            if last.text != ",":
+                self._words.append(replace(last, text=last.text.removesuffix(",")))
 
     @property
     def position(self) -> int:
@@ -167,7 +214,11 @@ class Line:
 
     def said(self, start: int = 0) -> str:
         """Returns the words that were read, from the `position` at which they started."""
-        return " ".join(self._read[start:])
+        words = self._read[start:]
+        if not self.is_extended:
+            return " ".join(words)
+        pairs = zip(["(", *words], words, strict=False)
+        return "".join(word if before == "(" or word == ")" else f" {word}" for before, word in pairs)
 
     def heading(self) -> str:
         """Returns the words that were read after the first one."""
@@ -180,7 +231,7 @@ class Line:
         """Replaces a parameter at the front with the words of its value. Returns whether any words are left."""
         while self._words and self._words[0].is_place:
             value = self._words.popleft()
-            self._words.extendleft(Word(text) for text in reversed(value.text.split()))
+            self._words.extendleft(Word(text, is_supplied=True) for text in reversed(value.text.split()))
         return bool(self._words)
 
 

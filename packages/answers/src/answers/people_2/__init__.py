@@ -1,1 +1,1 @@
-"""The query language `people_2`, which docs/reference/query-language.md defines."""
+"""The query language `people_3` and its predecessor `people_2`, which docs/reference/query-language.md defines."""

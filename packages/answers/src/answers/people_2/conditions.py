@@ -2,89 +2,281 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from dataclasses import replace
+from itertools import islice
+from typing import TYPE_CHECKING, get_args
 
-from ..language import listed_ranges
-from ..ranges import merged
 from ..tables import LARGEST_MOST_ROWS, Dates, Texts
 from ..words import shown
-from .query import Condition, Days, Nearby, Overlap, Picked
+from .calculations import argument, clocks, common_rows, dates_of, nested_clause, unified
+from .lists import choice_length, read_list, read_not
+from .operand import Clause, Operand
+from .query import (
+    HOLDS,
+    Aggregate,
+    Comparator,
+    Comparison,
+    Compound,
+    Condition,
+    Days,
+    Detail,
+    Field,
+    Meeting,
+    Missing,
+    Nearest,
+    Overlap,
+    Picked,
+    is_always_known,
+    parts_of,
+)
 from .scope import KEYWORDS
-from .values import lowest, read_date, read_value, read_window, require
+from .values import (
+    close,
+    nearby,
+    read_date,
+    read_direction,
+    read_value,
+    read_window,
+    require,
+    starts_dated_source,
+    starts_value,
+)
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from ..plan import Pick
     from ..words import Line
-    from .query import Field
+    from .query import Value
     from .scope import Scope
 
+COMPARATORS: tuple[Comparator, ...] = get_args(Comparator)
 WINDOW = "For example, write `with claims.kind drug` or `with sales 1 to 30 days after any ads`."
 OVERLAP = "For example, write `with a.start to a.end overlaps any b.start to b.end`."
 
 
-def read_condition(line: Line, scope: Scope) -> tuple[Condition, str | None]:
-    """Reads the rest of a line. Returns the condition, and the source whose rows it tests unless it tests people."""
-    first, *following = line.ahead(6)
-    if first and (first not in KEYWORDS or following[0].isdigit()):
-        is_table = "." not in first
-        if is_table or isinstance(scope.field(line, first)[1], Dates):
-            if "overlaps" in following:
-                return read_overlap(line, scope)
-            if is_table or "days" in following or "day" in following:
-                return read_window_condition(line, scope)
-    operand = read_value(line, scope)
-    column = operand.column
-    is_negated = read_not(line, column.choices if isinstance(column, Texts) else ())
-    offset = lowest(column)
-    ranges = [(least + offset, most + offset) for least, most in listed_ranges(line, operand.name, column)]
-    return Condition(operand.value, merged(ranges), is_negated), operand.rows
+def read_condition(line: Line, scope: Scope) -> Clause:
+    """Reads the rest of a line."""
+    clause = read_clause(line, scope) if scope.is_extended else read_test(line, scope)
+    line.end("Separate values with `or`, and use `to` for a range. Put a further condition on its own line.")
+    return clause
 
 
-def read_not(line: Line, choices: tuple[str, ...] = ()) -> bool:
-    """Reads `not`, and refuses it if it could also be the first word of a choice."""
-    if line.ahead(1) != ["not"] or line.has_parameter_among(choices):
+def read_clause(line: Line, scope: Scope) -> Clause:
+    """Reads conditions with `and` or `or` between them."""
+    clauses = []
+    links = set()
+    while True:
+        if line.ahead(1) == ["not"]:
+            way_out = "Put `not` after the value, as in `claims.kind not drug`, or write `is missing`."
+            raise line.refused("`not` cannot negate a whole condition.", way_out)
+        if opens_condition(line):
+            with scope.size.nested(line):
+                line.next()
+                clauses.append(read_clause(line, scope))
+                close(line)
+        else:
+            clauses.append(read_test(line, scope))
+        link = line.keyword("and", "or")
+        if link is None:
+            break
+        links.add(link)
+    if len(links) > 1:
+        raise line.refused("Mixing `and` with `or` is ambiguous.", "Add parentheses, as in `((A) or (B)) and (C)`.")
+    return compound(line, scope, clauses, needs_all="and" in links)
+
+
+def compound(line: Line, scope: Scope, clauses: Sequence[Clause], *, needs_all: bool) -> Clause:
+    """Joins conditions."""
+    if len(clauses) == 1:
+        return clauses[0]
+    clauses = [nested_clause(line, scope, clause) for clause in clauses]
+    value = Compound(needs_all, tuple(clause.condition for clause in clauses))
+    return Clause(Condition(value, HOLDS), common_rows(line, clauses))
+
+
+def opens_condition(line: Line) -> bool:
+    """Returns whether a condition in parentheses follows. A value in parentheses is followed by its test."""
+    if not line.peek().is_keyword("("):
         return False
-    for choice in choices:
-        words = choice.split()
-        if words[0] == "not" and line.ahead(len(words) + 1) in ([*words, ""], [*words, "or"]):
-            way_out = "Put the value in quotation marks, with or without `not` inside them."
-            raise line.refused(f"{shown(choice)} could be a value or a negation.", way_out)
-    line.next()
+    depth = 1
+    for word in islice(line.remaining(), 1, None):
+        if not depth:
+            return word.is_keyword(")", "and", "or", "then")
+        depth += word.is_keyword("(") - word.is_keyword(")")
     return True
 
 
-def read_window_condition(line: Line, scope: Scope) -> tuple[Condition, str]:
-    """Reads `T A to B days after any S`, and its variants."""
-    day, _ = read_date(line, scope, WINDOW)
+def read_test(line: Line, scope: Scope) -> Clause:
+    """Reads a single condition."""
+    is_table = starts_with_table(line, scope)
+    if is_table:
+        scope.size.add(line)
+        day, dates = read_date(line, scope, WINDOW)
+        operand = Operand(day, day.source, dates, day.source)
+    else:
+        operand = read_value(line, scope)
+    if isinstance(operand.column, Dates) and (scope.is_extended or isinstance(operand.value, Field)):
+        following = line.ahead(5)
+        first, link, _, unit, *_ = following[following[0] == "not" :]
+        if first in ("to", "overlaps"):
+            return read_overlap(line, scope, operand)
+        if is_table or (link == "to" and unit in ("days", "day")) or link in ("days", "day"):
+            return read_window_condition(line, scope, operand)
+    choices = operand.column.choices if isinstance(operand.column, Texts) else ()
+    if scope.is_extended and (clause := read_missing(line, scope, operand, choices)):
+        return clause
+    is_negated = read_not(line, choices)
+    if scope.is_extended and (comparator := read_comparator(line, scope, choices)):
+        return compared(line, scope, comparator, (operand, read_value(line, scope)), is_negated=is_negated)
+    return Clause(Condition(operand.value, read_list(line, scope, operand), is_negated), operand.rows)
+
+
+def starts_with_table(line: Line, scope: Scope) -> bool:
+    """Returns whether a condition starts with a source that stands for its date column."""
+    first, second = line.ahead(2)
+    if scope.is_extended:
+        return starts_dated_source(line, scope)
+    return bool(first) and "." not in first and (first not in KEYWORDS or second.isdigit())
+
+
+def read_missing(line: Line, scope: Scope, operand: Operand, choices: tuple[str, ...]) -> Clause | None:
+    """Reads `is missing` or `is not missing`, if one of them follows."""
+    words = line.ahead(3 if line.ahead(2) == ["is", "not"] else 2)
+    if (words[0], words[-1]) != ("is", "missing") or line.has_parameter_among(choices):
+        return None
+    if choice_length(line, choices):
+        text = f"`{' '.join(words)}` could be a value of {operand.name}, or a test for a missing value."
+        raise line.refused(text, "Put the value in quotation marks.")
+    if isinstance(operand.value, Aggregate) and is_always_known(operand.value):
+        text = f"{shown(operand.name)} is never missing, because it is 0 for a person without rows."
+        raise line.refused(text, f"To find these people, write `count {operand.value.source} 0`.")
+    for _ in words:
+        line.next()
+    operand = argument(line, scope, operand)
+    return Clause(Condition(Missing(operand.value), HOLDS, "not" in words), operand.rows)
+
+
+def read_comparator(line: Line, scope: Scope, choices: tuple[str, ...]) -> Comparator | None:
+    """Reads a word such as `below`, if it compares with another value instead of starting a range or a choice."""
+    if line.has_parameter_among(choices) or choice_length(line, choices):
+        return None
+    for comparator in COMPARATORS:
+        words = comparator.split()
+        *found, _, operator = line.ahead(len(words) + 2)
+        is_value = comparator == "equals" or operator in ("plus", "minus", "times", "divided")
+        if found == words and (is_value or starts_value(line, scope, len(words))):
+            for _ in words:
+                line.next()
+            return comparator
+    return None
+
+
+def compared(
+    line: Line, scope: Scope, comparator: Comparator, sides: tuple[Operand, Operand], *, is_negated: bool = False
+) -> Clause:
+    """Compares two values."""
+    (left, right), column = unified(line, scope, [argument(line, scope, side) for side in sides])
+    if isinstance(column, Texts):
+        if comparator != "equals":
+            raise line.refused(f"`{comparator}` does not apply to text.", "Use `equals`, or list the values.")
+        if len(column.choices) == sum(side.column.width + 1 for side in sides):
+            text = f"{shown(left.name)} and {shown(right.name)} have no value in common."
+            raise line.refused(text, "Check the spelling against the table descriptions.")
+    value = Comparison(comparator, left.value, right.value)
+    return Clause(Condition(value, HOLDS, is_negated), common_rows(line, (left, right)))
+
+
+def read_window_condition(line: Line, scope: Scope, day: Operand) -> Clause:
+    """Reads `A to B days after any S`, and its variants."""
     is_negated = read_not(line)
-    least, most = read_window(line, WINDOW)
-    if require(line, WINDOW, "after", "before") == "before":
-        least, most = -most, -least
-    which = require(line, WINDOW, "first", "last", "any")
-    other, dates = read_date(line, scope, WINDOW)
-    line.end(WINDOW)
-    if which == "any":
-        return Condition(Nearby(day, other, -most, -least), ((1, LARGEST_MOST_ROWS),), is_negated), day.source
-    pick: Pick = "least" if which == "first" else "most"
-    anchor = Picked(other.source, pick, other, dates.least.toordinal(), dates.most.toordinal())
-    return Condition(Days(anchor, day), ((least, most),), is_negated), day.source
+    window = read_window(line, WINDOW)
+    direction = read_direction(line, WINDOW)
+    anchor: Value
+    rows = day.rows
+    [word] = line.ahead(1)
+    if scope.is_extended and word not in ("first", "last", "any") and not scope.can_be_source(word):
+        day, start = argument(line, scope, day), argument(line, scope, read_value(line, scope))
+        dates_of(line, start, WINDOW)
+        anchor, rows = start.value, common_rows(line, (day, start))
+    else:
+        which = require(line, WINDOW, "first", "last", "any")
+        other, dates = read_date(line, scope, WINDOW)
+        if which == "any":
+            count = nearby(line, scope, (column_of(line, day), other), window, -direction)
+            return Clause(Condition(count, ((1, LARGEST_MOST_ROWS),), is_negated), rows)
+        pick: Pick = "least" if which == "first" else "most"
+        anchor = Picked(other.source, pick, other, dates.least.toordinal(), dates.most.toordinal())
+    times = clocks(line, scope, anchor, day.value) if window[0] == 0 else ()
+    days = Days(anchor, day.value, times, direction) if times else Days(anchor, day.value)
+    least, most = sorted(direction * end for end in window)
+    return Clause(Condition(days, ((least, most),), is_negated), rows)
 
 
-def read_overlap(line: Line, scope: Scope) -> tuple[Condition, str]:
-    """Reads `T.START to T.END overlaps any S.START to S.END`."""
-    start, end = read_period(line, scope)
+def column_of(line: Line, day: Operand) -> Field:
+    """Returns a date that must be a column."""
+    if not isinstance(day.value, Field):
+        way_out = "Define a subset of the other table, as in `near is ads with ads 0 to 30 days before DATE`"
+        text = f"{shown(day.name)} is not a column, so it cannot be compared with each row of a table."
+        raise line.refused(text, f"{way_out} or `… with a.start to a.end overlaps DATE`, and count its rows.")
+    return day.value
+
+
+def read_overlap(line: Line, scope: Scope, day: Operand) -> Clause:
+    """Reads `to T.END overlaps any S.START to S.END`, and its variants."""
+    start = column_of(line, day)
+    end = read_end(line, scope, start)
     is_negated = read_not(line)
     require(line, OVERLAP, "overlaps")
+    if scope.is_extended and line.ahead(1) != ["any"]:
+        return read_single_overlap(line, scope, (start, end), is_negated=is_negated)
     require(line, OVERLAP, "any")
-    other_start, other_end = read_period(line, scope)
-    line.end(OVERLAP)
-    return Condition(Overlap(start, end, other_start, other_end), ((1, 1),), is_negated), start.source
+    other, _ = read_date(line, scope, OVERLAP)
+    return Clause(Condition(Overlap(start, end, other, read_end(line, scope, other)), HOLDS, is_negated), start.source)
 
 
-def read_period(line: Line, scope: Scope) -> tuple[Field, Field]:
-    """Reads the first and last day of a period, which can be one column."""
-    start, _ = read_date(line, scope, OVERLAP)
+def read_single_overlap(line: Line, scope: Scope, period: tuple[Field, Field], *, is_negated: bool) -> Clause:
+    """Reads `DATE` or `DATE to DATE` after `overlaps`."""
+    columns = scope.table(line, period[0].source).columns
+    own = [Operand(day, f"{day.source}.{day.column}", columns[day.column], day.source) for day in period]
+    first = read_value(line, scope)
+    last = read_value(line, scope) if line.takes("to") else first
+    if dates_of(line, first, OVERLAP).least > dates_of(line, last, OVERLAP).most:
+        raise line.refused("The period must not start after its end.", "Put the earlier date first.")
+    sides = [argument(line, scope, side) for side in (*own, first, last)]
+    start, end, other_start, other_end = (side.value for side in sides)
+    value = Meeting(
+        start, period_end(line, scope, start, end), other_start, period_end(line, scope, other_start, other_end)
+    )
+    # A single date is both ends of its period.
+    scope.size.add(line, sum(1 for _ in parts_of(value)))
+    return Clause(Condition(value, HOLDS, is_negated), common_rows(line, sides))
+
+
+def period_end(line: Line, scope: Scope, start: Value, end: Value) -> Value:
+    """Returns the last day of a period, which is later than all dates if it comes from an empty cell."""
+    if start == end:
+        return end
+    if isinstance(end, Picked | Nearest):
+        return replace(end, value=period_end(line, scope, start, end.value))
+    if isinstance(end, Field):
+        scope.note_end(line, end)
+        return Detail(end, "end")
+    parts = set(parts_of(end)) - set(parts_of(start))
+    days = [part for part in parts if isinstance(part, Field)]
+    columns = [scope.table(line, day.source).columns[day.column] for day in days]
+    can_be_open = any(isinstance(column, Dates) and not column.hides_dropped for column in columns)
+    if can_be_open and not any(isinstance(part, Missing) for part in parts):
+        text = "A calculated end would be missing for a period that is still open."
+        raise line.refused(text, "Say when such a period ends: `(if (END is missing) then DATE else …)`.")
+    return end
+
+
+def read_end(line: Line, scope: Scope, start: Field) -> Field:
+    """Reads the last day of a period, unless the period is one column."""
     end = read_date(line, scope, OVERLAP)[0] if line.takes("to") else start
     if end.source != start.source:
         raise line.refused(f"The period starts in {start.source} but ends in {end.source}.", OVERLAP)
-    return start, end
+    if end != start:
+        scope.note_end(line, end)
+    return end

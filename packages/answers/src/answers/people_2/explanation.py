@@ -11,8 +11,40 @@ from typing import TYPE_CHECKING
 
 from ..ranges import number_text
 from ..tables import Dates, Texts
-from .plan import Sum
-from .query import Age, Days, Edges, Field, Nearby, Overlap, Periods, Picked, Presence, RowCount
+from .operand import lowest
+from .plan import LANGUAGE_3, Sum
+from .query import (
+    UNBOUNDED,
+    Age,
+    Aggregate,
+    Arithmetic,
+    Cases,
+    Compound,
+    Constant,
+    Converted,
+    DatePart,
+    Days,
+    Detail,
+    Edges,
+    Field,
+    Meeting,
+    Missing,
+    Nearby,
+    Nearest,
+    Overlap,
+    Periods,
+    Picked,
+    Presence,
+    RowCount,
+    Truth,
+    inputs_of,
+    marked,
+    parts_of,
+    references,
+    values_of,
+)
+from .size import joined_values
+from .ties import shuffled_tables
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -30,8 +62,10 @@ PICKS = {
     "last": "{} in the person's latest row",
     "least": "the person's lowest value of {}",
     "most": "the person's highest value of {}",
+    "distinct": "the person's number of different values of {}",
 }
 DATE_PICKS = {**PICKS, "least": "the person's earliest {}", "most": "the person's latest {}"}
+DATE_COMPARISONS = {"below": "before", "above": "after", "at least": "on or after", "at most": "on or before"}
 
 
 def explain(plan: Plan) -> list[str]:
@@ -66,13 +100,45 @@ class Explainer:
             yield f"A person counts in at most {counted(self.plan.most_groups, 'group')}."
             yield (
                 "In each group, conditions on people and all other values of a person use only the rows of "
-                f"{joined(query.divided, 'and')} that belong to that group."
+                f"{joined(list(query.leaders), 'and')} that belong to that group."
             )
+        if any(query.member(name) for value in joined_values(query) for name in references(value)):
+            yield "However, a value or condition that is evaluated for each row sees all of the person's rows."
+        required = [name for name in query.people if query.member(name)]
+        if query.needs_all and len(required) > 1 and any(axis.shared for axis in query.axes):
+            yield f"A person counts only in groups in which they have rows of each of {joined(required, 'and')}."
         for term, measure in list(zip(query.measures, self.plan.measures, strict=True))[1:]:
             yield self._measure(term, measure)
         if quantiles := self.plan.quantiles:
             percents = joined([f"{percent}%" for percent in quantiles.percents], "and")
             yield f"Estimates the quantiles at {percents} from the bands of {groupings[-1].heading}."
+        if self.plan.language == LANGUAGE_3:
+            yield from self._rules()
+
+    def _rules(self) -> Iterator[str]:
+        """Yields the rules that affect this analysis, but that its text does not show."""
+        parts = [part for value in values_of(self.plan.query) for part in parts_of(value)]
+        query = self.plan.query
+        measured = [RowCount(term.each) if term.each else term.value for term in query.measures]
+        sources = {part.source for one in measured if one for part in inputs_of(one) if isinstance(part, Aggregate)}
+        repeated = sorted(name for name in sources if not query.divider(name) and self._table(name).has_several)
+        if repeated and self.plan.most_groups > 1:
+            yield f"All of a person's rows in {joined(repeated, 'and')} count again in each of the person's groups."
+        if tables := sorted(shuffled_tables(self.plan)):
+            yield (
+                f"Where one row of {joined(tables, 'or')} is chosen, the date decides, then the time of day if it is "
+                "recorded, and then chance."
+            )
+        latest = [self._table(part.source) for part in parts if isinstance(part, Picked) and part.pick == "last"]
+        for name, most in {table.name: table.most_rows for table in latest}.items():
+            yield f"The latest row is chosen among the person's earliest {counted(most, 'row')} in {name}."
+        for day in dict.fromkeys(part.day for part in parts if isinstance(part, Detail) and part.kind == "hour"):
+            column = self._column(day)
+            if isinstance(column, Dates) and column.time_zone:
+                yield f"The hours of {simple_value(day)} are in the time zone {column.time_zone}."
+        periods = [part for part in parts if isinstance(part, Overlap | Meeting)]
+        if any(one.start != one.end or one.other_start != one.other_end for one in periods):
+            yield "A period with an empty end is still open."
 
     def _people(self) -> str:
         query = self.plan.query
@@ -88,27 +154,81 @@ class Explainer:
 
     def _column(self, value: Value) -> Column | None:
         """Returns the column whose type a value has, or None for a count, a number of days or an age."""
-        if isinstance(value, Picked):
+        if isinstance(value, Constant | Arithmetic | Cases):
+            return value.column
+        if isinstance(value, Nearest) or (isinstance(value, Picked) and value.pick != "distinct"):
             return self._column(value.value)
+        if isinstance(value, Detail) and value.kind == "end":
+            return self._column(value.day)
         if isinstance(value, Field):
             return self._table(value.source).columns[value.column]
         return None
 
     def _value(self, value: Value) -> str:
-        if isinstance(value, Picked):
-            words = self._value(value.value)
-            if not self._table(value.source).has_several:
-                return words
-            return (DATE_PICKS if isinstance(self._column(value), Dates) else PICKS)[value.pick].format(words)
-        if isinstance(value, Days):
-            return f"the number of days from {self._value(value.start)} to {self._value(value.end)}"
-        if isinstance(value, Age):
-            birth = "year" if value.is_year else "date"
-            return f"the age at {self._value(value.day)} (with {self._value(value.born)} as the {birth} of birth)"
-        return simple_value(value)
+        match value:
+            case Picked():
+                words = self._picked(value)
+            case Days():
+                words = f"the number of days from {self._value(value.start)} to {self._value(value.end)}"
+            case Age():
+                birth = "year" if value.is_year else "date"
+                words = f"the age at {self._value(value.day)} (with {self._value(value.born)} as the {birth} of birth)"
+            case Constant(column=Texts(choices=choices)):
+                words = f"“{choices[0]}”"
+            case Constant(column=column):
+                words = range_words(lowest(column), lowest(column), column, None)
+            case Converted(value=inner) | Detail(day=inner, kind="end"):
+                words = self._value(inner)
+            case DatePart(part=part) | Detail(kind=part):
+                words = f"the {part}{' (1 is Monday)' if part == 'weekday' else ''} of {self._value(value.day)}"
+            case Arithmetic():
+                words = self._arithmetic(value)
+            case Cases():
+                words = self._cases(value)
+            case Nearest():
+                words = self._nearest(value)
+            case Field() | RowCount() | Nearby() | Overlap():
+                words = simple_value(value)
+            case _:
+                words = f"whether {self._truth(value, '')}"
+        return words
+
+    def _picked(self, value: Picked) -> str:
+        words = self._value(value.value)
+        table = self._table(value.source)
+        if not table.has_several:
+            return words
+        words = (DATE_PICKS if isinstance(self._column(value), Dates) else PICKS)[value.pick].format(words)
+        if value.order and (value.order.column != table.day or not isinstance(value.value, Field)):
+            words += f" by {simple_value(value.order)}"
+        return words
+
+    def _arithmetic(self, value: Arithmetic) -> str:
+        ending = " days" if isinstance(value.column, Dates) else ""
+        if value.operator == "divided by":
+            ending = f", rounded down to a multiple of {range_words(1, 1, value.column, None)}"
+        return f"({self._value(value.left)} {value.operator} {self._value(value.right)}{ending})"
+
+    def _cases(self, value: Cases) -> str:
+        results = [*map(self._value, value.results), "no value"]
+        cases = [f"{result} if {self._condition(one)}" for one, result in zip(value.conditions, results, strict=False)]
+        return (
+            f"({', otherwise '.join(cases)}, and {results[len(cases)]} in all other cases, even if a value is missing)"
+        )
+
+    def _nearest(self, value: Nearest) -> str:
+        window = f"{value.least} to {value.most} days {'after' if value.direction > 0 else 'before'}"
+        columns = [self._column(day) for day in (value.day, value.other)]
+        is_timed = value.least == 0 and all(isinstance(column, Dates) and column.has_time for column in columns)
+        row = f"the nearest row with {simple_value(value.other)} {window} {simple_value(value.day)}"
+        return f"{self._value(value.value)} in {row}{same_day(value.direction if is_timed else 0)}"
 
     def _condition(self, condition: Condition) -> str:
         value = condition.value
+        if isinstance(value, Picked) and not self._table(value.source).has_several:
+            value = value.value
+        if isinstance(value, Truth):
+            return self._truth(value, "not " if condition.is_negated else "")
         if isinstance(value, Overlap):
             verb = "overlaps no" if condition.is_negated else "overlaps a"
             own = period(value.start, value.end)
@@ -122,7 +242,24 @@ class Explainer:
             values = [range_words(least, most, column, most_rows) for least, most in condition.ranges]
         if len(values) > MOST_LISTED:
             values[MOST_LISTED - 1 :] = [f"one of {len(values) - MOST_LISTED + 1} others"]
-        return f"{self._value(value)} is {'not ' if condition.is_negated else ''}{joined(values, 'or')}"
+        times = same_day(value.direction) if isinstance(value, Days) and value.times else ""
+        if condition.is_negated:
+            times = times.replace("but not", "or the time is")
+        return f"{self._value(value)} is {'not ' if condition.is_negated else ''}{joined(values, 'or')}{times}"
+
+    def _truth(self, value: Truth, negation: str) -> str:
+        if isinstance(value, Missing):
+            return f"{self._value(value.value)} is {negation}missing"
+        if isinstance(value, Compound):
+            conditions = "; ".join(map(self._condition, value.conditions))
+            return f"{'all of these hold' if value.needs_all else 'at least one of these holds'}: ({conditions})"
+        if isinstance(value, Meeting):
+            periods = (value.start, value.end), (value.other_start, value.other_end)
+            own, other = (" to ".join(map(self._value, dict.fromkeys(ends))) for ends in periods)
+            return f"{own} {'does not overlap' if negation else 'overlaps'} {other}"
+        words = {"equals": "equal to", **(DATE_COMPARISONS if isinstance(self._column(value.left), Dates) else {})}
+        comparison = words.get(value.operator, value.operator)
+        return f"{self._value(value.left)} is {negation}{comparison} {self._value(value.right)}"
 
     def _grouping(self, axis: Axis, grouping: Grouping) -> str:
         if isinstance(axis.scale, Presence):
@@ -131,12 +268,17 @@ class Explainer:
         if isinstance(axis.scale, Periods):
             scale = f", with a group for each {axis.scale.period}"
         elif isinstance(axis.scale, Edges):
-            scale = ", in bands that double in width"
-        elif axis.scale is not None:
+            scale = (
+                f", into {joined(grouping.labels, 'and')}"
+                if axis.scale.is_listed
+                else ", in bands that double in width"
+            )
+        elif grouping.bands:
             scale = f", in {counted(len(grouping.bands), 'band')}"
         if axis.each:
             several = "A person counts in every group in which they have a row."
-            return f"Groups the rows of {axis.each} by {self._value(axis.value)}{scale}. {several}"
+            rows = [f"the rows of {source} by {self._value(value)}" for source, value in axis.members.items()]
+            return f"Groups {joined(rows, 'and')}{', using the same groups' if axis.shared else ''}{scale}. {several}"
         return f"Groups the people by {self._value(axis.value)}{scale}."
 
     def _measure(self, term: Term, measure: Measure) -> str:
@@ -145,9 +287,13 @@ class Explainer:
             least = number_text(measure.least, measure.decimals)
             most = number_text(measure.most, measure.decimals)
             return f"Adds up {value}, counting each {'row' if term.each else 'person'} as {least} to {most}."
+        condition = marked(term.value) if term.value else None
+        holds = self._condition(condition) if condition else f"{value} is known"
+        if condition and isinstance(term.value, Picked):
+            return f"Counts the people who have a row of {term.value.source} in which {holds}."
         if term.each is None:
-            return f"Counts the people for whom {value} is known."
-        known = f" in which {value} is known" if value else ""
+            return f"Counts the people for whom {holds}."
+        known = f" in which {holds}" if value else ""
         return f"Counts the rows of {term.each}{known}, at most {measure.most} per person and group."
 
 
@@ -160,9 +306,15 @@ def simple_value(value: Field | RowCount | Nearby | Overlap) -> str:
     if isinstance(value, Overlap):
         return f"the overlap of {period(value.start, value.end)} with {period(value.other_start, value.other_end)}"
     window = f"{value.least} to {value.most} days after"
-    if value.least < 0:
+    if value.least < 0 or value.direction < 0:
         window = f"{-value.most} to {-value.least} days before"
-    return f"the number of rows with {simple_value(value.other)} {window} {simple_value(value.day)}"
+    words = f"the number of rows with {simple_value(value.other)} {window} {simple_value(value.day)}"
+    return words + same_day(value.direction)
+
+
+def same_day(direction: int) -> str:
+    """Says which times a window excludes on day 0, if any."""
+    return f" (but not {'earlier' if direction > 0 else 'later'} on the same day)" if direction else ""
 
 
 def step_sentence(number: int, step: Step) -> str:
@@ -173,7 +325,8 @@ def step_sentence(number: int, step: Step) -> str:
         start += f" in step {number - 1}"
     return (
         f"A person reaches step {number} with a row in which {simple_value(step.day)} is {step.least} to {step.most} "
-        f"days after {start}. The same day {'does not count' if step.least else 'counts'}."
+        f"days after {start}. The same day {'does not count' if step.least else 'counts'}"
+        f"{', unless the time is earlier' if step.is_timed else ''}."
     )
 
 
@@ -184,6 +337,8 @@ def period(start: Field, end: Field) -> str:
 
 def range_words(least: int, most: int, column: Column | None, largest: int | None) -> str:
     """Describes a range of dates or scaled numbers. `largest` is a number that the value cannot exceed."""
+    if UNBOUNDED in (-least, most):
+        return open_range_words(least, most, column)
     if isinstance(column, Dates):
         ends = [date.fromordinal(day).isoformat() for day in (least, most)]
     else:
@@ -192,6 +347,18 @@ def range_words(least: int, most: int, column: Column | None, largest: int | Non
     if least == most:
         return ends[0]
     return f"at least {ends[0]}" if largest is not None and most >= largest else " to ".join(ends)
+
+
+def open_range_words(least: int, most: int, column: Column | None) -> str:
+    """Describes a range that is open at one end or at both."""
+    if -least == most:
+        return "any value"
+    edge, side = (least, "at least") if most == UNBOUNDED else (most, "at most")
+    if isinstance(column, Dates):
+        if not 1 <= edge <= date.max.toordinal():
+            return "outside the calendar"
+        side = DATE_COMPARISONS[side]
+    return f"{side} {range_words(edge, edge, column, None)}"
 
 
 def counted(number: int, noun: str) -> str:

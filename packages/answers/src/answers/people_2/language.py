@@ -1,4 +1,4 @@
-"""Parses an analysis in `people_2`.
+"""Parses an analysis in `people_2` or `people_3`.
 
 No row is involved, so every refusal comes before anything is charged. The lines can appear in any order, so they are
 sorted by kind and then read in the order in which the kinds depend on each other.
@@ -16,21 +16,41 @@ from ..language import FIRST, SPLIT, lines_of
 from ..tables import Integers
 from ..words import RefusedError, shown
 from .axes import MOST_GROUPS, ByLine, read_by
-from .conditions import read_condition
-from .plan import LANGUAGE, Cut, Grouping, Plan, Sum
-from .query import Field, Picked, Presence, Query, RowCount, Step, lineage, parts_of, sources_of
+from .calculations import clocks, nested_clause
+from .conditions import read_clause, read_condition
+from .hints import hint
+from .labels import plain
+from .plan import LANGUAGE, LANGUAGE_3, Cut, Grouping, Plan, Sum
+from .query import (
+    Aggregate,
+    Compound,
+    Field,
+    Picked,
+    Presence,
+    Query,
+    RowCount,
+    Step,
+    inputs_of,
+    lineage,
+    parts_of,
+    reported_values,
+    sources_of,
+    used_values,
+    values_of,
+)
 from .scope import Scope
+from .size import check_query
 from .terms import Measures
-from .values import read_date, read_window, require
+from .values import read_date, read_value, read_window, require
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from ..tables import Table
     from ..words import Line
-    from .query import Condition, Value
+    from .query import Condition
 
-__all__ = ["LANGUAGE", "Plan", "RefusedError", "parse"]
+__all__ = ["LANGUAGE", "LANGUAGE_3", "Plan", "RefusedError", "parse"]
 
 MOST_GROUPINGS = 8
 MOST_STEPS = 8
@@ -39,25 +59,62 @@ MOST_FUNNEL_CELLS = 50
 
 STARTS = ("people", "with", "then", "by", "count", "sum", "mean", "quantiles")
 SUBSET = "For example, write `emergencies is stays with stays.kind emergency`."
+LET = "For example, write `let spend be total (sales.price times sales.quantity)`."
 THEN = "For example, write `then sales 1 to 30 days after any ads`. Start at 0 to include the same day."
 
 
-def parse(text: str, parameters: Mapping[str, object], tables: Mapping[str, Table]) -> Plan:
+def parse(text: str, parameters: Mapping[str, object], tables: Mapping[str, Table], language: str = LANGUAGE) -> Plan:
     """Reads an analysis, given its parameters' values and the accepted descriptions. Raises `RefusedError`."""
-    lines = sorted_by_kind(lines_of(text, parameters, has_commas=True))
-    scope = Scope(tables)
+    is_extended = language == LANGUAGE_3
+    lines: list[Line] = []
+    try:
+        lines = lines_of(text, parameters, has_commas=True, is_extended=is_extended)
+        scope = Scope(tables, read_clause, is_extended=is_extended)
+        plan = read_plan(sorted_by_kind(lines), scope)
+    except RefusedError as why:
+        if is_extended:
+            way_out = next((hint(line) for line in lines if line.number == why.line), None) or why.way_out
+        elif is_extended_analysis(text, parameters, tables):
+            way_out = f"{why.way_out} Alternatively, change the language to {LANGUAGE_3}, which accepts this text."
+        else:
+            raise
+        raise RefusedError(why.line, why.text, way_out) from None
+    # A parameter can choose between names.
+    if scope.unused and not parameters:
+        name, line = scope.unused.popitem()
+        raise line.refused(f"The value {name} is not used in the analysis.", "Use it, or remove this line.")
+    if is_extended:
+        check_query(lines[-1], plan.query)
+    return replace(plan, language=language)
+
+
+def is_extended_analysis(text: str, parameters: Mapping[str, object], tables: Mapping[str, Table]) -> bool:
+    """Returns whether `people_3` accepts a text."""
+    try:
+        # The copy keeps the clean room from fetching further descriptions.
+        parse(text, parameters, dict(tables), LANGUAGE_3)
+    except RefusedError:
+        return False
+    return True
+
+
+def read_plan(lines: Mapping[str, list[Line]], scope: Scope) -> Plan:
+    """Reads the lines of each kind."""
     subsets = [(line, *read_definition(line, scope)) for line in lines["is"]]
     query = read_people(lines["people"][0], scope)
+    for line in lines["let"]:
+        read_let(line, scope)
     for line, name, parent in subsets:
         read_subset_condition(line, scope, name, parent)
-    conditions = [condition for line in lines["with"] if (condition := read_with(line, scope))]
+    conditions = [condition for line in lines["with"] if (condition := read_with(line, scope, query))]
     steps, groupings = read_funnel(lines["then"], scope, query, lines["people"][0].said(2))
     by_lines = read_groupings(lines["by"], scope, query, len(steps) + 1)
-    groupings += [by.grouping for by in by_lines]
+    groupings += distinctly_labelled([by.grouping for by in by_lines])
     query = replace(query, conditions=tuple(conditions), steps=steps, axes=tuple(by.axis for by in by_lines))
     query = replace(query, sources=scope.sources)
     most_groups = cell_limit(by_lines, query)
-    measures = Measures(scope, query.divided, most_groups)
+    calendars = [by.axis.each for by in by_lines if by.axis.each and by.is_calendar]
+    measures = Measures(scope, query, most_groups, calendars)
     for line in lines["measure"]:
         measures.read(line)
     for line in lines["quantiles"][1:]:
@@ -70,7 +127,9 @@ def parse(text: str, parameters: Mapping[str, object], tables: Mapping[str, Tabl
         has_negatives = any(isinstance(one, Sum) and one.least < 0 for one in measures.measures.values())
         cuts.append(Cut("groups", ", ".join(one.heading for one in several), None, can_raise=has_negatives))
         query = replace(query, cuts=(*query.cuts, None))
-    used = {source for value in used_values(query) for source in sources_of(value)}
+    used = {
+        source for value in (*used_values(query), *(axis.value for axis in query.axes)) for source in sources_of(value)
+    }
     scope.check({*query.people, *query.excluded, *used})
     plan = Plan(
         described=scope.tables.read,
@@ -81,6 +140,7 @@ def parse(text: str, parameters: Mapping[str, object], tables: Mapping[str, Tabl
         means=tuple(measures.means),
         quantiles=quantiles,
         query=query,
+        requested=tuple(measures.requested),
     )
     return with_columns(plan)
 
@@ -91,7 +151,9 @@ def sorted_by_kind(lines: list[Line]) -> dict[str, list[Line]]:
     for line in lines:
         first, second = line.ahead(2)
         kind = first if first in STARTS else "is" if second == "is" else None
-        if kind != "is" and not kinds["people"] and (first, second) != ("people", "in"):
+        if kind is None and line.is_extended and line.peek().is_keyword("let"):
+            kind = "let"
+        if kind not in ("is", "let") and not kinds["people"] and (first, second) != ("people", "in"):
             raise line.refused("The first line must specify which people to count.", FIRST)
         if kind is None:
             way_out = "Start the line with `with`, `then`, `by`, `count`, `sum`, `mean`, `quantiles` or `NAME is`."
@@ -102,6 +164,18 @@ def sorted_by_kind(lines: list[Line]) -> dict[str, list[Line]]:
     if not kinds["people"]:
         raise lines[-1].refused("The analysis does not specify which people to count.", FIRST)
     return kinds
+
+
+def read_let(line: Line, scope: Scope) -> None:
+    """Reads `let NAME be VALUE`."""
+    line.next()
+    name = line.expect("a name", LET)
+    if line.takes("be") is None:
+        line.end(LET)
+    size = scope.size.values
+    operand = read_value(line, scope)
+    line.end("`let` names a value. To name a condition, define a subset, or write `if (CONDITION) then 1 else 0`.")
+    scope.name_value(line, name, operand, scope.size.values - size)
 
 
 def read_definition(line: Line, scope: Scope) -> tuple[str, str]:
@@ -118,8 +192,11 @@ def read_subset_condition(line: Line, scope: Scope, name: str, parent: str) -> N
     if line.takes("with") is None:
         line.end(SUBSET)
         return
-    condition, rows = read_condition(line, scope)
-    if rows not in (name, parent):
+    clause = read_condition(line, scope)
+    if scope.is_extended and clause.rows not in (name, parent):
+        clause = nested_clause(line, scope, clause)
+    condition, rows = clause.condition, clause.rows
+    if rows not in (name, parent) and (rows or not scope.is_extended):
         way_out = f"Test a column of {parent}, or move the condition to a `with` line of its own."
         raise line.refused(f"The condition does not test the rows of {parent}.", way_out)
     scope.note_comparisons(line, condition.value, name)
@@ -153,15 +230,51 @@ def read_people(line: Line, scope: Scope) -> Query:
     return Query(people=tuple(people), needs_all="or" not in links, excluded=tuple(excluded))
 
 
-def read_with(line: Line, scope: Scope) -> Condition | None:
+def read_with(line: Line, scope: Scope, query: Query) -> Condition | None:
     """Reads a `with` line. Returns a condition on people, and adds a condition on rows to its source."""
     line.next()
-    condition, rows = read_condition(line, scope)
+    clause = read_condition(line, scope)
+    condition, rows = clause.condition, clause.rows
+    if scope.is_extended:
+        check_subject(line, scope, query, condition, rows)
     scope.note_comparisons(line, condition.value)
     if rows is None:
         return condition
     scope.restrict(line, rows, condition)
     return None
+
+
+def check_subject(line: Line, scope: Scope, query: Query, condition: Condition, rows: str | None) -> None:
+    """Refuses a condition that seems to select rows but removes people, or the reverse."""
+    if rows is None:
+        for part in inputs_of(condition.value):
+            if isinstance(part, Picked) and part.source in query.excluded:
+                text = f"This condition tests people, and nobody who is counted is in {part.source}."
+                raise line.refused(text, f"Define a subset, as in `some is {part.source} with …`, and exclude it.")
+        return
+    is_required = (any if query.needs_all else all)(rows in lineage(scope.sources, one) for one in query.people)
+    if not is_required and scope.sources[rows].parent is None and tests_people(condition):
+        text = f"Part of this condition tests people, but the line would only remove rows of {rows}."
+        way_out = f"Use separate `with` lines, add {rows} to `people in`, or move the condition to a subset."
+        raise line.refused(text, way_out)
+
+
+def tests_people(condition: Condition) -> bool:
+    """Returns whether a condition, or one of the conditions that it joins, uses only person values."""
+    if isinstance(condition.value, Compound):
+        return any(map(tests_people, condition.value.conditions))
+    return {isinstance(part, Aggregate) for part in inputs_of(condition.value)} == {True}
+
+
+def distinctly_labelled(groupings: list[Grouping]) -> list[Grouping]:
+    """Adds the value to labels that several groupings share."""
+    labels = [grouping.label for grouping in groupings]
+    return [
+        replace(one, label=f"{one.label} ({plain(one.heading, with_source=True)})")
+        if labels.count(one.label) > 1
+        else one
+        for one in groupings
+    ]
 
 
 def read_funnel(lines: list[Line], scope: Scope, query: Query, first: str) -> tuple[tuple[Step, ...], list[Grouping]]:
@@ -188,11 +301,12 @@ def read_funnel(lines: list[Line], scope: Scope, query: Query, first: str) -> tu
             raise line.refused(f"{after.source} is not the previous step.", f"Use {' or '.join(previous)} instead.")
         if least == 0:
             scope.note_same_day(line, day.source, after.source)
-        steps.append(Step(day, after, least, most, is_after_any))
+        is_timed = least == 0 and bool(clocks(line, scope, day, after))
+        steps.append(Step(day, after, least, most, is_after_any, is_timed))
         labels.append(f"{line.heading()} (same day {'excluded' if least else 'included'})")
     # A table can follow itself repeatedly, and each group still needs its own label.
     labels = [f"{one}, step {n + 1}" if one in labels[:n] else one for n, one in enumerate(labels)]
-    return tuple(steps), [Grouping("steps", "steps", tuple(labels), lines[0].number)] if lines else []
+    return tuple(steps), [Grouping("steps", "steps", tuple(labels), lines[0].number, label="Step")] if lines else []
 
 
 def read_groupings(lines: list[Line], scope: Scope, query: Query, steps: int) -> list[ByLine]:
@@ -204,7 +318,8 @@ def read_groupings(lines: list[Line], scope: Scope, query: Query, steps: int) ->
             raise line.refused(f"An analysis can have at most {MOST_GROUPINGS} `by` lines.", SPLIT)
         line.next()
         by = read_by(line, scope)
-        scope.note_comparisons(line, by.axis.value)
+        for value in by.axis.members.values() or [by.axis.value]:
+            scope.note_comparisons(line, value)
         count *= by.axis.size
         if count > MOST_GROUPS:
             raise too_many(line, count, MOST_GROUPS, "Use fewer or wider groups, or split the analysis in two.")
@@ -223,10 +338,17 @@ def cell_limit(by_lines: list[ByLine], query: Query) -> int:
     if not several:
         return 1
     for by in several:
-        for parent in lineage(query.sources, by.axis.each or "")[1:]:
-            if parent in query.divided:
-                text = f"`by each` cannot divide both {parent} and its subset {by.axis.each}."
-                raise by.line.refused(text, "Use the same table or subset in both lines.")
+        members = list(by.axis.members)
+        for member in members:
+            for parent in lineage(query.sources, member)[1:]:
+                if parent in query.leaders:
+                    text = f"`by each` cannot divide both {parent} and its subset {member}."
+                    raise by.line.refused(text, "Use the same table or subset in both lines.")
+        for other in several:
+            if other.axis.shared and other.axis.members.keys() & members and list(other.axis.members) != members:
+                text = f"Line {other.line.number} divides {' and '.join(other.axis.members)} together."
+                way_out = "List a value for each of them here too, in the same order, or use `by first` or `by last`."
+                raise by.line.refused(text, way_out)
     limited = [by for by in several if by.most_cells]
     if not limited:
         line = several[0].line
@@ -243,33 +365,18 @@ def cell_limit(by_lines: list[ByLine], query: Query) -> int:
     return limit
 
 
-def reported_values(query: Query) -> list[Value]:
-    """Returns the values that are grouped, counted or summed."""
-    values = [axis.value for axis in query.axes if not isinstance(axis.scale, Presence)]
-    values += [term.value or RowCount(term.each or "") for term in query.measures if term.value or term.each]
-    return values
-
-
-def used_values(query: Query) -> list[Value]:
-    """Returns all values outside the conditions on rows."""
-    dates = [day for step in query.steps for day in (step.day, step.after)]
-    return [*(axis.value for axis in query.axes), *reported_values(query), *(c.value for c in query.conditions), *dates]
-
-
 def with_columns(plan: Plan) -> Plan:
     """Adds the columns that a plan reads, and the limits in the descriptions that can affect its result."""
     query = plan.query
     tables = {name: plan.described[source.table] for name, source in query.sources.items()}
-    values = [condition.value for source in query.sources.values() for condition in source.conditions]
     # The row limit never removes a person's last row, so it does not change who is in a table.
-    values += [value for value in used_values(query) if not isinstance(value, RowCount)]
-    values += [*reported_values(query), *(condition.value for condition in query.conditions)]
+    values = values_of(query)
     columns: dict[str, set[str]] = {name: set() for name in plan.described}
     counted = set()
     for part in (part for value in values for part in parts_of(value)):
         if isinstance(part, Field):
             columns[tables[part.source].name].add(part.column)
-        elif isinstance(part, Picked) and part.pick in ("first", "last"):
+        elif isinstance(part, Picked) and part.pick in ("first", "last") and part.order is None:
             columns[tables[part.source].name].add(tables[part.source].day or "")
         elif isinstance(part, RowCount):
             counted.add(tables[part.source].name)

@@ -1,4 +1,4 @@
-"""What a `people_2` analysis reports, and its exact result. A plan never depends on the rows."""
+"""What an analysis reports, and its exact result. A plan never depends on the rows."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from ..tables import Integers, Table
 
 LANGUAGE = "people_2"
+LANGUAGE_3 = "people_3"
 
 
 @dataclass(frozen=True)
@@ -30,6 +31,9 @@ class Grouping:
     bands: tuple[tuple[int | None, int | None], ...] = ()
     """The lowest and highest scaled value of each band, or None at an open end. "no value" has no entry."""
     decimals: int = 0
+    label: str = ""
+    """A readable name: the text after `as`, or else one that is derived from the line."""
+    unit: str | None = None
 
 
 @dataclass(frozen=True)
@@ -43,6 +47,8 @@ class Count:
     line: int = 1
     is_split: bool = True
     """Whether nothing counts in two groups, so that a total over the groups is meaningful."""
+    label: str = ""
+    unit: str | None = None
 
     @property
     def contribution(self) -> tuple[int, int]:
@@ -71,6 +77,8 @@ class Sum:
     is_split: bool = True
     """Whether no value counts in two groups, so that a total over the groups is meaningful."""
     kind: Literal["sum"] = "sum"
+    label: str = ""
+    unit: str | None = None
 
     @property
     def middle(self) -> int:
@@ -93,6 +101,8 @@ class Mean:
     heading: str
     sum: int
     """The index of the `Sum` in `Plan.measures`."""
+    label: str = ""
+    unit: str | None = None
 
 
 @dataclass(frozen=True)
@@ -141,6 +151,9 @@ class Plan:
     row_limits: Mapping[str, int] = field(default_factory=dict)
     """The `mostRows` of each table whose row limit can affect the result."""
     query: Query = field(default_factory=Query)
+    language: str = LANGUAGE
+    requested: tuple[tuple[Literal["measure", "mean"], int], ...] = ()
+    """For each `count`, `sum` and `mean` line, the index of its result in `measures` or `means`."""
 
     @property
     def tables(self) -> tuple[str, ...]:

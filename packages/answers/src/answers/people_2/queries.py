@@ -1,4 +1,4 @@
-"""Exact results of `people_2` analyses, without noise."""
+"""Exact results of `people_2` and `people_3` analyses, without noise."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ KEY_BYTES = 16
 def exact(database: Database, plan: Plan, *, key: bytes | None = None, seconds: float = MOST_SECONDS) -> Exact:
     """Computes an analysis. All of `Plan.tables` must have been loaded. Raises `QueryError`.
 
-    `key` decides which cells a person keeps under `by each`. Pass one only to make a run on synthetic rows repeatable.
+    `key` decides which cells a person keeps under `by each`, and breaks ties between rows. Pass one only to make
+    a run on synthetic rows repeatable.
     """
     stored = {name: database.stored(table) for name, table in plan.described.items()}
     text = statement(plan, stored, secrets.token_bytes(KEY_BYTES) if key is None else key)

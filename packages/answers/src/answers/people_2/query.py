@@ -12,10 +12,18 @@ from datetime import date
 from typing import Literal
 
 from ..plan import Layout, Pick
+from ..tables import Column
 
 Period = Literal["day", "week", "month", "quarter", "year"]
 DAYS_IN: Mapping[Period, int] = {"day": 1, "week": 7}
 MONTHS_IN: Mapping[Period, int] = {"month": 1, "quarter": 3, "year": 12}
+Operator = Literal["plus", "minus", "times", "divided by"]
+Comparator = Literal["below", "above", "at least", "at most", "equals"]
+DetailKind = Literal["time", "hour", "end"]
+UNBOUNDED = 1 << 100
+"""The end of an open range, which no value reaches."""
+HOLDS = ((1, 1),)
+"""The ranges of a condition on a value that is 1 for true and 0 for false."""
 
 
 @dataclass(frozen=True)
@@ -31,11 +39,13 @@ class Picked:
     """One value for all of a person's rows in a source."""
 
     source: str
-    pick: Pick
+    pick: Pick | Literal["distinct"]
     value: Value
-    least: int
-    """The lowest value that a row can have."""
-    most: int
+    least: int = 0
+    """The lowest value that a row can have. Only `first` and `last` in `people_2` need the range."""
+    most: int = 0
+    order: Field | None = None
+    """The date by which `first` and `last` choose one whole row. `people_2` has none, and chooses by the value."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +61,9 @@ class Days:
 
     start: Value
     end: Value
+    times: tuple[Value, ...] = ()
+    """The times of both dates. If they contradict `direction` on the same day, the result is `-direction`."""
+    direction: int = 1
 
 
 @dataclass(frozen=True)
@@ -71,6 +84,21 @@ class Nearby:
     other: Field
     least: int
     most: int
+    direction: int = 0
+    """On the same day, 1 excludes the rows with an earlier time, and -1 those with a later time."""
+
+
+@dataclass(frozen=True)
+class Nearest:
+    """For one row, a value of the closest row whose date `other` is `least` to `most` days from the row's `day`."""
+
+    day: Field
+    other: Field
+    least: int
+    most: int
+    direction: int
+    """1 for a later row, and -1 for an earlier row."""
+    value: Value
 
 
 @dataclass(frozen=True)
@@ -83,7 +111,96 @@ class Overlap:
     other_end: Field
 
 
-Value = Field | Picked | RowCount | Days | Age | Nearby | Overlap
+@dataclass(frozen=True)
+class Detail:
+    """The time or the hour of a date in one row, or the date as the end of a period, which can be open."""
+
+    day: Field
+    kind: DetailKind
+
+
+@dataclass(frozen=True)
+class Constant:
+    """The only value that `column` allows."""
+
+    column: Column
+
+
+@dataclass(frozen=True)
+class Converted:
+    """A number with more decimals, or a choice's index in a longer list."""
+
+    value: Value
+    factor: int = 1
+    places: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True)
+class Arithmetic:
+    """An exact calculation, or a quotient that is rounded down."""
+
+    operator: Operator
+    left: Value
+    right: Value
+    column: Column
+
+
+@dataclass(frozen=True)
+class DatePart:
+    """The year, quarter, month or ISO weekday of a date."""
+
+    part: str
+    day: Value
+
+
+@dataclass(frozen=True)
+class Cases:
+    """The result for the first condition that holds. One further result applies if none does."""
+
+    conditions: tuple[Condition, ...]
+    results: tuple[Value, ...]
+    column: Column
+
+
+@dataclass(frozen=True)
+class Missing:
+    """1 if a value is missing, and otherwise 0."""
+
+    value: Value
+
+
+@dataclass(frozen=True)
+class Comparison:
+    """1 if two values compare in this way, and 0 if they do not."""
+
+    operator: Comparator
+    left: Value
+    right: Value
+
+
+@dataclass(frozen=True)
+class Meeting:
+    """1 if two periods share a day, and 0 if they do not."""
+
+    start: Value
+    end: Value
+    other_start: Value
+    other_end: Value
+
+
+@dataclass(frozen=True)
+class Compound:
+    """1 if all conditions hold, or if at least one does."""
+
+    needs_all: bool
+    conditions: tuple[Condition, ...]
+
+
+Aggregate = Picked | RowCount
+Window = Nearby | Nearest | Overlap
+Truth = Missing | Comparison | Meeting | Compound
+Calculation = Days | Age | Constant | Converted | Arithmetic | DatePart | Cases | Truth
+Value = Field | Detail | Aggregate | Window | Calculation
 
 
 @dataclass(frozen=True)
@@ -113,6 +230,8 @@ class Step:
     least: int
     most: int
     is_after_any: bool
+    is_timed: bool = False
+    """Whether the times of day decide on day 0."""
 
 
 @dataclass(frozen=True)
@@ -128,6 +247,8 @@ class Edges:
     """A group below the first edge, and a group from each edge upwards."""
 
     edges: tuple[int, ...]
+    is_listed: bool = False
+    """Whether the analysis lists the edges. Otherwise they are powers of two."""
 
 
 @dataclass(frozen=True)
@@ -145,6 +266,13 @@ class Axis:
     size: int
     each: str | None = None
     """The source whose rows a `by each` line divides."""
+    shared: tuple[tuple[str, Value], ...] = ()
+    """Further sources whose rows go into the same cells, each with its own value."""
+
+    @property
+    def members(self) -> dict[str, Value]:
+        """The value for each source that the line divides."""
+        return {self.each: self.value, **dict(self.shared)} if self.each else {}
 
 
 @dataclass(frozen=True)
@@ -180,7 +308,7 @@ class Query:
 
     @property
     def divided(self) -> list[str]:
-        """The sources of the `by each` lines, without duplicates."""
+        """The first source of each `by each` line, without duplicates."""
         return list(dict.fromkeys(axis.each for axis in self.axes if axis.each))
 
     @property
@@ -188,17 +316,109 @@ class Query:
         """Whether the cells of one person can reach different steps."""
         return any(self.divider(day.source) for step in self.steps for day in (step.day, step.after))
 
-    def divider(self, name: str) -> str | None:
+    @property
+    def leaders(self) -> dict[str, str]:
+        """For each source in a `by each` line, the source in `divided` whose cells it shares."""
+        return {member: axis.each for axis in self.axes if axis.each for member in axis.members}
+
+    def member(self, name: str) -> str | None:
         """Returns the source whose `by each` lines divide the rows of a source: itself, an ancestor, or None."""
-        return next((one for one in lineage(self.sources, name) if one in self.divided), None)
+        return next((one for one in lineage(self.sources, name) if one in self.leaders), None)
+
+    def divider(self, name: str) -> str | None:
+        """Returns the source in `divided` into whose cells the rows of a source go."""
+        return self.leaders.get(self.member(name) or "")
+
+
+def children(value: Value) -> Iterator[Value]:
+    """Yields the values from which a value is directly computed."""
+    for member in [value.value] if isinstance(value, Converted) else vars(value).values():
+        for part in member if isinstance(member, tuple) else [member]:
+            if isinstance(part, Condition):
+                yield part.value
+            elif isinstance(part, Value):
+                yield part
 
 
 def parts_of(value: Value) -> Iterator[Value]:
     """Yields a value and all values from which it is computed."""
     yield value
-    for part in vars(value).values():
-        if isinstance(part, Value):
-            yield from parts_of(part)
+    for part in children(value):
+        yield from parts_of(part)
+
+
+def inputs_of(value: Value) -> Iterator[Value]:
+    """Yields the columns, aggregates and windows from which a value is calculated, without looking into them."""
+    if isinstance(value, Calculation):
+        for part in children(value):
+            yield from inputs_of(part)
+    else:
+        yield value
+
+
+def is_always_known(value: Value) -> bool:
+    """Returns whether a value can never be missing."""
+    if isinstance(value, Picked):
+        return value.pick in ("total", "distinct")
+    if isinstance(value, Cases):
+        return len(value.results) > len(value.conditions) and all(map(is_always_known, value.results))
+    if isinstance(value, Converted) or (isinstance(value, Arithmetic) and value.operator != "divided by"):
+        return all(map(is_always_known, children(value)))
+    return isinstance(value, Constant | RowCount)
+
+
+def marked(value: Value) -> Condition | None:
+    """Returns the condition of a value that is a constant if the condition holds in some row, and otherwise missing."""
+    if isinstance(value, Picked) and value.pick == "most":
+        value = value.value
+    if isinstance(value, Cases) and len(value.results) == 1 and isinstance(value.results[0], Constant):
+        return value.conditions[0]
+    return None
+
+
+def conjuncts(condition: Condition) -> list[Condition]:
+    """Splits a condition at `and`."""
+    if isinstance(condition.value, Compound) and condition.value.needs_all:
+        return [part for one in condition.value.conditions for part in conjuncts(one)]
+    return [condition]
+
+
+def reported_values(query: Query) -> list[Value]:
+    """Returns the values that are grouped, counted or summed."""
+    values = [axis.value for axis in query.axes if not isinstance(axis.scale, Presence)]
+    values += [value for axis in query.axes for _, value in axis.shared]
+    values += [term.value for term in query.measures if term.value]
+    return values + [RowCount(term.each) for term in query.measures if term.each]
+
+
+def used_values(query: Query) -> list[Value]:
+    """Returns the values outside the conditions on rows. A person's presence in a source is not a value."""
+    dates = [day for step in query.steps for day in (step.day, step.after)]
+    return [*reported_values(query), *(condition.value for condition in query.conditions), *dates]
+
+
+def values_of(query: Query) -> list[Value]:
+    """Returns `used_values` and the values in the conditions on rows."""
+    return [*used_values(query), *(one.value for source in query.sources.values() for one in source.conditions)]
+
+
+def references(value: Value) -> set[str]:
+    """Returns the sources that a row value reads, apart from the row itself."""
+    found = set()
+    for part in parts_of(value):
+        if isinstance(part, Aggregate):
+            found.add(part.source)
+        elif isinstance(part, Nearby | Nearest):
+            found.add(part.other.source)
+        elif isinstance(part, Overlap):
+            found.add(part.other_start.source)
+    return found
+
+
+def dependencies(source: Source) -> list[str]:
+    """Returns the sources on which the rows of a source directly depend."""
+    referred = sorted({name for condition in source.conditions for name in references(condition.value)})
+    return [source.parent, *referred] if source.parent else referred
 
 
 def lineage(sources: Mapping[str, Source], name: str) -> list[str]:

@@ -10,20 +10,41 @@ function, so the work for a person with n rows is O(n log n).
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from graphlib import TopologicalSorter
 from itertools import count
 from typing import TYPE_CHECKING
 
-from ..statement import LARGEST, band_number, is_among
-from .query import DAYS_IN, MONTHS_IN, Age, Days, Edges, Field, Nearby, Overlap, Periods, Picked, Presence
-from .values import lowest
+from ..statement import LARGEST
+from ..tables import Dates
+from .expressions import calculation, test
+from .operand import lowest
+from .plan import LANGUAGE_3
+from .query import (
+    Aggregate,
+    Constant,
+    Converted,
+    Detail,
+    Field,
+    Nearby,
+    Nearest,
+    Overlap,
+    Picked,
+    RowCount,
+    dependencies,
+    is_always_known,
+)
+from .ties import DAYS, TIMES, needs_tie, rank, shuffled_tables, thinned_tables, with_tie
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Mapping
 
     from ..database import Stored
     from .plan import Plan
-    from .query import Axis, Condition, Value
+    from .query import Value
+
+ONLY_ROW = "(CASE WHEN passes THEN tie ELSE -1 END)"
+"""A number that is highest for the row that counts, in a table that should have one row per person."""
 
 
 @dataclass
@@ -33,17 +54,25 @@ class Rows:
     name: str
     keys: str = "person"
     """The columns that identify whose rows they are."""
+    values: dict[Value, str] = field(default_factory=dict)
+    """The SQL for the values that have been evaluated."""
 
 
 class Relations:
     """Collects the common table expressions of a statement."""
 
-    def __init__(self, plan: Plan, stored: Mapping[str, Stored]) -> None:
+    def __init__(self, plan: Plan, stored: Mapping[str, Stored], key: bytes) -> None:
         self._plan = plan
         self._stored = stored
         self._definitions: list[str] = []
         self._numbers = count()
         self._sources: dict[str, str] = {}
+        self._is_extended = plan.language == LANGUAGE_3
+        self._shuffled = shuffled_tables(plan)
+        self._thinned = thinned_tables(plan)
+        graph = {name: dependencies(source) for name, source in plan.query.sources.items()}
+        for name in TopologicalSorter(graph).static_order():
+            self._sources[name] = self._source(name, key)
 
     def text(self) -> str:
         """Returns the beginning of the statement."""
@@ -61,48 +90,99 @@ class Relations:
 
     def rows(self, name: str) -> Rows:
         """Returns the rows of a source, with the columns `person` and `passes` and the columns that the plan reads."""
-        if name not in self._sources:
-            source = self._plan.query.sources[name]
-            stored = self._stored[source.table]
-            columns = "".join(f", {stored.column(one)}" for one in sorted(self._plan.columns_read[source.table]))
-            if source.parent:
-                rows = self.rows(source.parent)
-            else:
-                rows = Rows(f"(SELECT person, TRUE AS passes{columns} FROM {stored.name})")
-            tests = [test(condition, self.value(rows, condition.value)) for condition in source.conditions]
-            if tests:
-                passes = " AND ".join(["passes", *tests])
-                rows.name = self.define(f"SELECT person, {passes} AS passes{columns} FROM {rows.name}")
-            self._sources[name] = rows.name
         return Rows(self._sources[name])
+
+    def _source(self, name: str, key: bytes) -> str:
+        source = self._plan.query.sources[name]
+        stored = self._stored[source.table]
+        read = self._columns(stored)
+        has_tie = source.table in self._shuffled or (self._is_extended and not stored.table.has_several)
+        if source.parent:
+            rows = self.rows(source.parent)
+        else:
+            columns = "".join(f", {value} AS {column}" for column, value in read.items())
+            rows = Rows(f"(SELECT person, TRUE AS passes{columns} FROM {stored.name})")
+            if has_tie:
+                rows.name = self.define(f"FROM {with_tie(rows.name, list(read), stored.table, key)}")
+        columns = "".join(f", {column}" for column in read) + (", tie" if has_tie else "")
+        if tests := [test(condition, self.value(rows, condition.value)) for condition in source.conditions]:
+            passes = " AND ".join(["passes", *tests])
+            rows.name = self.define(f"SELECT person, {passes} AS passes{columns} FROM {rows.name}")
+        if source.table in self._thinned and not source.parent:
+            is_chosen = f"row_number() OVER (PARTITION BY person ORDER BY {ONLY_ROW} DESC) = 1"
+            rows.name = self.define(f"SELECT person, passes AND {is_chosen} AS passes{columns} FROM {rows.name}")
+        return rows.name
+
+    def _columns(self, stored: Stored) -> dict[str, str]:
+        """Returns the SQL for the columns that the plan reads, and for the details of their dates."""
+        columns = {}
+        for name in sorted(self._plan.columns_read[stored.table.name]):
+            column = stored.column(name)
+            columns[column] = column
+            described = stored.table.columns[name]
+            if self._is_extended and isinstance(described, Dates):
+                # A period that ends after the column's range lasts at least through that range.
+                day = f"CASE WHEN {stored.is_late(name)} THEN {described.width} ELSE {column}::BIGINT END"
+                columns[f"end_{column}"] = f"if({stored.is_empty(name)}, {DAYS}, {day} + {lowest(described)})"
+                columns[f"time_{column}"] = stored.time(name)
+                columns[f"hour_{column}"] = stored.hour(name)
+        return columns
 
     def value(self, rows: Rows, value: Value) -> str:
         """Returns the SQL for a row value, whether or not the row passes."""
-        if isinstance(value, Field):
-            return self.field(value)
-        if isinstance(value, Nearby):
-            return self.nearby(rows, value, self.rows(value.other.source))
-        if isinstance(value, Overlap):
-            return self._overlap(rows, value)
-        if isinstance(value, Picked):
-            return self.joined(rows, value, self.rows(value.source))
-        calculated = calculation(value, lambda part: self.value(rows, part))
-        column = self.new_column()
-        rows.name = f"(SELECT *, {calculated} AS {column} FROM {rows.name})"
-        return column
+        if value not in rows.values:
+            rows.values[value] = self._evaluate(rows, value)
+        return rows.values[value]
+
+    def _evaluate(self, rows: Rows, value: Value) -> str:
+        match value:
+            case Field():
+                result = self.field(value)
+            case Detail():
+                result = self.detail(value)
+            case Nearby():
+                result = self.nearby(rows, value, self.rows(value.other.source))
+            case Nearest():
+                result = self._nearest(rows, value)
+            case Overlap():
+                result = self._overlap(rows, value)
+            case Picked() | RowCount():
+                result = self.joined(rows, value, self.rows(value.source))
+            case _:
+                result = calculation(value, lambda part: self.value(rows, part))
+                if not isinstance(value, Constant | Converted):
+                    column = self.new_column()
+                    rows.name = self.define(f"SELECT *, {result} AS {column} FROM {rows.name}")
+                    result = column
+        return result
+
+    def detail(self, detail: Detail) -> str:
+        """Returns the SQL for a date's time or hour, or for the date as the end of a period."""
+        column = self._table(detail.day.source).column(detail.day.column)
+        return f"{detail.kind}_{column}::BIGINT"
+
+    def time(self, day: Field) -> str:
+        """Returns the SQL for a date's time, which is NULL if it is unknown."""
+        return self.detail(Detail(day, "time"))
 
     def field(self, field: Field) -> str:
         """Returns the SQL for a column's value. The database stores the distance from the lowest value."""
         stored = self._table(field.source)
         return f"({stored.column(field.column)}::BIGINT + {lowest(stored.table.columns[field.column])})"
 
-    def aggregate(self, rows: Rows, picked: Picked) -> str:
+    def aggregate(self, rows: Rows, picked: Aggregate) -> str:
         """Returns the aggregate that reduces the passing rows to one value. It is NULL if no row has a value."""
+        if isinstance(picked, RowCount):
+            return f"count({passing('1')})"
         value = passing(self.value(rows, picked.value))
+        if picked.pick == "distinct":
+            return f"count(DISTINCT {value})"
+        if order := self._row_order(picked):
+            return f"arg_max_null({value}, {order})"
         function = {"total": "sum", "first": "min", "least": "min", "last": "max", "most": "max"}[picked.pick]
         stored = self._table(picked.source)
         day = stored.table.day
-        if picked.pick not in ("first", "last") or day is None:
+        if picked.pick not in ("first", "last") or day is None or picked.order:
             return f"{function}({value})"
         # One number orders by day, and within a day by value, so the order of the rows does not matter.
         width = picked.most - picked.least + 1
@@ -110,41 +190,92 @@ class Relations:
         both = f"{stored.column(day)}::{kind} * {width} + ({value} - {picked.least})"
         return f"(({function}({both}) % {width})::BIGINT + {picked.least})"
 
-    def joined(self, rows: Rows, picked: Picked, others: Rows) -> str:
+    def _row_order(self, picked: Picked) -> str | None:
+        """Returns a number that is highest for the row whose value is taken, or None if the value itself decides."""
+        if self._is_extended and not self._table(picked.source).table.has_several:
+            return ONLY_ROW
+        if picked.order is None or picked.order == picked.value:
+            return None
+        tie = "tie" if needs_tie(picked) else "0"
+        return rank(self.field(picked.order), self.time(picked.order), tie, is_last=picked.pick == "last")
+
+    def joined(self, rows: Rows, picked: Aggregate, others: Rows) -> str:
         """Adds one value of the person's rows in `others` to each of `rows`, and returns its column."""
         aggregate = self.aggregate(others, picked)
         column = self.new_column()
         one = f"SELECT {rows.keys}, {aggregate} AS {column} FROM {others.name} GROUP BY {rows.keys}"
         rows.name = f"(FROM {rows.name} FULL JOIN ({one}) USING ({rows.keys}))"
-        return column
+        return f"coalesce({column}, 0)" if is_always_known(picked) else column
 
     def nearby(self, rows: Rows, nearby: Nearby, others: Rows) -> str:
         """Adds the number of passing rows of `others` within a window to each of `rows`, and returns its column."""
         frame = f"{offset(nearby.least)} AND {offset(nearby.most)}"
         other = self.field(nearby.other)
-        result = f"CASE WHEN moment IS NOT NULL THEN count(other) OVER ({window(rows, frame)}) END"
-        return self._interleaved(rows, self.field(nearby.day), others, (other, passing(other)), result)
+        own = {"moment": self.field(nearby.day)}
+        added = {"moment": other, "other": passing(other)}
+        number = f"count(other) OVER ({window(rows, frame)})"
+        if nearby.direction:
+            own["clock"], added["clock"] = self._clocks(nearby)
+            wrong_side = "ORDER BY clock RANGE BETWEEN 1 FOLLOWING AND UNBOUNDED FOLLOWING"
+            number += f" - count(other) OVER (PARTITION BY {rows.keys}, moment {wrong_side})"
+        return self._interleaved(rows, own, others, added, f"CASE WHEN moment IS NOT NULL THEN {number} END")
+
+    def _clocks(self, value: Nearby | Nearest) -> tuple[str, str]:
+        """Returns numbers for both sides. The other row's is higher only if its known time is on the wrong side."""
+        own, other = (f"{-value.direction} * {self.time(day)}" for day in (value.day, value.other))
+        return f"coalesce({own}, {TIMES})", f"coalesce({other}, {-TIMES})"
+
+    def _nearest(self, rows: Rows, nearest: Nearest) -> str:
+        """Takes the last row up to the near end of the window, if it is within the far end. `after` reverses time."""
+        others = self.rows(nearest.other.source)
+        day = self.field(nearest.other)
+        sign = -nearest.direction
+        own_clock, clock = self._clocks(nearest)
+        own = {
+            "moment": f"{sign} * {self.field(nearest.day)} - {nearest.least}",
+            "clock": str(TIMES) if nearest.least else own_clock,
+        }
+        added = {
+            "moment": f"{sign} * {day}",
+            "clock": clock,
+            "other": passing(f"{sign} * {day}"),
+            "taken": self.value(others, nearest.value),
+            "standing": rank(day, self.time(nearest.other), "tie", is_last=sign > 0),
+        }
+        so_far = f"OVER (PARTITION BY {rows.keys} ORDER BY moment NULLS LAST, clock)"
+        is_near = f"moment - max(other) {so_far} <= {nearest.most - nearest.least}"
+        result = f"CASE WHEN {is_near} THEN arg_max_null(taken, coalesce(standing, -1)) {so_far} END"
+        return self._interleaved(rows, own, others, added, result)
 
     def _overlap(self, rows: Rows, overlap: Overlap) -> str:
         """Compares a row's start with the latest end among the other periods that start by the row's end."""
         start = self.field(overlap.start)
         latest = f"max(other) OVER ({window(rows, 'UNBOUNDED PRECEDING AND CURRENT ROW')})"
         result = f"CASE WHEN moment + {start} IS NOT NULL THEN coalesce({latest} >= {start}, FALSE)::INTEGER END"
-        other = self.field(overlap.other_start), passing(self.field(overlap.other_end))
-        return self._interleaved(rows, self.field(overlap.end), self.rows(overlap.other_start.source), other, result)
+        own = {"moment": self._end(overlap.start, overlap.end)}
+        added = {
+            "moment": self.field(overlap.other_start),
+            "other": passing(self._end(overlap.other_start, overlap.other_end)),
+        }
+        return self._interleaved(rows, own, self.rows(overlap.other_start.source), added, result)
 
-    def _interleaved(self, rows: Rows, moment: str, others: Rows, other: tuple[str, str], result: str) -> str:
-        """Sorts two relations together by `moment`, and adds a window function of `other` to the first.
+    def _end(self, start: Field, end: Field) -> str:
+        return self.detail(Detail(end, "end")) if self._is_extended and start != end else self.field(end)
 
-        `other` has the SQL for the moment and the value in `others`. The filter only separates the relations again, so
-        the number of rows that it keeps depends on no value.
+    def _interleaved(
+        self, rows: Rows, own: Mapping[str, str], others: Rows, added: Mapping[str, str], result: str
+    ) -> str:
+        """Sorts two relations together, and adds the window function `result` to the first.
+
+        `own` and `added` have the SQL for the columns that the function reads in each relation. The filter only
+        separates the relations again, so the number of rows that it keeps depends on no value.
         """
         column = self.new_column()
-        own = f"SELECT *, {moment} AS moment, TRUE AS is_own FROM {rows.name}"
-        added = f"SELECT {rows.keys}, {other[0]} AS moment, {other[1]} AS other, FALSE AS is_own FROM {others.name}"
+        first, second = (", ".join(f"{value} AS {name}" for name, value in side.items()) for side in (own, added))
         rows.name = self.define(
-            f"SELECT * EXCLUDE (moment, other, is_own), {result} AS {column}"
-            f" FROM ({own} UNION ALL BY NAME {added}) QUALIFY is_own"
+            f"SELECT * EXCLUDE ({', '.join(added)}, is_own), {result} AS {column}"
+            f" FROM (SELECT *, {first}, TRUE AS is_own FROM {rows.name}"
+            f" UNION ALL BY NAME SELECT {rows.keys}, {second}, FALSE AS is_own FROM {others.name}) QUALIFY is_own"
         )
         return column
 
@@ -165,50 +296,3 @@ def window(rows: Rows, frame: str) -> str:
 def offset(days: int) -> str:
     """Returns one end of a window frame."""
     return f"{-days} PRECEDING" if days < 0 else f"{days} FOLLOWING"
-
-
-def test(condition: Condition, value: str) -> str:
-    """Returns whether a value meets a condition, or NULL if the value is missing."""
-    is_listed = is_among(value, condition.ranges)
-    return f"(NOT {is_listed})" if condition.is_negated else is_listed
-
-
-def calculation(value: Value, evaluate: Callable[[Value], str]) -> str:
-    """Returns the SQL for a date difference or an age, with `evaluate` providing the SQL for its arguments."""
-    if isinstance(value, Days):
-        return f"({evaluate(value.end)} - {evaluate(value.start)})"
-    if not isinstance(value, Age):
-        raise TypeError(f"{type(value).__name__} is not a calculation")
-    day = as_date(evaluate(value.day))
-    born = evaluate(value.born)
-    if value.is_year:
-        age = f"(year({day}) - {born})"
-    else:
-        birth = as_date(born)
-        is_before_birthday = f"month({day}) * 32 + day({day}) < month({birth}) * 32 + day({birth})"
-        age = f"(year({day}) - year({birth}) - ({is_before_birthday})::INTEGER)"
-    return f"(CASE WHEN {age} >= 0 THEN {age} END)"
-
-
-def as_date(ordinal: str) -> str:
-    """Returns the date with an ordinal, which the descriptions keep within the years 1 to 9999."""
-    return f"(DATE '0001-01-01' + ({ordinal} - 1)::INTEGER)"
-
-
-def group_number(axis: Axis, value: str) -> str:
-    """Returns the index of a value's label."""
-    scale = axis.scale
-    if scale is None:
-        number = value
-    elif isinstance(scale, Presence):
-        number = f"({value} = 0)::INTEGER"
-    elif isinstance(scale, Edges):
-        number = " + ".join(["0", *(f"({value} >= {edge})::INTEGER" for edge in scale.edges)])
-    elif not isinstance(scale, Periods):
-        number = band_number(scale, value)
-    elif scale.period in DAYS_IN:
-        number = f"({value} - 1) // {DAYS_IN[scale.period]} - {scale.first}"
-    else:
-        day = as_date(value)
-        number = f"(year({day}) * 12 + month({day}) - 1) // {MONTHS_IN[scale.period]} - {scale.first}"
-    return f"(CASE WHEN {value} IS NULL THEN {axis.size - 1} ELSE {number} END)"

@@ -1,4 +1,4 @@
-"""The SQL of a `people_2` analysis.
+"""The SQL of a `people_2` or `people_3` analysis.
 
 A person's rows are aggregated into one row for each of the person's cells, which are numbered in the column `slot`.
 Only the first `Plan.most_groups` count, each in a different group, and `Cells.term` bounds what a cell adds. Every
@@ -18,8 +18,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from ..statement import between
-from .query import Nearby, Picked, RowCount
-from .relations import Relations, Rows, calculation, group_number, passing, test
+from .expressions import calculation, group_number, is_out_of_order, test
+from .query import Aggregate, Constant, Converted, Detail, Nearby, Picked, RowCount, is_always_known
+from .relations import Relations, Rows, passing
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -32,10 +33,10 @@ if TYPE_CHECKING:
 def statement(plan: Plan, stored: Mapping[str, Stored], key: bytes) -> str:
     """Returns a statement whose rows have a group's index, its measures, and its part of the cuts and of all people.
 
-    The row whose index is NULL has the cells that do not count. `key` decides which cells a person keeps.
+    The row whose index is NULL has the cells that do not count. `key` chooses among cells, and among tied rows.
     """
     query = plan.query
-    relations = Relations(plan, stored)
+    relations = Relations(plan, stored, key)
     cells = Cells(plan, relations)
     columns = [f"{cells.is_selected()} AS is_selected", f"{cells.place()} AS place"]
     columns += [f"{cells.term(term)} AS m{index}" for index, term in enumerate(query.measures)]
@@ -158,7 +159,9 @@ class Cells:
             rows = self._relations.rows(source)
             if divided := self._query.divider(source):
                 axes = [axis for axis in self._query.axes if axis.each == divided]
-                part = row_major([(group_number(axis, self._relations.value(rows, axis.value)), axis) for axis in axes])
+                member = self._query.member(source) or divided
+                values = [(self._relations.value(rows, axis.members[member]), axis) for axis in axes]
+                part = row_major([(group_number(axis, value), axis) for value, axis in values])
                 part = f"CASE WHEN passes THEN {part} ELSE {self._empty_part(divided)} END"
                 rows.name = self._relations.define(f"SELECT *, {part} AS {self.part_column(divided)} FROM {rows.name}")
             self._rows[source] = rows.name
@@ -168,14 +171,19 @@ class Cells:
         """Returns the relation of all cells. Call this after the methods that return values."""
         joined = []
         for divided in self._query.divided:
-            has_rows = f"{self.value(RowCount(divided))} > 0"
+            members = [member for member, leader in self._query.leaders.items() if leader == divided]
+            has_rows = f"{' + '.join(self.value(RowCount(member)) for member in members)} > 0"
             part = self.part_column(divided)
             # Rows that do not pass are in the empty part, which is a cell only if the person has no other.
             is_cell = f"{has_rows} OR NOT bool_or({has_rows}) OVER (PARTITION BY person)"
             joined.append(f"(SELECT *, {is_cell} AS has_{part} FROM {self._joined(divided, f'person, {part}')})")
         if undivided := self._joined(None, "person"):
             joined.append(f"(FROM {undivided})")
-        return f"(SELECT {', '.join(['*', *self._calculations])} FROM {full_join(joined, 'person')})"
+        relation = f"(FROM {full_join(joined, 'person')})"
+        # Within one SELECT, DuckDB would copy a calculation into each use, which grows exponentially.
+        for calculated in self._calculations:
+            relation = self._relations.define(f"SELECT *, {calculated} FROM {relation}")
+        return relation
 
     def _joined(self, divided: str | None, keys: str) -> str:
         """Joins the summaries of the sources that `divided` divides, or of the undivided sources."""
@@ -183,15 +191,20 @@ class Cells:
         for source, summary in self._summaries.items():
             if self._query.divider(source) == divided:
                 columns = ", ".join(f"{aggregate} AS {name}" for aggregate, name in summary.columns.items())
-                selects.append(f"(SELECT {keys}, {columns} FROM {summary.rows.name} GROUP BY {keys})")
+                rows = summary.rows.name
+                if divided:
+                    # A join adds a row without a part for a person who has none here. NULL keys never match, so each
+                    # source would give that person a separate cell in the same group.
+                    rows = f"(SELECT * REPLACE ({self.part(divided)} AS {self.part_column(divided)}) FROM {rows})"
+                selects.append(f"(SELECT {keys}, {columns} FROM {rows} GROUP BY {keys})")
         return full_join(selects, keys)
 
     def _evaluate(self, value: Value) -> str:
-        if isinstance(value, RowCount):
-            return f"coalesce({self._aggregate(value.source, 'count(' + passing('1') + ')')}, 0)"
-        if isinstance(value, Picked):
+        if isinstance(value, Aggregate):
             column = self._aggregate(value.source, self._relations.aggregate(self._summary(value.source).rows, value))
-            return f"coalesce({column}, 0)" if value.pick == "total" else column
+            return f"coalesce({column}, 0)" if is_always_known(value) else column
+        if isinstance(value, Constant | Converted):
+            return calculation(value, self.value)
         column = self._relations.new_column()
         self._calculations.append(f"{calculation(value, self.value)} AS {column}")
         return column
@@ -238,10 +251,15 @@ def with_funnel(plan: Plan, relations: Relations, cells: Cells, ranked: str) -> 
     for number, step in enumerate(query.steps):
         rows = rows_of(step.day.source)
         if step.is_after_any:
-            in_time = f"{relations.nearby(rows, Nearby(step.day, step.after, -step.most, -step.least), previous)} > 0"
+            earlier = Nearby(step.day, step.after, -step.most, -step.least, -1 if step.is_timed else 0)
+            in_time = f"{relations.nearby(rows, earlier, previous)} > 0"
         else:
-            first = relations.joined(rows, Picked(step.after.source, "least", step.after, 0, 0), previous)
+            first = relations.joined(rows, Picked(step.after.source, "least", step.after), previous)
             in_time = f"{relations.field(step.day)} - {first} BETWEEN {step.least} AND {step.most}"
+            if step.is_timed:
+                time = Picked(step.after.source, "first", Detail(step.after, "time"), order=step.after)
+                is_earlier = is_out_of_order(relations.joined(rows, time, previous), relations.time(step.day), 1)
+                in_time += f" AND NOT ({relations.field(step.day)} = {first} AND {is_earlier})"
         previous = Rows(relations.define(f"SELECT * REPLACE (passes AND {in_time} AS passes) FROM {rows.name}"), keys)
         joined.append(f"(SELECT {keys}, bool_or(passes) AS reached{number} FROM {previous.name} GROUP BY {keys})")
     # A step has rows only if the previous step has, so the number of steps reached is the furthest step.

@@ -5,26 +5,46 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
-from .query import Nearby, Overlap, parts_of
+from .plan import LANGUAGE_3
+from .query import Nearby, Nearest, Overlap, Picked, Window, children, parts_of, values_of
+from .size import calculations, joined_values
+from .ties import needs_tie, shuffled_tables, thinned_tables
 
 if TYPE_CHECKING:
     from .plan import Plan
 
 SORT = 2
 """The work of sorting each person's rows, in units of a simple count over the same rows."""
+OPERANDS = 20
+"""The number of operands in calculations that are counted as one such unit."""
 
 
 def work_factor(plan: Plan) -> int:
     """Returns how many times longer than a simple count the analysis can take on files of the same size."""
     query = plan.query
-    conditions = [*query.conditions, *(one for source in query.sources.values() for one in source.conditions)]
-    values = [one.value for one in conditions] + [axis.value for axis in query.axes]
-    values += [term.value for term in query.measures if term.value]
-    windows = sum(isinstance(part, Nearby | Overlap) for value in values for part in parts_of(value))
-    factor = 1 + SORT * (windows + len(query.steps) + len(query.divided))
+    values = value_work(plan) if plan.language == LANGUAGE_3 else SORT * window_count(plan)
+    factor = 1 + values + SORT * (len(query.steps) + len(query.leaders))
     if query.has_divided_funnel:
         factor *= plan.most_groups
     # A person's cells are all combinations of the person's groups in each divided table. One table's groups are bounded
     # by its rows, which the file size already accounts for.
     groups = sorted(math.prod(axis.size for axis in query.axes if axis.each == source) for source in query.divided)
     return factor * math.prod(groups[:-1])
+
+
+def window_count(plan: Plan) -> int:
+    """Returns the number of windows in a `people_2` analysis."""
+    return sum(isinstance(part, Nearby | Overlap) for value in values_of(plan.query) for part in parts_of(value))
+
+
+def value_work(plan: Plan) -> int:
+    """Returns the work for the values of a `people_3` analysis, and for the times of day in its funnel."""
+    parts = {part for value in values_of(plan.query) for part in parts_of(value)}
+    joined = joined_values(plan.query)
+    windows = [value for value in joined if isinstance(value, Window)]
+    sorts = len(shuffled_tables(plan) | thinned_tables(plan)) + sum(step.is_timed for step in plan.query.steps)
+    sorts += sum(2 if isinstance(one, Nearby | Nearest) and one.direction else 1 for one in windows)
+    aggregates = sum(isinstance(part, Picked) and (part.pick == "distinct" or needs_tie(part)) for part in parts)
+    operands = sum(1 for value in calculations(plan.query) for _ in children(value))
+    subsets = sum(source.parent is not None for source in plan.query.sources.values())
+    return SORT * sorts + len(joined) - len(windows) + aggregates + operands // OPERANDS + subsets // 2
