@@ -8,6 +8,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from .ranges import number_text
+from .rows import HOUR_STEP, TIME_SUFFIX
 from .tables import Dates, Texts
 
 if TYPE_CHECKING:
@@ -27,7 +28,8 @@ FOLLOW = 0.25
 
 def rows(table: Table) -> io.BytesIO:
     """Returns made-up rows in the form that rooms read."""
-    lines = ["\t".join([table.person, *table.columns])]
+    timed = [title + TIME_SUFFIX for title, one in table.columns.items() if isinstance(one, Dates) and one.has_time]
+    lines = ["\t".join([table.person, *table.columns, *timed])]
     for number in range(PEOPLE):
         if chance(table.data, number) >= SHARE:
             continue
@@ -35,7 +37,8 @@ def rows(table: Table) -> io.BytesIO:
         count = row_count(table, number)
         for place in range(count):
             values = [value(column, title, number, place) for title, column in table.columns.items()]
-            lines.append("\t".join([person, *values]))
+            times = [str(int(24 * chance(table.data, title, number, place)) * HOUR_STEP) for title in timed]
+            lines.append("\t".join([person, *values, *times]))
     return io.BytesIO(("\n".join(lines) + "\n").encode())
 
 
