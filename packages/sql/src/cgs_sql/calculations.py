@@ -1,0 +1,307 @@
+"""Arithmetic, and functions of dates and text."""
+
+from __future__ import annotations
+
+import calendar
+import math
+import re
+from dataclasses import replace
+from datetime import date
+from fractions import Fraction
+from typing import TYPE_CHECKING, Literal
+
+from answers.people_2.query import DAYS_IN, MONTHS_IN, period_number
+from answers.tables import MOST_INTEGER, day_of
+from answers.words import shown
+
+from .logic import choice, present, within
+from .model import (
+    DAY,
+    NULL,
+    ONE,
+    ZERO,
+    Arithmetic,
+    Band,
+    Choice,
+    Constant,
+    Interval,
+    Kind,
+    Moment,
+    Parameter,
+    Part,
+    Quotient,
+    Renamed,
+    Shifted,
+    Span,
+    Truncated,
+    Value,
+    choices_of,
+    constants_of,
+    decimals_of,
+    kind_of,
+    number,
+    results_of,
+)
+from .refusal import RefusedError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from answers.people_2.query import Period
+
+AS_DATE = "Use whole days, as in `CAST(x AS DATE)` or `date_diff('day', a, b)`."
+WEEKDAY_NAMES = tuple(Constant("text", text=name) for name in calendar.day_name)
+MONTH_NAMES = tuple(Constant("text", text=name) for name in calendar.month_name[1:])
+FROM_SUNDAY = tuple(number(day % 7) for day in range(1, 8))
+
+
+def expect(value: Value, *kinds: Kind) -> Value:
+    """Returns a value that must have one of these types. Quoted text can stand for a date."""
+    if isinstance(value, Parameter):
+        raise RefusedError(
+            f"${value.name} can only be compared with a value.", f"Write `x >= ${value.name}`, for example."
+        )
+    if "date" in kinds and "text" not in kinds and isinstance(value, Constant) and value.kind == "text":
+        day = day_of(re.sub(r"[ T]00:00:00\Z", "", value.text))
+        if day is None:
+            raise RefusedError(
+                f"{shown(value.text)} is not a date.", "Write a date without a time, as in '2025-01-31'."
+            )
+        return fixed_date(day.toordinal())
+    if kind_of(value) not in (*kinds, "null"):
+        text = f"Expected a value of type {kinds[0]}, but found one of type {kind_of(value)}."
+        if kind_of(value) == "person":
+            raise RefusedError(
+                text, "Use the person column only to join, to group a CTE or in `COUNT(DISTINCT person)`."
+            )
+        raise RefusedError(
+            text, AS_DATE if kind_of(value) == "timestamp" else "Use another column, or convert it with CASE."
+        )
+    return value
+
+
+def alike(*values: Value) -> list[Value]:
+    """Returns values that must have the same type."""
+    kinds = [kind for kind in map(kind_of, values) if kind != "null"]
+    kinds = ["date", "timestamp"] if {"date", "timestamp"} & set(kinds) else kinds[:1]
+    return [expect(value, *kinds) for value in values]
+
+
+def each_result(value: Value, function: Callable[[Value], Value]) -> Value:
+    """Applies a function to each result of a choice. NULL stays NULL."""
+    if isinstance(value, Choice):
+        return choice(value.condition, each_result(value.then, function), each_result(value.otherwise, function))
+    return NULL if value == NULL else function(value)
+
+
+def fixed_number(exact: Fraction) -> Constant:
+    """Returns a constant that the query language can write."""
+    if abs(exact) > MOST_INTEGER or 10**12 % exact.denominator:
+        raise RefusedError("The number is too large or has too many decimals.", "Write a rounded number below 2^53.")
+    return number(exact)
+
+
+def fixed_date(ordinal: int | Fraction) -> Constant:
+    """Returns a constant date."""
+    if not 1 <= ordinal <= date.max.toordinal():
+        raise RefusedError("The date is out of range.", "Use a date in the years 1 to 9999.")
+    return Constant("date", Fraction(ordinal))
+
+
+def calculate(operator: Literal["plus", "minus", "times"], left: Value, right: Value) -> Value:
+    """Adds, subtracts or multiplies numbers."""
+    if NULL in (expect(left, "number"), expect(right, "number")):
+        return NULL
+    if isinstance(left, Constant) and isinstance(right, Constant):
+        one, other = left.number, right.number
+        return fixed_number({"plus": one + other, "minus": one - other, "times": one * other}[operator])
+    if isinstance(left, Constant) and operator != "minus":
+        left, right = right, left
+    if right == (ONE if operator == "times" else ZERO):
+        return left
+    if isinstance(right, Constant) and constants_of(left):
+        return each_result(left, lambda result: calculate(operator, result, right))
+    if operator == "times" and isinstance(left, Band) and isinstance(right, Constant) and right.number > 0:
+        return replace(left, factor=left.factor * right.number)
+    return Arithmetic(operator, as_product(left), as_product(right))
+
+
+def as_product(value: Value) -> Value:
+    """Turns a division by a constant such as 100 into a multiplication, if that is exact."""
+    match value:
+        case Quotient(inner, Constant("number", divisor)) if divisor and (10**6 / divisor).denominator == 1:
+            return calculate("times", inner, number(1 / divisor))
+    return value
+
+
+def add(left: Value, right: Value, sign: int) -> Value:
+    """Returns the result of `+` or `-` for numbers, dates and intervals."""
+    if sign > 0 and kind_of(right) in ("date", "timestamp"):
+        left, right = right, left
+    if isinstance(right, Interval):
+        return shift(expect(left, "date", "timestamp"), sign * right.months, sign * right.microseconds)
+    if kind_of(left) not in ("date", "timestamp"):
+        return calculate("plus" if sign > 0 else "minus", left, right)
+    if sign < 0 and kind_of(right) != "number":
+        return span("days", expect(right, "date"), expect(left, "date"))
+    if not isinstance(right, Constant) or right.kind != "number" or decimals_of(right):
+        raise RefusedError(
+            "Only a constant number of days can be added to a date.", "Compare `date_diff('day', a, b)` instead."
+        )
+    return shift(expect(left, "date"), 0, sign * int(right.number) * DAY)
+
+
+def divide(left: Value, right: Value) -> Value:
+    """Divides by a positive constant."""
+    if not isinstance(right, Constant) or right.kind != "number" or right.number <= 0:
+        way_out = "Multiply instead, as in `a > 0.5 * b`, or select both sums and divide them afterwards."
+        raise RefusedError("A value can only be divided by a positive constant.", way_out)
+    if isinstance(expect(left, "number"), Constant):
+        return calculate("times", left, number(1 / right.number))
+    return Quotient(left, right)
+
+
+def floor(value: Value) -> Value:
+    """Rounds a number down."""
+    match expect(value, "number"):
+        case Constant("number", exact):
+            return number(math.floor(exact))
+        case Quotient(Band(inner, width, 1), Constant(number=divisor)) if divisor.denominator == 1:
+            return Band(inner, width * divisor)
+        case Quotient(inner, Constant(number=width)):
+            return Band(inner, width)
+    return NULL if value == NULL else Band(value, Fraction(1))
+
+
+def shift(value: Value, months: int, microseconds: int) -> Value:
+    """Adds an interval to a date or moment."""
+
+    def shifted(one: Value) -> Value:
+        if microseconds % DAY and kind_of(one) != "timestamp":
+            raise RefusedError("Only whole days can be added here.", "Use whole days, as in `INTERVAL 1 DAY`.")
+        if isinstance(one, Constant):
+            day = date.fromordinal(int(one.number))
+            month = period_number("month", day) + months
+            ordinal = min(period_start("month", month) + day.day, period_start("month", month + 1)) - 1
+            return fixed_date(ordinal + microseconds // DAY)
+        if months:
+            raise RefusedError(
+                "Months and years can only be added to a fixed date.", "Use days, as in `INTERVAL 365 DAY`."
+            )
+        inner, earlier = unshifted(one)
+        return Shifted(inner, earlier + microseconds)
+
+    return each_result(value, shifted)
+
+
+def unshifted(value: Value) -> tuple[Value, int]:
+    """Separates a date from the microseconds that were added to it."""
+    return (value.value, value.microseconds) if isinstance(value, Shifted) else (value, 0)
+
+
+def period_start(period: Period, index: int) -> int:
+    """Returns the ordinal of the first day of the period that has this `period_number`."""
+    if period in DAYS_IN:
+        return index * DAYS_IN[period] + 1
+    year, month = divmod(index * MONTHS_IN[period], 12)
+    return 0 if year < 1 else date.max.toordinal() + 1 if year > date.max.year else date(year, month + 1, 1).toordinal()
+
+
+def day_part(value: Value) -> Value:
+    """Removes the time of day."""
+
+    def without_time(one: Value) -> Value:
+        if isinstance(one, Shifted):
+            return shift(day_part(one.value), 0, one.microseconds)
+        return one.value if isinstance(one, Moment) else one
+
+    return each_result(expect(value, "date", "timestamp"), without_time)
+
+
+def truncate(period: Period, value: Value) -> Value:
+    """Returns the first day of a date's period."""
+    day = day_part(value)
+    if period == "day" or day == NULL:
+        return day
+    if isinstance(day, Constant):
+        return fixed_date(period_start(period, period_number(period, date.fromordinal(int(day.number)))))
+    return Truncated(untruncated(period, day), period)
+
+
+def untruncated(period: str, day: Value) -> Value:
+    """Removes a truncation that never moves a date to another year, quarter or month, whichever `period` is."""
+    nested = ["month", "quarter", "year"]
+    if isinstance(day, Truncated) and day.period in nested and period in nested[nested.index(day.period) :]:
+        return day.value
+    return day
+
+
+def span(unit: Literal["days", "years", "microseconds"], start: Value, end: Value) -> Value:
+    """Returns the time from one date to another."""
+
+    def between(first: Value, last: Value) -> Value:
+        if unit == "days" and (isinstance(first, Shifted) or isinstance(last, Shifted)):
+            (first, before), (last, after) = unshifted(first), unshifted(last)
+            return calculate("plus", span(unit, first, last), number((after - before) // DAY))
+        if unit == "days" and isinstance(first, Constant) and isinstance(last, Constant):
+            return number(last.number - first.number)
+        return choice(present(first), ZERO) if first == last else Span(unit, first, last)
+
+    return each_result(start, lambda first: each_result(end, lambda last: between(first, last)))
+
+
+def date_part(name: str, value: Value) -> Value:
+    """Returns the year, quarter, month, weekday or hour."""
+
+    def part(day: Value) -> Value:
+        if not isinstance(day, Constant):
+            return Part(name, untruncated(name, day))
+        fixed = date.fromordinal(int(day.number))
+        parts = {"year": fixed.year, "quarter": (fixed.month + 2) // 3, "month": fixed.month, "hour": 0}
+        return number(parts.get(name, fixed.isoweekday()))
+
+    if name == "hour" and not all(one == NULL or isinstance(one, Moment) for one in results_of(value)):
+        raise RefusedError("This value has no time of day.", "Use a date column whose description keeps the time.")
+    return each_result(day_part(value), part)
+
+
+def periods_between(period: Period, start: Value, end: Value) -> Value:
+    """Returns the result of `date_diff`, which counts the boundaries between two dates."""
+    if period == "day":
+        return span("days", day_part(start), day_part(end))
+    if period == "week":
+        raise RefusedError("A difference in weeks is not supported.", "Use `floor(date_diff('day', a, b) / 7)`.")
+    years, rest = (calculate("minus", date_part(name, end), date_part(name, start)) for name in ("year", period))
+    return (
+        years
+        if period == "year"
+        else calculate("plus", calculate("times", years, number(12 // MONTHS_IN[period])), rest)
+    )
+
+
+def looked_up(position: Value, results: Sequence[Value]) -> Value:
+    """Returns the result at a position, counted from 1."""
+    value: Value = NULL
+    for index in range(len(results), 0, -1):
+        value = choice(within(position, [(index, index)]), results[index - 1], value)
+    return value
+
+
+def rename(value: Value, function: Callable[[str], str]) -> Value:
+    """Applies a function to text."""
+
+    def renamed(one: Value) -> Value:
+        if isinstance(one, Constant):
+            return Constant("text", text=function(one.text))
+        return Renamed(one.value if isinstance(one, Renamed) else one, tuple(map(function, known_choices(one))))
+
+    return each_result(expect(value, "text"), renamed)
+
+
+def known_choices(value: Value) -> tuple[str, ...]:
+    """Returns the possible results of a text value, which must not be a formatted date."""
+    if any(isinstance(one, Truncated) for one in results_of(value)):
+        raise RefusedError(
+            "A formatted date can only be a group.", "Use the date itself, as in `day >= DATE '2025-01-01'`."
+        )
+    return choices_of(value)

@@ -1,0 +1,305 @@
+"""Reads the values and conditions of one SELECT."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Literal, Protocol
+
+from answers.words import shown
+from sqlglot import exp
+
+from .aggregates import PER_PERSON, Selection, ordered_row
+from .calculations import alike, expect
+from .comparisons import check_spelling, compare, like, matching
+from .functions import as_number, period_of, scalar
+from .joins import regrouped
+from .logic import OPPOSITE, all_of, any_of, choice, implies, missing, negated, present
+from .model import (
+    NO,
+    ONE,
+    TRUE,
+    YES,
+    ZERO,
+    Cell,
+    Condition,
+    Constant,
+    Kind,
+    Node,
+    Parameter,
+    Person,
+    Quotient,
+    Rank,
+    Value,
+    choices_of,
+    kind_of,
+)
+from .refusal import RefusedError, at
+from .scope import Relation, Scope
+from .syntax import bare, unsupported
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from answers.tables import Table
+
+OPERATORS = {"eq": "=", "neq": "<>", "lt": "<", "lte": "<=", "gt": ">", "gte": ">="}
+PREDICATES = {
+    *OPERATORS,
+    "and",
+    "or",
+    "not",
+    "is",
+    "in",
+    "between",
+    "like",
+    "ilike",
+    "startswith",
+    "exists",
+    "nullsafeeq",
+    "nullsafeneq",
+}
+AGGREGATES = (exp.AggFunc, exp.Filter)
+LISTED = "The translation spells out the matching text values, so it will not match any that a description adds later."
+NUMBERING = "Write `ROW_NUMBER() OVER (PARTITION BY person ORDER BY day)` with one date column, and keep number 1."
+
+
+@dataclass
+class Context:
+    """The inputs of a translation, and what it has found out so far."""
+
+    tables: Mapping[str, Table]
+    parameters: Mapping[str, Parameter]
+    origins: dict[Node, exp.Expr] = field(default_factory=dict)
+    """Where each value and condition first occurs."""
+    parameter_kinds: dict[str, Kind] = field(default_factory=dict)
+    read: dict[str, Table] = field(default_factory=dict)
+    """The tables in the SQL, including those that do not affect the result."""
+    notes: list[str] = field(default_factory=list)
+    entries: int = 0
+
+
+class Subqueries(Protocol):
+    """Reads the subqueries of an expression."""
+
+    context: Context
+
+    def relation(self, node: exp.Expr, outer: Scope | None = None, *, is_correlated: bool = False) -> Relation:
+        """Returns the rows of a subquery."""
+
+    def scalar(self, node: exp.Expr, outer: Scope) -> Value:
+        """Returns the only value of a subquery."""
+
+
+@dataclass(frozen=True)
+class Expressions:
+    """Reads expressions in a scope."""
+
+    subqueries: Subqueries
+    scope: Scope
+    aliases: Mapping[str, exp.Expr] = field(default_factory=dict)
+    aggregated: Selection | None = None
+    """The rows over which aggregates range, where aggregates are allowed."""
+    partitioned: Selection | None = None
+    """The same for window functions."""
+
+    def value(self, node: exp.Expr) -> Value:
+        """Reads a value."""
+        with at(node):
+            value = self._value(bare(node))
+        self.subqueries.context.origins.setdefault(value, node)
+        return value
+
+    def holds(self, node: exp.Expr | None, truth: bool = True) -> Condition:
+        """Returns whether a condition is true, or whether it is false. With NULLs, it can be neither."""
+        if node is None:
+            return TRUE
+        with at(node):
+            condition = self._holds(bare(node), truth)
+        self.subqueries.context.origins.setdefault(condition, node)
+        return condition
+
+    def arguments(self, node: exp.Expr, selection: Selection) -> tuple[exp.Expr, Selection, Value]:
+        """Returns an aggregate without its FILTER, the rows that pass the filter, and the first argument."""
+        plain = replace(self, aggregated=None, partitioned=None)
+        if isinstance(node, exp.Filter):
+            node, selection = node.this, selection.where(plain.holds(node.expression.this))
+        argument = node.this
+        if not isinstance(node, exp.AggFunc):
+            raise unsupported(node)
+        if isinstance(node, exp.Count) and (argument is None or isinstance(argument, exp.Star)):
+            return node, selection, ONE
+        if isinstance(argument, exp.Distinct):
+            if not isinstance(node, exp.Count) or len(argument.expressions) != 1:
+                raise unsupported(node, "Use DISTINCT only in COUNT, with one value.")
+            argument = argument.expressions[0]
+        value = plain.value(argument)
+        return node, selection, as_number(value) if isinstance(node, (exp.Sum, exp.CountIf)) else value
+
+    def _value(self, node: exp.Expr) -> Value:
+        match node:
+            case exp.Column():
+                name = node.name.lower()
+                if not node.table and name in self.aliases and not replace(self.scope, parent=None).find(name):
+                    others = {alias: one for alias, one in self.aliases.items() if alias != name}
+                    return replace(self, aliases=others).value(self.aliases[name])
+                return self.scope.column(node.name, node.table)
+            case exp.Placeholder():
+                if node.name not in self.subqueries.context.parameters:
+                    text = f"The parameter {shown('$' + node.name)} is not defined."
+                    raise RefusedError(text, "Add it to the analysis's parameters, or write a constant.")
+                return self.subqueries.context.parameters[node.name]
+            case exp.Case() | exp.If():
+                return self._case(node)
+            case exp.Subquery():
+                return self.subqueries.scalar(node, self.scope)
+            case exp.Window():
+                return self._window(node)
+        if isinstance(node, AGGREGATES):
+            if self.aggregated is None:
+                raise unsupported(node, f"Aggregate for each person in a CTE, as in {PER_PERSON}.")
+            return self._aggregate(node, self.aggregated)
+        if node.key in PREDICATES:
+            true, false = self.holds(node), self.holds(node, False)
+            return choice(true, YES, NO if false == negated(true) else choice(false, NO))
+        if isinstance(node, exp.DateDiff) and period_of(node) == "year":
+            note = "date_diff('year', …) subtracts calendar years. For completed years, use year(age(day, born))."
+            self.subqueries.context.notes.append(note)
+        if isinstance(node, (exp.Left, exp.Substring, exp.Lower, exp.Upper)):
+            self.subqueries.context.notes.append(LISTED)
+        return scalar(node, self.value)
+
+    def _case(self, node: exp.Case | exp.If) -> Value:
+        branches = node.args["ifs"] if isinstance(node, exp.Case) else [node]
+        default = node.args.get("default") or node.args.get("false") or exp.Null()
+        *results, value = alike(*(self.value(one.args["true"]) for one in branches), self.value(default))
+        subject = node.this if isinstance(node, exp.Case) else None
+        for branch, result in reversed(list(zip(branches, results, strict=True))):
+            value = choice(
+                self._compare("=", subject, branch.this) if subject else self.holds(branch.this), result, value
+            )
+        return value
+
+    def _aggregate(self, node: exp.Expr, rows: Selection) -> Value:
+        node, selection, value = self.arguments(node, rows)
+        if value.free - {one.row for one in rows.bindings}:
+            raise unsupported(node, "Aggregate only the subquery's own columns, and calculate outside it.")
+        match node:
+            case exp.Count(this=exp.Distinct()):
+                result = selection.count_distinct(value)
+            case exp.Count():
+                result = selection.where(present(value)).count()
+            case exp.Sum():
+                result = selection.sum(value)
+            case exp.CountIf():
+                result = selection.sum(choice(compare("<>", value, ZERO), ONE, choice(present(value), ZERO)))
+            case exp.Avg():
+                result = Quotient(selection.sum(value), selection.where(present(value)).count())
+            case exp.Min() | exp.LogicalAnd():
+                result = selection.extreme("least", value)
+            case exp.Max() | exp.LogicalOr():
+                result = selection.extreme("most", value)
+            case exp.ArgMin() | exp.ArgMax():
+                how: Literal["first", "last"] = "first" if isinstance(node, exp.ArgMin) else "last"
+                result = selection.at_extreme(how, value, self.value(node.expression))
+            case _:
+                raise unsupported(node)
+        return result
+
+    def _window(self, node: exp.Window) -> Value:
+        keys = [self.value(key) for key in node.args.get("partition_by") or []]
+        rows = self.partitioned
+        if rows is None or len(keys) != 1 or not isinstance(keys[0], Person):
+            way_out = "Use `OVER (PARTITION BY person)` in a subquery without GROUP BY."
+            raise unsupported(node, f"{way_out} For the nearest row, use `arg_max` in a subquery with a date window.")
+        if any(one.is_aggregated for one in rows.bindings):
+            raise regrouped()
+        check_identified(keys[0], self.scope.selection)
+        order = node.args["order"].expressions if node.args.get("order") else []
+        if not isinstance(node.this, exp.RowNumber):
+            if order:
+                raise unsupported(node, "Remove ORDER BY to aggregate all of the person's rows.")
+            return self._aggregate(node.this, rows)
+        if len(order) != 1 or order[0].args.get("nulls_first"):
+            raise unsupported(node, NUMBERING)
+        row = ordered_row(self.value(order[0].this))
+        binding = rows.repeated()
+        if binding is None or binding.row != row or binding.optional or binding.keys:
+            raise unsupported(node, "Number the table's rows in a CTE of its own, before any left join or DISTINCT.")
+        return Rank(Cell(row), binding.rows(rows.condition), "last" if order[0].args.get("desc") else "first")
+
+    def _holds(self, node: exp.Expr, truth: bool) -> Condition:
+        every, some = (all_of, any_of) if truth else (any_of, all_of)
+        match node:
+            case exp.Not():
+                return self.holds(node.this, not truth)
+            case exp.And() | exp.Or():
+                parts = [self.holds(part, truth) for part in node.flatten(unnest=False)]
+                return every(*parts) if isinstance(node, exp.And) else some(*parts)
+            case exp.Between():
+                low, high = node.args["low"], node.args["high"]
+                return every(self._compare(">=", node.this, low, truth), self._compare("<=", node.this, high, truth))
+            case exp.In() if node.args.get("query"):
+                return self._in_subquery(node, truth)
+            case exp.In():
+                return some(*(self._compare("=", node.this, one, truth) for one in node.expressions))
+            case exp.Like() | exp.ILike() | exp.StartsWith():
+                return self._like(node, truth != bool(node.args.get("negate")))
+            case exp.Is() | exp.NullSafeEQ() | exp.NullSafeNEQ():
+                both_null = all_of(missing(self.value(node.this)), missing(self.value(node.expression)))
+                same = any_of(self._compare("=", node.this, node.expression), both_null)
+                return same if truth != isinstance(node, exp.NullSafeNEQ) else negated(same)
+            case exp.Exists():
+                found = self.subqueries.relation(node.this, self.scope, is_correlated=True).selection.exists()
+                return found if truth else negated(found)
+        if node.key in OPERATORS:
+            return self._compare(OPERATORS[node.key], node.this, node.expression, truth)
+        return compare("=", expect(self.value(node), "boolean"), YES if truth else NO)
+
+    def _compare(self, operator: str, left: exp.Expr, right: exp.Expr, truth: bool = True) -> Condition:
+        values = self.value(left), self.value(right)
+        for value, other, node in ((*values, right), (values[1], values[0], left)):
+            if isinstance(other, Parameter):
+                self.subqueries.context.parameter_kinds[other.name] = kind_of(value)
+            elif isinstance(other, Constant) and other.kind == "text" and operator in ("=", "<>"):
+                with at(node):
+                    check_spelling(value, other.text, other.text.__eq__)
+        is_plain = operator in ("=", "<>") and any(isinstance(one, (Constant, Parameter)) for one in values)
+        if all(map(choices_of, values)) and not is_plain:
+            self.subqueries.context.notes.append(LISTED)
+        return compare(operator if truth else OPPOSITE[operator], *values)
+
+    def _like(self, node: exp.Expr, truth: bool) -> Condition:
+        if not node.expression.is_string:
+            raise unsupported(node, "Use a constant pattern, as in `code LIKE 'E11%'`.")
+        pattern = node.expression.name
+        value = expect(self.value(node.this), "text")
+        is_like = like(pattern, ignores_case=isinstance(node, exp.ILike))
+        accepts = (lambda text: text.startswith(pattern)) if isinstance(node, exp.StartsWith) else is_like
+        check_spelling(value, pattern, accepts)
+        self.subqueries.context.notes.append(LISTED)
+        return matching(value, accepts, is_negated=not truth)
+
+    def _in_subquery(self, node: exp.In, truth: bool) -> Condition:
+        relation = self.subqueries.relation(node.args["query"], self.scope)
+        match self.value(node.this), relation.columns:
+            case Person() as outer, [(_, Person() as inner)]:
+                if truth:
+                    return all_of(outer.present, relation.selection.where(inner.present).exists())
+                check_identified(outer, self.scope.selection)
+                check_identified(inner, relation.selection)
+                return negated(relation.selection.exists())
+        raise unsupported(node, "Write `person IN (SELECT person FROM …)`, or list the values.")
+
+
+def check_identified(person: Person, selection: Selection) -> None:
+    """Refuses a person column that can be NULL, where SQL would let such rows of different people affect each other."""
+    if not implies(selection.condition, person.present):
+        raise RefusedError(
+            "This person column can be NULL.", "Use the person column of the table before the LEFT JOIN."
+        )
+
+
+def has_aggregate(node: exp.Expr) -> bool:
+    """Returns whether an expression has an aggregate outside subqueries and window functions."""
+    parts = node.walk(prune=lambda part: isinstance(part, (exp.Select, exp.Window)))
+    return any(isinstance(part, AGGREGATES) for part in parts)

@@ -1,0 +1,237 @@
+"""Reads literals, operators and scalar functions. `read` evaluates an argument."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from fractions import Fraction
+from functools import reduce
+from typing import TYPE_CHECKING
+
+from answers.people_2.axes import PERIODS
+from sqlglot import exp
+
+from .calculations import (
+    FROM_SUNDAY,
+    MONTH_NAMES,
+    WEEKDAY_NAMES,
+    add,
+    alike,
+    calculate,
+    date_part,
+    day_part,
+    divide,
+    each_result,
+    expect,
+    fixed_number,
+    floor,
+    looked_up,
+    periods_between,
+    rename,
+    span,
+    truncate,
+    untruncated,
+)
+from .comparisons import compare
+from .logic import any_of, choice, coalesce, missing, negated
+from .model import (
+    DAY,
+    NO,
+    NULL,
+    ONE,
+    YES,
+    ZERO,
+    Constant,
+    Interval,
+    Quotient,
+    Truncated,
+    Value,
+    decimals_of,
+    extent_of,
+    kind_of,
+)
+from .refusal import RefusedError
+from .syntax import bare, unsupported
+
+if TYPE_CHECKING:
+    from answers.people_2.query import Period
+
+Read = Callable[[exp.Expr], Value]
+
+LITERAL = re.compile(r"[0-9]{1,18}(\.[0-9]{0,18})?([eE][-+]?[0-9]{1,2})?")
+INTERVALS = {
+    **{"year": (12, 0), "quarter": (3, 0), "month": (1, 0), "week": (0, 7 * DAY), "day": (0, DAY)},
+    **{"hour": (0, DAY // 24), "minute": (0, 60_000_000), "second": (0, 1_000_000)},
+}
+PARTS: dict[str, tuple[str, tuple[Value, ...]]] = {
+    **{name: (name, ()) for name in ("year", "quarter", "month", "hour")},
+    **dict.fromkeys(("isodow", "dayofweekiso"), ("weekday", ())),
+    **dict.fromkeys(("dow", "dayofweek"), ("weekday", FROM_SUNDAY)),
+    "dayname": ("weekday", WEEKDAY_NAMES),
+    "monthname": ("month", MONTH_NAMES),
+}
+"""The engine's name for each part of a date, and SQL's results if they differ from the engine's numbers."""
+FORMATS: dict[str, Period] = {"%Y": "year", "%Y-%m": "month", "%Y-%m-%d": "day"}
+
+
+def scalar(node: exp.Expr, read: Read) -> Value:
+    """Returns the value of a node that needs nothing but the values of its arguments."""
+    for family in (literal, arithmetic, conditional, date_function, text_function):
+        if value := family(node, read):
+            return value
+    raise unsupported(node)
+
+
+def literal(node: exp.Expr, read: Read) -> Value | None:
+    """Reads a constant or a cast."""
+    match node:
+        case exp.Null():
+            return NULL
+        case exp.Boolean():
+            return YES if node.this else NO
+        case exp.Literal(is_string=True):
+            return Constant("text", text=node.this)
+        case exp.Literal() if LITERAL.fullmatch(node.this):
+            return fixed_number(Fraction(node.this))
+        case exp.Interval():
+            count, unit = bare(node.this), INTERVALS.get(unit_of(node.args.get("unit")))
+            if not unit or not isinstance(count, exp.Literal) or not re.fullmatch(r"-?[0-9]{1,9}", count.this):
+                raise unsupported(node, "Use a whole number and one unit, as in `INTERVAL 30 DAY`.")
+            return Interval(unit[0] * int(count.this), unit[1] * int(count.this))
+        case exp.Cast():
+            return cast(node, read(node.this))
+    return None
+
+
+def cast(node: exp.Cast, value: Value) -> Value:
+    """Reads a cast to a date, or a cast that keeps every value."""
+    target = node.to.this.name
+    if target == "DATE":
+        return day_part(value)
+    if target in ("TIMESTAMP", "TIMESTAMPNTZ", "DATETIME") and not node.to.expressions:
+        return expect(value, "date", "timestamp")
+    value = as_number(value)
+    decimals = {"INT": 0, "BIGINT": 0, "SMALLINT": 0, "DOUBLE": 18, "FLOAT": 18, "DECIMAL": 3}.get(target, -1)
+    if target == "DECIMAL" and (sizes := [size.name for size in node.to.expressions]):
+        decimals = int(sizes[1]) if len(sizes) == 2 and sizes[1].isdecimal() else 0
+    if kind_of(value) != "number" or (18 if isinstance(value, Quotient) else decimals_of(value)) > decimals:
+        raise unsupported(node, "Remove the cast. To round down, use `floor(x)`.")
+    return value
+
+
+def as_number(value: Value) -> Value:
+    """Converts TRUE and FALSE to 1 and 0."""
+    return each_result(value, lambda one: ONE if one == YES else ZERO if one == NO else one)
+
+
+def arithmetic(node: exp.Expr, read: Read) -> Value | None:
+    """Reads a calculation."""
+    match node:
+        case exp.Add() | exp.DateAdd() | exp.Sub():
+            return add(read(node.this), read(node.expression), -1 if isinstance(node, exp.Sub) else 1)
+        case exp.Mul():
+            return calculate("times", read(node.this), read(node.expression))
+        case exp.Neg():
+            return calculate("minus", ZERO, read(node.this))
+        case exp.Div():
+            return divide(read(node.this), read(node.expression))
+        case exp.Floor():
+            return floor(read(node.this))
+        case exp.IntDiv():
+            value = read(node.this)
+            if decimals_of(value) or extent_of(value)[0] < 0 or not node.expression.is_int:
+                raise unsupported(node, "Use `floor(x / 10)`, which also rounds negative numbers and decimals down.")
+            return floor(divide(value, read(node.expression)))
+    return None
+
+
+def conditional(node: exp.Expr, read: Read) -> Value | None:
+    """Reads a function that chooses among values."""
+    match node:
+        case exp.Coalesce():
+            values = alike(*map(read, [node.this, *node.expressions]))
+            return reduce(lambda rest, one: coalesce(one, rest), reversed(values))
+        case exp.Nullif():
+            value = read(node.this)
+            return choice(negated(compare("=", value, read(node.expression))), value)
+        case exp.Abs():
+            value = read(node.this)
+            return choice(compare("<", value, ZERO), calculate("minus", ZERO, value), value)
+        case exp.Least() | exp.Greatest():
+            operator = "<" if isinstance(node, exp.Least) else ">"
+            values = alike(*map(read, [node.this, *node.expressions]))
+            return reduce(
+                lambda one, other: choice(any_of(compare(operator, one, other), missing(other)), one, other), values
+            )
+    return None
+
+
+def date_function(node: exp.Expr, read: Read) -> Value | None:
+    """Reads a function of dates."""
+    match node:
+        case exp.Date() if node.this:
+            return day_part(read(node.this))
+        case exp.TimestampTrunc() | exp.DateTrunc():
+            return truncate(period_of(node), read(node.this))
+        case exp.DateDiff():
+            if not node.args.get("date_part_boundary"):
+                raise RefusedError("The unit must be quoted text.", "Write `date_diff('day', a, b)`.")
+            return periods_between(period_of(node), read(node.expression), read(node.this))
+        case exp.TimeToStr():
+            pattern = node.args["format"]
+            if not pattern.is_string or pattern.name not in FORMATS:
+                raise unsupported(node, "Use the format '%Y-%m', or `date_trunc('month', day)`.")
+            period = FORMATS[pattern.name]
+            return Truncated(untruncated(period, day_part(read(node.this))), period, is_text=True)
+        case exp.Extract():
+            return extract(unit_of(node.this), node.expression, read)
+        case exp.Anonymous() if node.name.lower() == "age":
+            raise unsupported(node, "For the age in completed years, write `year(age(day, born))`.")
+        case exp.Anonymous():
+            return extract(unit_of(node.expressions[0]), node.expressions[1], read)
+    return extract(node.key, node.this, read) if node.key in PARTS else None
+
+
+def extract(name: str, argument: exp.Expr, read: Read) -> Value:
+    """Reads a part of a date, or the years of an age."""
+    argument = bare(argument)
+    if name == "year" and isinstance(argument, exp.Anonymous) and argument.name.lower() == "age":
+        day, born = map(read, argument.expressions)
+        age = span("years", expect(born, "date"), day_part(day))
+        if extent_of(age)[0] < 0:
+            # The time of day matters only if the age is negative.
+            expect(day, "date")
+        return age
+    if name not in PARTS:
+        way_out = "Use year, quarter, month, isodow, dow or hour, or else `date_trunc` or `date_diff('day', a, b)`."
+        raise RefusedError("This part of a date is not supported.", way_out)
+    part, results = PARTS[name]
+    value = date_part(part, read(argument))
+    return looked_up(value, results) if results else value
+
+
+def unit_of(node: exp.Expr | None) -> str:
+    """Returns a constant unit of time in the singular."""
+    return node.name.lower().removesuffix("s") if isinstance(node, (exp.Var, exp.Literal)) else ""
+
+
+def period_of(node: exp.Expr) -> Period:
+    """Returns the unit of `date_trunc` or `date_diff`."""
+    for period in PERIODS:
+        if period == unit_of(node.args.get("unit")):
+            return period
+    raise unsupported(node, "Use the unit 'day', 'week', 'month', 'quarter' or 'year'.")
+
+
+def text_function(node: exp.Expr, read: Read) -> Value | None:
+    """Reads a function of text."""
+    match node:
+        case exp.Lower() | exp.Upper():
+            return rename(read(node.this), str.lower if isinstance(node, exp.Lower) else str.upper)
+        case exp.Left() | exp.Substring():
+            limits = [node.args.get("start") or exp.Literal.number(1), node.args.get("length") or node.expression]
+            if not all(isinstance(one, exp.Literal) and one.is_int and int(one.name) > 0 for one in limits):
+                raise unsupported(node, "Use a positive start and length, as in `substring(code, 1, 3)`.")
+            start, length = (int(one.name) for one in limits)
+            return rename(read(node.this), lambda text: text[start - 1 :][:length])
+    return None

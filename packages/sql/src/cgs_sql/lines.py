@@ -1,0 +1,168 @@
+"""Writes an analysis as lines of the query language."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from sqlglot import exp
+
+from .analysis import Analysis, Output
+from .axes import axis_of
+from .bounds import Bounds
+from .logic import NONE, SOME, alternatives, conjuncts, consequences, rows_tested
+from .measures import Measure
+from .model import TRUE, ZERO, Cell, Condition, Count, Node, Pick, Row, Rows, constants_of, decimals_of, extent_of
+from .phrases import Phrases, numeral, quotation
+from .refusal import at
+from .subsets import Subsets
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+
+@dataclass(frozen=True)
+class Line:
+    """A line of the translation, and the part of the SQL from which it comes."""
+
+    text: str
+    node: exp.Expr | None
+
+
+def lines_of(analysis: Analysis, bounds: Bounds, units: Mapping[str, str]) -> list[Line]:
+    """Returns the translation. A first pass finds the sets of rows that need names."""
+    used: dict[Rows, None] = {}
+
+    def record(rows: Rows) -> str:
+        if rows not in used:
+            used[rows] = None
+            for part in conjuncts(rows.condition):
+                with at(draft.origin(part)):
+                    draft.phrases.condition(part)
+        return rows.row.name
+
+    context = analysis.context
+    draft = Writer(analysis, Phrases(record, context.origins, {}), Bounds({}), units)
+    list(draft.lines())
+    subsets = Subsets(
+        used, [one.rows for one in analysis.groups if one.rows], required_rows(analysis.population), context.tables
+    )
+    phrases = Phrases(subsets.names.__getitem__, context.origins, {})
+    writer = Writer(analysis, phrases, bounds, units)
+    people, *rest = writer.lines()
+    definitions, restrictions = (
+        [Line(text, writer.origin(condition)) for text, condition in part]
+        for part in (subsets.definitions(phrases), subsets.restrictions(phrases))
+    )
+    values = [Line(f"let {name} be {text}", None) for text, name in phrases.definitions.items()]
+    return [*definitions, *values, people, *restrictions, *rest]
+
+
+def required_rows(population: Condition) -> list[Rows]:
+    """Returns the sets in which every counted person has a row."""
+    parts = [*conjuncts(population), *consequences(population)]
+    return list(dict.fromkeys(rows for part in parts if (rows := rows_tested(part, SOME))))
+
+
+@dataclass(frozen=True)
+class Writer:
+    """Writes the lines about people, groups and measures."""
+
+    analysis: Analysis
+    phrases: Phrases
+    bounds: Bounds
+    units: Mapping[str, str]
+
+    def lines(self) -> Iterator[Line]:
+        """Yields the lines, starting with `people in`."""
+        yield from self._population()
+        limited = [group for group in self.analysis.groups if group.rows][-1:]
+        for group in self.analysis.groups:
+            with at(group.output.node):
+                axis = axis_of(group.value)
+                words = (
+                    f"each {self.phrases.of(group.rows).subject(axis.value)}"
+                    if group.rows
+                    else self.phrases.subject(axis.value)
+                )
+                limit = f", up to {self.bounds.groups()}" if group in limited else ""
+                yield self._labelled(f"by {words}{axis.scale}{limit}", group.output)
+        for output, measure in self.analysis.measures:
+            with at(output.node):
+                yield self._labelled(self._measure(output, measure), output)
+
+    def origin(self, condition: Condition) -> exp.Expr | None:
+        """Returns where the SQL states a condition, or else where it first tests one of the condition's columns."""
+        origins = self.analysis.context.origins
+        if condition in origins and condition != TRUE:
+            return origins[condition]
+        for cell in (part for part in condition.walk() if isinstance(part, Cell)):
+            for known, node in origins.items():
+                cells = ((one.row.name, one.column) for one in known.walk() if isinstance(one, Cell))
+                if isinstance(known, Condition) and (cell.row.name, cell.column) in cells:
+                    return node
+        return self.analysis.select.args.get("from_")
+
+    def _population(self) -> Iterator[Line]:
+        population = self.analysis.population
+        rest = [part for part in conjuncts(population) if not rows_tested(part, SOME)]
+        if required := required_rows(population):
+            names = [
+                self.phrases.name(rows)
+                for rows in sorted(required, key=lambda one: list(self.analysis.context.read).index(one.row.name))
+            ]
+            for part in list(rest):
+                rows = rows_tested(part, NONE)
+                if rows and not any(
+                    rows.row.name in tables_in(other) for other in rest if not rows_tested(other, NONE)
+                ):
+                    names.append(f"not {self.phrases.name(rows)}")
+                    rest.remove(part)
+            people = " and ".join(names)
+        else:
+            # The SQL counts nobody who is in none of its tables, so any wider list will do.
+            listed = [rows for part in alternatives(population) if (rows := rows_tested(part, SOME))]
+            if len(listed) == len(alternatives(population)):
+                rest = []
+            else:
+                listed = [Rows(Row(name, 0, table)) for name, table in self.analysis.context.read.items()]
+            people = " or ".join(map(self.phrases.name, listed))
+        yield Line(f"people in {people}", self.analysis.select.args.get("from_"))
+        for part in rest:
+            with at(self.origin(part)):
+                yield Line(f"with {self.phrases.condition(part)}", self.origin(part))
+
+    def _measure(self, output: Output, measure: Measure) -> str:
+        value, label = measure.value, output.label or output.name
+        if people := measure.people:
+            return "count people" if people == TRUE else f"count people with {self.phrases.condition(people)}"
+        if measure.kind != "mean" and isinstance(value, Count) and not value.distinct:
+            return f"count {self.phrases.name(value.rows)} up to {self.bounds.rows(output.name, label)}"
+        if measure.kind == "count":
+            return f"sum {self.phrases.subject(value)} 0 to {self.bounds.rows(output.name, label)}"
+        words = (self.phrases.of(measure.rows) if measure.rows else self.phrases).subject(value)
+        if constants := [one.number for one in constants_of(value)]:
+            ends = constants if len(constants) > 1 else sorted([*constants, ZERO.number])
+            limits = f"{numeral(ends[0])} to {numeral(ends[-1])}"
+        else:
+            is_total = isinstance(value, Pick) and value.how in ("total", "sum")
+            least, most = extent_of(value.value if isinstance(value, Pick) else value)
+            known = f"A single value can be {numeral(least)} to {numeral(most)}." if math.isfinite(most - least) else ""
+            what = "one row's value" if measure.rows else "one person's total" if is_total else "one person's value"
+            limits = self.bounds.range(output.name, f"{label}: range of {what}", decimals_of(value), known)
+        if measure.rows:
+            return f"mean each {words} {limits}, up to {self.bounds.rows(f'{output.name}.rows', label)}"
+        return f"{measure.kind} {words} {limits}"
+
+    def _labelled(self, text: str, output: Output) -> Line:
+        if output.label:
+            text += f" as {quotation(output.label)}"
+        if unit := self.units.get(output.name, "").strip():
+            text += f" in {quotation(unit)}"
+        return Line(text, output.node)
+
+
+def tables_in(node: Node) -> set[str]:
+    """Returns the tables that something reads."""
+    return {part.row.name for part in node.walk() if isinstance(part, Rows)}

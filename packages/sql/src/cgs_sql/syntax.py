@@ -1,0 +1,167 @@
+"""Parses SQL, and checks every node and argument against a list, so that no clause is ignored."""
+
+from __future__ import annotations
+
+import sqlglot
+from answers.words import shown
+from sqlglot import exp
+
+from .refusal import RefusedError
+
+MOST_CHARACTERS = 65_536
+EXAMPLE = "Write one query, such as `SELECT ward, COUNT(DISTINCT person) FROM patients GROUP BY ward`."
+
+ARGUMENTS = {
+    kind: frozenset(arguments.split())
+    for kinds, arguments in {
+        "select": "with_ distinct expressions from_ joins where group having qualify order",
+        "union intersect except": "this expression distinct",
+        "with distinct": "expressions",
+        "cte table subquery alias": "this alias",
+        "join": "this side kind on using",
+        "group": "expressions all",
+        "order": "expressions",
+        "ordered": "this desc nulls_first",
+        "window": "this partition_by order over",
+        "column": "this table",
+        "identifier": "this quoted",
+        "literal": "this is_string",
+        "star null rownumber": "",
+        "from where having qualify tablealias paren var boolean placeholder datatypeparam not exists neg": "this",
+        "sum avg min max countif logicalor logicaland floor abs lower upper": "this",
+        "date year quarter month dayofweekiso hour dayname monthname": "this",
+        "and or eq neq lt lte gt gte nullsafeeq nullsafeneq is add sub mul div intdiv": "this expression",
+        "filter nullif extract dateadd argmin argmax left startswith": "this expression",
+        "like ilike": "this expression negate",
+        "between": "this low high",
+        "in": "this expressions query",
+        "case": "this ifs default",
+        "if": "this true false",
+        "coalesce datatype anonymous": "this expressions",
+        "least greatest": "this expressions ignore_nulls",
+        "count": "this big_int",
+        "round": "this decimals",
+        "substring": "this start length",
+        "cast": "this to",
+        "interval timestamptrunc": "this unit",
+        "datetrunc": "this unit input_type_preserved",
+        "datediff": "this expression unit date_part_boundary",
+        "dayofweek": "this zero_based",
+        "timetostr": "this format",
+    }.items()
+    for kind in kinds.split()
+}
+"""The arguments that each kind of sqlglot node can have. The module that reads a node handles all of them."""
+OTHER_FUNCTIONS = {"date_part": 2, "datepart": 2, "age": 2}
+"""The functions for which sqlglot has no node, with their numbers of arguments."""
+
+ALTERNATIVES = {
+    kind: way_out
+    for kinds, way_out in {
+        "limit offset fetch": "Remove it, since an answer lists all groups. To choose a row, use `arg_max(x, day)`.",
+        "rollup cube groupingsets": "List the groups in a plain GROUP BY. The answer includes the total.",
+        "median percentilecont percentiledisc quantile approxquantile withingroup": (
+            "Group by bands, as in `floor(x / 10) * 10`, and add the line `quantiles 25 50 75` to the translation."
+        ),
+        "stddev stddevpop stddevsamp variance variancepop": "Select `AVG(x)` and `AVG(x * x)` to derive it.",
+        "currentdate currenttimestamp now today": "Use a fixed date, such as `DATE '2025-01-31'`.",
+        "lag lead": (
+            "Use a subquery, as in `(SELECT MAX(b.day) FROM stays b WHERE b.person = a.person AND b.day < a.day)`."
+        ),
+        "first last firstvalue lastvalue anyvalue on": "Use `arg_min(x, day)` or `arg_max(x, day)` for each person.",
+        "rank denserank": "Use `ROW_NUMBER() OVER (PARTITION BY person ORDER BY day)`.",
+        "ntile ceil mod": "Define bands with CASE or `floor(x / 10) * 10`.",
+        "approxdistinct": "Use `COUNT(DISTINCT person)`.",
+        "dpipe concat": "Group by each value separately, or name the classes with CASE.",
+        "regexplike regexpfullmatch similarto escape contains": "Use a plain LIKE, or list the values with IN.",
+        "dateadd date_sub datesub": "Use `day + INTERVAL 30 DAY`, `date_diff('day', a, b)` or `year(age(day, born))`.",
+        "week weekofyear day dayofmonth": "Use `date_trunc('week', day)` or `date_trunc('day', day)`.",
+        "db catalog": "Write the table's name without a schema.",
+        "method": "Write `JOIN … USING (person)`. For the nearest row, use `arg_max` in a subquery with a date window.",
+        "columns": "Name the columns with AS in the subquery.",
+        "values": "List the values with IN, or map them with CASE.",
+    }.items()
+    for kind in kinds.split()
+}
+GENERAL = "Use columns, constants, CASE, `+`, `-`, `*` and date functions within COUNT, SUM, AVG, WHERE and GROUP BY."
+
+
+def parse(sql: str) -> exp.Select:
+    """Returns the only statement, which must be a SELECT that consists of listed nodes."""
+    if len(sql) > MOST_CHARACTERS:
+        raise RefusedError(f"The SQL has more than {MOST_CHARACTERS} characters.", "Shorten the query.")
+    for offset, sign in enumerate(sql):
+        if sign == "\0" or "\ud800" <= sign <= "\udfff":
+            raise RefusedError(f"The SQL contains the invalid character {sign!r}.", "Remove it.", offset)
+    try:
+        parsed = sqlglot.parse(sql, read="duckdb")
+    except sqlglot.ParseError as why:
+        raise syntax_error(sql, why) from None
+    except sqlglot.TokenError:
+        text = "The SQL has a quotation or a comment that does not end."
+        raise RefusedError(text, "Add the closing characters.", max(0, *map(sql.rfind, ("'", '"', "/*")))) from None
+    statements = [one for one in parsed if one and not isinstance(one, exp.Semicolon)]
+    if len(statements) != 1 or not isinstance(statements[0], exp.Select):
+        raise RefusedError("The SQL must be a single SELECT.", EXAMPLE, statements[-1] if statements else None)
+    for node in statements[0].dfs():
+        check(node)
+    return statements[0]
+
+
+def syntax_error(sql: str, error: sqlglot.ParseError) -> RefusedError:
+    """Restates an error of sqlglot, whose column is the end of the token."""
+    first = error.errors[0] if error.errors else {}
+    token = first.get("highlight") or ""
+    start = sum(len(line) + 1 for line in sql.split("\n")[: (first.get("line") or 1) - 1])
+    way_out = "Check the commas, parentheses and function arguments. The dialect is DuckDB's."
+    offset = start + max((first.get("col") or 0) - len(token), 0)
+    return RefusedError(f"The SQL has a syntax error near {shown(token)}.", way_out, offset)
+
+
+def check(node: exp.Expr) -> None:
+    """Refuses a node that is not listed, or that has an argument that is not listed."""
+    if node.key not in ARGUMENTS:
+        raise unsupported(node)
+    if isinstance(node, exp.Anonymous) and OTHER_FUNCTIONS.get(node.name.lower()) != len(node.expressions):
+        raise unsupported(node)
+    for name, argument in node.args.items():
+        if argument and name not in ARGUMENTS[node.key]:
+            part = argument[0] if isinstance(argument, list) else argument
+            text = f"The {name.strip('_').replace('_', ' ').upper()} part of {quoted(node)} is not supported."
+            if isinstance(node, exp.Select) and isinstance(part, exp.Expr):
+                text = f"{quoted(part)} is not supported."
+            way_out = ALTERNATIVES.get(name, "Remove that part.")
+            raise RefusedError(text, way_out, part if isinstance(part, exp.Expr) else node)
+
+
+def unsupported(node: exp.Expr, way_out: str | None = None) -> RefusedError:
+    """Returns the refusal of a node that is outside the subset, at least where it stands."""
+    name = node.name.lower() if isinstance(node, exp.Anonymous) else node.key
+    text = f"{quoted(node)} is not supported{' here' if name in ARGUMENTS else ''}."
+    return RefusedError(text, way_out or ALTERNATIVES.get(name, GENERAL), node)
+
+
+def quoted(node: exp.Expr) -> str:
+    """Returns the beginning of a node's SQL, for a message."""
+    return shown(node.sql("duckdb", comments=False).strip())
+
+
+def bare(node: exp.Expr) -> exp.Expr:
+    """Returns an expression without its alias and outer parentheses."""
+    while isinstance(node, (exp.Paren, exp.Alias)):
+        node = node.this
+    return node
+
+
+def and_operands(node: exp.Expr | None) -> list[exp.Expr]:
+    """Splits a condition at AND."""
+    if node is None:
+        return []
+    node = bare(node)
+    return [*and_operands(node.this), *and_operands(node.expression)] if isinstance(node, exp.And) else [node]
+
+
+def clause(select: exp.Expr, name: str) -> exp.Expr | None:
+    """Returns the content of a clause such as WHERE."""
+    found: exp.Expr | None = select.args[name].this if select.args.get(name) else None
+    return found

@@ -1,0 +1,80 @@
+"""The steps from SQL to a checked translation."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from answers import words
+from answers.people_2 import language
+from answers.tables import Table
+
+from .analysis import analyse
+from .bounds import Bounds
+from .expressions import Context
+from .lines import lines_of
+from .model import Parameter
+from .refusal import RefusedError, too_complex
+from .syntax import parse
+from .verification import verify
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from answers.people_2.plan import Plan
+
+    from .lines import Line
+
+LANGUAGE = "people_3"
+
+
+class Translation:
+    """SQL that both the translator and the engine accept, but that has not been compared with DuckDB."""
+
+    def __init__(self, sql: str, tables: Mapping[str, Table], definitions: Mapping[str, Any]) -> None:
+        """Reads SQL, given the definitions of its parameters. Raises `RefusedError`."""
+        parameters = {
+            name: Parameter(name, tuple(map(str, one.get("choices") or (one["least"], one["most"]))))
+            for name, one in definitions.items()
+            if words.PLACE.fullmatch(f"${name}")
+        }
+        self.values = {name: parameter.examples[0] for name, parameter in parameters.items()}
+        self.analysis = analyse(parse(sql), Context(tables, parameters))
+        self.uncut = self.plan(lines_of(self.analysis, Bounds({}), {}))
+
+    def plan(self, lines: list[Line]) -> Plan:
+        """Has the engine read the lines, and moves its refusal to the place in the SQL."""
+        try:
+            return language.parse(text_of(lines), self.values, self.analysis.context.tables, LANGUAGE)
+        except words.RefusedError as why:
+            line = lines[min(why.line, len(lines)) - 1]
+            text = f"{why.text} This part is translated as {words.shown(line.text)}."
+            raise RefusedError(text, why.way_out, line.node) from None
+
+
+def text_of(lines: list[Line]) -> str:
+    """Returns the text of an analysis."""
+    return "\n".join(line.text for line in lines)
+
+
+def respond(request: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the translation of `{tables, sql, bounds, units, parameters}`, or a refusal."""
+    tables = {name: Table.of(name, description) for name, description in request["tables"].items()}
+    sql = request["sql"].removeprefix("\ufeff").replace("\r\n", "\n")
+    bounds = Bounds(request.get("bounds") or {})
+    try:
+        translation = Translation(sql, tables, request.get("parameters") or {})
+        analysis = translation.analysis
+        lines = lines_of(analysis, bounds, request.get("units") or {})
+        translation.plan(lines)
+        if bounds.is_complete:
+            verify(sql, analysis, translation.uncut, translation.values)
+    except RefusedError as why:
+        return why.as_response(sql)
+    except RecursionError:
+        return too_complex().as_response(sql)
+    return {
+        "text": text_of(lines) if bounds.is_complete else None,
+        "bounds": bounds.needed,
+        "columns": [output.name for output, _ in analysis.measures],
+        "notes": list(dict.fromkeys(analysis.context.notes)),
+    }

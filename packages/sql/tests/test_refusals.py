@@ -1,0 +1,75 @@
+"""Refused queries. `^` marks where each refusal must point."""
+
+from __future__ import annotations
+
+import pytest
+from sample_tables import DESCRIPTIONS
+
+from cgs_sql.translation import respond
+
+COUNT = "SELECT COUNT(*) FROM"
+WARDS = "SELECT ward, COUNT(*) AS n FROM patients GROUP BY ward"
+EXPOSED = f"{COUNT} sales s WHERE EXISTS (SELECT 1 FROM ^ads a WHERE"
+REFUSALS = {
+    "^": "single SELECT",
+    "DROP TABLE ^patients": "single SELECT",
+    f"{COUNT} patients; ^SELECT 1": "single SELECT",
+    f"{COUNT} patients\nWHERE ward = ^'eyes": "does not end",
+    f"{COUNT} patients\nWHERE age > 1 ^ward": "syntax error",
+    "SELECT ^* FROM patients": "cannot list rows",
+    "SELECT ^person, COUNT(*) FROM claims GROUP BY 1": "cannot list people",
+    "SELECT ^MAX(age) FROM patients": "bands",
+    "SELECT ^median(age) FROM patients": "quantiles",
+    "SELECT ^SUM(DISTINCT age) FROM patients": "only in COUNT",
+    "SELECT ^COUNT(DISTINCT kind) FROM claims": "GROUP BY person",
+    "SELECT ^SUM(price) / SUM(quantity) FROM sales": "column of its own",
+    "SELECT ^SUM(amount) FROM claims JOIN stays USING (person)": "multiplies rows",
+    "SELECT ^COUNT(*) FROM claims LEFT JOIN stays USING (person)": "multiplies rows",
+    "SELECT ^AVG(age) FROM patients JOIN claims USING (person)": "repeats this value",
+    f"{WARDS}\n^LIMIT 3": "lists all groups",
+    f"{WARDS} ^HAVING COUNT(*) > 9": "smallest group",
+    f"{WARDS} ORDER BY ^n DESC": "only by its groups",
+    f"{WARDS}, ^age": "not selected",
+    f"{COUNT} patients GROUP BY ^ROLLUP (ward)": "plain GROUP BY",
+    f"{COUNT} patients USING SAMPLE ^10": "not supported",
+    f"{COUNT} ^main.patients": "without a schema",
+    f"{COUNT} ^read_csv('a.csv')": "not supported",
+    f"{COUNT} ^patient": "Use one of patients",
+    f"{COUNT} patients WHERE ^wadr = 'eyes'": "patients.ward",
+    f"{COUNT} patients WHERE ward = ^'Eyes'": "heart, eyes",
+    f"{COUNT} patients WHERE ^email = 'a@mail.example'": "type person",
+    f"{COUNT} patients ^WHERE age = NULL": "IS NULL",
+    f"{COUNT} patients WHERE ^age = $age": "not defined",
+    f"{COUNT} patients\nWHERE ward = 'eyes'\n  AND ^age = 200": "only has values",
+    f"{COUNT} patients, ^deaths": "not joined on the person",
+    f"{COUNT} patients p JOIN ^deaths d ON p.person = d.person OR age > 5": "not joined on the person",
+    f"{COUNT} patients FULL ^JOIN deaths USING (person)": "UNION",
+    f"{COUNT} patients p WHERE person IN (SELECT p.person FROM ^claims)": "not joined on the person",
+    f"{COUNT} patients WHERE age > (SELECT AVG(age) FROM ^patients)": "not joined on the person",
+    f"{COUNT} (SELECT kind FROM claims ^GROUP BY kind)": "different people",
+    f"{COUNT} (SELECT c.person FROM patients LEFT JOIN claims c USING (person) ^GROUP BY 1)": "can be NULL",
+    f"{COUNT} (SELECT ^row_number() OVER (PARTITION BY person ORDER BY stop) FROM stays)": "Order by start",
+    f"{COUNT} sales WHERE ^sold BETWEEN '2025-01-01' AND '2025-01-31'": "midnight",
+    f"{EXPOSED} person = person)": "not joined on the person",
+    f"{EXPOSED} a.person = s.person AND sold BETWEEN seen AND seen + INTERVAL 7 DAY)": "date_diff",
+    f"{EXPOSED} a.person = s.person AND clicks = quantity)": "window of days",
+    f"{COUNT} (SELECT person, kind FROM ^claims GROUP BY ALL HAVING COUNT(*) > 1)": "same values",
+    f"WITH ^a AS (SELECT 1) {COUNT} patients": "not used",
+    f"^{COUNT} patients WHERE {' AND '.join(['age > 1'] * 2000)}": "too complex",
+}
+
+
+@pytest.mark.parametrize("marked", REFUSALS, ids=range(len(REFUSALS)))
+def test_refusal_has_position_and_alternative(marked: str) -> None:
+    refusal = respond({"tables": DESCRIPTIONS, "sql": marked.replace("^", "")})["refused"]
+    assert refusal["wayOut"]
+    assert REFUSALS[marked] in f"{refusal['text']} {refusal['wayOut']}"
+    lines = marked[: marked.index("^") + 1].split("\n")
+    assert (refusal["line"], refusal["column"]) == (len(lines), len(lines[-1]))
+
+
+@pytest.mark.parametrize("body", ["SELECT a + a AS a FROM t{0}", "SELECT x.* FROM t{0} x JOIN t{0} y USING (person)"])
+def test_query_that_doubles_with_each_cte_is_refused(body: str) -> None:
+    ctes = "".join(f", t{n + 1} AS ({body.format(n)})" for n in range(16))
+    sql = f"WITH t0 AS (SELECT person, age AS a FROM patients){ctes} SELECT SUM(a) FROM t16"
+    assert "too complex" in respond({"tables": DESCRIPTIONS, "sql": sql})["refused"]["text"]

@@ -1,0 +1,113 @@
+"""Accepted queries, their bounds and their text."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+from sample_tables import DESCRIPTIONS, TABLES
+
+from cgs_sql import translation, verification
+from cgs_sql.refusal import RefusedError
+from cgs_sql.translation import Translation, respond
+
+PACKAGES = Path(__file__).parents[2]
+QUESTIONS = Path(__file__).with_name("questions.sql").read_text().split("\n\n")
+
+
+def response(sql: str, **fields: Any) -> dict[str, Any]:
+    return respond({"tables": DESCRIPTIONS, "sql": sql, **fields})
+
+
+@pytest.mark.parametrize("sql", QUESTIONS, ids=lambda sql: sql.splitlines()[0][3:])
+def test_common_questions_equal_duckdb(sql: str) -> None:
+    translated = Translation(sql, TABLES, {})
+    assert any(record[-1] for record in verification.verify(sql, translated.analysis, translated.uncut, {}))
+
+
+def test_program_prints_the_translation_in_the_manual() -> None:
+    page = (PACKAGES.parent / "docs/reference/sql.md").read_text()
+    sql, text, last_touch = re.findall(r"```\w*\n(.*?)\n```", page, re.DOTALL)
+    request = json.dumps({"tables": DESCRIPTIONS, "sql": sql, "bounds": {"cost": "0..20000"}})
+    settings = {**os.environ, "PYTHONPATH": f"{PACKAGES}/sql/src:{PACKAGES}/answers/src"}
+    printed = subprocess.check_output([sys.executable, "-m", "cgs_sql"], input=request, env=settings, text=True)
+    assert json.loads(printed)["text"] == text
+    assert any(last_touch in question for question in QUESTIONS)
+
+
+def test_bounds_are_requested_and_never_guessed() -> None:
+    sql = "SELECT kind, COUNT(*) AS n, SUM(amount), AVG(amount) AS mean_cost FROM claims GROUP BY kind"
+    bounds = {"groups": "2", "n": "9", "sum_amount": "0..900", "mean_cost": "0..99.50", "mean_cost.rows": "4"}
+    for name in bounds:
+        found = response(sql, bounds={**bounds, name: ""})
+        assert found["text"] is None
+        assert {bound["name"]: bound["value"] for bound in found["bounds"]} == {**bounds, name: None}
+        for wrong in ("0", "5..1", "1\nby claims.day", "0..1 as x"):
+            assert name in response(sql, bounds={**bounds, name: wrong})["refused"]["text"]
+    assert response(sql, bounds=bounds, units={"sum_amount": "EUR"})["text"].splitlines() == [
+        "people in claims",
+        "by each claims.kind, up to 2",
+        'count claims up to 9 as "N"',
+        'sum total claims.amount 0 to 900 in "EUR"',
+        'mean each claims.amount 0 to 99.50, up to 4 as "Mean cost"',
+    ]
+
+
+def test_parameters_stay_open_and_must_be_constants() -> None:
+    sql = "SELECT COUNT(*) FROM patients WHERE (ward = $ward OR age >= $age) AND born < $day"
+    parameters = {
+        "ward": {"choices": ['not "old" (or $new)', "eyes"]},
+        "age": {"least": 50, "most": 90},
+        "day": {"least": "2010-01-01", "most": "2020-01-01"},
+    }
+    assert "with (patients.ward $ward) or (patients.age $age or more)" in response(sql, parameters=parameters)["text"]
+    for name, choices in {"ward": ["eyes", "not eyes"], "age": ["1", "1 or 2"]}.items():
+        assert choices[1] in response(sql, parameters={**parameters, name: {"choices": choices}})["refused"]["text"]
+
+
+@pytest.mark.parametrize("text", ['a" in "b', "a) or ($b", "a, up to 9", "a\nby patients.ward", "a\u2028b", "a\u202eb"])
+def test_text_from_the_sql_stays_text(text: str) -> None:
+    name = '"' + text.replace('"', '""') + '"'
+    cte = f"WITH {name} AS (SELECT * FROM claims WHERE amount > 5) SELECT COUNT(*) FROM patients ANTI JOIN {name}"
+    assert "selected_claims" in Translation(f"{cte} USING (person)", TABLES, {}).uncut.query.sources
+    alias = f"SELECT ward AS {name}, COUNT(*) FROM patients GROUP BY 1"
+    literal = f"SELECT if(age > 5, '{text}', 'b'), COUNT(*) FROM patients GROUP BY 1"
+    if text.isprintable():
+        assert Translation(alias, TABLES, {}).uncut.groupings[0].label == text
+        assert Translation(literal, TABLES, {}).uncut.groupings[0].labels == (text, "b")
+    else:
+        unit = response("SELECT COUNT(*) AS n FROM patients", units={"n": text})
+        assert all(one["refused"]["text"].isprintable() for one in (response(alias), response(literal), unit))
+
+
+@pytest.mark.parametrize(("right", "wrong"), [("or more", "or less"), ("250", "250.01"), ("first", "last")])
+def test_wrong_translation_is_not_returned(right: str, wrong: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    text_of = translation.text_of
+    monkeypatch.setattr(translation, "text_of", lambda lines: text_of(lines).replace(right, wrong))
+    first = "SELECT person, arg_min(item, sold) AS item FROM sales WHERE price >= 250 GROUP BY 1"
+    assert "different result" in response(f"SELECT item, COUNT(*) FROM ({first}) GROUP BY 1")["refused"]["text"]
+
+
+def test_comparison_reads_no_file_and_ends(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "a.csv").write_text("a\n1\n")
+    with pytest.raises(RefusedError, match="disabled"):
+        verification.run_sql(f"SELECT * FROM read_csv('{tmp_path}/a.csv')", {}, {}, {})
+    monkeypatch.setattr(verification, "SECONDS", 0)
+    with pytest.raises(RefusedError, match="too complex"):
+        verification.run_sql("SELECT sum(hash(range)) FROM range(1000000000000)", {}, {}, {})
+
+
+def test_clean_rooms_contain_no_translator() -> None:
+    """An image consists of the SDK, one of the other two packages, and that package's requirements."""
+    for package in ("python", "answers", "jobs"):
+        patterns = ("requirements*.txt", "pyproject.toml", "src/**/*.py")
+        files = [file for pattern in patterns for file in (PACKAGES / package).glob(pattern)]
+        assert files
+        assert not [file for file in files if "sqlglot" in file.read_text()]
+    assert not [file for file in (PACKAGES / "answers/src").rglob("*.py") if "cgs_sql" in file.read_text()]
