@@ -26,7 +26,8 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or REPOSITORY / "target") / "pa
 CGS = Path(os.environ.get("CGS_BIN") or TARGET.parent / "debug/cgs")
 BWRAP = Path(os.environ.get("CGS_BWRAP") or "/usr/bin/bwrap")
 JOB_LIBRARIES = re.findall(r"^\S+==\S+", (REPOSITORY / "packages/jobs/requirements.txt").read_text(), re.MULTILINE)
-SCIENCE = (*JOB_LIBRARIES, "opendp==0.16.0", "fsspec==2026.9.0", "pytest==9.2.0")
+SQL_LIBRARIES = re.findall(r"^\S+==\S+", (REPOSITORY / "packages/sql/requirements.txt").read_text(), re.MULTILINE)
+SCIENCE = (*JOB_LIBRARIES, *SQL_LIBRARIES, "opendp==0.16.0", "fsspec==2026.9.0", "pytest==9.2.0")
 DATA_HOME = TARGET.parent / "data"
 STANDARD_IMPORTS = """
 import duckdb, pandas, pyarrow.parquet, sklearn.ensemble, sklearn.linear_model, sklearn.metrics, statsmodels.formula.api

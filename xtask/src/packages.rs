@@ -17,7 +17,7 @@ const RERUN_COMMAND: &str = "cargo xtask lint";
 const REFERENCE_SCRIPT: &str = "packages/reference.py";
 
 /// The mypy runs, as (working directory, arguments, directory of additional modules to import).
-const MYPY_TARGETS: [(&str, &[&str], &str); 12] = [
+const MYPY_TARGETS: [(&str, &[&str], &str); 13] = [
     ("packages/python", &["src"], ""),
     // Ignore missing imports, because the dependencies of the query engine and the examples are not installed in this
     // environment.
@@ -25,6 +25,11 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 12] = [
         "packages/answers",
         &["--ignore-missing-imports", "src", "tests"],
         "packages/python/src",
+    ),
+    (
+        "packages/sql",
+        &["--ignore-missing-imports", "src", "tests"],
+        "packages/answers/src",
     ),
     (
         "packages/jobs",

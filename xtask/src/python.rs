@@ -77,11 +77,14 @@ pub(crate) fn gpu_verifier(variable: &str) -> Result<PathBuf> {
 }
 
 /// Returns the Python interpreter of the virtual environment `name`, which contains pytest and the packages in the
-/// requirements file `list`.
-pub(crate) fn with_requirements(list: &Path, name: &str) -> Result<PathBuf> {
+/// requirements files `lists`.
+pub(crate) fn with_requirements(lists: &[PathBuf], name: &str) -> Result<PathBuf> {
     let directory = target().join(name);
     let python = directory.join("bin/python");
-    let requirements = std::fs::read_to_string(list)?;
+    let requirements = lists
+        .iter()
+        .map(std::fs::read_to_string)
+        .collect::<std::io::Result<String>>()?;
     let packages: Vec<_> = requirements
         .lines()
         .filter_map(|line| line.strip_suffix(" \\"))
@@ -89,7 +92,9 @@ pub(crate) fn with_requirements(list: &Path, name: &str) -> Result<PathBuf> {
         .collect();
     install_once(&directory, &packages.join("\n"), || {
         make_environment(&directory)?;
-        succeed(pip_install(&python).arg("--requirement").arg(list))?;
+        for list in lists {
+            succeed(pip_install(&python).arg("--requirement").arg(list))?;
+        }
         succeed(pip_install(&python).arg("pytest"))
     })?;
     Ok(python)
@@ -109,6 +114,12 @@ pub(crate) fn environment() -> Result<PathBuf> {
         succeed(apart.arg(directory.join("ccf7")))
     })?;
     install_scitt_packages(&python, &directory.join("pyscitt"))?;
+    // mypy checks the SQL translator against the types of its parser.
+    let parser = repository().join("packages/sql/requirements.txt");
+    install_once(&directory.join("sql"), &std::fs::read_to_string(&parser)?, || {
+        std::fs::create_dir_all(directory.join("sql"))?;
+        succeed(pip_install(&python).arg("--requirement").arg(&parser))
+    })?;
     Ok(python)
 }
 

@@ -36,7 +36,10 @@ impl Simulation {
     fn command(&self, binaries: &Settings) -> Result<Command> {
         if self.suite == PYTHON {
             let folder = repository().join("packages").join(self.package);
-            let python = python::with_requirements(&folder.join("requirements.txt"), self.package)?;
+            // Every Python simulation runs the query engine.
+            let engine = repository().join("packages/answers");
+            let lists = [&engine, &folder].map(|package| package.join("requirements.txt"));
+            let python = python::with_requirements(&lists, self.package)?;
             let words = ["pytest", "-q", "-p", "no:cacheprovider", "-k", self.test];
             return Ok(python::tool(&python, &folder, &words));
         }
@@ -222,8 +225,8 @@ const SIMULATIONS: &[Simulation] = &[
     Simulation {
         package: "answers",
         suite: PYTHON,
-        test: "test_people_2_neighbours_are_within_the_sensitivity",
-        length: Length::Seeds(100),
+        test: "test_neighbours_are_within_the_charge_for_every_operation",
+        length: Length::Seeds(30),
     },
     Simulation {
         package: "answers",
@@ -234,8 +237,14 @@ const SIMULATIONS: &[Simulation] = &[
     Simulation {
         package: "answers",
         suite: PYTHON,
-        test: "test_random_analyses_equal_sqlite",
-        length: Length::Seeds(200),
+        test: "test_random_analyses_equal_the_oracle",
+        length: Length::Seeds(100),
+    },
+    Simulation {
+        package: "sql",
+        suite: PYTHON,
+        test: "test_random_accepted_queries_equal_duckdb",
+        length: Length::Seeds(2_000),
     },
 ];
 

@@ -108,6 +108,11 @@ fn query_engine_passes_its_tests_and_tutorial() -> Result<()> {
     test("test_answers.py")
 }
 
+#[test]
+fn sql_translator_passes_its_tests() -> Result<()> {
+    test("test_sql.py")
+}
+
 /// Uses `cgs job` and `cgs result` with `cgs dev --jobs`.
 #[test]
 #[ignore = "needs bubblewrap, a working job sandbox"]

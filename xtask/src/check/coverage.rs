@@ -22,6 +22,7 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("apps/agent/", &["agent::", "agent_server::"]),
     ("apps/audit/", &["audit::"]),
     ("apps/cli/", COMMANDS),
+    ("apps/cli/src/commands/analysis", &["packages::query_engine_"]),
     ("apps/operations/", COMMANDS),
     ("apps/operations/src/consortium/", &["command_line::consortium::"]),
     (
@@ -33,6 +34,8 @@ const END_TO_END: &[(&str, &[&str])] = &[
         &["command_line::recovery::", "command_line::recovery_drill::"],
     ),
     ("apps/toolkit/", COMMANDS),
+    ("apps/toolkit/src/dry_run", &["packages::query_engine_"]),
+    ("apps/toolkit/src/sql_translator.rs", &["packages::query_engine_"]),
     ("apps/web-desk/", &["desk::"]),
     (
         "apps/web-ui/",
@@ -43,6 +46,7 @@ const END_TO_END: &[(&str, &[&str])] = &[
         ],
     ),
     ("apps/workflows/", COMMANDS),
+    ("apps/workflows/src/analyses", &["packages::query_engine_"]),
     ("apps/workflows/src/answers", &["packages::query_engine_"]),
     ("apps/workflows/src/consortium", &["command_line::consortium::"]),
     (
@@ -65,9 +69,13 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("crates/client/src/custody", &["command_line::strict::"]),
     ("crates/client/src/recovery", &["command_line::recovery::"]),
     ("crates/sidecar/", &["command_line::room::"]),
-    ("packages/answers/", &["packages::query_engine_"]),
+    (
+        "packages/answers/",
+        &["packages::query_engine_", "packages::sql_translator_"],
+    ),
     ("packages/jobs/", &["packages::job_runner_"]),
     ("packages/python/", &["packages::in_memory_", "packages::workloads_"]),
+    ("packages/sql/", &["packages::sql_translator_"]),
     (
         "packages/typescript/",
         &["packages::in_memory_", "packages::workloads_"],
