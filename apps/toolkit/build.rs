@@ -6,10 +6,11 @@ use std::{
 };
 
 /// The embedded Python modules, as pairs of source root and module name. Each is listed in `OUT_DIR/MODULE.rs`.
-const MODULES: [(&str, &str); 3] = [
+const MODULES: [(&str, &str); 4] = [
     ("packages/answers/src", "answers"),
     ("packages/jobs/src", "cgs_jobs"),
     ("packages/python/src", "cgs"),
+    ("packages/sql/src", "cgs_sql"),
 ];
 
 fn main() -> io::Result<()> {

@@ -8,13 +8,14 @@
 //! | [`output`], [`time_format`], [`members`] | Tables, progress lines, times and member names |
 //! | [`files`], [`new_file`], [`key_files`] | Input and output files |
 //! | [`child_process`], [`program`], [`address`], [`runtime`] | Local processes and their addresses |
-//! | [`python`], [`query_engine`], [`job_runner`] | The Python workloads that the executable embeds |
-//! | [`job_check`] | The check of a job's code before it is proposed |
+//! | [`python`], [`query_engine`], [`sql_translator`], [`job_runner`] | The Python workloads that the executable embeds |
+//! | [`job_check`], [`dry_run`] | The checks of a job's code and of an analysis before they are proposed |
 //! | [`audit_report`] | The script processes and reports of a ledger audit |
 
 pub mod address;
 pub mod audit_report;
 pub mod child_process;
+pub mod dry_run;
 pub mod error;
 pub mod files;
 pub mod job_check;
@@ -28,5 +29,6 @@ pub mod python;
 pub mod query_engine;
 pub mod reporter;
 pub mod runtime;
+pub mod sql_translator;
 pub mod suggested_commands;
 pub mod time_format;

@@ -2,6 +2,7 @@
 
 pub mod confirmation;
 mod progress;
+mod source_line;
 mod table;
 
 pub use process::output::{Format, Printer};
@@ -11,6 +12,7 @@ use serde::Serialize;
 
 use crate::error::{CliError, Result};
 pub use progress::ProgressLine;
+pub use source_line::point_at;
 pub use table::{Columns, Table, cut};
 
 /// Prints content that is usually redirected to a file. If there is no content in text mode, returns the reason as an

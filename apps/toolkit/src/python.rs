@@ -1,5 +1,6 @@
-//! The Python workloads that are embedded in this binary: the query engine and the job runner.
+//! The Python workloads that are embedded in this binary: the query engine, the SQL translator and the job runner.
 
+mod background;
 mod libraries;
 
 use std::{
@@ -14,6 +15,7 @@ use crate::{
     program,
     reporter::Reporter,
 };
+pub(crate) use background::BackgroundInstallation;
 pub use libraries::{KillOnDrop, Libraries, POLL_INTERVAL, data_folder};
 
 /// Source files, as pairs of relative path and contents.
@@ -56,6 +58,11 @@ impl EmbeddedPackage {
         data_folder(self.module, &sources)
     }
 
+    /// Writes the sources into [`Self::shared_folder`], to be run by `python`.
+    pub(crate) fn write_shared(&'static self, python: PathBuf) -> Result<PythonWorkload> {
+        self.write(python, &std::path::absolute(self.shared_folder()?)?)
+    }
+
     /// Writes the sources into `folder`, to be run by `python`.
     pub fn write(&'static self, python: PathBuf, folder: &Path) -> Result<PythonWorkload> {
         for (path, text) in self.files() {
@@ -86,11 +93,16 @@ impl EmbeddedPackage {
         }
         let libraries = &self.libraries;
         assert_eq!(libraries.pinned_versions().len(), libraries.names.len());
-        assert!(libraries.requirements.matches("--hash=sha256:").count() > libraries.names.len());
+        assert!(libraries.requirements.matches("--hash=sha256:").count() >= libraries.names.len());
     }
 }
 
 impl PythonWorkload {
+    /// Returns whether all source files still exist. Users may clean up their data directories.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.package.files().all(|(path, _)| self.sources.join(path).is_file())
+    }
+
     /// Returns the command `python3 -m MODULE`, which receives SIGTERM when this process exits.
     pub fn command(&self) -> Command {
         let mut command = program::command(&self.command_line());

@@ -29,7 +29,6 @@ mod delegations;
 mod document_view;
 mod documents;
 mod drafts;
-mod dry_run;
 mod error_page;
 mod file_download;
 mod findings;
@@ -76,10 +75,10 @@ use std::sync::Arc;
 
 use agent::Agent;
 use axum::{Router, middleware, response::Redirect, routing::get};
+pub use toolkit::dry_run::{AnalysisDryRun, AnalysisDryRunError};
 
 pub use crate::auditor::{AuditReport, AuditVerdict, Auditor};
 pub use crate::colleagues::{AuthorLookup, AuthorNames};
-pub use crate::dry_run::{AnalysisDryRun, AnalysisDryRunError};
 pub use crate::founder::{FoundedService, Founder};
 pub use crate::page::render_in_layout;
 pub use crate::polling::stop_polling;

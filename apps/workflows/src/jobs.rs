@@ -34,6 +34,7 @@ mod warnings;
 pub use catalogue::{Baseline, Catalogue, JobSummary};
 pub use definition::{JobDefinition, is_job};
 pub use environment::{EnvironmentChoice, Lock, STANDARD_LOCK, environment_label, environment_name};
+pub(crate) use facts::join;
 pub use facts::{Fact, FactKind, changed_facts, list_members};
 pub use inbox::{blocked_runs, describe_runs};
 pub use inputs::{InputName, StoreChoice, format_of, identifiers};
@@ -41,6 +42,7 @@ pub use parameters::{Parameter, guess_value, parse_parameters, split_assignment}
 pub use private_outputs::{PrivateOutputOption, unresolved_private_outputs};
 pub use project::FileSelection;
 pub use proposal::{JobOptions, NewJob, PACKED_NOTE, PreparedJob, ProposedJob, unpacking_note};
+pub(crate) use runner_events::runner_events;
 pub(crate) use runs::next_reviewers;
 pub use runs::{Blocker, Run, RunStage, explain_start_failure, is_run, repetition_note};
 pub use script::{HiddenCharacter, Script, visible_script};

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `text` | Reads a contract or document, unsealing it if needed, and writes drafts: [`TextKind`], [`CurrentText`] |
 //! | `results` | Reviewer decisions on clean room results |
+//! | `analyses` | Writing, checking and proposing an analysis |
 //! | `answers` | Clean room answers to questions |
 //! | `jobs` | Proposing, approving and running scripts, and reading their outputs |
 //! | `tables` | Signing and withdrawing table descriptions |
@@ -31,6 +32,7 @@
 //! text, which the caller must escape for a terminal or HTML.
 
 mod actions;
+pub mod analyses;
 pub mod answers;
 mod changes;
 pub mod check;

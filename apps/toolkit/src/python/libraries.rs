@@ -74,7 +74,8 @@ impl Libraries {
         self.ask_versions(python, &[]).is_some()
     }
 
-    pub(crate) async fn find_or_install(&self, reporter: &Reporter) -> Result<PathBuf> {
+    /// Returns a Python that has the libraries, after installing them if necessary.
+    pub async fn find_or_install(&self, reporter: &Reporter) -> Result<PathBuf> {
         match self.find_python()? {
             Some(python) => Ok(python),
             None => self.install(reporter).await,

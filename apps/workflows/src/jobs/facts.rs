@@ -254,7 +254,7 @@ pub fn list_members(ids: &[impl AsRef<str>], names: &Names) -> String {
     join(ids.iter().map(|id| names.of(id.as_ref()).to_owned()).collect())
 }
 
-pub(super) fn join(mut items: Vec<String>) -> String {
+pub(crate) fn join(mut items: Vec<String>) -> String {
     items.sort();
     match items.split_last() {
         None => "nobody".to_owned(),

@@ -28,7 +28,7 @@ pub(super) async fn announcements(service: &Service, contract: &str) -> Vec<Anno
 ///
 /// The events are only hints. Any clean room of the contract can record other data under the ID, which is skipped, and
 /// the list is empty if it cannot be read, for example while a node indexes its ledger.
-pub(super) async fn runner_events<T: DeserializeOwned>(service: &Service, contract: &str, id: &str) -> Vec<T> {
+pub(crate) async fn runner_events<T: DeserializeOwned>(service: &Service, contract: &str, id: &str) -> Vec<T> {
     // The service keeps a trusted host's events in their own scope if the policy also admits TEEs.
     let read = |scope| async move {
         let pages = service.events(contract, Events { id: Some(id), scope }, Range::default())?;

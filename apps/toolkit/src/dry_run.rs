@@ -1,4 +1,6 @@
-//! Test-runs analyses on synthetic rows and computes their margins of error.
+//! Translates SQL, test-runs analyses on synthetic rows and computes their margins of error.
+
+mod error;
 
 use std::{
     io::{Read, Write as _},
@@ -10,12 +12,13 @@ use std::{
 };
 
 use serde_json::Value;
-use toolkit::{
-    python::{KillOnDrop, POLL_INTERVAL, PythonWorkload},
-    query_engine::QUERY_ENGINE,
-};
 
-use super::AnalysisDryRunError;
+use crate::{
+    python::{BackgroundInstallation, KillOnDrop, POLL_INTERVAL, PythonWorkload},
+    query_engine::QUERY_ENGINE,
+    sql_translator::SqlTranslator,
+};
+pub use error::AnalysisDryRunError;
 
 /// Timeout for a test run, which processes only a few synthetic rows.
 const TEST_RUN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,6 +40,8 @@ pub struct AnalysisDryRun {
     /// The query engine used for computing margins of error. It is cached apart from the engine for test runs, because
     /// it needs no third-party Python libraries.
     for_accuracy: Mutex<Option<PythonWorkload>>,
+    translator: Mutex<Option<SqlTranslator>>,
+    installation: BackgroundInstallation,
 }
 
 impl AnalysisDryRun {
@@ -45,6 +50,7 @@ impl AnalysisDryRun {
         Self {
             for_trials: Mutex::new(Some(answers.clone())),
             for_accuracy: Mutex::new(Some(answers)),
+            ..Self::default()
         }
     }
 
@@ -54,7 +60,7 @@ impl AnalysisDryRun {
     ///
     /// # Errors
     /// Fails if the program produces no response.
-    pub(crate) fn answer(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
+    pub fn answer(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
         run(
             &cached_or_find(&self.for_trials, find_installed)?,
             "try",
@@ -71,13 +77,38 @@ impl AnalysisDryRun {
     ///
     /// # Errors
     /// Fails if the program produces no response.
-    pub(crate) fn accuracy(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
+    pub fn accuracy(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
         run(
             &cached_or_find(&self.for_accuracy, with_any_python)?,
             "accuracy",
             request,
             ACCURACY_TIMEOUT,
         )
+    }
+
+    /// Sends a request from [`workflows::analyses::SqlQuery::request`] to the translator. This call blocks.
+    ///
+    /// # Errors
+    /// Fails if the translator is not installed, or produces no response.
+    pub fn translate(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
+        let translator = {
+            let mut known = self.translator.lock().unwrap_or_else(PoisonError::into_inner);
+            if !known.as_ref().is_some_and(SqlTranslator::is_complete) {
+                let unavailable = |why| AnalysisDryRunError::Unavailable(format!("SQL cannot be translated: {why}."));
+                *known = SqlTranslator::find().map_err(unavailable)?;
+            }
+            known.clone().ok_or(AnalysisDryRunError::TranslatorMissing)?
+        };
+        exchange(&mut translator.command(), &translator.engine, request, TEST_RUN_TIMEOUT)
+    }
+
+    /// Starts to install the translator's libraries, unless that is under way, and describes the progress.
+    ///
+    /// # Errors
+    /// Says why the previous attempt failed. The next call tries again.
+    pub fn install_translator_in_background(&self) -> Result<String, String> {
+        self.installation
+            .poll(|reporter| async move { SqlTranslator::install(&reporter).await })
     }
 }
 
@@ -88,26 +119,17 @@ fn cached_or_find(
 ) -> Result<PythonWorkload, AnalysisDryRunError> {
     let mut program = known.lock().unwrap_or_else(PoisonError::into_inner);
     Ok(match &*program {
-        Some(answers) if is_complete(answers) => answers.clone(),
+        Some(answers) if answers.is_complete() => answers.clone(),
         _ => program
             .insert(find().map_err(AnalysisDryRunError::Unavailable)?)
             .clone(),
     })
 }
 
-/// Returns `true` if all source files still exist. Users may clean up their data directories.
-fn is_complete(answers: &PythonWorkload) -> bool {
-    QUERY_ENGINE
-        .files()
-        .all(|(path, _)| answers.sources.join(path).is_file())
-}
-
 /// Sets up the engine for commands that need no libraries, provided that Python 3.10 or later is installed.
 fn with_any_python() -> Result<PythonWorkload, String> {
-    let python = PathBuf::from("python3");
-    if !QUERY_ENGINE.libraries.support(&python) {
-        return Err("Python 3.10 or later must be installed on this machine as python3.".to_owned());
-    }
+    let python = QUERY_ENGINE.libraries.base_python();
+    let python = python.map_err(|_| "Python 3.10 or later must be installed on this machine as python3.")?;
     write_to_data_folder(python)
 }
 
@@ -118,8 +140,7 @@ fn find_installed() -> Result<PythonWorkload, String> {
 }
 
 fn write_to_data_folder(python: PathBuf) -> Result<PythonWorkload, String> {
-    let folder = QUERY_ENGINE.shared_folder().map_err(|why| why.to_string())?;
-    QUERY_ENGINE.write(python, &folder).map_err(|why| why.to_string())
+    QUERY_ENGINE.write_shared(python).map_err(|why| why.to_string())
 }
 
 /// Says how to install the engine's libraries, at the versions that [`find_installed`] accepts.
@@ -141,12 +162,25 @@ fn run(
     request: &Value,
     timeout: Duration,
 ) -> Result<Value, AnalysisDryRunError> {
+    let [python, arguments @ ..] = answers.command_line();
+    exchange(
+        Command::new(python).args(arguments).arg(command),
+        answers,
+        request,
+        timeout,
+    )
+}
+
+/// Sends a request to a Python program that can import the engine, and returns its response.
+fn exchange(
+    program: &mut Command,
+    answers: &PythonWorkload,
+    request: &Value,
+    timeout: Duration,
+) -> Result<Value, AnalysisDryRunError> {
     let failed =
         |why: std::io::Error| AnalysisDryRunError::Unavailable(format!("The analysis could not be tested: {why}."));
-    let [python, arguments @ ..] = answers.command_line();
-    let child = Command::new(python)
-        .args(arguments)
-        .arg(command)
+    let child = program
         .envs(answers.variables())
         // Run in the engine's source directory. Python before 3.11 ignores `PYTHONSAFEPATH`, and would otherwise prefer
         // modules in the user's working directory.

@@ -1,0 +1,30 @@
+//! Writing an analysis for the query engine. The command line and the web UI both use this implementation.
+//!
+//! 1. [`AvailableTables`] holds a contract's table descriptions, and knows which language each table requires.
+//! 2. An [`SqlQuery`] becomes a [`Translation`] into the query language.
+//! 3. [`AvailableTables::compose`] turns a [`Draft`] into an [`Analysis`], with its pinned descriptions and charges.
+//! 4. [`Accuracy`] and [`DryRun`] say what the analysis counts, or what is wrong with it.
+//! 5. [`NewAnalysis`] stores the analysis and proposes it.
+//!
+//! The translator and the query engine are Python programs. This module builds their requests and reads their
+//! responses, and the `toolkit` crate runs them.
+
+mod accuracy;
+mod analysis;
+mod draft;
+mod dry_run;
+mod parameters;
+mod proposal;
+mod sql;
+mod tables;
+#[cfg(test)]
+mod tests;
+
+pub use accuracy::Accuracy;
+pub use analysis::{Analysis, MAX_TITLE_CHARS, clean_title, plain};
+pub use draft::{DEFAULT_SMALLEST_GROUP, Draft, default_amount};
+pub use dry_run::{AnalysisMistake, DryRun, engine_request};
+pub use parameters::{ValueRange, parse_parameters};
+pub use proposal::{NewAnalysis, ProposedAnalysis};
+pub use sql::{Bound, BoundKind, SqlQuery, Translation, is_sql};
+pub use tables::{AvailableTables, DescribedTable, as_pinned, supports_people_3};

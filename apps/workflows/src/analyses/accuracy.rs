@@ -1,0 +1,224 @@
+//! What an analysis counts, and its margins of error and bounds. They come only from the query engine, so they match
+//! the answers.
+
+use std::fmt::Display;
+
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use tabular::Table;
+
+use super::{
+    analysis::Analysis,
+    dry_run::{AnalysisMistake, DryRun},
+    tables::DescribedTable,
+};
+use crate::answers::{Figure, Language, RowLimits, SumBounds, clamping_warning, describe_margins};
+
+const DEPENDS_ON_VALUES: &str =
+    "The margin of error may depend on the parameter values, so it is shown with each answer.";
+
+/// The figures shared by all answers to an analysis. A figure is `None` if it depends on the question's parameter
+/// values, or if the analysis's language does not have it.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AccuracyFigures {
+    refused: Option<AnalysisMistake>,
+    people_within: Option<Figure>,
+    smallest_shown: Option<u64>,
+    sum_within: Option<Figure>,
+    sum_bounds: Option<SumBounds>,
+    explanation: Option<Vec<String>>,
+    measures: Option<Vec<Measure>>,
+    cuts: Option<Vec<Cut>>,
+    notes: Option<Vec<Note>>,
+}
+
+/// A column of an answer.
+#[derive(Debug, Deserialize)]
+struct Measure {
+    kind: String,
+    heading: Option<String>,
+    label: Option<String>,
+    unit: Option<String>,
+    /// The position among the measures that the query asks for.
+    rank: Option<usize>,
+    within: Option<Figure>,
+}
+
+/// A bound that can cut a person's contribution to an answer.
+#[derive(Debug, Deserialize)]
+struct Cut {
+    kind: String,
+    of: Option<String>,
+    bounds: Option<SumBounds>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Note {
+    text: String,
+}
+
+/// What the author and the approvers of an analysis must know about its answers.
+#[derive(Debug, Clone)]
+pub struct Accuracy {
+    /// Why the clean room would refuse every question.
+    pub refusal: Option<AnalysisMistake>,
+    /// Plain sentences that say what is counted, or none if the engine gave no explanation.
+    pub explanation: Vec<String>,
+    /// Caveats that apply to every answer.
+    pub notes: Vec<String>,
+    /// The parameter values that the explanation assumes, or empty if there are none.
+    pub assumed: String,
+    /// Each measure's heading and margin of error.
+    pub margins: Vec<(String, String)>,
+    /// The margin of error as a sentence, or the reason why it cannot be shown.
+    pub margin: String,
+    /// Sentences about the bounds on each person's contribution.
+    pub bounds: Vec<String>,
+    /// A warning about clamped columns and row limits, or `None` if they cannot affect an answer.
+    pub row_cuts: Option<String>,
+    pub smallest_group: Option<u64>,
+    pub smallest_shown: Option<u64>,
+}
+
+impl Accuracy {
+    /// Reads the response of the engine's command `accuracy`. Only the explanation depends on the parameter `values`.
+    #[must_use]
+    pub fn new(
+        tables: &[DescribedTable],
+        analysis: &Analysis,
+        values: &Map<String, Value>,
+        response: Result<&Value, &impl Display>,
+    ) -> Self {
+        let find = |name: &str| tables.iter().find(|table| table.name == name).map(|table| &table.table);
+        Self::with_lookup(find, analysis, values, response)
+    }
+
+    /// Like [`Self::new`], with a function that finds a table's description by name.
+    #[must_use]
+    pub fn with_lookup<'t>(
+        find: impl Fn(&str) -> Option<&'t Table>,
+        analysis: &Analysis,
+        values: &Map<String, Value>,
+        response: Result<&Value, &impl Display>,
+    ) -> Self {
+        let figures = response
+            .ok()
+            .and_then(|response| AccuracyFigures::deserialize(response).ok());
+        let figures = figures.unwrap_or_default();
+        let source = analysis.source();
+        let is_summed = source.has_sum() || response.is_ok_and(|response| response.get("sumWithin").is_some());
+        let mut measures: Vec<&Measure> = figures.measures.iter().flatten().collect();
+        measures.sort_by_key(|measure| measure.rank.unwrap_or(usize::MAX));
+        let margin = match (figures.people_within, response) {
+            _ if figures.refused.is_some() => {
+                "No margin of error is available, because the clean room would reject this analysis.".into()
+            }
+            _ if !measures.is_empty() => "The noise stays within these margins in 95% of cases.".into(),
+            (Some(people), _)
+                if figures.sum_within.is_none() && (is_summed || analysis.language != Language::People1) =>
+            {
+                let margin = describe_margins(people, None);
+                format!("{margin} Other margins of error depend on the parameter values in each question.")
+            }
+            (Some(people), _) => describe_margins(people, figures.sum_within),
+            (None, Ok(_)) => DEPENDS_ON_VALUES.into(),
+            (None, Err(why)) => format!(
+                "The margin of error could not be calculated in advance. {why} Each answer will show its own margin of \
+                 error."
+            ),
+        };
+        let is_fixed = analysis.parameters.is_empty() && figures.measures.is_some();
+        let exact_limits = response
+            .ok()
+            .filter(|_| is_fixed)
+            .and_then(|response| RowLimits::deserialize(response).ok());
+        let bounds = match &figures.cuts {
+            Some(cuts) => describe_cuts(cuts),
+            None => is_summed
+                .then(|| clamping_warning(figures.sum_bounds))
+                .into_iter()
+                .collect(),
+        };
+        Self {
+            margins: measures.into_iter().map(Measure::margin).collect(),
+            margin,
+            bounds,
+            row_cuts: exact_limits.unwrap_or_else(|| source.row_cuts(find)).warning(),
+            explanation: figures.explanation.unwrap_or_default(),
+            notes: figures.notes.into_iter().flatten().map(|note| note.text).collect(),
+            assumed: analysis.describe_values(values),
+            smallest_group: analysis.smallest_group,
+            smallest_shown: figures.smallest_shown,
+            refusal: figures.refused,
+        }
+    }
+
+    /// Returns the reason why the analysis must not be proposed, given the outcome of its run on synthetic data.
+    #[must_use]
+    pub fn mistake<'a>(&'a self, preview: &'a DryRun) -> Option<&'a AnalysisMistake> {
+        match preview {
+            DryRun::Answer(_) => None,
+            DryRun::Refused(mistake) => Some(mistake),
+            DryRun::Missing(_) => self.refusal.as_ref(),
+        }
+    }
+}
+
+impl Measure {
+    fn margin(&self) -> (String, String) {
+        let margin = match (self.within, self.kind.as_str()) {
+            (Some(within), _) => match &self.unit {
+                Some(unit) => format!("±{} {unit}", figure(within)),
+                None => format!("±{}", figure(within)),
+            },
+            (None, "people" | "withValue" | "rows" | "sum") => "depends on the parameter values".into(),
+            (None, _) => "an interval is shown with each answer".into(),
+        };
+        (
+            self.label
+                .clone()
+                .or_else(|| self.heading.clone())
+                .unwrap_or_else(|| "A figure that the asker chooses".into()),
+            margin,
+        )
+    }
+}
+
+fn describe_cuts(cuts: &[Cut]) -> Vec<String> {
+    let describe = |cut: &Cut| {
+        let of = cut.of.as_deref().unwrap_or("the chosen value");
+        let Some(SumBounds { least, most }) = cut.bounds else {
+            return format!("The parameter values set a bound on each person's {}.", cut.kind);
+        };
+        let least = figure(least);
+        let most = figure(most);
+        match cut.kind.as_str() {
+            "groups" => format!("A person with rows in more groups than {most} keeps {most} of them at random."),
+            "rows" => format!("For {of}, a person with more rows than {most} in a group counts as {most}."),
+            _ => {
+                format!("For {of}, a value above {most} counts as {most} and a value below {least} counts as {least}.")
+            }
+        }
+    };
+    let mut sentences: Vec<String> = cuts.iter().map(describe).collect();
+    if !sentences.is_empty() {
+        let note = "The margins of error cover only the noise, so each answer also reports how many people were cut.";
+        sentences.push(note.into());
+    }
+    sentences
+}
+
+/// Formats a figure with thousands separators, and without trailing zeros.
+fn figure(figure: Figure) -> String {
+    let text = figure.to_string();
+    let (whole, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
+    let mut grouped = String::new();
+    for (index, sign) in whole.char_indices() {
+        if (whole.len() - index) % 3 == 0 && grouped.ends_with(|last: char| last.is_ascii_digit()) {
+            grouped.push(',');
+        }
+        grouped.push(if sign == '-' { '−' } else { sign });
+    }
+    grouped + fraction
+}

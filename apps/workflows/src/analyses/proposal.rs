@@ -1,0 +1,103 @@
+//! Stores a new analysis and proposes it to the owners of the budgets that it charges.
+
+use client::{Approver, ClientError, ContractState, Service, UserDocument, UserDraft};
+
+use super::analysis::Analysis;
+use crate::tables::find_document;
+
+/// An analysis that has been checked, with the ID of its document.
+#[derive(Debug, Clone)]
+pub struct NewAnalysis {
+    pub contract: String,
+    pub id: String,
+    pub analysis: Analysis,
+    /// The document's state, if an earlier attempt has already stored it.
+    pub state: Option<ContractState>,
+}
+
+/// An analysis that is waiting for its approvers.
+#[derive(Debug, Clone)]
+pub struct ProposedAnalysis {
+    /// The proposal ID.
+    pub proposal: String,
+    pub approvers: Vec<Approver>,
+}
+
+impl NewAnalysis {
+    /// Prepares an analysis for the document `id`. Returns `None` if that document exists with other content.
+    ///
+    /// # Errors
+    /// Fails if the request to the service fails.
+    pub async fn with_id(
+        service: &Service,
+        contract: &str,
+        id: &str,
+        analysis: Analysis,
+    ) -> client::Result<Option<Self>> {
+        let stored = find_document(service, id).await?;
+        let new = Self {
+            contract: contract.to_owned(),
+            id: id.to_owned(),
+            analysis,
+            state: stored.as_ref().map(|stored| stored.state),
+        };
+        Ok(stored.is_none_or(|stored| new.is_in(&stored)).then_some(new))
+    }
+
+    /// Returns whether an earlier attempt has already proposed the analysis.
+    #[must_use]
+    pub fn was_proposed(&self) -> bool {
+        self.state.is_some_and(|state| state != ContractState::Draft)
+    }
+
+    /// Writes the draft, unless an earlier attempt already did.
+    ///
+    /// # Errors
+    /// Fails if the service refuses the analysis, or if a request fails.
+    pub async fn write(&self, service: &Service) -> client::Result<()> {
+        if self.state.is_some() {
+            return Ok(());
+        }
+        let draft = |analysis: &Analysis| UserDraft {
+            contract: &self.contract,
+            data: analysis.to_document(),
+            ..UserDraft::default()
+        };
+        match service.put_user_document(&self.id, &draft(&self.analysis)).await {
+            // A service below format level 2 cannot store a title. The document's ID is shown in its place.
+            Err(why) if lacks_titles(&why) => {
+                service
+                    .put_user_document(&self.id, &draft(&self.analysis.untitled()))
+                    .await
+            }
+            written => written,
+        }
+        .map(drop)
+    }
+
+    /// Writes the draft and proposes it. Returns `None`, and proposes nothing, if another member has changed the draft.
+    ///
+    /// # Errors
+    /// See [`Self::write`].
+    pub async fn propose(&self, service: &Service) -> client::Result<Option<ProposedAnalysis>> {
+        self.write(service).await?;
+        let document = service.user_document(&self.id).await?;
+        if !self.is_in(&document) {
+            return Ok(None);
+        }
+        let approvers = service.usual_approvers(&self.contract, &document.data).await?;
+        let proposal = service.propose_user_document(&document, &approvers).await?;
+        Ok(Some(ProposedAnalysis { proposal, approvers }))
+    }
+
+    fn is_in(&self, document: &UserDocument) -> bool {
+        let stored = Analysis::from_document(&document.data);
+        document.contract_id == self.contract && stored.is_some_and(|stored| self.analysis.is_stored_as(&stored))
+    }
+}
+
+/// Returns whether an error can be the response of an older service to a title. Such a service reports any field that
+/// it does not know as `InvalidAnalysis`.
+fn lacks_titles(error: &ClientError) -> bool {
+    matches!(error.code(), Some("UpgradeIncomplete" | "InvalidAnalysis"))
+}

@@ -1,0 +1,172 @@
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value, json};
+
+use super::{
+    tables::{Announcement, rho_language},
+    *,
+};
+use crate::{answers::Language, tables::TableVersion};
+
+/// Each table has a budget of the same name. The budget `old` is in epsilon, and `claims` has a second description.
+fn tables(rho_language: Language) -> AvailableTables {
+    let describe = |(name, versions): (&str, u32)| {
+        let data = json!({"table": {
+            "data": format!("ada/{name}"), "budget": name, "person": {"column": "id", "kind": "id"}, "rows": "one",
+            "columns": {"age": {"type": "integer", "least": 0, "most": 99}},
+        }});
+        let table = tabular::Table::from_document(&data).unwrap();
+        let version = |number: u32| TableVersion {
+            document: name.into(),
+            digest: number.to_string(),
+            data: data.clone(),
+            table: table.clone(),
+        };
+        DescribedTable {
+            name: name.into(),
+            document: name.into(),
+            owner: "ada".into(),
+            time: None,
+            is_allowed: true,
+            versions: (1..=versions).map(version).collect(),
+            table,
+        }
+    };
+    AvailableTables {
+        all: [("claims", 2), ("patients", 1), ("old", 1)].map(describe).into(),
+        rho_budgets: ["claims".into(), "patients".into()].into(),
+        rho_language,
+    }
+}
+
+fn compose(text: &str) -> Result<Analysis, String> {
+    tables(Language::People3).compose(Draft {
+        text: text.into(),
+        ..Draft::default()
+    })
+}
+
+#[test]
+fn language_follows_the_service_and_the_latest_engine() {
+    let old = json!({"languages": ["people_1", "people_2"]});
+    let new = json!({"languages": ["people_3", "people_9"]});
+    for (is_upgraded, engines, expected) in [
+        (true, json!([]), Language::People3),
+        (true, json!([old, new]), Language::People3),
+        (true, json!([new, old]), Language::People2),
+        (false, json!([new]), Language::People2),
+    ] {
+        let announced: Vec<Announcement> = serde_json::from_value(engines.clone()).unwrap();
+        assert_eq!(rho_language(is_upgraded, &announced), expected, "{engines}");
+    }
+}
+
+#[test]
+fn analysis_charges_and_pins_only_the_tables_that_it_reads() {
+    let both = compose("people in patients\nwith (claims.age 1) or (patients.age 2)").unwrap();
+    assert_eq!(Vec::from_iter(both.amounts.keys()), ["claims", "patients"]);
+    assert_eq!(json!(both.tables), json!({"claims": "2"}));
+    let labelled = compose("people in patients\ncount people as \"With claims or old ones\"").unwrap();
+    assert_eq!(Vec::from_iter(labelled.amounts.keys()), ["patients"]);
+    assert_eq!(compose("people in old").unwrap().language, Language::People1);
+    assert!(
+        compose("people in old and claims")
+            .unwrap_err()
+            .contains("only one unit")
+    );
+}
+
+#[test]
+fn sql_is_told_apart_from_the_query_language() {
+    for text in [
+        "select*from a",
+        " -- why\nSELECT 1",
+        "/**/With a AS (",
+        "(SELECT 1)",
+        "DROP TABLE a",
+    ] {
+        assert!(is_sql(text), "{text}");
+    }
+    for text in [
+        "",
+        "people in a",
+        "update is a with a.b 1",
+        "select_2 is a",
+        "let a be 1",
+        "é",
+    ] {
+        assert!(!is_sql(text), "{text}");
+    }
+}
+
+#[test]
+fn sql_reads_only_tables_that_people_3_can_read() {
+    let query = SqlQuery {
+        sql: "SELECT 1",
+        bounds: &BTreeMap::new(),
+        units: &BTreeMap::new(),
+        parameters: &Map::new(),
+    };
+    let request = query.request(&tables(Language::People3)).unwrap();
+    assert_eq!(
+        Vec::from_iter(request["tables"].as_object().unwrap().keys()),
+        ["claims", "patients"]
+    );
+    assert!(
+        query
+            .request(&tables(Language::People2))
+            .unwrap_err()
+            .contains("upgrade")
+    );
+}
+
+#[test]
+fn parameters_are_lines_or_json() {
+    let parameters = parse_parameters("youngest=40..70\nward=heart,lungs").unwrap();
+    assert_eq!(Vec::from_iter(parameters.keys()), ["youngest", "ward"]);
+    assert_eq!(parse_parameters(&json!(parameters).to_string()), Ok(parameters));
+    for invalid in ["a", "a=2..1", "a=1..2\na=1..2", r#"{"a": 1}"#] {
+        assert!(parse_parameters(invalid).is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn default_values_give_the_widest_ranges() {
+    let text = "people in claims\nwith (claims.age $a to $b) or (claims.age $c or less) or claims.age below $d";
+    let mut analysis = compose(text).unwrap();
+    analysis.parameters = parse_parameters("a=1..9\nb=1..9\nc=1..9\nd=1..9").unwrap();
+    assert_eq!(
+        json!(analysis.default_values()),
+        json!({"a": 1, "b": 9, "c": 9, "d": 9})
+    );
+}
+
+#[test]
+fn dry_run_yields_answer_or_actionable_error() {
+    let tried = |response: Value| DryRun::from_response(Ok::<_, &String>(&response));
+    let counts = json!({"by": [], "groups": [{"group": [], "people": 12}], "peopleWithin": 6, "smallestShown": 22});
+    assert!(matches!(tried(counts), DryRun::Answer(_)));
+    let refused = json!({"refused": {"line": 2, "text": "No table is called `x`.", "wayOut": "Write another."}});
+    assert!(matches!(
+        tried(refused),
+        DryRun::Refused(AnalysisMistake { line: 2, .. })
+    ));
+    assert!(matches!(tried(json!({"groups": 7})), DryRun::Missing(_)));
+    assert!(matches!(DryRun::from_response(Err(&"Install it.")), DryRun::Missing(why) if why == "Install it."));
+}
+
+#[test]
+fn out_of_range_values_are_rejected_with_range() {
+    let years = ValueRange::Integer { least: 40, most: 70 };
+    assert_eq!(years.parse(" 60 "), Ok(60.into()));
+    assert_eq!(
+        years.parse("71").unwrap_err(),
+        "“71” is not a whole number between 40 and 70"
+    );
+    let days = ValueRange::Date {
+        least: "2025-01-01".into(),
+        most: "2025-12-31".into(),
+    };
+    assert_eq!(days.parse("2025-02-28"), Ok("2025-02-28".into()));
+    assert!(days.parse("2025-02-30").is_err() && days.parse("20250228").is_err());
+}
