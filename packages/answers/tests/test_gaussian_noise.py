@@ -60,7 +60,7 @@ def test_opendp_proves_that_the_shares_add_up_to_the_charge(text: str, percents:
 
 
 @pytest.mark.parametrize(("line", "within"), [("", 10), ("by ads", 14), ("by each claims.day each month, up to 7", 26)])
-def test_a_person_cannot_change_more_groups_than_there_are(line, within):
+def test_a_person_cannot_change_more_groups_than_there_are(line: str, within: int) -> None:
     assert prepared(f"people in claims\n{line}")[1].accuracy()["peopleWithin"] == within
 
 
@@ -117,7 +117,7 @@ def test_margins_and_thresholds_hold_exactly_at_every_scale(draws: int) -> None:
 
 
 @pytest.mark.parametrize("rho", ["0.005", "0.02", "0.5"])
-def test_an_answer_by_day_rarely_shows_any_empty_group(rho):
+def test_an_answer_by_day_rarely_shows_any_empty_group(rho: str) -> None:
     plan, mechanism = prepared("people in claims\nby each claims.day each day, up to 30\nby each claims.kind", rho)
     threshold = mechanism.accuracy()["smallestShown"]
     noise = distribution(mechanism.noise.measures[0].scale)
@@ -196,7 +196,7 @@ def test_numbers_that_pass_the_threshold_by_luck_are_marked() -> None:
 
 
 @pytest.mark.parametrize(("kind", "people", "each"), [("people", 38, 1), ("sum", 59, 100)])
-def test_totals_cover_groups_that_pass_the_threshold_by_luck(kind, people, each):
+def test_totals_cover_groups_that_pass_the_threshold_by_luck(kind: str, people: int, each: int) -> None:
     """Each of 1,000 groups has ten people too few for the measure to be shown, and each person has a total of 100."""
     text = "people in claims\nsum total claims.amount 0 to 1000"
     answer = repeated(text, "0.02", 1000, (people,), (people * (100 - 500),))

@@ -1,5 +1,7 @@
 """Answers in the older languages say where a rule that `people_3` has replaced applies."""
 
+from typing import Any
+
 import pytest
 from examples import DAY, described, request
 
@@ -10,12 +12,12 @@ COVER = described("birch/cover", {"several": "start"}, start=DAY, end={**DAY, "o
 COVERED = "with claims.day overlaps any cover.start to cover.end"
 
 
-def request_in(language, lines, **parameters):
+def request_in(language: str, lines: str, **parameters: Any) -> dict[str, Any]:
     asked = request(f"people in claims\n{lines}", **parameters)
     return {"tables": {**asked["tables"], "cover": COVER}, "analysis": {**asked["analysis"], "language": language}}
 
 
-def codes(response):
+def codes(response: dict[str, Any]) -> list[str]:
     assert "refused" not in response
     return [note["code"] for note in response.get("notes", [])]
 
@@ -34,12 +36,12 @@ def codes(response):
         ("people_3", f"{COVERED}\nby last claims.kind", []),
     ],
 )
-def test_d102_a_note_appears_only_where_its_rule_applies(language, lines, expected):
+def test_d102_a_note_appears_only_where_its_rule_applies(language: str, lines: str, expected: list[str]) -> None:
     assert codes(accuracy_of(request_in(language, lines))) == expected
 
 
 @pytest.mark.parametrize("language", ["people_1", "people_2"])
-def test_approvers_see_the_notes_that_any_answer_can_have(language):
+def test_approvers_see_the_notes_that_any_answer_can_have(language: str) -> None:
     asked = request_in(language, "by $group", group={"type": "text", "choices": ["ads", "last claims.kind"]})
     answer = answer_to({**asked, "parameters": {"group": "last claims.kind"}})
     assert answer["notes"] == accuracy_of(asked)["notes"] != []

@@ -52,7 +52,7 @@ def test_sample_files_are_what_the_engine_writes(name: str) -> None:
             assert promised.get("within") == given.get("within")
 
 
-def test_a_marginal_group_has_no_sum_or_mean():
+def test_a_marginal_group_has_no_sum_or_mean() -> None:
     _, mechanism = prepared("people in patients\nby claims\nsum total claims.amount 0 to 100")
     enough = mechanism.accuracy()["probablyTooHighBelow"]
     people, total, mean = mechanism.answer_from(Exact(((enough - 1, enough), (0, 0)), (0,), 0))["measures"]
@@ -60,7 +60,7 @@ def test_a_marginal_group_has_no_sum_or_mean():
     assert (total["values"], mean["values"]) == ([None, 50 * enough], [None, 50])
 
 
-def test_requested_measures_have_their_rank_label_and_unit():
+def test_requested_measures_have_their_rank_label_and_unit() -> None:
     asked = request('people in claims\nmean total claims.amount 0 to 9 as "Cost" in "EUR"\ncount people')
     asked["analysis"]["language"] = "people_3"
     people, total, mean = accuracy_of(asked)["measures"]
@@ -68,7 +68,7 @@ def test_requested_measures_have_their_rank_label_and_unit():
     assert (people["rank"], total.get("rank")) == (1, None)
 
 
-def test_an_approved_analysis_at_the_size_limit_loses_only_its_annotations(monkeypatch):
+def test_an_approved_analysis_at_the_size_limit_loses_only_its_annotations(monkeypatch: pytest.MonkeyPatch) -> None:
     text = "people in claims\nby last claims.kind"
     limit = prepared(text)[1].longest
     monkeypatch.setattr("answers.people_2.answer.MOST_BYTES", limit)
