@@ -1,91 +1,129 @@
-"""Compares random `people_2` analyses with an independent evaluation on SQLite."""
+"""Compares random analyses with an independent evaluation."""
 
 from __future__ import annotations
 
-import io
 import os
+from collections import Counter
+from dataclasses import replace
+from datetime import date
+from decimal import Decimal
+from functools import cache, partial
 from itertools import product
 from pathlib import Path
 from random import Random
+from typing import Any
 
 import pytest
-from oracle import COLUMNS, Analysis, Cell, Row, evaluate
-from oracle_analyses import Writer, description, random_rows, written
+from oracle import Analysis, Outcome, Person
+from oracle_analyses import OPERATIONS, analyses_with, operations
+from oracle_rows import Rows, load, random_person
 
 from answers.database import Database
-from answers.people_2.language import parse
-from answers.people_2.plan import Exact, Grouping, Plan, Sum
+from answers.people_2.plan import Exact, Plan, Sum
 from answers.people_2.queries import exact
-from answers.tables import Table
-from answers.words import RefusedError
 
 FIRST = int(os.environ.get("FROM", "0"))
-SEEDS = range(FIRST, FIRST + int(os.environ.get("SEEDS", "2")))
-ANALYSES = 25
-TABLES = {name: Table.of(name, description(name)) for name in COLUMNS}
+SEEDS = range(FIRST, FIRST + int(os.environ.get("SEEDS", "1")))
+PEOPLE = 50
+PEOPLE_WITH_TIES = 3
+"""The possible results multiply with each such person."""
 
 
-def file_of(table: str, rows: list[Row]) -> io.BytesIO:
-    names = COLUMNS[table]
-    lines = [["id", *names], *([person, *map(written, names, values)] for person, *values in rows)]
-    return io.BytesIO("".join("\t".join(line) + "\n" for line in lines).encode())
+def label(analysis: Analysis, plan: Plan, index: int, value: Any) -> str:
+    """Returns the label of a value. Exactly one of the engine's labels must describe a number or a date."""
+    if value is None or isinstance(value, str):
+        return value or "no value"
+    labels = plan.groupings[index + bool(analysis.steps)].labels
+    read = date.fromisoformat if isinstance(value, date) else Decimal
+
+    def describes(first: str, *rest: str) -> bool:
+        if first in ("below", "before"):
+            return bool(value < read(rest[0]))
+        return bool(read(first) <= value and ("or" in rest or value <= read((first, *rest)[-1])))
+
+    found = [one for one in labels if one != "no value" and describes(*one.split())]
+    assert len(found) == 1, analysis.text
+    assert found[0] == labels[0] or analysis.groupings[index].starts_band(read(found[0].split()[0])), analysis.text
+    return found[0]
 
 
-def label_index(grouping: Grouping, value: str | int | None) -> int:
-    if grouping.kind == "steps":
-        return int(value or 0)
-    if not isinstance(value, int):
-        return grouping.labels.index(value or "no value")
-    bands = enumerate(grouping.bands)
-    # A value stands for its whole band, which the engine may have narrowed to the possible values.
-    return next(index for index, (_, most) in bands if most is None or value <= most)
+def requested(plan: Plan) -> list[int]:
+    """Returns the index of each measure line's count or sum."""
+    return [plan.means[index].sum if kind == "mean" else index for kind, index in plan.requested]
 
 
-def engine_groups(analysis: Analysis, plan: Plan, result: Exact) -> dict[Cell, list[int]]:
-    """Returns the groups that are not empty, with the people and then each line's sum and count."""
-    columns = [result.measures[0]]
-    first_line = len(analysis.text.splitlines()) - len(analysis.measures) + 1
-    for line in range(first_line, first_line + len(analysis.measures)):
-        indexes = [index for index, measure in enumerate(plan.measures) if index and measure.line == line]
-        index = next((index for index in indexes if plan.measures[index].kind == "sum"), indexes[0])
+def engine_outcome(plan: Plan, result: Exact) -> Outcome:
+    """Returns a result in the oracle's form."""
+    cuts = Counter({(cut.kind, cut.measure): count for cut, count in zip(plan.cuts, result.cuts, strict=True)})
+    outcome: Outcome = Counter({("people",): result.people, ("cut", "groups", None): cuts["groups", None]})
+    columns: dict[tuple[str, int | None], Any] = {("people", None): result.measures[0]}
+    for line, index in enumerate(requested(plan)):
         measure = plan.measures[index]
+        count = measure.count if isinstance(measure, Sum) else index
+        columns["count", line] = result.measures[count]
+        outcome["cut", "rows", line] = cuts["rows", count]
         if isinstance(measure, Sum):
-            counts = result.measures[measure.count]
-            pairs = zip(result.measures[index], counts, strict=True)
-            columns += [tuple(centred + measure.middle * count for centred, count in pairs), counts]
-        else:
-            columns += [(0,) * plan.size, result.measures[index]]
-    cells = product(*(range(len(grouping.labels)) for grouping in plan.groupings))
-    return {cell: list(numbers) for cell, *numbers in zip(cells, *columns, strict=True) if any(numbers)}
+            pairs = zip(result.measures[index], result.measures[count], strict=True)
+            columns["sum", line] = [Decimal(rest + measure.middle * n).scaleb(-measure.decimals) for rest, n in pairs]
+            outcome["cut", "sum", line] = cuts["sum", index]
+    groups = list(product(*(range(plan.steps) if one.kind == "steps" else one.labels for one in plan.groupings)))
+    for key, numbers in columns.items():
+        outcome.update({("group", group, *key): n for group, n in zip(groups, numbers, strict=True) if n})
+    return outcome
+
+
+def with_narrowed_bounds(analysis: Analysis, plan: Plan) -> Analysis:
+    """Adopts the middle of the engine's bounds, which depends on how far it has narrowed them."""
+    measures = [plan.measures[index] for index in requested(plan)]
+    pairs = zip(analysis.measures, measures, strict=True)
+    return replace(analysis, measures=[replace(own, middle=getattr(other, "middle", 0)) for own, other in pairs])
+
+
+def without_groups(outcome: Outcome, most_cells: int) -> Outcome:
+    """Returns the numbers that do not depend on which cells are kept."""
+    cells = sum(number for key, number in outcome.items() if key[2:] == ("people", None))
+    kept = {key: outcome[key] for key in [("people",), ("cut", "groups", None)]}
+    return Counter({**kept, ("cells",): min(cells, most_cells * outcome["people",])})
+
+
+def smallest_difference(found: Outcome, people: list[list[Outcome]]) -> dict[Any, Any]:
+    """Subtracts one possible outcome of each person from a result, and returns the shortest remainder."""
+    remainders = [dict(found)]
+    for outcomes in sorted(people, key=len):
+        distinct = {}
+        for remainder, outcome in product(remainders, outcomes):
+            rest = Counter(remainder)
+            rest.subtract(outcome)
+            left = {key: number for key, number in rest.items() if number}
+            distinct[frozenset(left.items())] = left
+        remainders = list(distinct.values())
+    return min(remainders, key=len)
+
+
+def compare(analysis: Analysis, plan: Plan, result: Exact, people: list[Rows]) -> bool:
+    """Asserts that a result is possible. Returns whether it counts anybody and could be compared in every number."""
+    analysis = with_narrowed_bounds(analysis, plan)
+    labels = cache(partial(label, analysis, plan))
+    possible = [list(Person(analysis, rows, {}, labels).outcomes()) for rows in people]
+    found = engine_outcome(plan, result)
+    drops_cells = found["cut", "groups", None] > 0
+    if drops_cells:
+        most = Counter(key for outcomes in possible for key in {key for outcome in outcomes for key in outcome})
+        assert all(number <= most[key] for key, number in found.items() if key[2:] == ("people", None)), analysis.text
+        found = without_groups(found, plan.size)
+        possible = [[without_groups(one, analysis.most_cells) for one in outcomes] for outcomes in possible]
+    assert smallest_difference(found, possible) == {}, analysis.text
+    return result.people > 0 and not drops_cells
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_random_analyses_equal_sqlite(seed: int, tmp_path: Path) -> None:
+def test_random_analyses_equal_the_oracle(seed: int, tmp_path: Path) -> None:
     random = Random(seed)
-    rows = {name: random_rows(random, name) for name in COLUMNS}
-    compared = 0
+    people = [random_person(random, person, has_ties=person < PEOPLE_WITH_TIES) for person in range(PEOPLE)]
     with Database(tmp_path, memory=1 << 28, threads=1) as database:
-        for name, table in TABLES.items():
-            database.load(table, file_of(name, rows[name]))
-        for _ in range(ANALYSES):
-            most_groups = random.choice([2, 50, 50])
-            analysis = Writer(random).analysis(most_groups)
-            try:
-                plan = parse(analysis.text, {}, TABLES)
-            except RefusedError:
-                continue
-            result = exact(database, plan)
-            groups, cells = evaluate(analysis, rows)
-            assert result.people == len(cells), analysis.text
-            assert sum(result.measures[0]) == sum(min(count, most_groups) for count in cells.values()), analysis.text
-            people_cut = sum(count > most_groups for count in cells.values())
-            reported = [count for cut, count in zip(plan.cuts, result.cuts, strict=True) if cut.kind == "groups"]
-            assert sum(reported) == people_cut, analysis.text
-            expected = {tuple(map(label_index, plan.groupings, group)): found for group, found in groups.items()}
-            found = engine_groups(analysis, plan, result)
-            if people_cut:
-                assert all(numbers[0] <= expected[cell][0] for cell, numbers in found.items()), analysis.text
-            else:
-                assert found == expected, analysis.text
-            compared += 1
-    assert compared >= ANALYSES // 5
+        load(database, people, random)
+        for language, wanted in OPERATIONS.items():
+            missing = set(wanted)
+            for analysis, plan in analyses_with(missing, language, random):
+                if compare(analysis, plan, exact(database, plan, key=random.randbytes(16)), people):
+                    missing -= operations(analysis, missing)

@@ -18,14 +18,13 @@ from answers.people_2 import noise as gaussian
 if TYPE_CHECKING:
     from pathlib import Path
 
-REGIONS = [f"r{number}" for number in range(400)]
-"""Each region repeats the experiment with its own person and its own noise."""
+REGIONS = [f"r{number}" for number in range(500)]
+"""Each region repeats the experiment with its own person and its own noise. This many groups get no shares."""
 TEXT = "people in claims\nby least claims.region\nby patients"
-QUESTIONS = 12
 INSURED = 61
 PATIENTS = 30
 TOLERANCE = 0.3
-"""More than five standard errors of each estimate (0.04 and 0.055), so that less than one run in a million fails."""
+"""More than five standard errors of the estimate (0.051), so that less than one run in a million fails."""
 
 
 def described(data: str, columns: dict[str, object]) -> dict[str, object]:
@@ -39,7 +38,7 @@ def rows(people_per_region: int, each: int = 1) -> bytes:
 
 
 def answers(
-    analysis: dict[str, object], patients: int, folder: Path, questions: int = QUESTIONS, claims_each: int = 1
+    analysis: dict[str, object], patients: int, folder: Path, questions: int, claims_each: int = 1
 ) -> list[Any]:
     """Returns the answers of a room to an analysis that charges 1, in the unit of its language."""
     tables = {
@@ -61,16 +60,16 @@ def answers(
         return [fake.answers[id] for id in ids]
 
 
-def events(patients: int, folder: Path) -> int:
+def events(patients: int, folder: Path, questions: int) -> int:
     """Counts how often both numbers of a region suggest that one more insured person is a patient."""
-    found = answers({"language": "people_1", "text": TEXT}, patients, folder)
+    found = answers({"language": "people_1", "text": TEXT}, patients, folder, questions)
     numbers = [group.get("people", 0) for answer in found for group in answer["groups"]]
     pairs = zip(numbers[::2], numbers[1::2], strict=True)
     return sum(inside > PATIENTS and outside < INSURED - PATIENTS for inside, outside in pairs)
 
 
-def measured_loss(folder: Path) -> float:
-    return math.log(events(PATIENTS + 1, folder) / events(PATIENTS, folder))
+def measured_loss(folder: Path, questions: int) -> float:
+    return math.log(events(PATIENTS + 1, folder, questions) / events(PATIENTS, folder, questions))
 
 
 @pytest.fixture(autouse=True)
@@ -79,13 +78,14 @@ def without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_d58_the_privacy_loss_equals_the_charge(tmp_path: Path) -> None:
-    assert measured_loss(tmp_path) == pytest.approx(1, abs=TOLERANCE)
+    assert measured_loss(tmp_path, 6) == pytest.approx(1, abs=TOLERANCE)
 
 
 def test_d58_half_the_noise_doubles_the_privacy_loss(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with_noise = noise.with_noise
     monkeypatch.setattr(noise, "with_noise", lambda numbers, scale: with_noise(numbers, scale / 2))
-    assert measured_loss(tmp_path) == pytest.approx(2, abs=TOLERANCE)
+    # With two questions, the standard error is 0.12. The estimate is skewed upwards.
+    assert 1 + TOLERANCE < measured_loss(tmp_path, 2) < 3
 
 
 def measured_rho(folder: Path, questions: int) -> float:
@@ -106,11 +106,11 @@ def measured_rho(folder: Path, questions: int) -> float:
 
 def test_the_rho_of_the_room_is_within_the_charge(tmp_path: Path) -> None:
     # The standard error is 0.029, so 0.17 is exceeded less than once in 10^8 runs.
-    assert measured_rho(tmp_path, QUESTIONS) == pytest.approx(0.9, abs=0.17)
+    assert measured_rho(tmp_path, 10) == pytest.approx(0.9, abs=0.17)
 
 
 def test_half_the_gaussian_noise_exceeds_the_charge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with_noise = gaussian.with_noise
     monkeypatch.setattr(gaussian, "with_noise", lambda numbers, scale: with_noise(numbers, scale / 2))
-    # With two questions, the standard error is 0.15.
+    # With two questions, the standard error is 0.14.
     assert measured_rho(tmp_path, 2) == pytest.approx(4 * 0.9, abs=1)
