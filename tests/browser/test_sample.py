@@ -62,13 +62,19 @@ def test_the_sample_is_answered_and_reviewed_in_six_actions(browser: Browser, fi
     expect(page.get_by_text("Approved by ada")).to_be_visible()
     expect(page.get_by_role("heading", level=1)).to_contain_text("Insurance claims by ward")
     wards = page.locator("tbody").get_by_role("rowheader")
-    expect(wards).to_have_text(["heart", "lungs", "bones", "skin", "eyes", "no value"])
+    expect(wards).to_contain_text(["heart", "lungs", "bones", "skin", "no value"])
+    expect(page.locator("th.number").first).to_have_text("Amount claimed (EUR)")
     assert len(actions) <= MOST_ACTIONS, actions
 
     expect(banner).to_contain_text("Next: birch reads a released answer.")
-    page.get_by_role("link", name="People", exact=True).click()
+    page.get_by_role("link", name="Show all groups, unrounded").click()
+    page.get_by_role("table").get_by_role("link", name="People", exact=True).click()
     expect(page.locator("th[aria-sort=descending]")).to_have_text("People")
     expect(wards.last).to_have_text("eyes")
+    page.emulate_media(media="print")
+    for caveat in ("Question: sample.spending", "What was computed", "Margin of error:"):
+        expect(page.get_by_text(caveat)).to_be_visible()
+    page.emulate_media(media="screen")
     assert not faults(page)
 
     # The policy of a simulation is one remark, without an alarm or claims to decipher.

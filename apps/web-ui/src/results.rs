@@ -42,6 +42,7 @@ pub(crate) fn routes() -> Routes {
         .form(&format!("{one}/reject"), FormPermission::Results, decide::reject)
         .form(&format!("{one}/content"), FormPermission::Prepare, content::open)
         .page(&format!("{one}/csv"), content::csv)
+        .page(&format!("{one}/xlsx"), content::xlsx)
         .upload(
             &format!("{one}/file"),
             FormPermission::Prepare,

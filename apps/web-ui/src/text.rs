@@ -5,6 +5,7 @@ mod time;
 use std::fmt;
 
 use askama::filters::{Escaper, Safe};
+pub use workflows::answers::csv_field;
 use workflows::{Part, Phrase};
 
 pub use time::moment;
@@ -43,15 +44,6 @@ pub(crate) fn attachment(name: &str) -> String {
         "attachment; filename=\"{}\"; filename*=UTF-8''{encoded}",
         name.chars().map(plain).collect::<String>()
     )
-}
-
-/// Quotes a CSV field (RFC 4180). A value that a spreadsheet would interpret as a formula is prefixed with an
-/// apostrophe.
-#[must_use]
-pub fn csv_field(text: &str) -> String {
-    let is_formula = text.starts_with(['=', '+', '-', '@', '\t', '\r', '\n']);
-    let mark = if is_formula { "'" } else { "" };
-    format!("\"{mark}{}\"", text.replace('"', "\"\""))
 }
 
 /// Converts a name into a form that is safe in a file name on every operating system.

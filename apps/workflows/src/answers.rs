@@ -1,11 +1,15 @@
 //! A clean room's answer to a question: either figures for groups of people, or the reason why the query failed.
 
+mod export;
 mod figure;
+mod layout;
 mod notes;
 mod people_1;
 mod people_2;
 mod report;
+mod rounding;
 mod text;
+mod titles;
 
 use std::collections::BTreeMap;
 
@@ -15,14 +19,17 @@ use serde_json::Value;
 use tabular::Table;
 
 use crate::tables::{PublishedTable, find_document};
+pub use export::{ExportError, ExportFormat, Provenance, csv_field};
 pub use figure::Figure;
-pub use notes::{NOISE_NOTE, RowLimits, SumBounds, clamping_warning, describe_margins};
+pub use layout::CrossTable;
+pub use notes::{EngineNote, NOISE_NOTE, RowLimits, SumBounds, clamping_warning, describe_margins};
 pub use people_1::{Counts, FUNNEL_NOTE, Group};
 pub use people_2::Measures;
 pub use report::{
-    Cell, Column, Estimate, Grouping, GroupingKind, PROBABLY_TOO_HIGH, Quantile, QuantileBand, Report, Row, TOO_FEW,
-    TOO_UNCERTAIN, Uncertainty,
+    COUNT_TOO_HIGH, Cell, Column, Estimate, Grouping, GroupingKind, PROBABLY_TOO_HIGH, Quantile, QuantileBand, Report,
+    Row, TOO_FEW, TOO_UNCERTAIN, Uncertainty,
 };
+pub use rounding::{CellText, Detail, ROUNDING_NOTE};
 pub use text::{AnalysisText, Language, MAX_TEXT_BYTES};
 
 /// The content of a clean room's answer to a question.
@@ -34,7 +41,7 @@ pub enum Answer {
         /// The clean room's error message.
         failure: String,
     },
-    /// The result of a `people_2` analysis.
+    /// The result of a `people_2` or `people_3` analysis.
     Measures(Measures),
     /// The result of a `people_1` analysis.
     Counts(Box<Counts>),
@@ -56,13 +63,11 @@ impl Answer {
     /// # Errors
     /// Returns the clean room's message if the query failed.
     pub fn report(&self) -> Result<Report, &str> {
-        let mut report = match self {
-            Self::Failure { failure } => return Err(failure),
-            Self::Measures(measures) => measures.report(),
-            Self::Counts(counts) => counts.report(),
-        };
-        report.shorten_labels();
-        Ok(report)
+        match self {
+            Self::Failure { failure } => Err(failure),
+            Self::Measures(measures) => Ok(measures.report()),
+            Self::Counts(counts) => Ok(counts.report()),
+        }
     }
 }
 

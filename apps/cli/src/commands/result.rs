@@ -98,6 +98,7 @@ pub(crate) enum ResultCommand {
     ///
     ///   cgs result open trial adapter.bin adapter.bin.enc --to adapter.bin
     ///   cgs result open study readmissions-5d0e1f2a3b4c         # print an answer
+    ///   cgs result open study readmissions-5d0e1f2a3b4c --export readmissions.xlsx
     ///   cgs result open study train-3fa9c2d1 --to train         # unpack a run's output
     #[command(verbatim_doc_comment)]
     Open(decrypt::OpenArgs),

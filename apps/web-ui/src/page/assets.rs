@@ -8,13 +8,18 @@ use http::header;
 
 use crate::routes::Routes;
 
-const CSS: &str = include_str!("../../static/style.css");
+const CSS: &str = concat!(
+    include_str!("../../static/style.css"),
+    include_str!("../../static/answer.css"),
+    include_str!("../../static/editor.css")
+);
 
 const HTMX: &str = include_str!("../../static/htmx.min.js");
 
 const DROP_JS: &str = concat!(
     include_str!("../../static/drop.js"),
-    include_str!("../../static/polling.js")
+    include_str!("../../static/polling.js"),
+    include_str!("../../static/editor.js")
 );
 
 const ICON_SVG: &str = include_str!("../../static/icon.svg");

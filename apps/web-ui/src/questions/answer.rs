@@ -1,7 +1,6 @@
-//! Renders a clean room's answer as a sortable table with a chart, or as CSV.
+//! Renders a clean room's answer as a chart, a cross table and a sortable list.
 
 mod chart;
-mod spreadsheet;
 #[cfg(test)]
 mod tests;
 
@@ -9,18 +8,22 @@ use std::cmp::Ordering;
 
 use askama::{Template, filters::Safe};
 use serde::{Deserialize, Serialize};
-use workflows::answers::{Answer, Cell, Column, Figure, PROBABLY_TOO_HIGH, Report, Row, TOO_FEW, TOO_UNCERTAIN};
+use workflows::answers::{
+    Answer, COUNT_TOO_HIGH, CellText, Detail, PROBABLY_TOO_HIGH, ROUNDING_NOTE, Report, Row, TOO_FEW,
+};
 
 use crate::{
     error_page::Result,
     page::render,
     text::{count, escape},
 };
-use chart::{Bar, BarScale, Plot, has_steps};
-pub(crate) use spreadsheet::csv;
+use chart::{Bar, BarScale, Plot};
 
 /// Number of groups on each page of the table.
 const ROWS_PER_PAGE: usize = 200;
+
+/// Most columns of a cross table: twelve months, or as many categories, with "other" and "no value".
+const MAX_CROSS_COLUMNS: usize = 14;
 
 /// Most cells in the table of quantiles, which is not paged. A clean room chooses both its width and its length.
 const MAX_QUANTILE_CELLS: usize = 2000;
@@ -37,9 +40,13 @@ pub(crate) struct AnswerOptions {
     /// The table column to sort by, counting the groupings first. By default, groups are in the answer's order.
     sort: Option<usize>,
     order: Option<SortOrder>,
-    /// The column of figures that the chart shows. The default is the number of people.
+    /// The column of figures that the chart and the cross table show. The default is the requested measure.
     chart: Option<usize>,
     page: Option<usize>,
+    /// Whether to list every group with its unrounded figures.
+    unrounded: Option<bool>,
+    #[serde(skip)]
+    is_review: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +65,9 @@ struct AnswerTable<'a> {
     /// The columns that the chart can show, each with a link unless it is the current one.
     chart_choices: Vec<(&'a str, Option<String>)>,
     plot: Option<Plot<'a>>,
+    cross: Option<CrossView<'a>>,
+    /// Whether the list below a cross table starts unfolded.
+    is_list_open: bool,
     /// The heading of the column that the bars show, if the table has bars.
     bars: Option<&'a str>,
     rows: Vec<TableRow<'a>>,
@@ -66,8 +76,19 @@ struct AnswerTable<'a> {
     /// Number of rows that do not fit into the table of quantiles.
     omitted_quantiles: usize,
     pages: Option<Pages>,
-    /// Number of groups that are too small to show, and are left out to keep a long table readable.
-    omitted: usize,
+    detail: Detail,
+    /// The link that switches between the summary and the unrounded figures.
+    detail_link: Option<String>,
+}
+
+/// One measure by two groupings.
+struct CrossView<'a> {
+    measure: &'a str,
+    down: &'a str,
+    across: &'a str,
+    headings: Vec<&'a str>,
+    lines: Vec<(&'a str, Vec<TableCell>)>,
+    total: TableCell,
 }
 
 struct Heading {
@@ -84,14 +105,15 @@ struct TableRow<'a> {
     bar: Option<Bar>,
     /// Empty if the group is too small to show.
     cells: Vec<TableCell>,
-    is_probably_too_high: bool,
 }
 
 #[derive(Default)]
 struct TableCell {
-    is_at_least: bool,
-    value: String,
-    uncertainty: String,
+    text: CellText,
+    is_bold: bool,
+    doubt: Option<&'static str>,
+    /// The bar below a figure in a cross table.
+    bar: Option<Bar>,
 }
 
 struct Pages {
@@ -128,9 +150,22 @@ fn render_answer(answer: &Answer, address: Option<&str>, options: AnswerOptions)
 }
 
 impl AnswerOptions {
-    fn link(self, address: &str) -> String {
+    /// A reviewer releases every measure, so none of them starts folded away.
+    pub(crate) fn for_review(self, is_review: bool) -> Self {
+        Self { is_review, ..self }
+    }
+
+    fn detail(self) -> Detail {
+        if self.unrounded == Some(true) {
+            Detail::Full
+        } else {
+            Detail::Summary
+        }
+    }
+
+    fn link(self, address: &str, section: &str) -> String {
         let query = serde_urlencoded::to_string(self).unwrap_or_default();
-        format!("{address}?{query}#answer")
+        format!("{address}?{query}#{section}")
     }
 
     /// Returns the heading of a table column. Its link first sorts in the order `first`, and then reverses the order.
@@ -153,7 +188,7 @@ impl AnswerOptions {
             has_long_word: text
                 .split([' ', '.', '_'])
                 .any(|word| word.chars().count() > MAX_UNBROKEN_CHARS),
-            link: address.map(|address| options.link(address)),
+            link: address.map(|address| options.link(address, "groups")),
             sorted,
         }
     }
@@ -179,80 +214,96 @@ impl AnswerOptions {
 
 impl<'a> AnswerTable<'a> {
     fn new(report: &'a Report, address: Option<&str>, options: AnswerOptions) -> Self {
-        let address = address.filter(|_| report.rows.len() > 1);
+        let detail = options.detail();
+        let other_detail = AnswerOptions {
+            unrounded: (detail == Detail::Summary).then_some(true),
+            page: None,
+            ..options
+        };
+        let detail_link = address.map(|address| other_detail.link(address, "answer"));
+        let mut listed = report.listed_rows(detail);
+        listed.sort_by(|first, second| options.compare(first, second));
+        let address = address.filter(|_| listed.len() > 1);
         let charted = options.chart.filter(|index| *index < report.columns.len());
-        let charted = charted.unwrap_or_default();
+        let charted = charted.unwrap_or_else(|| report.leading_column());
         let plot = Plot::new(report, charted);
         let scale = BarScale::new(report, charted).filter(|_| plot.is_none());
-        let is_long = report.rows.len() > ROWS_PER_PAGE;
-        let mut listed: Vec<&Row> = report.rows.iter().filter(|row| !(is_long && row.is_hidden())).collect();
-        if has_steps(report) {
-            // The steps are the first grouping. Keep each funnel's steps together instead.
-            listed.sort_by(|first, second| first.labels.get(1..).cmp(&second.labels.get(1..)));
-        }
-        listed.sort_by(|first, second| options.compare(first, second));
-        let last_page = listed.len().div_ceil(ROWS_PER_PAGE).max(1);
-        let page = options.page.unwrap_or(1).clamp(1, last_page);
-        let skipped = (page - 1) * ROWS_PER_PAGE;
-        let page_link = |page: usize| {
-            let options = AnswerOptions {
-                page: Some(page),
-                ..options
-            };
-            address
-                .filter(|_| (1..=last_page).contains(&page))
-                .map(|address| options.link(address))
-        };
-        let rows = listed.iter().skip(skipped).take(ROWS_PER_PAGE).map(|row| TableRow {
-            labels: report.labels(row).collect(),
-            bar: scale.as_ref().and_then(|scale| Some(scale.bar(row.estimate(charted)?))),
-            cells: table_cells(report, row.cells.iter().copied()),
-            is_probably_too_high: row.is_probably_too_high,
+        let cross = CrossView::new(report, charted, scale.as_ref()).filter(|_| detail == Detail::Summary);
+        let (skipped, pages) = Pages::new(listed.len(), address, options);
+        let rows = listed.iter().skip(skipped).take(ROWS_PER_PAGE).map(|row| {
+            let columns = report.ordered_columns().filter(|_| !row.is_hidden());
+            let cells = columns.map(|(index, column)| TableCell {
+                text: column.text(row.cell(index), Some(row), detail),
+                is_bold: index == charted,
+                doubt: (index == 0 && row.is_probably_too_high).then_some(PROBABLY_TOO_HIGH),
+                bar: None,
+            });
+            TableRow {
+                labels: report.labels(row).collect(),
+                bar: scale.as_ref().and_then(|scale| Some(scale.bar(row.estimate(charted)?))),
+                cells: cells.collect(),
+            }
         });
-        let rows: Vec<TableRow<'_>> = rows.collect();
-        let chart_choices = report.columns.iter().enumerate().map(|(index, column)| {
+        let totals = report.ordered_columns().map(|(index, column)| TableCell {
+            text: column.text(report.total(index), None, detail),
+            is_bold: index == charted,
+            ..TableCell::default()
+        });
+        let chart_choices = report.ordered_columns().map(|(index, column)| {
             let options = AnswerOptions {
                 chart: Some(index),
                 ..options
             };
-            let link = address
-                .filter(|_| index != charted)
-                .map(|address| options.link(address));
-            (column.name.as_str(), link)
+            let address = address.filter(|_| index != charted);
+            (
+                column.title.as_str(),
+                address.map(|address| options.link(address, "answer")),
+            )
         });
         let has_choices = address.is_some() && report.columns.len() > 1;
         let groupings = report.groupings.iter().enumerate();
-        let columns = report.columns.iter().zip(report.groupings.len()..);
+        let columns = report.ordered_columns().map(|(index, column)| {
+            options.heading(
+                report.groupings.len() + index,
+                &column.title,
+                SortOrder::Descending,
+                address,
+            )
+        });
         let (quantiles, omitted_quantiles) = first_quantiles(report);
         Self {
             report,
             groupings: groupings
-                .map(|(index, grouping)| options.heading(index, &grouping.heading, SortOrder::Ascending, address))
+                .map(|(index, grouping)| options.heading(index, &grouping.title, SortOrder::Ascending, address))
                 .collect(),
-            columns: columns
-                .map(|(column, index)| options.heading(index, &column.heading, SortOrder::Descending, address))
-                .collect(),
+            columns: columns.collect(),
             chart_choices: chart_choices.filter(|_| has_choices).collect(),
             plot,
+            cross,
+            is_list_open: options.is_review || options.sort.is_some() || options.page.is_some(),
+            rows: rows.collect(),
             bars: scale
                 .and(report.columns.get(charted))
-                .map(|column| column.name.as_str()),
-            totals: table_cells(report, report.totals.iter().map(|total| (*total).into())),
+                .map(|column| column.title.as_str()),
+            totals: totals.filter(|_| !report.totals.is_empty()).collect(),
             quantiles,
             omitted_quantiles,
-            pages: (last_page > 1).then(|| Pages {
-                range: format!(
-                    "{} to {} of {}",
-                    count(skipped + 1),
-                    count(skipped + rows.len()),
-                    count(listed.len())
-                ),
-                previous: page_link(page - 1),
-                next: page_link(page + 1),
-            }),
-            omitted: report.rows.len() - listed.len(),
-            rows,
+            pages,
+            detail,
+            detail_link,
         }
+    }
+
+    /// Returns the figures of an answer without groups, which needs no table.
+    fn single_figures(&self) -> Option<&[TableCell]> {
+        match self.rows.as_slice() {
+            [row] if self.groupings.is_empty() && self.totals.is_empty() && !row.cells.is_empty() => Some(&row.cells),
+            _ => None,
+        }
+    }
+
+    fn definitions(&self) -> Vec<(&str, &str)> {
+        self.report.definitions(self.detail)
     }
 
     /// Returns the number of table columns before the first figure.
@@ -266,6 +317,64 @@ impl<'a> AnswerTable<'a> {
     }
 }
 
+impl<'a> CrossView<'a> {
+    fn new(report: &'a Report, index: usize, scale: Option<&BarScale>) -> Option<Self> {
+        let table = report.cross_table(MAX_CROSS_COLUMNS);
+        let table = table.filter(|table| table.lines.len() <= ROWS_PER_PAGE)?;
+        let column = report.columns.get(index)?;
+        let cell = |row: &Row| TableCell {
+            text: column.text(row.cell(index), Some(row), Detail::Summary),
+            is_bold: false,
+            doubt: (row.is_probably_too_high && row.estimate(index).is_some()).then_some(COUNT_TOO_HIGH),
+            bar: scale.and_then(|scale| Some(scale.bar(row.estimate(index)?))),
+        };
+        let lines = table.lines.into_iter();
+        Some(Self {
+            measure: &column.title,
+            down: &table.down.title,
+            across: &table.across.title,
+            headings: table.headings,
+            lines: lines
+                .map(|(label, rows)| (label, rows.into_iter().map(cell).collect()))
+                .collect(),
+            total: TableCell {
+                text: column.text(report.total(index), None, Detail::Summary),
+                is_bold: true,
+                ..TableCell::default()
+            },
+        })
+    }
+}
+
+impl Pages {
+    /// Returns the number of groups before the chosen page, and the navigation if there are several pages.
+    fn new(groups: usize, address: Option<&str>, options: AnswerOptions) -> (usize, Option<Self>) {
+        let last_page = groups.div_ceil(ROWS_PER_PAGE).max(1);
+        let page = options.page.unwrap_or(1).clamp(1, last_page);
+        let skipped = (page - 1) * ROWS_PER_PAGE;
+        let link = |page: usize| {
+            let options = AnswerOptions {
+                page: Some(page),
+                ..options
+            };
+            let address = address.filter(|_| (1..=last_page).contains(&page));
+            address.map(|address| options.link(address, "groups"))
+        };
+        let end = groups.min(skipped + ROWS_PER_PAGE);
+        let pages = (last_page > 1).then(|| Self {
+            range: format!("{} to {} of {}", count(skipped + 1), count(end), count(groups)),
+            previous: link(page - 1),
+            next: link(page + 1),
+        });
+        (skipped, pages)
+    }
+}
+
+/// Replaces the hyphens in figures with typographic minus signs.
+fn with_minus(figures: &str) -> String {
+    figures.replace('-', "−")
+}
+
 /// Returns the headings and first rows of the table of quantiles, and the number of rows that are left out.
 fn first_quantiles(report: &Report) -> (Vec<Vec<String>>, usize) {
     let mut table = report.quantile_table();
@@ -274,35 +383,4 @@ fn first_quantiles(report: &Report) -> (Vec<Vec<String>>, usize) {
     table.truncate(1 + MAX_QUANTILE_CELLS / width);
     let omitted = length - table.len();
     (table, omitted)
-}
-
-fn table_cells(report: &Report, cells: impl Iterator<Item = Cell>) -> Vec<TableCell> {
-    let cells = report.columns.iter().zip(cells).map(|(column, cell)| match cell {
-        Cell::Estimate(estimate) => TableCell {
-            is_at_least: column.is_at_least,
-            value: readable(column, estimate.value),
-            uncertainty: estimate.uncertainty.describe(|figure| readable(column, figure)),
-        },
-        Cell::TooUncertain => TableCell {
-            uncertainty: TOO_UNCERTAIN.to_owned(),
-            ..TableCell::default()
-        },
-        Cell::Empty => TableCell::default(),
-    });
-    cells.collect()
-}
-
-/// Writes a figure with a typographic minus sign and thousands separators.
-fn readable(column: &Column, figure: Figure) -> String {
-    let plain = column.format(figure);
-    let (sign, unsigned) = plain.strip_prefix('-').map_or(("", plain.as_str()), |rest| ("−", rest));
-    let digits = unsigned.bytes().take_while(u8::is_ascii_digit).count();
-    let mut text = sign.to_owned();
-    for (index, character) in unsigned.chars().enumerate() {
-        if (1..digits).contains(&index) && (digits - index).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(character);
-    }
-    text
 }

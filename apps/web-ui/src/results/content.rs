@@ -3,7 +3,7 @@
 use axum::extract::{Path, State};
 use crypto::streaming_aead;
 use workflows::{
-    answers::Answer,
+    answers::{Answer, ExportFormat, Provenance},
     results::{is_inline, record_review},
 };
 
@@ -54,21 +54,32 @@ pub(super) async fn open(
     Ok(redirect_to(&result_url(&contract, &id)))
 }
 
-/// Serves an opened answer as a CSV download.
 pub(super) async fn csv(context: PartContext, Path((contract, id)): Path<(String, String)>) -> Result {
-    let result = context.service().result(&contract, &id).await?;
-    let question = questions::question_for_result(&context, &contract, &id).await?;
-    match context.site.opened_answers().get(&result).zip(question) {
-        // The CSV file is named after the question ID, which the asker chooses freely, so the name is no evidence of
-        // what was asked. Put the question in the file itself.
-        Some((answer, question)) => Ok(download(
-            "text/csv; charset=utf-8",
-            attachment(&format!("{id}.csv")),
-            questions::csv(
-                &answer,
-                &format!("{}. {}. {}", question.title, question.sentence.plain(), question.asked),
-            ),
-        )),
-        None => Ok(redirect_to(&result_url(&contract, &id))),
-    }
+    export(&context, &contract, &id, ExportFormat::Csv).await
+}
+
+pub(super) async fn xlsx(context: PartContext, Path((contract, id)): Path<(String, String)>) -> Result {
+    export(&context, &contract, &id, ExportFormat::Xlsx).await
+}
+
+/// Serves an opened answer as a download.
+async fn export(context: &PartContext, contract: &str, id: &str, format: ExportFormat) -> Result {
+    let result = context.service().result(contract, id).await?;
+    let question = questions::question_for_result(context, contract, id).await?;
+    let Some((answer, question)) = context.site.opened_answers().get(&result).zip(question) else {
+        return Ok(redirect_to(&result_url(contract, id)));
+    };
+    let description = result.description.as_ref();
+    let provenance = Provenance {
+        title: &question.title,
+        question: &format!("{}. {}", question.sentence.plain(), question.asked),
+        trusted_host: description.and_then(|description| description.trusted_host.as_deref()),
+    };
+    let content = answer.export(format, provenance);
+    let content = content.map_err(|why| Refusal::invalid("The answer cannot be exported.", why.to_string()))?;
+    Ok(download(
+        format.media_type(),
+        attachment(&format!("{id}.{}", format.extension())),
+        content,
+    ))
 }

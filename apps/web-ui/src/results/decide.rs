@@ -73,8 +73,8 @@ struct OneResultPage<'a> {
     shown: &'a ResultView,
     /// The question that the result answers.
     question: Option<AnsweredQuestion>,
-    /// The CSV download URL, if the viewer has opened the answer.
-    csv: Option<String>,
+    /// The URL under which the exports are served, if the viewer has opened the answer.
+    exports: Option<String>,
     answers: FormSection,
     open_form: Option<String>,
     /// Whether the viewer's decision failed to be signed.
@@ -101,7 +101,7 @@ impl<'a> ReviewPanel<'a> {
             None => site
                 .opened_answers()
                 .get(&shown.result)
-                .map(|answer| interactive_html(&answer, &address, options))
+                .map(|answer| interactive_html(&answer, &address, options.for_review(shown.may_reject)))
                 .transpose()?,
         };
         Ok(Self {
@@ -265,7 +265,7 @@ impl<'a> OneResultPage<'a> {
             frame: visit.frame(Section::Contracts),
             contract: view.contract,
             question,
-            csv: answers.answer.as_ref().map(|_| format!("{}/csv", answers.address)),
+            exports: answers.answer.as_ref().map(|_| answers.address.clone()),
             is_refused: answers.attempt.is_some(),
             open_form: answers.open_form(),
             answers: FormSection::new(render(&answers)?, answers.actions()),
@@ -472,7 +472,7 @@ mod tests {
                 contract: "trial",
                 shown: &shown,
                 question: None,
-                csv: None,
+                exports: None,
                 answers: FormSection::new(render(&answers).unwrap(), answers.actions()),
                 open_form: answers.open_form(),
                 is_refused: false,

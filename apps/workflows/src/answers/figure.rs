@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 /// Most decimal places that are printed, whatever an answer asks for.
-const MAX_DECIMALS: u8 = 9;
+pub(super) const MAX_DECIMALS: u8 = 9;
 
 /// A number from an answer, in the unit of its column. Whole numbers keep all of their digits.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -41,6 +41,38 @@ impl Figure {
             _ => text,
         }
     }
+
+    /// Writes the number with exactly `decimals` places and thousands separators.
+    pub(super) fn grouped(self, decimals: u8) -> String {
+        let mut text = self.plain(decimals);
+        let start = usize::from(text.starts_with('-'));
+        let mut end = text.find('.').unwrap_or(text.len());
+        while end > start + 3 {
+            end -= 3;
+            text.insert(end, ',');
+        }
+        text
+    }
+
+    /// Rounds the number to a multiple of 10 to the power of `place`, with `f64::floor`, `f64::ceil` or `f64::round`.
+    #[must_use]
+    pub fn rounded(self, place: i32, direction: fn(f64) -> f64) -> Self {
+        if matches!(self, Self::Whole(_)) && place <= 0 {
+            return self;
+        }
+        // Only positive powers of ten are exact in binary.
+        let power = 10_f64.powi(place.saturating_abs());
+        let (up, down) = if place < 0 { (power, 1.0) } else { (1.0, power) };
+        let steps = self.to_f64() * up / down;
+        // 0.07 × 100 is slightly above 7, and must not be rounded up to 8.
+        let is_multiple = (steps - steps.round()).abs() <= steps.abs() * 1e-12;
+        let number = if is_multiple { steps.round() } else { direction(steps) } * down / up;
+        if number.is_finite() {
+            Self::Fraction(number)
+        } else {
+            self
+        }
+    }
 }
 
 impl From<i64> for Figure {
@@ -58,10 +90,10 @@ impl fmt::Display for Figure {
     }
 }
 
-/// Writes a share between 0 and 1 as a percentage with one decimal place.
+/// Writes a share between 0 and 1 as a percentage.
 #[must_use]
-pub(super) fn percentage(share: Figure) -> String {
-    format!("{}%", Figure::Fraction(share.to_f64() * 100.0).plain(1))
+pub(super) fn percentage(share: Figure, decimals: u8) -> String {
+    format!("{}%", Figure::Fraction(share.to_f64() * 100.0).plain(decimals))
 }
 
 #[cfg(test)]
@@ -76,6 +108,6 @@ mod tests {
         assert_eq!(plain("-7", 1), "-7.0");
         assert_eq!(plain("-0.04", 1), "0.0");
         assert_eq!(plain("1", 255), "1.000000000");
-        assert_eq!(percentage(Figure::Fraction(0.0951)), "9.5%");
+        assert_eq!(percentage(Figure::Fraction(0.0951), 1), "9.5%");
     }
 }

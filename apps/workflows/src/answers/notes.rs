@@ -14,6 +14,13 @@ pub const NOISE_NOTE: &str =
 pub(super) const INTERVAL_NOTE: &str =
     "A range in brackets is a 95% interval. Like the margin of error (±), it covers only the noise.";
 
+/// A caveat that follows from the analysis alone, such as a rule of an older language that affects it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EngineNote {
+    pub code: String,
+    pub text: String,
+}
+
 /// The range to which values are clamped before being summed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SumBounds {

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    figure::Figure,
-    notes::{INTERVAL_NOTE, NOISE_NOTE, RowLimits, SumBounds, clamping_warning, describe_margins},
+    figure::{Figure, MAX_DECIMALS},
+    notes::{EngineNote, INTERVAL_NOTE, NOISE_NOTE, RowLimits, SumBounds, clamping_warning, describe_margins},
     report::{Cell, Column, Estimate, Grouping, GroupingKind, MAX_GROUPINGS, Report, Row, TOO_UNCERTAIN, Uncertainty},
 };
 
@@ -50,6 +50,8 @@ pub struct Counts {
     /// The row of each funnel step that opens the next window. `people_1` always uses the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub windows_open_at: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<EngineNote>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +95,8 @@ impl Counts {
             }
             groupings.push(Grouping {
                 heading: heading.clone(),
+                title: String::new(),
+                unit: None,
                 kind: kind_of(heading, &labels),
                 labels,
                 several: false,
@@ -101,10 +105,12 @@ impl Counts {
         let mut report = Report {
             groupings,
             columns: self.columns(),
+            warnings: self.notes.iter().map(|note| note.text.clone()).collect(),
             notes: self.notes(&rows),
             rows,
             ..Report::default()
         };
+        report.complete_titles();
         report.add_threshold_notes(self.smallest_shown);
         report
     }
@@ -114,17 +120,19 @@ impl Counts {
     }
 
     fn columns(&self) -> Vec<Column> {
-        let column = |heading: &str, decimals, margin| Column {
-            heading: heading.to_owned(),
+        let column = |heading: &str, decimals: u8, margin| Column {
             name: heading.to_owned(),
             decimals,
-            is_share: false,
+            stated_decimals: decimals.min(MAX_DECIMALS),
             margin,
-            is_at_least: false,
+            ..Column::default()
         };
         let mut columns = vec![column("People", 0, Some(self.people_within))];
         if self.sum_within.is_some() {
-            columns.push(column("Sum", 0, self.sum_within));
+            columns.push(Column {
+                rank: Some(0),
+                ..column("Sum", 0, self.sum_within)
+            });
             columns.push(column("Mean", self.mean_decimals(), None));
         }
         columns

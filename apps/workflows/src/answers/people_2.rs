@@ -1,13 +1,12 @@
-//! Answers in the language `people_2`. The query engine computes every figure, so this module only arranges them.
+//! Answers in `people_2` and `people_3`. The query engine computes every figure, so this module only arranges them.
 
 use serde::{Deserialize, de::Error as _};
 
 use super::{
-    figure::{Figure, percentage},
-    notes::{INTERVAL_NOTE, NOISE_NOTE, RowLimits, SumBounds, describe_margins},
+    figure::{Figure, MAX_DECIMALS, percentage},
+    notes::{EngineNote, INTERVAL_NOTE, NOISE_NOTE, RowLimits, SumBounds, describe_margins},
     report::{
-        Cell, Column, Estimate, Grouping, GroupingKind, MAX_GROUPINGS, MAX_GROUPS, Quantile, QuantileBand, Report, Row,
-        Uncertainty,
+        Cell, Column, Estimate, Grouping, MAX_GROUPINGS, MAX_GROUPS, Quantile, QuantileBand, Report, Row, Uncertainty,
     },
 };
 
@@ -20,7 +19,10 @@ const FUNNEL_NOTE: &str = "Each step counts the people who reached it, including
      first\" opens one window, from a person's earliest row in the previous step. \"After any\" opens a window from \
      each of those rows.";
 
-/// A `people_2` answer whose lists all match its number of groups.
+const AT_LEAST_NOTE: &str = "\"At least\" gives the lower end of the 95% interval. A bound has lowered these figures, \
+     so the upper end is unknown.";
+
+/// An answer whose lists all match its number of groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Measures(Box<Content>);
 
@@ -35,6 +37,8 @@ struct Content {
     quantiles: Vec<Quantiles>,
     #[serde(default)]
     cuts: Vec<Cut>,
+    #[serde(default)]
+    notes: Vec<EngineNote>,
     smallest_shown: Option<u64>,
     probably_too_high_below: Option<Figure>,
     #[serde(flatten)]
@@ -45,13 +49,20 @@ struct Content {
 enum Language {
     #[serde(rename = "people_2")]
     People2,
+    #[serde(rename = "people_3")]
+    People3,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Measure {
     kind: String,
+    #[serde(default)]
+    label: String,
+    unit: Option<String>,
+    rank: Option<usize>,
     decimals: u8,
+    bounds: Option<SumBounds>,
     #[serde(flatten)]
     series: Series,
     total: Option<Total>,
@@ -162,20 +173,24 @@ impl Content {
         }
     }
 
-    fn notes(&self, columns: &[Column]) -> Vec<String> {
+    fn notes(&self, report: &Report) -> Vec<String> {
+        let columns = &report.columns;
         let margin = columns.first().and_then(|people| people.margin);
         let margin = margin.map(|margin| describe_margins(margin, None) + " ");
         let mut notes = vec![format!("{}{NOISE_NOTE}", margin.unwrap_or_default())];
         if !self.quantiles.is_empty() || columns.iter().any(|column| column.margin.is_none()) {
             notes.push(INTERVAL_NOTE.to_owned());
         }
-        if self.by.iter().any(|grouping| grouping.kind == GroupingKind::Steps) {
+        if columns.iter().any(|column| column.is_at_least) {
+            notes.push(AT_LEAST_NOTE.to_owned());
+        }
+        if report.is_funnel() {
             notes.push(FUNNEL_NOTE.to_owned());
         }
-        notes.extend(self.by.iter().filter(|grouping| grouping.several).map(|grouping| {
+        notes.extend(report.groupings.iter().filter(|grouping| grouping.several).map(|grouping| {
             format!(
                 "A person can count in several groups of {}, so these groups do not add up to a number of people.",
-                grouping.heading
+                grouping.title
             )
         }));
         notes.extend(self.cuts.iter().filter(|cut| !cut.is_clear).map(Cut::describe));
@@ -183,17 +198,18 @@ impl Content {
         notes
     }
 
-    fn warnings(&self) -> Vec<String> {
+    fn warnings(&self, columns: &[Column]) -> Vec<String> {
         let mut warnings: Vec<String> = self.cuts.iter().filter(|cut| cut.is_clear).map(Cut::describe).collect();
-        let affected = self.measures.iter().filter(|measure| measure.is_cut);
+        let columns = columns.iter().filter(|column| column.share_of.is_none());
+        let affected = self.measures.iter().zip(columns).filter(|(measure, _)| measure.is_cut);
         let affected: Vec<String> = affected
-            .map(|measure| {
+            .map(|(measure, column)| {
                 let shares = if measure.shares.is_some() {
                     " and its shares"
                 } else {
                     ""
                 };
-                format!("{}{shares}", measure.series.heading)
+                format!("{}{shares}", column.title)
             })
             .collect();
         if !affected.is_empty() {
@@ -203,7 +219,34 @@ impl Content {
                 affected.join("; ")
             ));
         }
+        warnings.extend(self.notes.iter().map(|note| note.text.clone()));
         warnings
+    }
+
+    fn columns(&self) -> Vec<Column> {
+        let presumed = self.presumed_request();
+        let mut columns = Vec::new();
+        for (index, measure) in self.measures.iter().enumerate() {
+            let rank = measure.rank.or((presumed == Some(index)).then_some(0));
+            columns.extend(measure.columns(rank, columns.len()));
+        }
+        columns
+    }
+
+    /// Picks the leading measure of an answer from an engine that wrote neither labels nor ranks. It lists a sum and a
+    /// mean for either request. The sum of a value such as an age is meaningless, so only a sum of totals leads.
+    fn presumed_request(&self) -> Option<usize> {
+        if self
+            .measures
+            .iter()
+            .any(|measure| measure.rank.is_some() || !measure.label.is_empty())
+        {
+            return None;
+        }
+        let of_kind = |kind: &str| self.measures.iter().position(|measure| measure.kind == kind);
+        let of_totals = |measure: &Measure| measure.series.heading.starts_with("Sum of total ");
+        let total = self.measures.iter().position(of_totals);
+        total.or_else(|| ["mean", "sum", "rows"].into_iter().find_map(of_kind))
     }
 }
 
@@ -211,7 +254,6 @@ impl Measures {
     pub(super) fn report(&self) -> Report {
         let content = &self.0;
         let groups = content.measures.first().map_or(0, |people| people.series.values.len());
-        let columns: Vec<Column> = content.measures.iter().flat_map(Measure::columns).collect();
         let mut totals: Vec<Option<Estimate>> = content.measures.iter().flat_map(Measure::totals).collect();
         if totals.iter().all(Option::is_none) {
             totals.clear();
@@ -221,10 +263,12 @@ impl Measures {
             rows: (0..groups).map(|group| content.row(group)).collect(),
             totals,
             quantiles: content.quantiles.iter().map(Quantiles::arrange).collect(),
-            warnings: content.warnings(),
-            notes: content.notes(&columns),
-            columns,
+            columns: content.columns(),
+            ..Report::default()
         };
+        report.complete_titles();
+        report.warnings = content.warnings(&report.columns);
+        report.notes = content.notes(&report);
         report.add_threshold_notes(content.smallest_shown);
         report
     }
@@ -259,10 +303,20 @@ impl Measure {
         (0..self.decimals).find(is_enough).unwrap_or(self.decimals)
     }
 
-    fn columns(&self) -> impl Iterator<Item = Column> {
+    /// Returns the measure's column, which has this `index` in the report, and the column of its shares.
+    fn columns(&self, rank: Option<usize>, index: usize) -> impl Iterator<Item = Column> {
         let is_share = self.kind == "conversion";
         let own = Column {
-            heading: self.series.heading.clone(),
+            title: self.label.clone(),
+            unit: self.unit.clone(),
+            rank,
+            share_of: None,
+            stated_decimals: self.decimals.min(MAX_DECIMALS),
+            can_be_negative: self
+                .bounds
+                .map_or(matches!(self.kind.as_str(), "sum" | "mean"), |bounds| {
+                    bounds.least.to_f64() < 0.0
+                }),
             name: self.series.heading.clone(),
             decimals: if is_share {
                 self.decimals
@@ -274,12 +328,14 @@ impl Measure {
             is_at_least: self.is_at_least,
         };
         let shares = self.shares.as_ref().map(|shares| Column {
-            heading: shares.heading.clone(),
+            rank,
+            share_of: Some(index),
+            stated_decimals: SHARE_DECIMALS,
             name: format!("{} ({})", shares.heading, self.series.heading),
             decimals: SHARE_DECIMALS,
             is_share: true,
             margin: shares.within,
-            is_at_least: false,
+            ..Column::default()
         });
         [own].into_iter().chain(shares)
     }
@@ -347,6 +403,7 @@ impl Quantiles {
         });
         Quantile {
             heading: self.heading.clone(),
+            title: self.heading.clone(),
             decimals: self.decimals,
             values: values.collect(),
         }
@@ -371,6 +428,7 @@ impl Cut {
         };
         let share = match (self.share, self.share_low, self.share_high) {
             (Some(share), Some(low), Some(high)) => {
+                let percentage = |share| percentage(share, 1);
                 let interval = Uncertainty::Interval(low, high).describe(percentage);
                 format!(", a share of {} {interval}", percentage(share))
             }

@@ -1,19 +1,24 @@
-//! The display model of an answer. The terminal, the web UI and the CSV export all render this model, so reviewers and
-//! recipients see the same figures and caveats in either query language.
+//! The display model of an answer. The terminal, the web UI and the exports all render this model, so reviewers and
+//! recipients see the same figures and caveats in every query language.
 
 use serde::Deserialize;
 
-use super::figure::{Figure, percentage};
+use super::figure::Figure;
 
 /// Limits on the shape of an answer, which bound the size of what is rendered. The query languages stay below them.
 pub(super) const MAX_GROUPINGS: usize = 17;
 pub(super) const MAX_GROUPS: usize = 10_000;
 const MAX_LABEL_CHARS: usize = 300;
 
+/// The label of the group for missing values.
+const NO_VALUE: &str = "no value";
+
 /// Shown in place of the figures of a group that is below the threshold.
 pub const TOO_FEW: &str = "too few to show";
 /// Shown beside a group that has only just passed the threshold.
 pub const PROBABLY_TOO_HIGH: &str = "probably too high";
+/// The same mark, where it does not stand beside the count of people.
+pub const COUNT_TOO_HIGH: &str = "count probably too high";
 /// Shown in place of a mean whose interval is too wide to be useful.
 pub const TOO_UNCERTAIN: &str = "too uncertain";
 
@@ -21,14 +26,14 @@ pub const TOO_UNCERTAIN: &str = "too uncertain";
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Report {
     pub groupings: Vec<Grouping>,
-    /// The columns of figures. The first counts people.
+    /// The columns of figures, in the engine's order. The first counts people.
     pub columns: Vec<Column>,
     pub rows: Vec<Row>,
     /// The total of each column over the groups that are shown. Empty if the answer has no totals.
     pub totals: Vec<Option<Estimate>>,
     /// Quantiles of the last grouping.
     pub quantiles: Vec<Quantile>,
-    /// Biases that the clean room has detected. They must be shown prominently.
+    /// Biases and caveats that the clean room has reported. They must be shown prominently.
     pub warnings: Vec<String>,
     /// Explanations that must accompany the figures wherever they are shown.
     pub notes: Vec<String>,
@@ -37,7 +42,12 @@ pub struct Report {
 /// One dimension by which people are grouped.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Grouping {
+    /// The engine's name for the value that people are grouped by.
     pub heading: String,
+    /// The heading for readers, including the unit.
+    #[serde(default, rename = "label")]
+    pub title: String,
+    pub(super) unit: Option<String>,
     pub kind: GroupingKind,
     /// The labels in their natural order.
     pub labels: Vec<String>,
@@ -60,13 +70,22 @@ pub enum GroupingKind {
     Categories,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Column {
-    /// The heading in a table, where a column of shares directly follows the column that it refers to.
-    pub heading: String,
-    /// A name that also identifies the column on its own.
+    /// The heading for readers, including the unit.
+    pub title: String,
+    /// The engine's name for what was computed.
     pub name: String,
+    pub(super) unit: Option<String>,
+    /// The position among the measures that the analysis asks for.
+    pub(super) rank: Option<usize>,
+    /// The index of the column whose shares this column has.
+    pub(super) share_of: Option<usize>,
+    /// The decimal places that can show more than noise.
     pub decimals: u8,
+    /// The decimal places in the answer.
+    pub(super) stated_decimals: u8,
+    pub(super) can_be_negative: bool,
     /// Whether the figures are shares between 0 and 1.
     pub is_share: bool,
     /// The margin of error of every group, or `None` if each group has its own interval.
@@ -112,6 +131,7 @@ pub enum Uncertainty {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Quantile {
     pub heading: String,
+    pub title: String,
     pub decimals: u8,
     pub values: Vec<Option<QuantileBand>>,
 }
@@ -125,10 +145,31 @@ pub struct QuantileBand {
 }
 
 impl Report {
+    /// Returns the columns with their indexes, in the order for readers: the requested measures, the other measures,
+    /// and then the shares.
+    pub fn ordered_columns(&self) -> impl Iterator<Item = (usize, &Column)> {
+        let mut columns: Vec<_> = self.columns.iter().enumerate().collect();
+        columns.sort_by_key(|(_, column)| (column.share_of.is_some(), column.rank.is_none(), column.rank));
+        columns.into_iter()
+    }
+
+    /// Returns the index of the first of the [`Self::ordered_columns`] that has any figure.
+    #[must_use]
+    pub fn leading_column(&self) -> usize {
+        let mut indexes = self.ordered_columns().map(|(index, _)| index);
+        let found = indexes.find(|index| self.rows.iter().any(|row| row.estimate(*index).is_some()));
+        found.unwrap_or(0)
+    }
+
+    #[must_use]
+    pub fn total(&self, column: usize) -> Cell {
+        self.totals.get(column).copied().flatten().into()
+    }
+
     /// Returns the components of a group's name.
     pub fn labels<'a>(&'a self, row: &'a Row) -> impl Iterator<Item = &'a str> {
         let labels = self.groupings.iter().zip(&row.labels);
-        labels.map(|(grouping, index)| grouping.labels.get(*index).map_or("", String::as_str))
+        labels.map(|(grouping, index)| grouping.label(*index))
     }
 
     /// Returns the name of the row of totals.
@@ -147,22 +188,27 @@ impl Report {
         self.groupings.last().map_or(1, |last| last.labels.len().max(1))
     }
 
-    /// Returns the quantiles as a table of text, starting with its headings. It is empty if there are no quantiles.
+    /// Returns the quantiles as a table of text, starting with its headings and without the lines that have no
+    /// quantile. It is empty if no line is left.
     #[must_use]
     pub fn quantile_table(&self) -> Vec<Vec<String>> {
-        if self.quantiles.is_empty() {
-            return Vec::new();
-        }
         let others = self.groupings.len().saturating_sub(1);
-        let groupings = self.groupings.iter().take(others).map(|grouping| &grouping.heading);
-        let headings = groupings.chain(self.quantiles.iter().map(|quantile| &quantile.heading));
+        let groupings = self.groupings.iter().take(others).map(|grouping| &grouping.title);
+        let headings = groupings.chain(self.quantiles.iter().map(|quantile| &quantile.title));
         let mut table = vec![headings.cloned().collect()];
         for (index, row) in self.rows.iter().step_by(self.rows_per_quantile()).enumerate() {
+            if !self
+                .quantiles
+                .iter()
+                .any(|quantile| matches!(quantile.values.get(index), Some(Some(_))))
+            {
+                continue;
+            }
             let labels = self.labels(row).take(others).map(str::to_owned);
             let values = self.quantiles.iter().map(|quantile| quantile.describe(index));
             table.push(labels.chain(values).collect());
         }
-        table
+        if table.len() > 1 { table } else { Vec::new() }
     }
 
     /// Explains the threshold for small groups, as far as it affects this answer.
@@ -188,14 +234,16 @@ impl Report {
     pub(super) fn shorten_labels(&mut self) {
         for grouping in &mut self.groupings {
             shorten(&mut grouping.heading);
+            shorten(&mut grouping.title);
             grouping.labels.iter_mut().for_each(shorten);
         }
         for column in &mut self.columns {
-            shorten(&mut column.heading);
+            shorten(&mut column.title);
             shorten(&mut column.name);
         }
         for quantile in &mut self.quantiles {
             shorten(&mut quantile.heading);
+            shorten(&mut quantile.title);
             for band in quantile.values.iter_mut().flatten() {
                 shorten(&mut band.label);
             }
@@ -203,26 +251,35 @@ impl Report {
     }
 }
 
-fn shorten(text: &mut String) {
+pub(super) fn shorten(text: &mut String) {
     if let Some((end, _)) = text.char_indices().nth(MAX_LABEL_CHARS) {
         text.truncate(end);
         text.push('…');
     }
 }
 
-impl Column {
-    /// Writes one of the column's figures for a reader.
+impl Grouping {
+    /// Returns the labels that form an axis of dates or numbers. Missing values and categories have no place on one.
     #[must_use]
-    pub fn format(&self, figure: Figure) -> String {
-        if self.is_share {
-            percentage(figure)
-        } else {
-            figure.plain(self.decimals)
+    pub fn axis(&self) -> &[String] {
+        match (self.kind, self.labels.split_last()) {
+            (GroupingKind::Steps | GroupingKind::Categories, _) => &[],
+            (_, Some((last, others))) if last == NO_VALUE => others,
+            _ => &self.labels,
         }
+    }
+
+    pub(super) fn label(&self, index: usize) -> &str {
+        self.labels.get(index).map_or("", String::as_str)
     }
 }
 
 impl Row {
+    #[must_use]
+    pub fn cell(&self, column: usize) -> Cell {
+        self.cells.get(column).copied().unwrap_or(Cell::Empty)
+    }
+
     #[must_use]
     pub fn is_hidden(&self) -> bool {
         self.cells.is_empty()

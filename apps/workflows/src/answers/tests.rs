@@ -1,3 +1,6 @@
+mod export;
+mod presentation;
+
 use serde_json::json;
 
 use super::*;
@@ -8,9 +11,9 @@ fn report(answer: &Value) -> Report {
 }
 
 fn text(report: &Report, row: usize, column: usize) -> String {
-    let estimate = report.rows[row].estimate(column).unwrap();
-    let format = |figure| report.columns[column].format(figure);
-    format!("{} {}", format(estimate.value), estimate.uncertainty.describe(format))
+    let row = &report.rows[row];
+    let text = report.columns[column].text(row.cell(column), Some(row), Detail::Summary);
+    format!("{} {}", text.value, text.uncertainty)
 }
 
 /// Returns the mean of one group in an answer that has no intervals of its own.
@@ -60,7 +63,7 @@ fn people_2_report_has_the_engines_figures_in_row_major_order() {
     );
     assert_eq!(
         [0, 1, 2].map(|column| text(&report, 1, column)),
-        ["41 ± 14", "9.5% (6.0% to 13.0%)", "80.00 ± 3.25"]
+        ["41 ± 14", "9.5% (6.0% to 13.0%)", "80.0 ± 3.3"]
     );
     let marks: Vec<_> = report
         .rows
@@ -75,33 +78,15 @@ fn people_2_report_has_the_engines_figures_in_row_major_order() {
     );
     assert_eq!(
         report.quantile_table(),
-        [
-            ["claims.kind", "Median"],
-            ["drug", "0 to 49 (49 or less)"],
-            ["no value", TOO_FEW]
-        ]
+        [["Kind", "Median"], ["drug", "0 to 49 (49 or less)"],]
     );
-}
-
-#[test]
-fn decimals_that_show_only_noise_are_dropped() {
-    for (within, expected) in [
-        (91_000.0, "900 ± 91000"),
-        (12.0, "900.3 ± 12.0"),
-        (0.01, "900.31 ± 0.01"),
-    ] {
-        let mut answer = people_2();
-        answer["measures"][1]["values"][0] = json!(900.31);
-        answer["measures"][1]["within"] = json!(within);
-        assert_eq!(text(&report(&answer), 0, 2), expected);
-    }
 }
 
 #[test]
 fn mean_at_its_bound_gains_no_decimals() {
     for (value, low, high, expected) in [
-        (60.0, 60.0, 60.0, "60.00 (58.76 to 60.00)"),
-        (40.0, 25.0, 55.0, "60.0 (58.8 to 60.0)"),
+        (60.0, 60.0, 60.0, "60.00 (58.75 to 60.00)"),
+        (40.0, 25.0, 55.0, "60.0 (58.7 to 60.0)"),
     ] {
         let mut answer = people_2();
         answer["measures"][1] = json!({
@@ -130,11 +115,7 @@ fn only_a_clear_cut_is_a_warning() {
     assert_eq!(report.warnings.len(), 2);
     assert!(report.columns[2].is_at_least && !report.columns[0].is_at_least);
     let notes = report.notes.join(" ");
-    for part in [
-        "groups has cut nobody",
-        "several groups of claims.kind",
-        "is at least 32",
-    ] {
+    for part in ["groups has cut nobody", "several groups of Kind", "is at least 32"] {
         assert!(notes.contains(part), "{notes}");
     }
 }
@@ -144,7 +125,7 @@ fn malformed_answers_are_refused() {
     let many = vec!["a"; 101];
     let wide = json!({"heading": "", "kind": "choices", "labels": many});
     for (place, value) in [
-        ("/language", json!("people_3")),
+        ("/language", json!("people_4")),
         ("/by/0/labels", json!([])),
         ("/by/1/labels", json!(["only"])),
         ("/by", json!([wide, wide])),
@@ -278,12 +259,14 @@ fn stored_mean_interval_covers_the_true_mean() {
 fn people_1_report_prefers_the_engines_mean_and_keeps_its_json() {
     let answer = json!({
         "by": ["patients.ward"], "peopleWithin": 6, "sumWithin": 2, "sumDecimals": 2, "smallestShown": 13,
+        "notes": [{"code": "OldRule", "text": "An old rule applies."}],
         "groups": [{"group": ["heart"], "people": 18, "sum": 117, "mean": 6.5, "meanLow": 6.1, "meanHigh": 6.9},
                    {"group": ["lungs"], "people": 19, "sum": 120}, {"group": ["skin"]}],
     });
     let report = report(&answer);
+    assert_eq!(report.warnings, ["An old rule applies."]);
     assert_eq!(text(&report, 0, 1), "117 ± 2");
-    assert_eq!(text(&report, 0, 2), "6.500 (6.100 to 6.900)");
+    assert_eq!(text(&report, 0, 2), "6.50 (6.10 to 6.90)");
     assert!(report.rows[0].is_probably_too_high && !report.rows[1].is_probably_too_high);
     assert_eq!(json!(Counts::deserialize(&answer).unwrap()), answer);
 }
@@ -381,7 +364,8 @@ fn every_figure_in_the_engines_samples_is_reported() {
         }
         let cuts = sample["cuts"].as_array().unwrap();
         let is_cut = cuts.iter().any(|cut| cut["isClear"] == true);
-        assert_eq!(!report.warnings.is_empty(), is_cut, "{name}");
+        let notes = sample["notes"].as_array().map_or(0, Vec::len);
+        assert_eq!(report.warnings.len() > notes, is_cut, "{name}");
         assert_eq!(
             report.quantiles.len(),
             sample["quantiles"].as_array().unwrap().len(),

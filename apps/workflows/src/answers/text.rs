@@ -29,9 +29,12 @@ pub enum Language {
     /// The language for privacy budgets in epsilon.
     #[serde(rename = "people_1")]
     People1,
-    /// The language for privacy budgets in rho.
+    /// The first language for privacy budgets in rho.
     #[serde(rename = "people_2")]
     People2,
+    /// The current language for privacy budgets in rho, which extends `people_2`.
+    #[serde(rename = "people_3")]
+    People3,
 }
 
 /// The source text of an analysis for the query engine, with its parameter definitions.
@@ -138,7 +141,8 @@ impl<'a> AnalysisText<'a> {
     #[must_use]
     pub fn tables_of_question(self, values: &'a Map<String, Value>) -> BTreeSet<&'a str> {
         let chosen = values.values().filter_map(Value::as_str);
-        let all = chosen.chain([self.text]).flat_map(words);
+        let all = chosen.flat_map(|value| self.words(value));
+        let all = all.chain(self.lines().flat_map(|line| self.written_words(line)));
         all.filter_map(|word| word.split('.').next()).collect()
     }
 
@@ -146,7 +150,7 @@ impl<'a> AnalysisText<'a> {
     pub fn row_cuts<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowLimits {
         match self.language {
             Language::People1 => self.row_cuts_of_people_1(table),
-            Language::People2 => self.row_cuts_of_people_2(table),
+            Language::People2 | Language::People3 => self.row_cuts_of_people_2(table),
         }
     }
 
@@ -154,7 +158,8 @@ impl<'a> AnalysisText<'a> {
     /// a column of that name.
     fn row_cuts_of_people_2<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowLimits {
         let mut cuts = RowLimits::default();
-        let words = self.possible_words(self.sum_lines().chain(self.lines_starting_with("by")));
+        let value_lines = self.lines_starting_with("by").chain(self.lines_starting_with("let"));
+        let words = self.possible_words(self.sum_lines().chain(value_lines));
         let columns: Vec<(&str, &str)> = words.iter().filter_map(|word| word.split_once('.')).collect();
         let has_subsets = self.possible_words(self.lines()).contains("is");
         for name in self.possible_tables() {
@@ -208,13 +213,13 @@ impl<'a> AnalysisText<'a> {
         let starting_with = |first: Option<&str>| -> BTreeSet<&'a str> {
             let names = self.parameters.into_iter().flat_map(Map::keys).map(String::as_str);
             names
-                .filter(|name| self.choices(name).any(|choice| words(choice).next() == first))
+                .filter(|name| self.choices(name).any(|choice| self.words(choice).next() == first))
                 .collect()
         };
         let suppliers = starting_with(Some(keyword));
         let can_be_empty = starting_with(None);
         self.lines().filter(move |line| {
-            for word in words(line) {
+            for word in self.words(line) {
                 match word.strip_prefix('$') {
                     Some(name) if suppliers.contains(name) => return true,
                     Some(name) if can_be_empty.contains(name) => {}
@@ -227,10 +232,40 @@ impl<'a> AnalysisText<'a> {
 
     /// Returns the words in `lines`, plus the words in every choice of the parameters that those lines use.
     fn possible_words(self, lines: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
-        let written: BTreeSet<&str> = lines.flat_map(words).collect();
+        let written: BTreeSet<&str> = lines.flat_map(|line| self.written_words(line)).collect();
         let names = written.iter().filter_map(|word| word.strip_prefix('$'));
-        let chosen = names.flat_map(|name| self.choices(name)).flat_map(words);
+        let chosen = names
+            .flat_map(|name| self.choices(name))
+            .flat_map(|choice| self.words(choice));
         chosen.chain(written.iter().copied()).collect()
+    }
+
+    /// Splits text into words. A comma can follow a word, as in `count claims, up to 5`, and the parentheses of
+    /// `people_3` need no spaces around them.
+    fn words(self, text: &'a str) -> impl Iterator<Item = &'a str> {
+        let has_parentheses = self.language == Language::People3;
+        let words = text.split(move |c| is_space(c) || c == ',' || (has_parentheses && is_parenthesis(c)));
+        words.filter(|word| !word.is_empty())
+    }
+
+    /// Returns a line's words, without the quoted text of `people_3`. A label that mentions a table must not cause
+    /// that table's budget to be charged.
+    fn written_words(self, line: &'a str) -> Vec<&'a str> {
+        if self.language != Language::People3 {
+            return self.words(line).collect();
+        }
+        let mut words = Vec::new();
+        let mut rest = line;
+        while !rest.is_empty() {
+            rest = after_quoted_text(rest).unwrap_or_else(|| {
+                let (word, after) = rest
+                    .split_once(|c| is_space(c) || is_parenthesis(c))
+                    .unwrap_or((rest, ""));
+                words.extend(self.words(word));
+                after
+            });
+        }
+        words
     }
 
     fn parameter(self, name: &str) -> Option<&'a Value> {
@@ -260,9 +295,21 @@ fn split_first_line(text: &str) -> (&str, &str) {
     )
 }
 
-/// Splits a line into words. `people_2` allows a comma after a word, as in `count claims, up to 5`.
-fn words(line: &str) -> impl Iterator<Item = &str> {
-    line.split(|c| is_space(c) || c == ',').filter(|word| !word.is_empty())
+/// Returns what follows the quoted text at the start of `text`, in which quotation marks are doubled.
+fn after_quoted_text(text: &str) -> Option<&str> {
+    let mut rest = text.strip_prefix('"')?.split_once('"')?.1;
+    while let Some(inside) = rest.strip_prefix('"') {
+        rest = inside.split_once('"')?.1;
+    }
+    let ends_word = rest
+        .chars()
+        .next()
+        .is_none_or(|c| is_space(c) || is_parenthesis(c) || c == ',');
+    ends_word.then_some(rest)
+}
+
+fn is_parenthesis(c: char) -> bool {
+    matches!(c, '(' | ')')
 }
 
 /// Returns whether the clean room treats `c` as a word separator, matching Python's `str.split`.
@@ -362,6 +409,27 @@ mod tests {
             assert_eq!(
                 json!(source.row_cuts(|name| (name == "claims").then_some(&claims))),
                 *expected,
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn people_3_tables_are_found_in_parentheses_but_not_in_labels() {
+        for (text, expected) in [
+            ("sum(total(claims.amount))0 to 9", true),
+            (r#"with (a.b "x")or(claims.kind "y")"#, true),
+            (r#"with (a.b 5") or (claims.size 7")"#, true),
+            ("with a.b \"x\nby claims as \"y\"", true),
+            (r#"count people as "All claims here""#, false),
+            (r#"count people as "The ""big"" claims (all)""#, false),
+        ] {
+            let parameters = Map::new();
+            let source = AnalysisText::new(Language::People3, text, &parameters);
+            assert_eq!(source.possible_tables().contains("claims"), expected, "{text}");
+            assert_eq!(
+                source.tables_of_question(&parameters).contains("claims"),
+                expected,
                 "{text}"
             );
         }

@@ -1,37 +1,62 @@
 //! Displays answers in the terminal. The service stores each answer's encrypted content, so the user does not need to
 //! supply a file.
 
-use std::path::Path;
+mod text;
 
-use client::{CleanRoomResult, Question};
+use std::path::{Path, PathBuf};
+
+use client::{CleanRoomResult, Question, ResultDescription};
 use crypto::streaming_aead;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, usage},
-    new_file::write_new,
-    output::{Table, indent_continuation_lines, one_line},
+    new_file::{refuse_existing, write_new},
+    output::{indent_continuation_lines, one_line},
 };
-use workflows::answers::{Answer, Cell, Column, PROBABLY_TOO_HIGH, Report, TOO_FEW, TOO_UNCERTAIN};
+use workflows::answers::{Answer, ExportFormat, Provenance};
 
 use crate::{
     commands::result::check_content,
     context::{Context, Session},
 };
+pub(crate) use text::to_text;
+
+/// A spreadsheet to create, in the format that its extension specifies.
+#[derive(Debug, Clone)]
+pub(crate) struct ExportFile {
+    path: PathBuf,
+    format: ExportFormat,
+}
+
+impl std::str::FromStr for ExportFile {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> std::result::Result<Self, Self::Err> {
+        let path = PathBuf::from(name);
+        let extension = path.extension().unwrap_or_default();
+        let mut formats = ExportFormat::ALL.into_iter();
+        let format = formats.find(|format| extension.eq_ignore_ascii_case(format.extension()));
+        let format = format.ok_or("the file name must end in .xlsx or .csv")?;
+        Ok(Self { path, format })
+    }
+}
 
 pub(crate) async fn show(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
-    let content = read(contract, result, session, context).await?;
+    let (content, _) = read(contract, result, session, context).await?;
     let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
     print(&asked, &content, None, context)
 }
 
 /// Prints an answer for review, and records that the caller has read it.
 pub(crate) async fn review(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
-    let content = read(contract, result, session, context).await?;
+    let (content, _) = read(contract, result, session, context).await?;
     let id = &result.id;
     let asked = AskedAnalysis::fetch(contract, id, session).await?;
     session.remember_review(contract, result)?;
-    let next =
-        format!("next: `cgs result approve {contract} {id}`\n  or: `cgs result reject {contract} {id} --reason TEXT`");
+    let next = format!(
+        "Recipients can also read the unrounded answer. To see it, add --output json.\n\
+         next: `cgs result approve {contract} {id}`\n  or: `cgs result reject {contract} {id} --reason TEXT`"
+    );
     print(&asked, &content, Some(&next), context)
 }
 
@@ -43,21 +68,41 @@ pub(crate) async fn save(
     session: &Session,
     context: &Context,
 ) -> Result {
-    let content = read(contract, result, session, context).await?;
+    let (content, _) = read(contract, result, session, context).await?;
     let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
+    write(&asked, content.trim_ascii_end(), to, context)
+}
+
+/// Writes an answer to a new spreadsheet.
+pub(crate) async fn export(
+    contract: &str,
+    result: &CleanRoomResult,
+    file: &ExportFile,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    refuse_existing(&file.path)?;
+    let (content, description) = read(contract, result, session, context).await?;
+    let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
+    let query = asked.text.lines().collect::<Vec<_>>().join("; ");
+    let provenance = Provenance {
+        title: asked.title.as_deref().unwrap_or(&asked.question.analysis),
+        question: &format!("{query}. {}", super::format_question(&asked.question)),
+        trusted_host: description.trusted_host.as_deref(),
+    };
+    let exported = parse(&result.id, &content)?.export(file.format, provenance);
+    let exported = exported.map_err(|why| CliError::NotAsExpected(why.to_string()))?;
+    write(&asked, &exported, &file.path, context)
+}
+
+fn write(asked: &AskedAnalysis, content: &[u8], to: &Path, context: &Context) -> Result {
+    let id = &asked.question.id;
     write_new(to, |output| {
-        std::io::Write::write_all(output, content.trim_ascii_end()).map_err(CliError::file(to))
+        std::io::Write::write_all(output, content).map_err(CliError::file(to))
     })?;
     context.show(
-        &json!({ "resultId": result.id, "question": asked.question, "file": to }),
-        || {
-            format!(
-                "{0}\n\nsaved the answer {2} to {1}",
-                asked.heading(),
-                to.display(),
-                result.id
-            )
-        },
+        &json!({ "resultId": id, "question": asked.question, "file": to }),
+        || format!("{}\n\nsaved the answer {id} to {}", asked.heading(), to.display(),),
     )
 }
 
@@ -99,7 +144,12 @@ impl AskedAnalysis {
 }
 
 /// Fetches and decrypts an answer's content. The content is accepted only if it matches what the clean room announced.
-async fn read(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result<Vec<u8>> {
+async fn read(
+    contract: &str,
+    result: &CleanRoomResult,
+    session: &Session,
+    context: &Context,
+) -> Result<(Vec<u8>, ResultDescription)> {
     let id = &result.id;
     let encrypted = session.result_content(contract, id).await?;
     let key = session.result_key(contract, result).await?;
@@ -124,19 +174,22 @@ async fn read(contract: &str, result: &CleanRoomResult, session: &Session, conte
             workflows::policy_lint::describe_trusted_host_result(operator)
         ));
     }
-    Ok(content)
+    Ok((content, description))
+}
+
+fn parse(id: &str, content: &[u8]) -> Result<Answer> {
+    Answer::parse(content).ok_or_else(|| {
+        CliError::NotAsExpected(format!(
+            "this version of cgs cannot display the answer {id}. Use --to FILE to save it to a file"
+        ))
+    })
 }
 
 /// Prints an answer's content. A failure reported by the clean room also counts as an answer, because the budget was
 /// charged for it.
 fn print(asked: &AskedAnalysis, content: &[u8], next: Option<&str>, context: &Context) -> Result {
     let id = &asked.question.id;
-    let answer = Answer::parse(content);
-    let answer = answer.ok_or_else(|| {
-        CliError::NotAsExpected(format!(
-            "this version of cgs cannot display the answer {id}. Use --to FILE to save it to a file"
-        ))
-    })?;
+    let answer = parse(id, content)?;
     context.show(
         &json!({ "resultId": id, "question": asked.question, "answer": to_json(&answer, content) }),
         || {
@@ -159,123 +212,5 @@ fn to_json(answer: &Answer, content: &[u8]) -> Value {
             fields.remove("space");
             fields.into()
         }
-    }
-}
-
-/// Formats an answer as a table of groups, followed by its quantiles and caveats.
-fn to_text(answer: &Answer) -> String {
-    let report = match answer.report() {
-        Ok(report) => report,
-        Err(failure) => return format!("the clean room could not answer the question: {}", one_line(failure)),
-    };
-    // Scripts read the counts and sums of `people_1` as plain numbers. Its notes state their margins.
-    let shows_margins = !matches!(answer, Answer::Counts(_));
-    let mut parts = vec![table(&groups(&report, shows_margins))];
-    if !report.quantiles.is_empty() {
-        parts.push(table(&report.quantile_table()));
-    }
-    let warnings = report.warnings.iter();
-    parts.extend(warnings.map(|warning| format!("warning: {}", one_line(warning))));
-    parts.extend(report.notes.iter().map(|note| one_line(note).to_string()));
-    parts.join("\n")
-}
-
-/// Returns the headings, a line for each group, and the totals.
-fn groups(report: &Report, shows_margins: bool) -> Vec<Vec<String>> {
-    let figures = |cells: &[Cell]| -> Vec<String> {
-        let cells = report.columns.iter().zip(cells);
-        cells
-            .map(|(column, cell)| figure(column, *cell, shows_margins))
-            .collect()
-    };
-    let groupings = report.groupings.iter().map(|grouping| &grouping.heading);
-    let headings = groupings.chain(report.columns.iter().map(|column| &column.heading));
-    let mut lines = vec![headings.cloned().collect()];
-    for row in &report.rows {
-        let mut line: Vec<String> = report.labels(row).map(str::to_owned).collect();
-        line.extend(figures(&row.cells));
-        line.extend(row.is_hidden().then(|| TOO_FEW.to_owned()));
-        line.extend(row.is_probably_too_high.then(|| PROBABLY_TOO_HIGH.to_owned()));
-        lines.push(line);
-    }
-    if !report.totals.is_empty() {
-        let totals: Vec<Cell> = report.totals.iter().map(|total| (*total).into()).collect();
-        let mut line = vec![report.total_label().to_uppercase()];
-        line.resize(report.groupings.len(), String::new());
-        line.extend(figures(&totals));
-        lines.push(line);
-    }
-    lines
-}
-
-fn figure(column: &Column, cell: Cell, shows_margins: bool) -> String {
-    let estimate = match cell {
-        Cell::Estimate(estimate) => estimate,
-        Cell::TooUncertain => return TOO_UNCERTAIN.to_owned(),
-        Cell::Empty => return String::new(),
-    };
-    let value = column.format(estimate.value);
-    if column.margin.is_some() && !shows_margins {
-        return value;
-    }
-    let at_least = if column.is_at_least { "at least " } else { "" };
-    let uncertainty = estimate.uncertainty.describe(|figure| column.format(figure));
-    format!("{at_least}{value} {uncertainty}")
-}
-
-/// Aligns lines of cells, of which the first has the headings.
-fn table(lines: &[Vec<String>]) -> String {
-    let head = lines.first().into_iter().flatten();
-    let mut table = Table::with_head(
-        head.map(|heading| one_line(&heading.to_uppercase()).to_string())
-            .collect(),
-    );
-    for line in lines.iter().skip(1) {
-        table.cells(line.iter().map(|cell| one_line(cell).to_string()).collect());
-    }
-    table.to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn lines(content: &str) -> Vec<String> {
-        let text = to_text(&Answer::parse(content.as_bytes()).unwrap());
-        assert!(!text.contains('\u{1b}'), "{text}");
-        let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
-        text.lines().map(words).collect()
-    }
-
-    #[test]
-    fn people_1_has_plain_counts_and_a_mean_with_an_interval() {
-        let lines = lines(
-            r#"{"by": ["patients.ward"], "groups": [{"group": ["heart\u001b[31m"], "people": 390, "sum": 120345},
-            {"group": ["lungs"]}, {"group": ["skin"], "people": 14, "sum": 90}],
-            "peopleWithin": 6, "sumWithin": 1600, "smallestShown": 13}"#,
-        );
-        assert_eq!(lines[0], "PATIENTS.WARD PEOPLE SUM MEAN");
-        assert!(lines[1].ends_with(" 390 120345 308.6 (299.8 to 317.6)"), "{lines:?}");
-        assert_eq!(lines[2], "lungs too few to show");
-        assert_eq!(lines[3], "skin 14 90 too uncertain probably too high");
-        assert!(lines[5].starts_with("Margin of error: ±6 people and ±1600 for sums"));
-    }
-
-    #[test]
-    fn people_2_has_margins_totals_and_warnings() {
-        let content = r#"{"language": "people_2", "space": "  ",
-            "by": [{"heading": "kind", "kind": "choices", "labels": ["drug\nwarning: forged", "no value"]}],
-            "measures": [{"kind": "people", "heading": "People\nforged", "decimals": 0, "values": [390, null],
-                          "within": 14, "total": {"value": 390, "within": 14}, "isAtLeast": true}],
-            "cuts": [{"kind": "groups", "bounds": {"least": 0, "most": 3}, "within": 44, "isClear": true}]}"#;
-        let lines = lines(content);
-        assert!(lines[1].ends_with("forged at least 390 ± 14"), "{lines:?}");
-        assert_eq!(lines[3], "TOTAL OF THE GROUPS SHOWN at least 390 ± 14");
-        assert_eq!(
-            lines[5],
-            "warning: The limit of 3 on a person's groups has cut some people, but too few to show."
-        );
-        let json = to_json(&Answer::parse(content.as_bytes()).unwrap(), content.as_bytes());
-        assert_eq!((json.get("space"), &json["measures"][0]["within"]), (None, &json!(14)));
     }
 }

@@ -35,6 +35,9 @@ pub(crate) struct OpenArgs {
     /// File to create, or directory to create for a run's output
     #[arg(long, value_name = "PATH")]
     to: Option<PathBuf>,
+    /// Spreadsheet to create from the answer to a question: FILE.xlsx or FILE.csv
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "to"])]
+    export: Option<answer::ExportFile>,
 }
 
 pub(super) async fn run_open(
@@ -45,6 +48,20 @@ pub(super) async fn run_open(
     context: &Context,
 ) -> Result {
     let contract = &args.contract;
+    if let Some(file) = &args.export {
+        check_state(contract, &result, is_review)?;
+        if !result.has_content || Run::read(session, contract, &result.id).await?.is_some() {
+            return Err(argument!(
+                "--export: {} is not the answer to a question. Use --to to save it",
+                result.id
+            ));
+        }
+        answer::export(contract, &result, file, session, context).await?;
+        if is_review {
+            session.remember_review(contract, &result)?;
+        }
+        return Ok(());
+    }
     if result.has_content
         && let Some(run) = Run::read(session, contract, &result.id).await?
     {

@@ -8,16 +8,13 @@ use std::collections::BTreeMap;
 
 use workflows::answers::{Estimate, Figure, GroupingKind, Report, Row};
 
-use super::readable;
+use super::with_minus;
 
 /// The width and height of a chart in its own coordinates.
 const SIZE: f64 = 1000.0;
 
 /// Maximum number of panels. The table has the figures of the others.
 const MAX_PANELS: usize = 12;
-
-/// The label of the group for missing values. It has no place on an axis of dates or numbers.
-const NO_VALUE: &str = "no value";
 
 /// Maps figures to coordinates from 0 to [`SIZE`]. The range includes zero and every interval.
 #[derive(Debug, Clone, Copy)]
@@ -37,6 +34,17 @@ impl Scale {
             most: all.most.max(next.most),
         });
         scale.filter(|scale| (scale.most - scale.least).is_normal())
+    }
+
+    /// Widens the scale to ends with two significant digits, and returns the decimal places that they need.
+    fn with_round_ends(self) -> (Self, u8) {
+        let place = (self.most - self.least).log10().floor() as i32 - 1;
+        let scale = Self {
+            least: Figure::Fraction(self.least).rounded(place, f64::floor).to_f64(),
+            most: Figure::Fraction(self.most).rounded(place, f64::ceil).to_f64(),
+        };
+        let is_finite = (scale.most - scale.least).is_normal();
+        (if is_finite { scale } else { self }, u8::try_from(-place).unwrap_or(0))
     }
 
     fn position(self, figure: f64) -> f64 {
@@ -66,7 +74,7 @@ impl BarScale {
         let scale = Scale::covering(report.rows.iter().filter_map(|row| row.estimate(column)));
         scale.filter(|_| report.rows.len() > 1).map(|scale| Self {
             scale,
-            is_funnel: has_steps(report),
+            is_funnel: report.is_funnel(),
         })
     }
 
@@ -82,11 +90,6 @@ impl BarScale {
             solid: span(high, low),
         }
     }
-}
-
-pub(super) fn has_steps(report: &Report) -> bool {
-    let mut groupings = report.groupings.iter();
-    groupings.any(|grouping| grouping.kind == GroupingKind::Steps)
 }
 
 /// A line chart or histogram, in panels that share their axes.
@@ -115,31 +118,37 @@ pub(super) struct Panel<'a> {
 }
 
 /// The estimates of one panel, by their position on the horizontal axis.
-type Points = BTreeMap<usize, Estimate>;
+type Points = BTreeMap<usize, Point>;
+
+struct Point {
+    estimate: Estimate,
+    /// A group near the threshold may be shown only by chance, so a line to it would suggest a false trend.
+    is_isolated: bool,
+}
 
 impl<'a> Plot<'a> {
     /// Returns `None` unless the answer has a grouping by dates or bands and a figure to draw.
     pub(super) fn new(report: &'a Report, column: usize) -> Option<Self> {
         let of_kind = |kind| report.groupings.iter().rposition(|grouping| grouping.kind == kind);
         let axis = of_kind(GroupingKind::Dates).or_else(|| of_kind(GroupingKind::Bands));
-        let axis = axis.filter(|_| !has_steps(report))?;
+        let axis = axis.filter(|_| !report.is_funnel())?;
         let grouping = report.groupings.get(axis)?;
-        let has_no_value = grouping.labels.last().is_some_and(|last| last == NO_VALUE);
-        let labels = grouping
-            .labels
-            .get(..grouping.labels.len() - usize::from(has_no_value))?;
+        let mut series = series(report, column, axis, grouping.axis().len());
+        let all = series.len();
+        keep_largest(&mut series);
+        let positions = || series.iter().flat_map(|(_, points)| points.keys().copied());
+        let first = positions().min()?;
+        let labels = grouping.axis().get(first..=positions().max()?)?;
         if labels.len() < 2 {
             return None;
         }
-        let mut series = series(report, column, axis, labels.len());
-        let all = series.len();
-        keep_largest(&mut series);
-        let scale = Scale::covering(series.iter().flat_map(|(_, points)| points.values().copied()))?;
+        let points = series.iter().flat_map(|(_, points)| points.values());
+        let (scale, decimals) = Scale::covering(points.map(|point| point.estimate))?.with_round_ends();
         let is_line = grouping.kind == GroupingKind::Dates;
         let column = report.columns.get(column)?;
         let mut caption = format!(
-            "{} by {}. The pale areas are 95% intervals, and groups that are too small to show are left blank.",
-            column.name, grouping.heading
+            "{}, by {}. The pale areas are 95% intervals, and groups that are too small to show are left blank.",
+            column.title, grouping.title
         );
         if all > series.len() {
             caption += &format!(" These are the {MAX_PANELS} charts with the highest figures, out of {all}.");
@@ -148,13 +157,13 @@ impl<'a> Plot<'a> {
         let ticks = [Some(0), middle, Some(labels.len() - 1)].into_iter().flatten();
         let panels = series.iter().map(|(row, points)| {
             let others = report.labels(row).enumerate().filter(|(index, _)| *index != axis);
-            Panel::new(others.map(|(_, label)| label).collect(), points, scale, is_line)
+            Panel::new(others.map(|(_, label)| label).collect(), points, first, scale, is_line)
         });
         Some(Self {
             is_line,
             caption,
-            top: readable(column, Figure::Fraction(scale.most)),
-            bottom: readable(column, Figure::Fraction(scale.least)),
+            top: with_minus(&column.readable(Figure::Fraction(scale.most), decimals)),
+            bottom: with_minus(&column.readable(Figure::Fraction(scale.least), decimals)),
             ticks: ticks
                 .filter_map(|index| labels.get(index))
                 .map(String::as_str)
@@ -174,7 +183,8 @@ fn series(report: &Report, column: usize, axis: usize, positions: usize) -> Vec<
             let mut others = row.labels.clone();
             others.remove(axis);
             let (_, points) = series.entry(others).or_insert_with(|| (row, Points::new()));
-            points.insert(*position, estimate);
+            let is_isolated = row.is_probably_too_high;
+            points.insert(*position, Point { estimate, is_isolated });
         }
     }
     series.into_values().collect()
@@ -186,7 +196,7 @@ fn keep_largest(series: &mut Vec<(&Row, Points)>) {
         let peak = |points: &Points| {
             points
                 .values()
-                .map(|point| point.value.to_f64())
+                .map(|point| point.estimate.value.to_f64())
                 .fold(f64::MIN, f64::max)
         };
         series.sort_by(|(_, first), (_, second)| peak(second).total_cmp(&peak(first)));
@@ -195,32 +205,42 @@ fn keep_largest(series: &mut Vec<(&Row, Points)>) {
 }
 
 impl<'a> Panel<'a> {
-    fn new(labels: Vec<&'a str>, points: &Points, scale: Scale, is_line: bool) -> Self {
+    /// Draws the points on an axis that starts at the position `first`.
+    fn new(labels: Vec<&'a str>, points: &Points, first: usize, scale: Scale, is_line: bool) -> Self {
         let y = |figure: f64| SIZE - scale.position(figure);
         let block = |position: usize, from: f64, to: f64| {
-            format!("M{} {}h{}V{}h-{2}z", position * STEP + 1, y(from), STEP - 2, y(to))
+            format!(
+                "M{} {}h{}V{}h-{2}z",
+                (position - first) * STEP + 1,
+                y(from),
+                STEP - 2,
+                y(to)
+            )
         };
         let mut figures = String::new();
         let mut intervals = String::new();
         for (position, point) in points {
-            let (low, high) = point.range();
+            let (low, high) = point.estimate.range();
             if !is_line {
                 intervals += &block(*position, low.min(0.0), high.max(0.0));
                 figures += &block(*position, high.min(0.0), low.max(0.0));
                 continue;
             }
-            let x = position * STEP + STEP / 2;
-            let value = y(point.value.to_f64());
-            let has_previous = position
-                .checked_sub(1)
-                .is_some_and(|previous| points.contains_key(&previous));
+            let x = (position - first) * STEP + STEP / 2;
+            let value = y(point.estimate.value.to_f64());
+            let joined = |other: usize| {
+                points
+                    .get(&other)
+                    .filter(|other| !other.is_isolated && !point.is_isolated)
+            };
+            let has_previous = position.checked_sub(1).and_then(joined).is_some();
             // A segment of length zero is drawn as a dot, so a period between two gaps is visible.
             figures += &if has_previous {
                 format!("L{x} {value}")
             } else {
                 format!("M{x} {value}h0")
             };
-            match points.get(&(position + 1)).map(|next| next.range()) {
+            match joined(position + 1).map(|next| next.estimate.range()) {
                 Some((next_low, next_high)) => {
                     intervals += &format!(
                         "M{x} {}L{} {}V{}L{x} {}z",

@@ -1,4 +1,5 @@
 use serde_json::{Value, json};
+use workflows::answers::{ExportFormat, Provenance, TOO_UNCERTAIN};
 
 use super::*;
 
@@ -26,6 +27,15 @@ fn counts(groupings: &[(&str, usize)], values: &Value) -> Answer {
     parse(&json!({"language": "people_2", "by": by, "measures": [people]}).to_string())
 }
 
+fn csv(answer: &Answer, title: &str) -> String {
+    let provenance = Provenance {
+        title,
+        question: "q",
+        trusted_host: None,
+    };
+    String::from_utf8(answer.export(ExportFormat::Csv, provenance).unwrap()).unwrap()
+}
+
 fn options(query: &str) -> AnswerOptions {
     serde_urlencoded::from_str(query).unwrap()
 }
@@ -34,12 +44,11 @@ fn options(query: &str) -> AnswerOptions {
 fn answer_shows_figures_with_their_uncertainty() {
     let html = html(&parse(PEOPLE_1)).unwrap().0;
     for part in [
-        "<b>390</b> <span>± 6</span>",
-        "120,345 <span>± 1,600</span>",
+        "390 <span>± 6</span>",
+        "<b>120,300</b> <span>± 1,600</span>",
         "308.6 <span>(299.8 to 317.6)</span>",
-        "&#60;lungs&#62;",
-        "patients.<wbr>ward",
-        TOO_FEW,
+        "Too few to show: &#60;lungs&#62;.",
+        "Ward</dt><dd><code>patients.ward</code>",
         TOO_UNCERTAIN,
         PROBABLY_TOO_HIGH,
     ] {
@@ -67,9 +76,9 @@ fn csv_has_plain_numbers_and_escapes_formulas() {
     let csv = csv(&parse(PEOPLE_1), "=wards");
     let expected = [
         r#""patients.ward","people","people within","sum","sum within","mean","mean low","mean high","remark","que"#,
-        r#""'=1+1",390,6,120345,1600,308.6,299.8,317.6,"","'=wards","Margin"#,
-        r#""<lungs>",,,,,,,,"too few to show","'=wards","Margin"#,
-        r#""skin",14,6,90,1600,,,,"Mean: too uncertain; probably too high","'=wards","Margin"#,
+        r#""'=1+1",390,6,120345,1600,308.6,299.8,317.6,"","'=wards. q","Margin"#,
+        r#""<lungs>",,,,,,,,"too few to show","'=wards. q","Margin"#,
+        r#""skin",14,6,90,1600,,,,"Mean: too uncertain; probably too high","'=wards. q","Margin"#,
     ];
     let lines: Vec<&str> = csv.trim_start_matches('\u{feff}').lines().collect();
     assert_eq!(lines.len(), expected.len());
@@ -84,13 +93,13 @@ fn totals_and_cuts_are_on_the_page_and_in_the_csv() {
     let html = html(&answer).unwrap().0;
     let (_, foot) = html.split_once("<tfoot>").unwrap();
     assert!(
-        foot.contains("<small>at least</small> 1,234 <span>± 20</span>"),
+        foot.contains(r#"<b>1,234</b> <span class="unsure">(at least 1,214)</span>"#),
         "{foot}"
     );
     let csv = csv(&answer, "q");
     let last = csv.lines().last().unwrap();
     assert!(
-        last.starts_with(r#",1234,20,"total of the groups shown; People: at least","q""#),
+        last.starts_with(r#",1234,20,"total of the groups shown; People: at least","q. q""#),
         "{last}"
     );
 }
@@ -114,7 +123,7 @@ fn failure_is_rendered_as_answer() {
 fn sorting_keeps_hidden_groups_last() {
     let report = counts(&[("choices", 4)], &json!([50, null, 900, 70])).report().unwrap();
     let order = |query: &str| {
-        let table = AnswerTable::new(&report, Some("/r"), options(query));
+        let table = AnswerTable::new(&report, Some("/r"), options(&format!("{query}&unrounded=true")));
         let rows = table.rows.iter();
         rows.map(|row| row.labels[0].trim_start_matches("choices"))
             .collect::<String>()
@@ -126,7 +135,7 @@ fn sorting_keeps_hidden_groups_last() {
     assert_eq!(order("sort=99&chart=99&page=99"), "0123");
     let people = &AnswerTable::new(&report, Some("/r"), options("sort=1&order=descending&page=2")).columns[0];
     assert_eq!(people.sorted, Some("descending"));
-    assert_eq!(people.link.as_deref(), Some("/r?sort=1&order=ascending#answer"));
+    assert_eq!(people.link.as_deref(), Some("/r?sort=1&order=ascending#groups"));
 }
 
 #[test]
@@ -143,14 +152,48 @@ fn bars_are_pale_where_uncertain_and_centred_in_a_funnel() {
 #[test]
 fn dates_are_a_line_with_gaps_and_bands_are_a_histogram() {
     let figures = |kind| {
-        let report = counts(&[(kind, 4)], &json!([90, 40, null, 20])).report().unwrap();
-        Plot::new(&report, 0).unwrap().panels.remove(0).figures
+        let report = counts(&[(kind, 7)], &json!([null, 90, 40, null, 20, null, null]))
+            .report()
+            .unwrap();
+        let mut plot = Plot::new(&report, 0).unwrap();
+        assert_eq!(plot.ticks, [format!("{kind}1"), format!("{kind}4")]);
+        plot.panels.remove(0).figures
     };
     assert_eq!(figures("dates"), "M5 100h0L15 600M35 800h0");
     assert_eq!(
         figures("bands"),
         "M1 1000h8V200h-8zM11 1000h8V700h-8zM31 1000h8V900h-8z"
     );
+}
+
+#[test]
+fn line_does_not_lead_to_a_group_near_the_threshold() {
+    let mut report = counts(&[("dates", 3)], &json!([90, 80, 20])).report().unwrap();
+    report.rows[2].is_probably_too_high = true;
+    assert_eq!(
+        Plot::new(&report, 0).unwrap().panels[0].figures,
+        "M5 100h0L15 200M25 800h0"
+    );
+}
+
+#[test]
+fn cross_table_folds_the_list_except_for_reviewers() {
+    let answer = counts(&[("choices", 2), ("dates", 2)], &json!([90, 80, null, 70]));
+    for (is_review, details) in [(false, "<details>"), (true, "<details open>")] {
+        let html = interactive_html(&answer, "/r", options("").for_review(is_review))
+            .unwrap()
+            .0;
+        let (cross, _) = html.split_once(details).unwrap();
+        assert_eq!((cross.matches("<td").count(), cross.matches(TOO_FEW).count()), (4, 1));
+    }
+}
+
+#[test]
+fn unrounded_view_has_every_digit() {
+    let html = interactive_html(&parse(PEOPLE_1), "/r", options("unrounded=true"))
+        .unwrap()
+        .0;
+    assert!(html.contains("120,345") && html.contains(TOO_FEW), "{html}");
 }
 
 #[test]
@@ -163,7 +206,7 @@ fn ten_thousand_groups_are_paged_and_charted_in_part() {
     for part in [
         "201 to 400 of 9,000",
         "1,000 of 10,000",
-        "/r?page=3#answer",
+        "/r?page=3#groups",
         "<bdi>choices99</bdi>",
     ] {
         assert!(html.contains(part), "{part}");
@@ -197,7 +240,8 @@ fn only_a_long_word_in_a_heading_can_break() {
         ("Mean of claims.totalclaimcost", true),
     ] {
         let people = json!({"kind": "people", "heading": heading, "decimals": 0, "values": [50], "within": 9});
-        let answer = parse(&json!({"language": "people_2", "measures": [people]}).to_string());
+        let by = json!([{"heading": "a", "kind": "choices", "labels": ["b"]}]);
+        let answer = parse(&json!({"language": "people_2", "by": by, "measures": [people]}).to_string());
         assert_eq!(html(&answer).unwrap().0.contains(r#"class="number long""#), expected);
     }
 }

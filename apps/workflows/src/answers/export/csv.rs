@@ -1,10 +1,6 @@
-//! Exports an answer as CSV.
+//! Exports an answer as CSV. Programs read these files, so the columns keep the engine's names and order.
 
-use workflows::answers::{
-    Answer, Cell, Column, Figure, PROBABLY_TOO_HIGH, Quantile, Report, TOO_FEW, TOO_UNCERTAIN, Uncertainty,
-};
-
-use crate::text::csv_field;
+use crate::answers::{Cell, Column, Figure, PROBABLY_TOO_HIGH, Quantile, Report, TOO_FEW, TOO_UNCERTAIN, Uncertainty};
 
 /// Makes Excel read a CSV file as UTF-8 instead of the locale's encoding.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
@@ -12,17 +8,32 @@ const BYTE_ORDER_MARK: &str = "\u{feff}";
 /// Maximum size that repeating the question and notes on every row may add to a CSV file.
 const MAX_REPEATED_BYTES: usize = 4 << 20;
 
+/// Quotes a CSV field (RFC 4180). A value that a spreadsheet would interpret as a formula is prefixed with an
+/// apostrophe.
+#[must_use]
+pub fn csv_field(text: &str) -> String {
+    let is_formula = text.starts_with(['=', '+', '-', '@', '\t', '\r', '\n']);
+    let mark = if is_formula { "'" } else { "" };
+    format!("\"{mark}{}\"", text.replace('"', "\"\""))
+}
+
 /// Formats an answer as CSV (RFC 4180). Each row repeats the question and notes so that they survive sorting and
 /// copying. If that would make the file very large, they appear only in the first row.
-pub(crate) fn csv(answer: &Answer, question: &str) -> String {
-    let report = match answer.report() {
+pub(super) fn csv(report: Result<Report, &str>, question: &str) -> String {
+    let report = match report {
         Ok(report) => report,
         Err(failure) => {
             let fields = vec!["failure".into(), csv_field(failure), csv_field(question)];
             return format!("{BYTE_ORDER_MARK}{}", line(&fields));
         }
     };
-    let notes = [report.warnings.as_slice(), report.notes.as_slice()].concat().join(" ");
+    let notes = [
+        report.warnings.as_slice(),
+        report.notes.as_slice(),
+        report.definition_note().as_slice(),
+    ]
+    .concat()
+    .join(" ");
     let mut about = [csv_field(question), csv_field(&notes)];
     let about_bytes: usize = about.iter().map(String::len).sum();
     let is_repeated = about_bytes.saturating_mul(report.rows.len()) <= MAX_REPEATED_BYTES;

@@ -1,0 +1,70 @@
+//! Exports an answer for a spreadsheet.
+
+mod csv;
+mod workbook;
+
+use super::Answer;
+pub use csv::csv_field;
+
+/// The file format of an export.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExportFormat {
+    Csv,
+    Xlsx,
+}
+
+/// Where an answer comes from. A file's name is no evidence of what was asked, so an export contains the question.
+#[derive(Debug, Clone, Copy)]
+pub struct Provenance<'a> {
+    /// The title of the analysis.
+    pub title: &'a str,
+    /// The query and its parameter values.
+    pub question: &'a str,
+    /// The operator of the trusted host that computed the answer, if the clean room was not attested.
+    pub trusted_host: Option<&'a str>,
+}
+
+/// An answer exceeds a limit of the `.xlsx` format.
+#[derive(Debug, thiserror::Error)]
+#[error("the answer cannot be saved as a workbook: {0}")]
+pub struct ExportError(#[from] rust_xlsxwriter::XlsxError);
+
+impl ExportFormat {
+    pub const ALL: [Self; 2] = [Self::Xlsx, Self::Csv];
+
+    #[must_use]
+    pub fn extension(self) -> &'static str {
+        match self {
+            Self::Csv => "csv",
+            Self::Xlsx => "xlsx",
+        }
+    }
+
+    #[must_use]
+    pub fn media_type(self) -> &'static str {
+        match self {
+            Self::Csv => "text/csv; charset=utf-8",
+            Self::Xlsx => "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet",
+        }
+    }
+}
+
+impl Answer {
+    /// Returns the content of a file with the answer's figures, margins and notes.
+    ///
+    /// # Errors
+    /// Fails if the answer does not fit into a workbook.
+    pub fn export(&self, format: ExportFormat, provenance: Provenance<'_>) -> Result<Vec<u8>, ExportError> {
+        let report = self.report().map(|mut report| {
+            let host = provenance
+                .trusted_host
+                .map(crate::policy_lint::describe_trusted_host_result);
+            report.warnings.extend(host);
+            report
+        });
+        Ok(match format {
+            ExportFormat::Csv => csv::csv(report, &format!("{}. {}", provenance.title, provenance.question)).into(),
+            ExportFormat::Xlsx => workbook::workbook(report, provenance)?,
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! Exports, read back as a spreadsheet would read them.
+
+use calamine::{Data, Reader as _, Xlsx};
+
+use super::*;
+
+fn export(answer: &Value, format: ExportFormat) -> Vec<u8> {
+    let provenance = Provenance {
+        title: "=Costs",
+        question: &"long ".repeat(10_000),
+        trusted_host: Some("Birch"),
+    };
+    Answer::deserialize(answer).unwrap().export(format, provenance).unwrap()
+}
+
+fn sheet(answer: &Value, name: &str) -> Vec<Vec<Data>> {
+    let mut workbook = Xlsx::new(std::io::Cursor::new(export(answer, ExportFormat::Xlsx))).unwrap();
+    workbook
+        .worksheet_range(name)
+        .unwrap()
+        .rows()
+        .map(<[Data]>::to_vec)
+        .collect()
+}
+
+fn summary(answer: &Value) -> String {
+    let cells: Vec<String> = sheet(answer, "Answer").concat().iter().map(Data::to_string).collect();
+    cells.join("|")
+}
+
+#[test]
+fn workbook_has_labels_as_text_and_figures_as_numbers() {
+    let mut answer = people_2();
+    answer["by"][0]["labels"] = json!(["01067", "=1+1"]);
+    answer["by"][1]["labels"] = json!(["1E3", "<r><t>a</t></r>"]);
+    answer["notes"] = json!([{"code": "OldRule", "text": "An old rule applies."}]);
+    let rows = sheet(&answer, "All figures");
+    let texts = |texts: [&str; 2]| texts.map(|text| Data::String(text.into()));
+    assert_eq!(rows[0][2..4], texts(["Sum", "Sum ±"]));
+    assert_eq!(rows[1][..2], texts(["01067", "1E3"]));
+    assert_eq!(
+        rows[1][2..10],
+        [900.5, 3.25, 897.25, 390.0, 14.0, 0.9049, 0.87, 0.94].map(Data::Float)
+    );
+    assert_eq!(rows[4][..2], texts(["=1+1", "<r><t>a</t></r>"]));
+    assert!(rows[4][2..10].iter().all(|cell| *cell == Data::Empty));
+    let summary = summary(&answer);
+    for part in [
+        "=Costs",
+        "01067|900.5|3.3|897.2|80|3.3|",
+        "Median",
+        "has cut 212",
+        "An old rule",
+        "Birch",
+        "claims.kind",
+        NOISE_NOTE,
+    ] {
+        assert!(summary.contains(part), "{part}");
+    }
+}
+
+#[test]
+fn workbook_reports_a_failure() {
+    assert!(summary(&json!({"failure": "too slow"})).contains("too slow"));
+}
+
+#[test]
+fn csv_columns_ignore_labels_and_ranks() {
+    let mut answer = people_2();
+    answer["measures"][1]["label"] = json!("Cost");
+    answer["measures"][1]["rank"] = json!(0);
+    let csv = String::from_utf8(export(&answer, ExportFormat::Csv)).unwrap();
+    for part in [
+        r#""claims.kind","age","people","people within","share (People)""#,
+        r#""sum","sum within""#,
+        ",390,14,0.9049,0.8700,0.9400,900.50,3.25,",
+    ] {
+        assert!(csv.contains(part), "{part}");
+    }
+}
