@@ -20,6 +20,10 @@ pub enum Assumption {
     OffsetIgnored,
     /// A time has no UTC offset, so its date is used as written.
     LocalTime,
+    /// The column keeps the time of day, but a date has no valid time.
+    TimeUnknown,
+    /// A value in an open-ended column is missing or in the year 9999, so its period has not ended.
+    StillOpen,
     /// An ambiguous number, such as `1.234`, is read in this format.
     NumberFormat { written: NumberForm },
     /// A percentage is read as the number before its percent sign.
@@ -59,6 +63,11 @@ impl Assumption {
                 "with a UTC offset that is ignored, so the same instant can fall on different days. \
                                     To convert these times, set the column's time zone (timeZone)"
                     .into()
+            }
+            Self::LocalTime if column.has_time() => "with a time but no time zone, kept as written".into(),
+            Self::TimeUnknown => "without a valid time of day, so that only the date is known".into(),
+            Self::StillOpen => {
+                "missing or in the year 9999, and counted as still open where the column ends a period".into()
             }
             Self::LocalTime => "with a time but no time zone, counted on the date as written".into(),
             Self::NumberFormat { written } => format!("read with {}", written.meaning()),

@@ -1,5 +1,7 @@
 //! Converts data files to the format that clean rooms read: UTF-8 with tab-separated fields, `\n` after each row and no
 //! quoting. The first line holds the names of the described columns, and an empty field is a missing value.
+//!
+//! A date column that keeps the time of day is followed by the column `NAME.time`.
 
 mod adjustments;
 mod columns;
@@ -12,12 +14,12 @@ use std::{
 };
 
 use self::{
-    columns::ColumnConverter,
+    columns::{ColumnConverter, UNKNOWN_MARK},
     report::{ConversionReport, Outcome},
 };
 use crate::{
     Column, ConversionSummary, FileError, NumberForm, Reason, Rows, Source, Table, TableWarning,
-    file::{Row, TableFile, decode, find_header, positions},
+    file::{Row, TableFile, decode, positions},
     key::KeyCensus,
     misfits::Misfits,
     repeats::Repeats,
@@ -72,9 +74,8 @@ fn write_table(
     table.check()?;
     let fields = Field::all(table)?;
     let headers: Vec<&str> = fields.iter().map(|field| field.header).collect();
-    let mut file = TableFile::open(source.described_by(table), |readings| find_header(readings, &headers))?;
+    let mut file = TableFile::open_described(source, table)?;
     let positions = positions(&file.headers, &headers);
-    let columns = file.headers.len();
     let fields: Vec<(usize, Field<'_>)> = positions.into_iter().flatten().zip(fields).collect();
     for ((at, _), column) in fields.iter().skip(1).zip(table.columns.values()) {
         if let Column::Integer {
@@ -87,9 +88,7 @@ fn write_table(
     }
 
     let mut target = BufWriter::with_capacity(64 << 10, target);
-    let names = std::iter::once(table.person.column.as_str()).chain(table.columns.keys().map(String::as_str));
-    let names: Vec<&str> = names.collect();
-    writeln!(target, "{}", names.join("\t")).map_err(FileError::Write)?;
+    writeln!(target, "{}", output_names(table).join("\t")).map_err(FileError::Write)?;
     let mut converted = ConversionSummary::default();
     let mut misfits = Misfits::default();
     let mut line = Vec::new();
@@ -101,7 +100,7 @@ fn write_table(
         line.clear();
         outcomes.clear();
         let before = misfits.total;
-        let has_person = write_row(&fields, row, columns, &mut keys, &mut line, &mut outcomes, &mut misfits);
+        let has_person = write_row(&fields, row, &mut keys, &mut line, &mut outcomes, &mut misfits);
         if misfits.total > before && !leaves_out {
             continue;
         }
@@ -134,8 +133,18 @@ fn write_table(
         .warnings
         .extend(keys.notes().into_iter().map(TableWarning::Key));
     report.complete(&mut converted);
+    file.locate(&mut misfits, &mut converted.warnings);
     misfits.excessive = report.excessive_adjustments();
     Ok((converted, misfits))
+}
+
+fn output_names(table: &Table) -> Vec<String> {
+    let mut names = vec![table.person.column.clone()];
+    for (name, column) in &table.columns {
+        names.push(name.clone());
+        names.extend(column.has_time().then(|| format!("{name}.time")));
+    }
+    names
 }
 
 /// Appends a row's valid values to `line` and records an outcome for each field. Returns whether the row identifies a
@@ -143,13 +152,12 @@ fn write_table(
 fn write_row(
     fields: &[(usize, Field<'_>)],
     row: Row<'_>,
-    columns: usize,
     keys: &mut KeyCensus,
     line: &mut Vec<u8>,
     outcomes: &mut Vec<Outcome>,
     misfits: &mut Misfits,
 ) -> bool {
-    if row.has_extra_fields(columns) {
+    if row.is_too_long() {
         let last = fields.iter().max_by_key(|(at, _)| *at);
         let header = last.map(|(_, field)| field.header).unwrap_or_default();
         misfits.add(row.line(), header, Reason::LongRow);
@@ -164,7 +172,9 @@ fn write_row(
     for (at, field) in fields {
         let start = line.len();
         let written = match row.field(*at) {
-            Some(value) => field.write(value, row.line(), keys, line),
+            // A cell such as a formula error has no text, but does not say that a period is open.
+            Some(_) if field.is_open_ended && row.is_unusable(*at) => Ok(Outcome::Missing),
+            Some(value) => field.write(value, row.milliseconds(*at), row.line(), keys, line),
             // Report a short row only once, not for every missing field.
             None if is_short => Ok(Outcome::Missing),
             None => {
@@ -172,6 +182,7 @@ fn write_row(
                 Err(Reason::ShortRow)
             }
         };
+        field.finish(&written, line);
         outcomes.push(written.unwrap_or_else(|reason| {
             let line = row.line();
             misfits.add(line, field.header, reason.clone());
@@ -198,6 +209,8 @@ struct Field<'a> {
     /// The column's header in the file.
     header: &'a str,
     values: Values<'a>,
+    has_time: bool,
+    is_open_ended: bool,
 }
 
 enum Values<'a> {
@@ -211,20 +224,42 @@ impl<'a> Field<'a> {
         let mut fields = vec![Self {
             header: table.person.header(),
             values: Values::Person,
+            has_time: false,
+            is_open_ended: false,
         }];
         for (name, column) in &table.columns {
             fields.push(Self {
                 header: column.header(name),
                 values: Values::Column(ColumnConverter::new(name, column)?),
+                has_time: column.has_time(),
+                is_open_ended: column.is_open_ended(),
             });
         }
         Ok(fields)
+    }
+
+    /// Completes the field after [`Self::write`]: marks the unknown end of a period, and appends the time of day.
+    fn finish(&self, written: &Result<Outcome, Reason>, line: &mut Vec<u8>) {
+        let value = match written {
+            Ok(Outcome::Converted(value)) => Some(value),
+            _ => None,
+        };
+        if self.is_open_ended && value.is_none() {
+            line.push(UNKNOWN_MARK);
+        }
+        if self.has_time {
+            line.push(b'\t');
+            if let Some(clock) = value.and_then(|value| value.clock) {
+                line.extend_from_slice(clock.to_string().as_bytes());
+            }
+        }
     }
 
     /// Validates a value and appends it to `line` in the output format. Appends nothing for a missing value.
     fn write(
         &self,
         value: &[u8],
+        milliseconds: Option<u16>,
         line_number: u64,
         keys: &mut KeyCensus,
         line: &mut Vec<u8>,
@@ -232,7 +267,7 @@ impl<'a> Field<'a> {
         let decoded = decode(value);
         let text = decoded.trim();
         match &self.values {
-            Values::Column(column) => match column.write(text, line) {
+            Values::Column(column) => match column.write(text, milliseconds, line) {
                 Err(Reason::NoChoice) if may_be_misdecoded(value, text) => Err(Reason::Encoding),
                 converted => converted.map(Outcome::Converted),
             },

@@ -1,5 +1,7 @@
 //! Table descriptions, which are the documents that data owners sign: their schema and limits.
 
+mod compatibility;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -121,6 +123,13 @@ pub enum Column {
         /// `None`, the offset is ignored.
         #[serde(default, rename = "timeZone", skip_serializing_if = "Option::is_none")]
         time_zone: Option<String>,
+        /// Whether the time of day is kept, so that queries can order the rows of one day.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        time: bool,
+        /// Whether the column can end a period, which is still open if the value is empty. A dropped date is then
+        /// marked instead of emptied.
+        #[serde(default, rename = "openEnded", skip_serializing_if = "std::ops::Not::not")]
+        open_ended: bool,
         /// Codes that data files write instead of a missing value, such as `9999-12-31`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         missing: Vec<String>,
@@ -331,6 +340,18 @@ impl Column {
             Self::Date { missing, .. } | Self::Integer { missing, .. } => missing,
             Self::Text { .. } => &[],
         }
+    }
+
+    /// Returns whether this is a date column that keeps the time of day.
+    #[must_use]
+    pub fn has_time(&self) -> bool {
+        matches!(self, Self::Date { time: true, .. })
+    }
+
+    /// Returns whether this is a date column in which an empty value means that a period is still open.
+    #[must_use]
+    pub fn is_open_ended(&self) -> bool {
+        matches!(self, Self::Date { open_ended: true, .. })
     }
 
     fn check(&self) -> Result<(), String> {

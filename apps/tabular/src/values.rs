@@ -2,6 +2,7 @@
 //!
 //! An ambiguous value is an error, unless the table description specifies the column's format.
 
+mod clock;
 mod dates;
 mod numbers;
 mod times;
@@ -9,6 +10,7 @@ mod times;
 use std::fmt;
 
 use crate::NumberForm;
+pub(crate) use clock::{Clock, ClockCensus};
 pub(crate) use dates::WrittenDay;
 pub use numbers::FixedPoint;
 pub(crate) use numbers::{WrittenNumber, is_digits, without_exponent};
@@ -38,6 +40,8 @@ pub enum Reason {
     CenturyTwoWays,
     /// The date is outside the column's range.
     DayOutside,
+    /// The column keeps the time of day, and the value has a UTC offset, but the column has no time zone.
+    NoTimeZone,
     NoNumber,
     /// The number is ambiguous.
     NumberTwoWays,
@@ -86,6 +90,10 @@ impl fmt::Display for Reason {
                  years"
             }
             Self::DayOutside => "the value is not between least and most. Correct it, or widen the range",
+            Self::NoTimeZone => {
+                "the time has a UTC offset, so it can only be kept in a column with a time zone. Set the column's time \
+                 zone (timeZone)"
+            }
             Self::NoNumber => "the value is not a number",
             Self::NumberTwoWays => {
                 "the number is ambiguous. Add \"written\": \"1.234,5\" or \"1,234.5\" to the column's description"

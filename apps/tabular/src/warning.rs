@@ -29,6 +29,13 @@ const MIXED_DATE_ORDER: &str = "some dates start with the day and others with th
      from different sources may have been combined.";
 const MIXED_CURRENCIES: &str = "the values have different currency symbols, but are not converted. Export all amounts \
      in the same currency.";
+const DAYS_MOVED: &str = "most values fall on a different day in the column's time zone than the file shows. To keep \
+     the days as written, set the time zone (\"timeZone\") to the zone in which the data was recorded.";
+const MIDNIGHT_ELSEWHERE: &str = "nearly all values have the same time of day, so they may be dates at midnight in \
+     another time zone, and would then count on the day before. If so, set the column's time zone (\"timeZone\") to \
+     that zone, such as Europe/Berlin.";
+const OLDER_ENGINE: &str = "Times of day and open periods are not proposed, because the service or this contract's \
+     query engine does not support people_3 yet. After an upgrade, you can add them in a wider version.";
 
 /// Maximum number of rare choices quoted in a warning.
 const MAX_QUOTED: usize = 5;
@@ -63,6 +70,12 @@ pub enum TableWarning {
     Codes { column: String },
     /// Some of a column's dates start with the day, and others with the month.
     MixedDateOrder { column: String },
+    /// Converting a column's times to its time zone changes the day of most values.
+    DaysMoved { column: String },
+    /// A column's times appear to be midnight in a time zone where the next day has begun.
+    MidnightElsewhere { column: String },
+    /// The proposed description omits settings that the contract's query engine would reject.
+    OlderEngine,
     /// A column's numbers have different currency symbols.
     MixedCurrencies { column: String },
     /// This many distinct values are not listed as choices, although at least [`MIN_PEOPLE`] people share each of them.
@@ -132,6 +145,9 @@ impl fmt::Display for TableWarning {
             Self::MaybeDates { column } => about(f, column, MAYBE_DATES),
             Self::Codes { column } => about(f, column, CODES),
             Self::MixedDateOrder { column } => about(f, column, MIXED_DATE_ORDER),
+            Self::DaysMoved { column } => about(f, column, DAYS_MOVED),
+            Self::MidnightElsewhere { column } => about(f, column, MIDNIGHT_ELSEWHERE),
+            Self::OlderEngine => f.write_str(OLDER_ENGINE),
             Self::MixedCurrencies { column } => about(f, column, MIXED_CURRENCIES),
             Self::NewValues { column, values } => about(f, column, &explain_new_values(*values)),
             Self::Folded { column, values, other } => about(f, column, &explain_folded(*values, other)),
@@ -154,7 +170,8 @@ impl fmt::Display for TableWarning {
                 write!(
                     f,
                     "{at_least}{people} more than {most} rows, which is the description's row limit (mostRows). \
-                     Clean rooms use only {most} rows per person."
+                     Clean rooms use only {most} rows per person. If the rows are ordered by a date, these are the \
+                     earliest rows, so questions about the last row miss the later ones."
                 )
             }
             Self::File(note) => note.fmt(f),

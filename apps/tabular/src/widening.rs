@@ -148,6 +148,10 @@ fn check_column(wider: &Column, current: &Column) -> Result<(), String> {
                 Err(format!("must include the dates {first} to {last}"))
             } else if time_zone != zone {
                 Err("must keep its time zone, which decides the day of each time".into())
+            } else if current.has_time() && !wider.has_time() {
+                Err("must keep the time of day".into())
+            } else if current.is_open_ended() && !wider.is_open_ended() {
+                Err("must stay open-ended".into())
             } else {
                 Ok(())
             }

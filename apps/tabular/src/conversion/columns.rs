@@ -10,8 +10,13 @@ use super::adjustments::Adjustment;
 use crate::{
     Assumption, Column, DateForm, FixedPoint, InvalidTable, NumberForm, Reason, decimal_scale,
     description::{parse_date_bound, parse_time_zone},
-    values::{MISSING_WORDS, TimeOfDay, WrittenDay, WrittenNumber},
+    values::{Clock, MISSING_WORDS, TimeOfDay, WrittenDay, WrittenNumber},
 };
+
+/// What an open-ended column contains instead of a date after its range, and instead of any other dropped value. The
+/// query engine's `rows.py` specifies the same marks.
+const LATE_MARK: u8 = b'>';
+pub(super) const UNKNOWN_MARK: u8 = b'?';
 
 /// How one value was converted.
 #[derive(Debug, Clone, Copy, Default)]
@@ -23,6 +28,10 @@ pub(super) struct ConvertedValue {
     /// Why the value was clamped, emptied or replaced by the `other` choice.
     pub(super) adjustment: Option<Adjustment>,
     pub(super) is_rounded: bool,
+    /// A date's time of day in the column's time zone.
+    pub(super) clock: Option<Clock>,
+    /// Whether the column's time zone changed a date's day.
+    pub(super) is_day_moved: bool,
     pub(super) assumptions: [Option<Assumption>; 4],
 }
 
@@ -54,6 +63,8 @@ struct DateConverter {
     clamp: bool,
     written: Option<DateForm>,
     zone: Option<TimeZone>,
+    has_time: bool,
+    is_open_ended: bool,
 }
 
 struct NumberConverter {
@@ -93,6 +104,8 @@ impl<'a> ColumnConverter<'a> {
                     .as_deref()
                     .map(|zone| parse_time_zone(name, zone))
                     .transpose()?,
+                has_time: column.has_time(),
+                is_open_ended: column.is_open_ended(),
             }),
             Column::Integer {
                 least,
@@ -122,7 +135,13 @@ impl<'a> ColumnConverter<'a> {
     }
 
     /// Validates a trimmed value and appends it to `line` in the output format. Appends nothing for a missing value.
-    pub(super) fn write(&self, text: &str, line: &mut Vec<u8>) -> Result<ConvertedValue, Reason> {
+    /// `milliseconds` is given for a workbook's date cell, whose text omits them and has no time at midnight.
+    pub(super) fn write(
+        &self,
+        text: &str,
+        milliseconds: Option<u16>,
+        line: &mut Vec<u8>,
+    ) -> Result<ConvertedValue, Reason> {
         if text.is_empty() {
             return Ok(ConvertedValue::missing(None));
         }
@@ -139,7 +158,7 @@ impl<'a> ColumnConverter<'a> {
             return Ok(ConvertedValue::missing(Some(Assumption::MissingWord { index })));
         }
         match &self.values {
-            ColumnValues::Dates(converter) => converter.write(text, line),
+            ColumnValues::Dates(converter) => converter.write(text, milliseconds, line),
             ColumnValues::Numbers(converter) => converter.write(text, line),
             ColumnValues::Text(converter) => converter.write_unlisted(text, line),
         }
@@ -147,24 +166,43 @@ impl<'a> ColumnConverter<'a> {
 }
 
 impl DateConverter {
-    fn write(&self, text: &str, line: &mut Vec<u8>) -> Result<ConvertedValue, Reason> {
+    fn write(&self, text: &str, milliseconds: Option<u16>, line: &mut Vec<u8>) -> Result<ConvertedValue, Reason> {
         let day = WrittenDay::read(text, self.written).map_err(|why| {
             let is_other = self.written.is_some() && WrittenDay::read(text, None).is_ok();
             if is_other { Reason::OtherForm } else { why }
         })?;
         let zone = self.zone.as_ref();
+        let mut value = ConvertedValue::default();
         let mut century = None;
-        let mut adjustment = None;
+        let mut unknown_time = None;
         match day.within(self.least, self.most, zone) {
+            Ok(_) if self.has_time && zone.is_none() && matches!(day.time, TimeOfDay::Instant(_)) => {
+                return Err(Reason::NoTimeZone);
+            }
             Ok(date) => {
                 write!(line, "{date}").map_err(|_| Reason::NoDay)?;
                 // A time zone can move a date into an adjacent year, so round to the nearest century.
                 let start = (date.year() - day.year + 50) / 100 * 100;
                 century = (!day.has_century).then_some(Assumption::Century { start });
+                value.is_day_moved = date.day() != day.day;
+                value.clock = day.clock(start, zone);
+                if let Some(milliseconds) = milliseconds {
+                    let clock = value.clock.unwrap_or(Clock::MIDNIGHT);
+                    value.clock = Some(clock.plus(i64::from(milliseconds) * 1000));
+                }
+                unknown_time = (self.has_time && value.clock.is_none()).then_some(Assumption::TimeUnknown);
+            }
+            Err(Reason::DayOutside) if self.is_open_ended && day.is_never() => {
+                return Ok(ConvertedValue::missing(None));
             }
             Err(Reason::DayOutside) if self.clamp => {
                 let is_below = day.date(2000, zone).is_some_and(|date| date < self.least);
-                adjustment = Some(Adjustment::out_of_range(is_below));
+                value.adjustment = Some(Adjustment::out_of_range(is_below));
+                if self.is_open_ended {
+                    // A two-digit year outside the range could be on either side of it.
+                    let is_late = day.has_century && !is_below;
+                    line.push(if is_late { LATE_MARK } else { UNKNOWN_MARK });
+                }
             }
             Err(why) => return Err(why),
         }
@@ -176,9 +214,8 @@ impl DateConverter {
         };
         let form = day.form.map(|written| Assumption::DateFormat { written });
         Ok(ConvertedValue {
-            adjustment,
-            assumptions: [form, century, time, None],
-            ..ConvertedValue::default()
+            assumptions: [form, century, time, unknown_time],
+            ..value
         })
     }
 }

@@ -4,8 +4,12 @@ use super::{adjustments::Adjustments, columns::ConvertedValue};
 use crate::{
     Assumption, Column, ColumnSummary, DateForm, MIN_PEOPLE, Reason, StatedAssumption, TableWarning,
     tally::{PersonHash, Tally},
+    values::{Clock, ClockCensus},
     wording::pluralise,
 };
+
+/// Fewer values than this can have the same time of day by chance.
+const MIN_VALUES_IN_PATTERN: u64 = 10;
 
 pub(super) struct ColumnCounts<'a> {
     name: &'a str,
@@ -18,6 +22,9 @@ pub(super) struct ColumnCounts<'a> {
     first_invalid: Option<(u64, Reason)>,
     adjusted: Adjustments,
     choices: Vec<Tally>,
+    moved_days: u64,
+    /// The times of day of the values that have a UTC offset.
+    instants: ClockCensus,
     /// The number of values for each assumption, in order of first occurrence.
     assumptions: Vec<(Assumption, u64)>,
 }
@@ -38,6 +45,8 @@ impl<'a> ColumnCounts<'a> {
                 Column::Text { choices, .. } => vec![Tally::default(); choices.len()],
                 Column::Date { .. } | Column::Integer { .. } => Vec::new(),
             },
+            moved_days: 0,
+            instants: ClockCensus::default(),
             assumptions: Vec::new(),
         }
     }
@@ -53,7 +62,13 @@ impl<'a> ColumnCounts<'a> {
             tally.add(person);
             self.adjusted.add_listed(person);
         }
-        for assumption in value.assumptions.into_iter().flatten() {
+        self.moved_days += u64::from(value.is_day_moved);
+        let open = (value.is_missing && self.column.is_open_ended()).then_some(Assumption::StillOpen);
+        for assumption in value.assumptions.into_iter().flatten().chain(open) {
+            if let (Assumption::TimeZoneConverted | Assumption::OffsetIgnored, Some(clock)) = (assumption, value.clock)
+            {
+                self.instants.add(clock);
+            }
             match self.assumptions.iter_mut().find(|(known, _)| *known == assumption) {
                 Some((_, values)) => *values += 1,
                 None => self.assumptions.push((assumption, 1)),
@@ -134,6 +149,7 @@ impl<'a> ColumnCounts<'a> {
             rounded,
             mixed_order.then(|| TableWarning::MixedDateOrder { column: column() }),
             (currencies > 1).then(|| TableWarning::MixedCurrencies { column: column() }),
+            self.time_zone_warning(),
             self.rare_choices(),
         ];
         warnings.into_iter().flatten()
@@ -164,6 +180,21 @@ impl<'a> ColumnCounts<'a> {
                 Some(TableWarning::Clamped { column, values, range })
             }
         }
+    }
+
+    /// Returns a warning if the column's time zone probably puts its dates on the wrong day.
+    fn time_zone_warning(&self) -> Option<TableWarning> {
+        let column = self.header().to_owned();
+        // Midnights show that the time zone is right, even if the file has them in UTC on the day before.
+        if self.instants.fixed() == Some(Clock::MIDNIGHT) {
+            return None;
+        }
+        if self.moved_days * 2 > self.filled {
+            return Some(TableWarning::DaysMoved { column });
+        }
+        let fixed = self.instants.fixed_in_some_zone()?;
+        let is_pattern = self.instants.values() >= MIN_VALUES_IN_PATTERN;
+        (is_pattern && fixed.is_midnight_further_east()).then_some(TableWarning::MidnightElsewhere { column })
     }
 
     fn rare_choices(&self) -> Option<TableWarning> {

@@ -14,7 +14,7 @@ const PEOPLE_SAMPLE: usize = 1 << 16;
 
 #[derive(Debug, Clone)]
 pub(super) enum Outcome {
-    /// The person identifier is empty, or the row ends before this field.
+    /// The person identifier is empty, the row ends before this field, or a period's end is unknown.
     Missing,
     /// The value is a person identifier.
     Person,

@@ -1,17 +1,21 @@
-//! Proposes the description of a date column: its format, century, time zone and range.
+//! Proposes the description of a date column: its format, century, time zone, range and time of day.
+
+mod periods;
 
 use jiff::tz::TimeZone;
 
+pub(super) use self::periods::propose_period_ends;
 use super::{
+    Guess,
     interpretation::{ColumnInterpretation, SourceColumn},
     ranges::Histogram,
     topics, vocabulary,
 };
 use crate::{
-    Column, DateForm, LeftOut, Reason, TableWarning,
+    Column, DateForm, LeftOut, MIN_PEOPLE, Reason, TableWarning,
     description::UTC,
-    tally::PersonHash,
-    values::{TimeOfDay, WrittenDay},
+    tally::{PersonHash, Tally},
+    values::{Clock, ClockCensus, TimeOfDay, WrittenDay},
 };
 
 /// The formats in which a column is interpreted, in the order of [`DateStatistics::readings`].
@@ -52,6 +56,38 @@ struct DateReading {
     /// A bit for each day of the month that occurs.
     days: u32,
     has_instants: bool,
+    /// The times of day as written. A date without a time counts as midnight.
+    clocks: ClockCensus,
+    /// The people who have a time other than midnight.
+    timed: Tally,
+}
+
+impl DateReading {
+    /// Returns whether the times of day vary, and enough people have them for the description to say so.
+    fn has_real_times(&self) -> bool {
+        let fixed = if self.has_instants {
+            self.clocks.fixed_in_some_zone()
+        } else {
+            self.clocks.fixed()
+        };
+        fixed.is_none() && self.timed.people() >= MIN_PEOPLE
+    }
+}
+
+impl Guess {
+    /// Removes the proposed settings that a query engine without `people_3` would reject, and adds a note if there were
+    /// any.
+    pub fn restrict_to_people_2(&mut self) {
+        let mut is_changed = false;
+        for column in &mut self.columns {
+            if let Ok(Column::Date { time, open_ended, .. }) = &mut column.values {
+                is_changed |= *time || *open_ended;
+                *time = false;
+                *open_ended = false;
+            }
+        }
+        self.notes.extend(is_changed.then_some(TableWarning::OlderEngine));
+    }
 }
 
 /// The format in which a column's dates are written.
@@ -81,7 +117,17 @@ impl DateStatistics {
                 }
                 reading.days |= 1 << day.day;
                 reading.has_instants |= matches!(day.time, TimeOfDay::Instant(_));
-                Ok(i64::from(if day.has_century { year } else { year % 100 - 100 }))
+                let clock = day.clock(2000, None).unwrap_or(Clock::MIDNIGHT);
+                reading.clocks.add(clock);
+                if let Some(person) = person.filter(|_| clock != Clock::MIDNIGHT) {
+                    reading.timed.add(person);
+                }
+                // The range includes the following year, so it fits both UTC and the time zone of the file.
+                Ok(i64::from(if day.has_century {
+                    year.min(day.year)
+                } else {
+                    year % 100 - 100
+                }))
             });
         }
     }
@@ -156,7 +202,8 @@ impl DateFormat<'_> {
         source: &SourceColumn<'_>,
         missing: Vec<String>,
     ) -> (Result<Column, LeftOut>, Vec<TableWarning>) {
-        let proposal = self.years(source).map(|(first, last)| Column::Date {
+        let years = self.years(source).or_else(|| periods::default_years(source.name));
+        let proposal = years.map(|(first, last)| Column::Date {
             least: format!("{first:04}-01-01"),
             most: format!("{last:04}-12-31"),
             clamp: true,
@@ -164,6 +211,8 @@ impl DateFormat<'_> {
             written: self.written,
             // Always propose the same time zone, so that the dates in different parties' tables are comparable.
             time_zone: self.reading.has_instants.then(|| UTC.to_owned()),
+            time: self.reading.has_real_times() && !topics::suggests_births(source.name),
+            open_ended: false,
             missing,
         });
         let ambiguous = self.is_ambiguous.then(|| TableWarning::Ambiguous {

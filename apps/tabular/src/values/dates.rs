@@ -5,12 +5,12 @@ use time::{Date, Month, OffsetDateTime};
 
 use super::{
     Reason,
+    clock::{Clock, SECONDS_PER_DAY},
     numbers::is_digits,
-    times::{TimeOfDay, parse_at_most, split_time},
+    times::{TimeOfDay, WrittenTime, leading_digits, parse_at_most, split_time},
 };
 use crate::DateForm;
 
-const SECONDS_PER_DAY: i64 = 86_400;
 /// The spreadsheet serial number of 1970-01-01.
 const UNIX_EPOCH_SERIAL: i64 = 25_569;
 /// The serial number of 1900-03-01. Excel and LibreOffice disagree about earlier dates.
@@ -34,6 +34,7 @@ pub(crate) struct WrittenDay {
     month: Month,
     pub(crate) day: u8,
     pub(crate) time: TimeOfDay,
+    reading: Option<WrittenTime>,
     /// The format in which the date was read, unless the text is self-explanatory, as `2025-01-31` is.
     pub(crate) form: Option<DateForm>,
 }
@@ -42,13 +43,13 @@ impl WrittenDay {
     /// Parses a date and any time of day that follows it.
     pub(crate) fn read(text: &str, form: Option<DateForm>) -> Result<Self, Reason> {
         if let Some(form) = form.filter(|form| form.is_number())
-            && let Some(number) = integer_part(text)
+            && let Some((number, fraction)) = split_number(text)
         {
-            return Self::from_number(number, form).ok_or(Reason::NoDay);
+            return Self::from_number(number, fraction, form).ok_or(Reason::NoDay);
         }
-        let (text, time) = split_time(text)?;
+        let (text, time, reading) = split_time(text)?;
         let day = Self::read_date(without_weekday(text), form)?;
-        Ok(Self { time, ..day })
+        Ok(Self { time, reading, ..day })
     }
 
     fn read_date(text: &str, form: Option<DateForm>) -> Result<Self, Reason> {
@@ -98,13 +99,14 @@ impl WrittenDay {
             month,
             day,
             time: TimeOfDay::Absent,
+            reading: None,
             form,
         };
         read.date(2000, None).map(|_| read).ok_or(Reason::NoDay)
     }
 
     /// Interprets a Unix time or a spreadsheet's serial number.
-    fn from_number(number: i64, form: DateForm) -> Option<Self> {
+    fn from_number(number: i64, fraction: &str, form: DateForm) -> Option<Self> {
         let seconds = match form {
             DateForm::SpreadsheetSerial if number < MIN_SERIAL => return None,
             DateForm::SpreadsheetSerial => (number - UNIX_EPOCH_SERIAL).checked_mul(SECONDS_PER_DAY)?,
@@ -121,8 +123,27 @@ impl WrittenDay {
                 DateForm::SpreadsheetSerial => TimeOfDay::Absent,
                 _ => TimeOfDay::Instant(seconds.rem_euclid(SECONDS_PER_DAY)),
             },
+            reading: time_in_number(number, fraction, form),
             form: Some(form),
         })
+    }
+
+    /// Returns whether the date is in the year that databases use for a period without an end.
+    pub(crate) fn is_never(self) -> bool {
+        self.year == 9999
+    }
+
+    /// Returns the time of day, if it is known. The arguments are the same as for [`Self::date`].
+    pub(crate) fn clock(self, century: i32, zone: Option<&TimeZone>) -> Option<Clock> {
+        let reading = self.reading?;
+        let clock = match (self.time, zone) {
+            (TimeOfDay::Instant(seconds), Some(zone)) => {
+                let midnight = self.date(century, None)?.midnight().assume_utc();
+                Clock::in_zone(midnight.unix_timestamp() + seconds, zone)?
+            }
+            _ => Clock::from_seconds(reading.seconds),
+        };
+        Some(clock.plus(reading.micros))
     }
 
     /// Returns the date. `century` is added to a two-digit year, and an instant is converted to `zone` if one is given.
@@ -152,10 +173,31 @@ impl WrittenDay {
     }
 }
 
-/// Returns the integer part of a plain number. In a Unix time or serial number, the fraction is less than a day.
-fn integer_part(text: &str) -> Option<i64> {
+/// Splits a plain number into its integer part and the digits of its fraction.
+fn split_number(text: &str) -> Option<(i64, &str)> {
     let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
-    whole.parse().ok().filter(|_| is_digits(fraction))
+    Some((whole.parse().ok()?, fraction)).filter(|_| is_digits(fraction))
+}
+
+/// Returns the time of day in a Unix time or a spreadsheet's serial number.
+fn time_in_number(number: i64, fraction: &str, form: DateForm) -> Option<WrittenTime> {
+    // The fraction of a negative number counts backwards, and could leave the date that the integer part specifies.
+    if number < 0 && fraction.contains(|digit| digit != '0') {
+        return None;
+    }
+    let (seconds, micros) = match form {
+        DateForm::SpreadsheetSerial => {
+            // A fraction of a day is inexact, so round it to the milliseconds that spreadsheets support.
+            let millis = (leading_digits(fraction, 12) * SECONDS_PER_DAY + 500_000_000) / 1_000_000_000;
+            (millis / 1000, millis % 1000 * 1000)
+        }
+        DateForm::UnixMilliseconds => (
+            number.div_euclid(1000).rem_euclid(SECONDS_PER_DAY),
+            number.rem_euclid(1000) * 1000 + leading_digits(fraction, 3),
+        ),
+        _ => (number.rem_euclid(SECONDS_PER_DAY), leading_digits(fraction, 6)),
+    };
+    Some(WrittenTime { seconds, micros })
 }
 
 /// Splits a compact date such as `20250131` into year, month and day.

@@ -1,6 +1,6 @@
 //! Parses the time of day that can follow a date.
 
-use super::{Reason, numbers::is_digits};
+use super::{Reason, clock::MICROS_PER_SECOND, numbers::is_digits};
 
 /// The time of day in a date value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,18 +12,28 @@ pub(crate) enum TimeOfDay {
     Instant(i64),
 }
 
-/// Splits a value such as `2025-01-31T12:30:00Z` or `31.01.2025, 12:30` into its date and its time of day.
-pub(super) fn split_time(text: &str) -> Result<(&str, TimeOfDay), Reason> {
+/// The clock reading in a date value, before any conversion between time zones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct WrittenTime {
+    /// Seconds after midnight.
+    pub(super) seconds: i64,
+    /// The remainder in microseconds, which never affects the date and which [`TimeOfDay::Instant`] omits.
+    pub(super) micros: i64,
+}
+
+/// Splits a value such as `2025-01-31T12:30:00Z` or `31.01.2025, 12:30` into its date and its time of day. The clock
+/// reading is `None` if it is absent or has invalid seconds.
+pub(super) fn split_time(text: &str) -> Result<(&str, TimeOfDay, Option<WrittenTime>), Reason> {
     let Some((before, after)) = text.split_once(':') else {
-        return Ok((text, TimeOfDay::Absent));
+        return Ok((text, TimeOfDay::Absent, None));
     };
     let (date, hours) = before.rsplit_once(['T', ' ']).ok_or(Reason::NoDay)?;
-    let time = parse_time(hours, after).ok_or(Reason::NoDay)?;
-    Ok((date.trim_end_matches([',', ' ']), time))
+    let (time, written) = parse_time(hours, after).ok_or(Reason::NoDay)?;
+    Ok((date.trim_end_matches([',', ' ']), time, written))
 }
 
 /// Parses a time of day, given the text on each side of its first colon.
-fn parse_time(hours: &str, rest: &str) -> Option<TimeOfDay> {
+fn parse_time(hours: &str, rest: &str) -> Option<(TimeOfDay, Option<WrittenTime>)> {
     let end = rest.find(|c: char| !c.is_ascii_digit() && !matches!(c, ':' | '.' | ','));
     let (clock, suffix) = rest.split_at_checked(end.unwrap_or(rest.len()))?;
     // Seconds never affect the date, because UTC offsets are whole minutes.
@@ -36,10 +46,32 @@ fn parse_time(hours: &str, rest: &str) -> Option<TimeOfDay> {
         (_, Some(zone)) => (hours % 12 + 12, zone),
         _ => (hours, suffix),
     };
-    Some(match zone.trim_start() {
+    let time = match zone.trim_start() {
         "" => TimeOfDay::Local,
         zone => TimeOfDay::Instant((hours * 60 + minutes - parse_offset(zone)?) * 60),
-    })
+    };
+    let seconds = (hours * 60 + minutes) * 60;
+    let micros = parse_seconds(clock.trim_start_matches(|c: char| c.is_ascii_digit()));
+    Some((time, micros.map(|micros| WrittenTime { seconds, micros })))
+}
+
+/// Parses the text after the minutes, such as `:05.25`, as microseconds.
+fn parse_seconds(text: &str) -> Option<i64> {
+    if text.is_empty() {
+        return Some(0);
+    }
+    let text = text.strip_prefix(':')?;
+    // SQL Server puts a colon before the milliseconds.
+    let (seconds, fraction) = text.split_once(['.', ',', ':']).unwrap_or((text, ""));
+    let seconds = parse_at_most(seconds, 60).filter(|_| is_digits(fraction))?;
+    Some(seconds * MICROS_PER_SECOND + leading_digits(fraction, 6))
+}
+
+/// Returns the first `count` decimal places of a fraction as an integer.
+pub(super) fn leading_digits(fraction: &str, count: usize) -> i64 {
+    let digits = fraction.chars().filter_map(|digit| digit.to_digit(10));
+    let padded = digits.chain(std::iter::repeat(0)).take(count);
+    padded.fold(0, |number, digit| number * 10 + i64::from(digit))
 }
 
 /// Parses a UTC offset such as `Z`, `UTC`, `-08:00` or `GMT+1`, in minutes. Other abbreviations are rejected, because

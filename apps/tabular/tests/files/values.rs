@@ -40,7 +40,7 @@ fn import(header: &str, values: &[&str]) -> ImportedColumn {
     let lines = text.lines().skip(1).take(values.len());
     ImportedColumn {
         description: json!(table.columns[0]),
-        values: lines.map(|line| line.split_once('\t').unwrap().1.to_owned()).collect(),
+        values: lines.map(|line| line.split('\t').nth(1).unwrap().to_owned()).collect(),
         assumptions: report.assumptions().map(|stated| stated.assumption).collect(),
         warnings: report.warnings,
     }
