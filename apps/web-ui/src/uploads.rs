@@ -1,28 +1,24 @@
 //! Uploaded files that have not been granted yet, because a table's description is unsigned or an attempt failed.
 //! They are encrypted on disk, with keys that only this process holds.
 
+mod sealed;
+
 use std::{
-    collections::VecDeque,
-    fmt, fs,
-    io::{self, Write as _},
-    path::Path,
+    collections::{BTreeMap, VecDeque},
+    fmt, fs, io,
     sync::{Arc, Once},
     time::{Duration, Instant},
 };
 
 use agent::Agent;
-use axum::{
-    body::Bytes,
-    extract::{Multipart, multipart::MultipartError},
-};
+use axum::extract::{Multipart, multipart::MultipartError};
 use client::Precondition;
-use crypto::age::{Decryptor, Encryptor, Identity};
+use crypto::age::Decryptor;
 use http::StatusCode;
 use supervisor::Mutex;
-use tabular::{ContractKey, ConversionSummary, Guess};
-use tempfile::TempPath;
-use tokio::sync::mpsc;
+use tabular::{ContractKey, ConversionSummary, FileError, Guess, Source};
 
+use self::sealed::{PREFIX, SealedContent, SealedFile, SealedPart};
 use crate::{
     error_page::{Refusal, Result},
     form::check_token,
@@ -49,8 +45,12 @@ const MAX_UPLOADS_PER_USER: usize = 4;
 const MAX_PENDING_UPLOADS: usize = 24;
 /// Time after which an unused upload is discarded.
 const MAX_IDLE: Duration = Duration::from_secs(2 * 3600);
-/// Number of upload chunks buffered while waiting to be written to disk.
-const QUEUE: usize = 4;
+/// Form field for the files of a folder, whose names are paths that start with the folder's name.
+const PART: &str = "part";
+/// Maximum number of files in an uploaded folder.
+const MAX_PARTS: usize = 5000;
+/// Maximum length of the path of such a file, in bytes.
+const MAX_PATH_BYTES: usize = 4096;
 
 /// Uploads that are waiting to be signed, oldest first.
 #[derive(Debug, Clone, Default)]
@@ -78,7 +78,7 @@ pub(crate) struct PendingUpload {
     replaces: Option<String>,
     /// ID of the user who uploaded the file. Empty in single-user mode.
     person: String,
-    content: SealedFile,
+    content: SealedContent,
     /// Whether to omit values that do not match the description.
     pub(crate) leaves_out: bool,
     /// The ledger position at which the upload form was rendered, if the form submitted one. It is the precondition for
@@ -158,10 +158,12 @@ impl UploadFields {
     }
 }
 
-/// An encrypted temporary file that is deleted when its last reference is dropped.
-struct SealedFile {
-    path: TempPath,
-    key: Identity,
+/// A file of an upload form, and the result of storing it.
+struct ReceivedFile {
+    name: String,
+    is_part: bool,
+    length: u64,
+    stored: io::Result<SealedFile>,
 }
 
 impl fmt::Debug for PendingUpload {
@@ -192,8 +194,12 @@ impl PendingUpload {
 
     /// Returns a reader that decrypts the file's contents as they are read.
     pub(crate) fn open(&self) -> io::Result<Decryptor<fs::File>> {
-        let file = fs::File::open(&self.content.path)?;
-        Ok(Decryptor::new(std::slice::from_ref(&self.content.key), file)?)
+        self.content.open()
+    }
+
+    /// Returns the uploaded file or folder as the source of a table.
+    pub(crate) fn table_source(&self) -> Result<Source<'static>, FileError> {
+        self.content.table_source()
     }
 }
 
@@ -261,8 +267,8 @@ impl PendingUploads {
         self.files.lock().retain(|upload| !upload.is_for(contract, Some(table)));
     }
 
-    /// Receives the file from a multipart form, as new data for `table` or as a new table. The contents are encrypted
-    /// before they reach the disk.
+    /// Receives the file or folder from a multipart form, as new data for `table` or as a new table. The contents are
+    /// encrypted before they reach the disk.
     ///
     /// # Errors
     /// Returns 400 if the form has no file and 413 if the file is too large. Also fails on disk I/O errors.
@@ -284,46 +290,33 @@ impl PendingUploads {
         };
         check_token(site, token.as_deref())?;
         let mut fields = UploadFields::default();
-        let chosen = loop {
-            match form.next_field().await.map_err(|why| incomplete_upload(&why))? {
-                Some(field) if field.file_name().is_none() && field.name() != Some("file") => {
-                    let name = field.name().unwrap_or_default().to_owned();
-                    fields.set(&name, field.text().await.map_err(|why| incomplete_upload(&why))?)?;
-                }
-                field => break field,
-            }
-        };
-        let chosen = chosen.filter(|field| field.file_name().is_some_and(|name| !name.is_empty()));
-        let mut chosen = chosen.ok_or_else(|| upload_refusal("Choose a file first."))?;
-        let name = chosen.file_name().unwrap_or_default().to_owned();
         let directory = directory(site.agent())?;
-        let (sender, receiver) = mpsc::channel(QUEUE);
-        let writing = tokio::task::spawn_blocking(move || seal(&directory, receiver));
-        let mut length = 0;
-        while let Some(part) = chosen.chunk().await.map_err(|why| incomplete_upload(&why))? {
-            length += part.len() as u64;
-            // Once the size limit is exceeded or a disk write fails, the rest of the upload is read and discarded.
-            if length <= MAX_FILE_BYTES {
-                let _ = sender.send(part).await;
+        let mut files: Vec<ReceivedFile> = Vec::new();
+        let mut room = MAX_FILE_BYTES;
+        while let Some(field) = form.next_field().await.map_err(|why| incomplete_upload(&why))? {
+            let field_name = field.name().unwrap_or_default().to_owned();
+            let is_part = field_name == PART;
+            match field.file_name().map(str::to_owned) {
+                Some(name) if name.len() > MAX_PATH_BYTES => return Err(upload_refusal("A file name is too long.")),
+                Some(name) if !name.is_empty() && files.len() <= MAX_PARTS => {
+                    let received = SealedFile::receive(&directory, field, room).await;
+                    let (length, stored) = received.map_err(|why| incomplete_upload(&why))?;
+                    room = room.saturating_sub(length);
+                    files.push(ReceivedFile {
+                        name,
+                        is_part,
+                        length,
+                        stored,
+                    });
+                }
+                None if files.is_empty() && field_name != "file" && !is_part => {
+                    fields.set(&field_name, field.text().await.map_err(|why| incomplete_upload(&why))?)?;
+                }
+                // Browsers also submit the file inputs in which nothing is chosen.
+                _ => {}
             }
         }
-        drop(sender);
-        let written = writing.await.map_err(io::Error::other).flatten();
-        if length > MAX_FILE_BYTES {
-            let why = format!(
-                "The file is {} MB, but the upload limit is {} MB. For larger files, use the command line: cgs data \
-                 provide CONTRACT FILE, or for a table: cgs data encrypt FILE --table TABLE.json",
-                length.div_ceil(1 << 20),
-                MAX_FILE_BYTES >> 20
-            );
-            return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "The upload failed.", why));
-        }
-        if length == 0 {
-            return Err(upload_refusal(
-                "The file is empty. Choose the file that contains your data.",
-            ));
-        }
-        let content = written.map_err(|why| disk_refusal(&why))?;
+        let (name, content) = assemble(files)?;
         let id = crypto::random_bytes::<16>().map_err(client::ClientError::from)?;
         self.add(PendingUpload {
             id: hex::encode(id),
@@ -346,6 +339,59 @@ impl PendingUploads {
     }
 }
 
+/// Checks that the received files are one file or one folder within the limits, and returns its name and content.
+fn assemble(files: Vec<ReceivedFile>) -> Result<(String, SealedContent)> {
+    let first = files.first().ok_or_else(|| upload_refusal("Choose a file first."))?;
+    let folder = first.name.split('/').next().unwrap_or_default().to_owned();
+    let kind = if first.is_part { "folder" } else { "file" };
+    let count = files.len();
+    if count > MAX_PARTS {
+        return Err(upload_refusal(&format!(
+            "The folder has more than {MAX_PARTS} files. Use the command line: cgs table describe FOLDER"
+        )));
+    }
+    let length: u64 = files.iter().map(|file| file.length).sum();
+    if length > MAX_FILE_BYTES {
+        let why = format!(
+            "The {kind} is {} MB, but the upload limit is {} MB. For larger files, use the command line: cgs data \
+             provide CONTRACT FILE, or for a table: cgs data encrypt FILE --table TABLE.json",
+            length.div_ceil(1 << 20),
+            MAX_FILE_BYTES >> 20
+        );
+        return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "The upload failed.", why));
+    }
+    if length == 0 {
+        return Err(upload_refusal(&format!(
+            "The {kind} is empty. Choose the {kind} that contains your data."
+        )));
+    }
+    let prefix = format!("{folder}/");
+    let mut parts = BTreeMap::new();
+    for file in files {
+        let stored = file.stored.map_err(|why| disk_refusal(&why))?;
+        if count == 1 && !file.is_part {
+            return Ok((file.name, SealedContent::File(stored)));
+        }
+        let name = file
+            .name
+            .strip_prefix(&prefix)
+            .filter(|_| file.is_part)
+            .ok_or_else(|| {
+                upload_refusal(
+                    "Reload the page and choose a single file. For a table in several parts, choose only their folder.",
+                )
+            })?;
+        let part = SealedPart {
+            length: file.length,
+            file: stored,
+        };
+        if parts.insert(name.to_owned(), part).is_some() {
+            return Err(upload_refusal("Two files in the folder have the same path."));
+        }
+    }
+    Ok((folder, SealedContent::Folder(Arc::new(parts))))
+}
+
 /// Returns the current user's ID, or an empty string in single-user mode.
 fn current_user_id() -> String {
     current_user().map(|person| person.id.clone()).unwrap_or_default()
@@ -364,23 +410,6 @@ fn directory(agent: &Agent) -> Result<std::path::PathBuf> {
         }
     });
     Ok(directory)
-}
-
-const PREFIX: &str = "waiting-";
-
-/// Encrypts the chunks of an upload as they arrive.
-fn seal(directory: &Path, mut parts: mpsc::Receiver<Bytes>) -> io::Result<SealedFile> {
-    let key = Identity::generate().map_err(io::Error::other)?;
-    let (file, path) = tempfile::Builder::new()
-        .prefix(PREFIX)
-        .tempfile_in(directory)?
-        .into_parts();
-    let mut output = Encryptor::new(&[key.recipient()], io::BufWriter::new(file))?;
-    while let Some(part) = parts.blocking_recv() {
-        output.write_all(&part)?;
-    }
-    output.finish()?;
-    Ok(SealedFile { path, key })
 }
 
 fn upload_refusal(why: &str) -> Refusal {
@@ -406,7 +435,10 @@ fn incomplete_upload(why: &MultipartError) -> Refusal {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::io::Read as _;
+    use std::{io::Read as _, path::Path};
+
+    use axum::body::Bytes;
+    use tokio::sync::mpsc;
 
     use super::*;
 
@@ -419,7 +451,7 @@ pub(crate) mod tests {
             name: "patients.csv".into(),
             contract: "trial".into(),
             person: String::new(),
-            content: seal(directory, receiver).unwrap(),
+            content: SealedContent::File(sealed::seal(directory, receiver).unwrap()),
             leaves_out: false,
             read_at: None,
             replaces: None,
@@ -432,6 +464,30 @@ pub(crate) mod tests {
             report: Mutex::default(),
             used: Mutex::new(Instant::now()),
         }
+    }
+
+    #[test]
+    fn upload_is_one_file_or_one_folder_within_the_size_limit() {
+        let directory = tempfile::tempdir().unwrap();
+        let name_of = |names: &[&str], length| {
+            let files = names.iter().map(|name| ReceivedFile {
+                name: (*name).to_owned(),
+                is_part: name.contains('/'),
+                length,
+                stored: {
+                    let (_, receiver) = mpsc::channel(1);
+                    sealed::seal(directory.path(), receiver)
+                },
+            });
+            assemble(files.collect()).ok().map(|(name, _)| name)
+        };
+        assert_eq!(name_of(&["a.csv"], MAX_FILE_BYTES).as_deref(), Some("a.csv"));
+        assert_eq!(name_of(&["ads/a.csv", "ads/b.csv"], 1).as_deref(), Some("ads"));
+        assert_eq!(name_of(&["ads/a.csv", "ads/b.csv"], MAX_FILE_BYTES), None);
+        for names in [["a.csv", "b.csv"], ["a.csv", "ads/b.csv"], ["ads/a.csv", "sales/b.csv"]] {
+            assert_eq!(name_of(&names, 1), None);
+        }
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 
     #[test]

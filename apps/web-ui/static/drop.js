@@ -29,10 +29,28 @@ document.addEventListener("drop", (event) => {
   if (input === null || files === undefined || files.length === 0) {
     return;
   }
+  const isFolder = event.dataTransfer?.items[0]?.webkitGetAsEntry()?.isDirectory === true;
+  const parts = input.form?.querySelector("[webkitdirectory]");
+  if (isFolder && parts && input.form) {
+    input.closest("details")?.setAttribute("open", "");
+    parts.closest("details")?.setAttribute("open", "");
+    say(input.form, "To upload a folder, choose it in the field for parts.", true);
+    return;
+  }
   input.files = files;
   input.closest("details")?.setAttribute("open", "");
   input.scrollIntoView({ block: "center" });
   input.dispatchEvent(new Event("change", { bubbles: true }));
+});
+
+// A table comes from a file or from a folder, so choosing one clears the other.
+document.addEventListener("change", ({ target: input }) => {
+  if (input instanceof HTMLInputElement && input.type === "file" && input.form?.querySelector("[webkitdirectory]")) {
+    const other = input.form.elements.namedItem(input.name === "part" ? "file" : "part");
+    if (other instanceof HTMLInputElement) {
+      other.value = "";
+    }
+  }
 });
 
 // A large file takes minutes over a network, and then its rows are read. The form says so: `data-arrived` has the words for that time.

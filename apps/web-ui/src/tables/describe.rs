@@ -11,9 +11,12 @@ use axum::{
 };
 use http::StatusCode;
 use protocol::terms::Budget;
-use tabular::{ConversionSummary, FileError, Guess, Table, convert_leaving_out};
+use tabular::{ConversionSummary, Guess, Table, TableWarning, convert_leaving_out};
 use tokio::task::spawn_blocking;
-use workflows::tables::{NewTable, Progress};
+use workflows::{
+    analyses::supports_people_3,
+    tables::{NewTable, Progress},
+};
 
 use super::{
     delivery::{Delivery, Destination},
@@ -103,6 +106,8 @@ pub(super) struct DescriptionPreview {
     pub(super) seen: String,
     /// Warnings about the form's settings.
     pub(super) doubts: Vec<String>,
+    /// The programs that the description requires, if older ones cannot read it.
+    pub(super) notice: Option<String>,
     pub(super) report: ConversionSummary,
 }
 
@@ -114,9 +119,19 @@ impl DescriptionPreview {
             columns: summary::columns(table),
             seen,
             doubts,
+            notice: table.version_notice(),
             report,
             document: serde_json::to_string_pretty(&document).unwrap_or_default(),
         }
+    }
+
+    /// Turns the notice into a warning if the contract's own clean rooms may be unable to use the description.
+    pub(super) fn for_engine(mut self, table: &Table, has_people_3: bool) -> Self {
+        if !has_people_3 {
+            self.notice = None;
+            self.doubts.extend(table.version_warning());
+        }
+        self
     }
 }
 
@@ -153,8 +168,7 @@ pub(super) async fn dry_run_conversion(
         return Ok(Ok(report));
     }
     let (source, table) = (Arc::clone(file), table.clone());
-    let converted =
-        spawn_blocking(move || convert_leaving_out(&table, source.open().map_err(FileError::Read)?, io::sink())).await;
+    let converted = spawn_blocking(move || convert_leaving_out(&table, source.table_source()?, io::sink())).await;
     match converted.map_err(|why| disk_refusal(&io::Error::other(why)))? {
         Ok(converted) => {
             *file.report.lock() = Some((key, converted.clone()));
@@ -196,6 +210,7 @@ struct DescriptionDraft<'a> {
     contract: &'a str,
     file: Arc<PendingUpload>,
     guess: Arc<Guess>,
+    has_people_3: bool,
     budgets: Vec<Budget>,
     fields: TableFields,
     destination: Destination,
@@ -215,7 +230,11 @@ impl<'a> DescriptionDraft<'a> {
         crate::proposals::create::require_membership(visit)?;
         let file = files.get(contract, None, file)?;
         let declared = workflows::tables::contract_key(visit.service(), contract).await?;
-        let guess = infer_structure(&file, form, declared.clone()).await?;
+        let mut guess = infer_structure(&file, form, declared.clone()).await?;
+        let has_people_3 = supports_people_3(visit.service(), contract).await?;
+        if !has_people_3 {
+            Arc::make_mut(&mut guess).restrict_to_people_2();
+        }
         let budgets = own_budgets(visit, contract).await?;
         let mut fields = TableFields::new(&guess, &file.name, &budgets);
         fields.key.declared = declared;
@@ -228,6 +247,7 @@ impl<'a> DescriptionDraft<'a> {
             contract,
             file,
             guess,
+            has_people_3,
             budgets,
             fields,
             destination: Destination::read(visit.site.agent()),
@@ -254,7 +274,12 @@ impl<'a> DescriptionDraft<'a> {
         let described = match self.table() {
             Ok(table) => {
                 let report = dry_run_conversion(&self.file, &table).await?;
-                report.map(|report| DescriptionPreview::new(&table, self.digest(&table), self.fields.doubts(), report))
+                let mut doubts = self.fields.doubts();
+                let withheld = self.guess.notes.iter().find(|note| **note == TableWarning::OlderEngine);
+                doubts.extend(withheld.map(ToString::to_string));
+                report
+                    .map(|report| DescriptionPreview::new(&table, self.digest(&table), doubts, report))
+                    .map(|preview| preview.for_engine(&table, self.has_people_3))
             }
             Err(why) => Err(why),
         };

@@ -91,15 +91,22 @@ impl Problem {
     pub(super) fn misfit_groups(&self) -> Vec<MisfitGroup<'_>> {
         let mut found: Vec<(&str, &Reason, Vec<String>)> = Vec::new();
         for Misfit {
-            column, reason, line, ..
+            column,
+            reason,
+            line,
+            part,
+            ..
         } in &self.misfits
         {
+            let line = part
+                .as_ref()
+                .map_or_else(|| line.to_string(), |part| format!("{line} of {part}"));
             let same = found
                 .iter_mut()
                 .find(|(other, why, _)| *other == column && *why == reason);
             match same {
-                Some((_, _, lines)) => lines.push(line.to_string()),
-                None => found.push((column.as_str(), reason, vec![line.to_string()])),
+                Some((_, _, lines)) => lines.push(line),
+                None => found.push((column.as_str(), reason, vec![line])),
             }
         }
         let shown = found.into_iter().map(|(column, reason, lines)| MisfitGroup {

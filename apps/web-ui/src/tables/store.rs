@@ -91,7 +91,7 @@ impl Store {
     /// # Errors
     /// Fails if the conversion fails, in which case no file is created.
     pub(super) fn add(&self, table: &Table, file: &PendingUpload, leaves_out: bool) -> Result<Version, FileError> {
-        let source = file.open().map_err(FileError::Read)?;
+        let source = file.table_source()?;
         let number = self.next_number().map_err(FileError::Write)?;
         let label = DataLabel::new(&self.name, number);
         let key = Identity::generate().map_err(|why| FileError::Write(io::Error::other(why)))?;

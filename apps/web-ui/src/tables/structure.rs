@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use tabular::{ContractKey, FileError, Guess, KeyHints, Source, Table, guess_with_hints};
+use tabular::{ContractKey, FileError, Guess, KeyHints, Table, guess_with_hints};
 use tokio::task::spawn_blocking;
 
 use super::fields::{FileFields, TableFields};
@@ -80,7 +80,7 @@ async fn read_structure(
     let reading = Arc::clone(file);
     let declared = contract.clone();
     let read = move || {
-        let source = Source::from(reading.open().map_err(FileError::Read)?);
+        let source = reading.table_source()?;
         let hints = KeyHints {
             person: chosen.as_deref(),
             region: None,

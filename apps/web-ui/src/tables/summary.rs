@@ -21,7 +21,7 @@ pub(super) struct ColumnPreview {
     pub(super) example: String,
 }
 
-/// Summarises a table as HTML, for example `people identified by email address; ward: heart or lungs; age: 0 to 110`.
+/// Summarises a table as HTML, for example `people identified by email address; ward: “heart”; age: 0 to 110`.
 pub(super) fn describe_table(table: &Table) -> Safe<String> {
     let rows = match &table.rows {
         Rows::One => "",
@@ -61,8 +61,14 @@ fn values(column: &Column) -> String {
             } else {
                 ""
             };
+            let time = if column.has_time() { " with the time of day" } else { "" };
+            let open = if column.is_open_ended() {
+                ", or empty if still open"
+            } else {
+                ""
+            };
             format!(
-                "{} to {}{}{outside}",
+                "{} to {}{time}{}{open}{outside}",
                 escape(least),
                 escape(most),
                 zone.unwrap_or_default()
@@ -86,7 +92,7 @@ fn values(column: &Column) -> String {
             let mut named: Vec<String> = choices
                 .iter()
                 .take(MAX_LISTED_CHOICES)
-                .map(|choice| format!("<bdi>{}</bdi>", escape(choice)))
+                .map(|choice| format!("“<bdi>{}</bdi>”", escape(choice)))
                 .collect();
             let more = choices.len() - named.len();
             if more > 0 {
@@ -152,7 +158,10 @@ fn value(column: &Column, place: usize) -> String {
             let number = choices.len() * place / 100;
             choices.get(number).cloned().unwrap_or_default()
         }
-        Column::Date { least, most, .. } => day(least, most, place).unwrap_or_else(|| least.clone()),
+        Column::Date { least, most, time, .. } => {
+            let day = day(least, most, place).unwrap_or_else(|| least.clone());
+            if *time { format!("{day} 09:30") } else { day }
+        }
     }
 }
 
@@ -179,7 +188,7 @@ mod tests {
                 "ward": {"type": "text", "choices": ["<b>heart</b>", "lungs"]},
                 "room": {"type": "text", "choices": choices},
                 "age": {"type": "integer", "least": -5, "most": 110, "decimals": 1},
-                "day": {"type": "date", "least": "2025-01-01", "most": "2025-12-31"},
+                "day": {"type": "date", "least": "2025-01-01", "most": "2025-12-31", "time": true, "openEnded": true},
             },
         }});
         Table::from_document(&document).unwrap()
@@ -189,9 +198,10 @@ mod tests {
     fn table_is_summarised_in_one_sentence() {
         assert_eq!(
             describe_table(&table()).0,
-            "people identified by email address, several rows each; ward: <bdi>&#60;b&#62;heart&#60;/b&#62;</bdi> or <bdi>lungs</bdi>; \
-             room: <bdi>w1</bdi>, <bdi>w2</bdi>, <bdi>w3</bdi>, <bdi>w4</bdi>, <bdi>w5</bdi>, <bdi>w6</bdi> and 2 more; \
-             age: -5.0 to 110.0; day: 2025-01-01 to 2025-12-31"
+            "people identified by email address, several rows each; \
+             ward: “<bdi>&#60;b&#62;heart&#60;/b&#62;</bdi>” or “<bdi>lungs</bdi>”; room: “<bdi>w1</bdi>”, \
+             “<bdi>w2</bdi>”, “<bdi>w3</bdi>”, “<bdi>w4</bdi>”, “<bdi>w5</bdi>”, “<bdi>w6</bdi>” and 2 more; \
+             age: -5.0 to 110.0; day: 2025-01-01 to 2025-12-31 with the time of day, or empty if still open"
         );
     }
 
@@ -206,7 +216,7 @@ mod tests {
         let examples: Vec<String> = columns(&table()).into_iter().map(|column| column.example).collect();
         assert_eq!(
             examples,
-            ["ann@mail.example", "<b>heart</b>", "w3", "37.5", "2025-05-15"]
+            ["ann@mail.example", "<b>heart</b>", "w3", "37.5", "2025-05-15 09:30"]
         );
         let text = format!("email\tward\troom\tage\tday\n{}\n", examples.join("\t"));
         let converted = tabular::convert(&table(), text.as_bytes(), Vec::new()).unwrap();

@@ -10,7 +10,10 @@ use axum::{
 use futures_util::future::join;
 use http::StatusCode;
 use tabular::Table;
-use workflows::tables::{NewTable, Progress};
+use workflows::{
+    analyses::supports_people_3,
+    tables::{NewTable, Progress},
+};
 
 use super::{
     LoadedTable,
@@ -176,10 +179,12 @@ impl<'a> WiderDraft<'a> {
     }
 
     async fn page(&self, problem: Option<Problem>) -> Result {
+        let has_people_3 = supports_people_3(self.visit.service(), self.contract).await?;
         let described = match self.fields.table() {
             Ok(table) => dry_run_conversion(&self.file, &table)
                 .await?
-                .map(|report| DescriptionPreview::new(&table, self.digest(&table), Vec::new(), report)),
+                .map(|report| DescriptionPreview::new(&table, self.digest(&table), Vec::new(), report))
+                .map(|preview| preview.for_engine(&table, has_people_3)),
             Err(why) => Err(why),
         };
         let page = WiderPage {

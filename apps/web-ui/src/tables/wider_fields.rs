@@ -20,8 +20,17 @@ pub(super) struct WiderColumn {
     pub(super) is_new: bool,
     /// A new column is included only if the owner selects it, because the owner may have left it out on purpose.
     pub(super) is_included: bool,
-    column: Column,
+    pub(super) column: Column,
     pub(super) values: FieldValues,
+    pub(super) offers: DateOffers,
+}
+
+/// The settings that the owner can turn on for a date column. They share more data or need newer programs, so the form
+/// never selects them.
+#[derive(Debug, Default)]
+pub(super) struct DateOffers {
+    pub(super) time: bool,
+    pub(super) open_end: bool,
 }
 
 /// A column's allowed values, as they are typed.
@@ -52,7 +61,11 @@ impl WiderFields {
                 None => columns.push((name.clone(), suggested.clone())),
             }
         }
-        let columns = columns.into_iter().map(|(name, column)| {
+        let is_date = |(_, column): &&(String, Column)| matches!(column, Column::Date { .. });
+        let has_periods = columns.iter().filter(is_date).count() > 1;
+        let timed = proposed.columns.iter().filter(|(_, column)| column.has_time());
+        let timed: Vec<String> = timed.map(|(name, column)| header(name, column)).collect();
+        let columns = columns.into_iter().map(|(name, mut column)| {
             let field = |part: &str| value_of(form, &format!("{part}-{name}")).map(|value| value.trim().to_owned());
             let range = |input, least: String, most: String| FieldValues::Range {
                 input,
@@ -67,7 +80,24 @@ impl WiderFields {
                 }
             };
             let is_new = !current.columns.contains_key(&name);
+            let has_times = timed.contains(&header(&name, &column));
+            let mut offers = DateOffers::default();
+            if let Column::Date { time, open_ended, .. } = &mut column {
+                offers.time = has_times && (is_new || !*time);
+                offers.open_end = if is_new {
+                    has_periods || *open_ended
+                } else {
+                    has_periods && !*open_ended
+                };
+                if offers.time {
+                    *time = field("time").is_some();
+                }
+                if offers.open_end {
+                    *open_ended = field("open").is_some();
+                }
+            }
             WiderColumn {
+                offers,
                 is_included: !is_new || field("add").is_some(),
                 name,
                 is_new,
@@ -160,6 +190,22 @@ mod tests {
         let table =
             json!({"data": "ada/patients", "budget": "privacy", "person": person, "rows": "one", "columns": columns});
         Table::from_document(&json!({ "table": table })).unwrap()
+    }
+
+    #[test]
+    fn time_and_open_end_are_added_only_if_selected() {
+        let day = |is_on: bool| {
+            json!({
+                "type": "date", "least": "2025-01-01", "most": "2025-12-31", "time": is_on, "openEnded": is_on,
+            })
+        };
+        let current = table(&json!({"start": day(false), "end": day(false)}));
+        let proposed = table(&json!({"start": day(true), "end": day(true)}));
+        let form = ["time-end", "open-end"].map(|name| (name.to_owned(), "yes".to_owned()));
+        assert_eq!(
+            WiderFields::new("cover", &current, &proposed, &form).table(),
+            Ok(table(&json!({"start": day(false), "end": day(true)})))
+        );
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub(in crate::tables) struct ColumnFields {
     date_form: Option<DateForm>,
     number_form: Option<NumberForm>,
     pub(in crate::tables) time_zone: String,
+    pub(in crate::tables) has_time: bool,
+    pub(in crate::tables) is_open_ended: bool,
     /// Missing-value codes, separated by semicolons.
     pub(in crate::tables) missing: String,
     pub(super) found: InferredColumn,
@@ -80,6 +82,8 @@ impl ColumnFields {
             date_form: None,
             number_form: None,
             time_zone: String::new(),
+            has_time: found.values.as_ref().is_ok_and(Column::has_time),
+            is_open_ended: found.values.as_ref().is_ok_and(Column::is_open_ended),
             missing: found.values.as_ref().map_or(&[][..], Column::missing_codes).join("; "),
             found: found.clone(),
         };
@@ -131,6 +135,11 @@ impl ColumnFields {
                 *target = text;
             }
         }
+        // A cleared checkbox is not submitted, so a hidden field shows that the form has these checkboxes.
+        if submitted("checkboxes").is_some() {
+            self.has_time = submitted("time").is_some();
+            self.is_open_ended = submitted("open").is_some();
+        }
         self.date_form = submitted("written").map_or(self.date_form, parse_format);
         self.number_form = submitted("separators").map_or(self.number_form, parse_format);
         let kind = submitted("kind");
@@ -164,7 +173,11 @@ impl ColumnFields {
 
     /// Returns `true` if the format settings contain a question or an assumption, so that they must not be collapsed.
     pub(in crate::tables) fn has_format_to_check(&self) -> bool {
-        self.doubts().next().is_some() || !self.time_zone.is_empty() || !self.missing.is_empty()
+        self.has_time
+            || self.is_open_ended
+            || self.doubts().next().is_some()
+            || !self.time_zone.is_empty()
+            || !self.missing.is_empty()
     }
 
     /// Returns the reason for suggesting that the column be left out, or an empty string if there is none.
@@ -225,6 +238,8 @@ impl ColumnFields {
             from: self.from(),
             written: self.date_form,
             time_zone: Some(self.time_zone.clone()).filter(|zone| !zone.is_empty()),
+            time: self.has_time,
+            open_ended: self.is_open_ended,
             missing: self.missing_codes(),
         })
     }
