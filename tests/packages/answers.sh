@@ -7,6 +7,7 @@ birch() { cgs --profile birch "$@"; }
 
 bash -eu -o pipefail "$1"
 echo 'END OF TUTORIAL'
+bash "$(dirname "$0")/analyses.sh"
 
 # The sample has a table with the same name, in the same folder.
 {
@@ -43,6 +44,8 @@ ada table describe both.csv.gz --contract trial | grep '"kind": "email"'
 ada table describe both.csv.gz --person patient_id >both.json
 ada table publish trial both.json --key ada.key 2>&1 | grep "cannot be joined with .* the contract's first table"
 
+birch analysis check trial costs.sql 2>&1 | grep 'SQL requires tables whose privacy budget is measured in rho'
+
 cat >cost.json <<'JSON'
 {"analysis": {
   "language": "people_1",
@@ -70,6 +73,12 @@ ada ask trial cost born=1940-01-01 --wait
 ada result review trial "$question"
 ada result approve trial "$question"
 wait $!
+birch result open trial "$question" --export answer.xlsx
+python3 -m zipfile --list answer.xlsx | grep xl/workbook.xml
+birch result open trial "$question" --export answer.csv
+grep '"stays.Station","people","people within"' answer.csv
+birch result open trial "$question" --export answer.csv 2>&1 | grep 'already exists'
+birch result open trial "$question" --export answer.txt 2>&1 | grep 'must end in .xlsx or .csv'
 
 ada consent withdraw trial --document trial.stays
 birch ask trial cost born=1940-01-01 2>&1 | grep 'consent for the table stays has been withdrawn'

@@ -117,16 +117,19 @@ def test_a_faulty_room_charges_once_and_answers_once(installed: tools.Installed,
 
 def check_tutorial(output: str) -> None:
     """Compares the output of the tutorial with the figures that its text promises."""
+    written, _, answers = output.partition("submitted question")
+    assert "Preview from synthetic rows" in written
+    # The author sees these lines when checking and when proposing, and then each approver sees them.
+    for line in ("Counts the people who are in patients and in claims.", "Claimed: ±55,000", "People: ±21"):
+        assert written.count(line) == 4, written
     for ward, people in (("heart", 722), ("lungs", 500)):
-        reviewed, opened = re.findall(rf"^{ward} +(\d+) ± (\d+) ", output, re.MULTILINE)
+        reviewed, opened = re.findall(rf"^{ward} .*? (\d+) ± (\d+) ", answers, re.MULTILINE)
         assert reviewed == opened
         # Gaussian noise exceeds three times its margin in fewer than one of 10^8 answers.
         assert abs(int(opened[0]) - people) < 3 * int(opened[1]), output
-    assert "Insurance claims by ward\n\nQuestion: sample.spending youngest=40" in output
-    for channel, people in (("letter", 303), ("app", 506)):
-        [(count, margin)] = re.findall(rf"^checkups .* {channel} +(\d+) ± (\d+) ", output, re.MULTILINE)
-        assert abs(int(count) - people) < 3 * int(margin), output
-    assert "privacy of people: rho 1 (epsilon 7.8 at delta 10⁻⁶), 0.96 left" in output
+    assert "Costs by ward\n\nQuestion: sample.costs youngest=40" in output
+    assert "Claimed (EUR)" in answers
+    assert "privacy of people: rho 1 (epsilon 7.8 at delta 10⁻⁶), 0.98 left" in output
 
 
 @pytest.mark.usefixtures("installed")
@@ -141,6 +144,9 @@ def test_two_parties_ask_and_read_an_answer(tmp_path: Path) -> None:
     output = tools.run(words, tmp_path, {"TMPDIR": str(files), "XDG_DATA_HOME": str(tmp_path)})
     tutorial, _, said = output.partition("END OF TUTORIAL")
     check_tutorial(tutorial)
+    for channel, people in (("letter", 303), ("app", 506)):
+        [(count, margin)] = re.findall(rf"^checkups .* {channel} +(\d+) ± (\d+) ", said, re.MULTILINE)
+        assert abs(int(count) - people) < 3 * int(margin), said
     # Nobody is in the group "other", which every proposed description has.
     assert not re.search(r"(Herz|Lunge) +too few to show", said), said
     answer = json.loads((tmp_path / "answer.json").read_text())["answer"]

@@ -13,7 +13,7 @@ use crate::{
 };
 
 #[cfg(feature = "web")]
-use crate::commands::{agent, dev, ui};
+use crate::commands::{agent, analysis, dev, ui};
 
 const FOOTER: &str = include_str!("args/footer.txt");
 
@@ -83,6 +83,9 @@ pub(crate) enum Command {
     /// List and follow key releases to clean rooms
     #[command(subcommand, alias = "release")]
     KeyRelease(Noun<key_release::ReleaseCommand>),
+    /// Check and propose private queries, written in SQL or in the query language
+    #[command(subcommand)]
+    Analysis(Noun<analysis::AnalysisCommand>),
     Ask(question::AskArgs),
     /// List the questions submitted to clean rooms
     #[command(subcommand)]

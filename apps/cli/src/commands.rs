@@ -2,6 +2,7 @@
 
 #[cfg(feature = "web")]
 pub(crate) mod agent;
+pub(crate) mod analysis;
 pub(crate) mod attestation;
 pub(crate) mod audit;
 pub(crate) mod ca;

@@ -133,6 +133,7 @@ async fn run_online(command: Command, context: &Context) -> Result {
         Command::Log(args) => commands::log::run(&args, context).await,
         Command::Event(verb) => commands::event::run(&verb, context).await,
         Command::KeyRelease(verb) => commands::key_release::run(&verb, context).await,
+        Command::Analysis(verb) => commands::analysis::run(&verb, context).await,
         Command::Ask(args) => commands::question::ask(&args, context).await,
         Command::Question(verb) => commands::question::run(&verb, context).await,
         Command::Job(verb) => commands::job::run(&verb, context).await,

@@ -186,6 +186,8 @@ fn exchange(
         // modules in the user's working directory.
         .current_dir(&answers.sources)
         .env("PYTHONPATH", ".")
+        // An author checks a query many times, so let Python cache the compiled modules.
+        .env_remove("PYTHONDONTWRITEBYTECODE")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -53,7 +53,9 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ),
     (
         "Data and queries",
-        &["data", "secret", "table", "ask", "question", "job", "result"],
+        &[
+            "data", "secret", "table", "analysis", "ask", "question", "job", "result",
+        ],
     ),
     (
         "Clean rooms",

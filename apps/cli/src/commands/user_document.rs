@@ -20,7 +20,7 @@ use workflows::{
 };
 
 use crate::{
-    commands::job::approval::JobReview,
+    commands::{analysis, job::approval::JobReview},
     context::{Context, Session},
     support::{
         dates::ChangeDates,
@@ -53,6 +53,8 @@ pub(crate) enum UserDocumentCommand {
         limit: Option<NonZeroUsize>,
     },
     /// Show a user document and its approvers
+    ///
+    /// For an analysis, also shows what it counts and its margins of error. This requires Python 3.10 or later.
     ///
     ///   cgs user-document show sales
     ///   cgs user-document show sales --to sales.json      # save it for editing
@@ -105,6 +107,9 @@ pub(crate) enum UserDocumentCommand {
     /// The approvers are taken from the draft or, if it lists none, from --approver. By default, an
     /// analysis must be approved by the owners of the budgets it charges, and any other document must be
     /// approved by the contract's parties.
+    ///
+    /// An analysis is checked first, if Python 3.10 or later is installed. An error in the query stops the
+    /// proposal. In the languages people_1 and people_2, it is only a warning, unless the profile is strict.
     ///
     ///   cgs user-document propose sales
     ///   cgs user-document propose sales --approver ada --approver user:8a3849c1
@@ -226,6 +231,7 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
                         (_, []) => session.usual_approvers(&document.contract_id, &document.data).await?,
                         (_, named) => approvers(named, session).await?,
                     };
+                    analysis::review::check_before_proposing(document, session, context).await?;
                     let proposal = session.propose_user_document(document, &approvers).await?;
                     print(id, &session.user_proposal(&proposal).await?, context)
                 }
@@ -486,6 +492,7 @@ fn describe(
         };
         table.pair(name, said);
     }
+    analysis::review::explain(&now.data, tables, table);
     for (label, warning) in warnings_for_approvers(&now.data, tables) {
         table.pair(label, &warning);
     }

@@ -96,7 +96,7 @@ impl Analysis {
             }
             parts.push(part);
         }
-        join(parts)
+        if parts.is_empty() { String::new() } else { join(parts) }
     }
 
     /// Returns the analysis text together with its parameters.

@@ -85,6 +85,7 @@ fn common_language(tables: &AvailableTables, used: &[&DescribedTable]) -> Result
     let is_rho = |table: &&DescribedTable| tables.language(table) != Language::People1;
     let (rho, epsilon): (Vec<&DescribedTable>, Vec<&DescribedTable>) = used.iter().copied().partition(is_rho);
     match (rho.is_empty(), epsilon.is_empty()) {
+        _ if tables.all.is_empty() => Err("The contract has no tables yet.".into()),
         (true, true) => {
             let all: Vec<&DescribedTable> = tables.all.iter().collect();
             Err(format!(

@@ -134,6 +134,7 @@ fn parameters_are_lines_or_json() {
 fn default_values_give_the_widest_ranges() {
     let text = "people in claims\nwith (claims.age $a to $b) or (claims.age $c or less) or claims.age below $d";
     let mut analysis = compose(text).unwrap();
+    assert_eq!(analysis.describe_values(&analysis.default_values()), "");
     analysis.parameters = parse_parameters("a=1..9\nb=1..9\nc=1..9\nd=1..9").unwrap();
     assert_eq!(
         json!(analysis.default_values()),

@@ -113,10 +113,10 @@ fn failure(table: &str, why: impl std::fmt::Display) -> CliError {
 
 fn analysis() -> Value {
     json!({"analysis": {
-        "language": "people_2",
+        "language": "people_3",
         "title": TITLE,
-        "text": "people in patients and claims\nwith patients.age $youngest to 99\nby patients.ward\n\
-                 sum total claims.amount 0 to 3000",
+        "text": "people in patients and claims\nwith patients.age $youngest to 99\nby patients.ward as \"Ward\"\n\
+                 sum total claims.amount 0 to 3000 as \"Amount claimed\" in \"EUR\"",
         "parameters": {"youngest": {"type": "integer", "least": 18, "most": 70}},
         "smallestGroup": 10,
         "amounts": {BUDGET_NAME: "0.02"},

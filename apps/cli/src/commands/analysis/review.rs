@@ -1,0 +1,67 @@
+//! Checks and explains a stored analysis for `cgs user-document`. This needs Python, but downloads nothing.
+
+use std::collections::BTreeMap;
+
+use client::UserDocument;
+use serde_json::Value;
+use toolkit::{
+    dry_run::{AnalysisDryRun, AnalysisDryRunError},
+    error::{Result, bail},
+    output::Table,
+};
+use workflows::{
+    analyses::{Accuracy, Analysis, engine_request},
+    answers::{AnalysisText, Language, tables_of_analysis},
+};
+
+use super::text;
+use crate::context::{Context, Session};
+
+type Descriptions = BTreeMap<String, tabular::Table>;
+
+/// Adds what an analysis counts, its caveats and its margins of error to `table`. Adds nothing for other documents.
+pub(crate) fn explain(data: &Value, tables: &Descriptions, table: &mut Table) {
+    let Some(analysis) = Analysis::from_document(data) else {
+        return;
+    };
+    text::add_facts(table, &ask_engine(&analysis, tables).0);
+}
+
+/// Refuses an analysis that no clean room can run. For the languages before `people_3`, only a strict profile refuses,
+/// and other profiles warn, because existing scripts can propose an analysis before its tables are published.
+pub(crate) async fn check_before_proposing(document: &UserDocument, session: &Session, context: &Context) -> Result {
+    let UserDocument {
+        id, contract_id, data, ..
+    } = document;
+    let fault = match Analysis::from_document(data) {
+        None => AnalysisText::from_document(data).and_then(|source| source.check_size().err()),
+        Some(analysis) => {
+            let (facts, failure) = ask_engine(&analysis, &tables_of_analysis(session, contract_id, data).await?);
+            if let Some(why) = failure {
+                context.note(format!("warning: the query of {id} was not checked. {why}"));
+            }
+            facts
+                .refusal
+                .map(|mistake| text::mistake_in_analysis(id, &analysis, &mistake))
+        }
+    };
+    let Some(fault) = fault else {
+        return Ok(());
+    };
+    if data.pointer("/analysis/language") == Some(&serde_json::json!(Language::People3)) || session.is_strict()? {
+        let edit = context.command(&format!("user-document edit {id}"));
+        bail!("{fault}\nNothing was proposed. Correct the draft: {edit}");
+    }
+    context.note(format!(
+        "warning: the clean room cannot run this query on the current tables.\n{fault}"
+    ));
+    Ok(())
+}
+
+/// Returns what is known about an analysis, and the error if the query engine could not be asked.
+fn ask_engine(analysis: &Analysis, tables: &Descriptions) -> (Accuracy, Option<AnalysisDryRunError>) {
+    let values = analysis.default_values();
+    let response = AnalysisDryRun::default().accuracy(&engine_request(tables, analysis, &values));
+    let facts = Accuracy::with_lookup(|name| tables.get(name), analysis, &values, response.as_ref());
+    (facts, response.err())
+}

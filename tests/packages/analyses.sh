@@ -1,0 +1,58 @@
+#!/bin/bash
+# Checks and proposes analyses under the contract `sample`. `answers.sh` runs this after the tutorial.
+set -eu
+ada() { cgs --profile ada "$@"; }
+
+# expect CODE TEXT ARGUMENT...: runs cgs, and compares its exit code and a part of its output.
+expect() {
+    local said code=0
+    said=$(ada "${@:3}" 2>&1) || code=$?
+    if [[ $code != "$1" || $said != *"$2"* ]]; then
+        printf 'cgs %s: expected %s and "%s", but got %s:\n%s\n' "${*:3}" "$1" "$2" "$code" "$said"
+        exit 1
+    fi
+}
+
+costs=(sample costs.sql --parameter youngest=18..70)
+expect 1 "analysis propose ${costs[*]} --bound claimed=LEAST..MOST" analysis propose "${costs[@]}"
+expect 2 'only for claimed' analysis check "${costs[@]}" --bound claimd=0..9
+expect 2 'more than once' analysis check "${costs[@]}" --unit claimed=EUR --unit claimed=USD
+expect 2 'does not use' analysis check "${costs[@]}" --parameter young=1..2
+expect 2 'ASCII letters' analysis propose "${costs[@]}" --name claims.v2
+printf 'SELECT COUNT(*) FROM patients\nWHERE wadr IS NULL\n' >typo.sql
+expect 1 $'\n    WHERE wadr IS NULL\n          ^\n' analysis check sample typo.sql
+printf 'people in patients\nby patients.wadr\n' >typo.txt
+expect 1 'typo.txt:2:1: ' analysis propose sample typo.txt
+expect 1 '"line": 2' analysis check sample typo.txt --output json
+expect 2 'with --rho' analysis check sample typo.txt --epsilon 1
+expect 2 'only to SQL' analysis check sample typo.txt --bound groups=1
+expect 4 'NotFound' user-document show sample.typo
+
+printf 'people in reminders and patients\nthen checkups 1 to 30 days after any reminders\nby first reminders.channel\n' >funnel.txt
+expect 0 'proposed sample.funnel to ' analysis propose sample funnel.txt
+expect 0 '"isNew": false' analysis propose sample funnel.txt --output json
+expect 5 'does not cover one answer' analysis propose sample funnel.txt --rho 2
+for party in ada birch; do
+    cgs --profile $party user-document vote sample.funnel --accept --unread
+done
+ada ask sample funnel --wait
+
+# draft NAME LANGUAGE GROUPING
+draft() {
+    printf '{"analysis": {"language": "%s", "text": "people in claims\\nby %s", "smallestGroup": 10,
+        "amounts": {"privacy of people": "0.02"}}}' "$2" "$3" >draft.json
+    ada user-document create "$1" --contract sample --file draft.json
+}
+draft new people_3 claims.knid
+expect 1 'new:2:1: ' user-document propose new
+draft old people_2 claims.knid
+echo true >"$CGS_PROFILE_DIR/ada/strict.json"
+expect 1 'Nothing was proposed' user-document propose old
+rm "$CGS_PROFILE_DIR/ada/strict.json"
+expect 0 'old:2:1: ' user-document propose old
+expect 0 'cannot run this query' user-document show old
+draft ties people_2 'last claims.kind'
+expect 0 $'\nnotes: ' user-document show ties
+mkdir without-python
+ln -s "$(command -v cgs)" without-python/cgs
+PATH=$PWD/without-python expect 0 'was not checked' user-document propose ties
