@@ -1,9 +1,9 @@
 //! Questions about the parties' joined data: the plain-language analyses that the parties approve, and the answers from
 //! clean rooms.
 //!
-//! An analysis is a document that its approvers accept once (`new`, `analysis_view`). A question is an analysis with parameter
-//! values (`ask`), and is tracked (`progress`) until a clean room answers it. The answer is a result, which `results`
-//! displays using `answer`.
+//! An analysis is a document that its approvers accept once (`new`, `editor`, `analysis_view`). A question is an
+//! analysis with parameter values (`ask`), and is tracked (`progress`) until a clean room answers it. The answer is a
+//! result, which `results` displays using `answer`.
 
 mod accuracy;
 mod agreement;
@@ -15,15 +15,20 @@ mod budgets;
 pub(crate) mod catalog;
 mod compose;
 mod dry_run;
+mod editor;
 mod fields;
 mod inbox_items;
 mod new;
+mod parameter_uses;
 mod parameters;
 mod progress;
 mod propose;
+mod reference;
 mod selection;
+mod sql_names;
 mod stages;
 mod templates;
+mod title;
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
@@ -43,8 +48,8 @@ use crate::{
     text::{parse, segment},
     text_pages::TextPages as _,
 };
+use analysis::AnalysisHtml as _;
 pub(crate) use analysis_view::{AnalysisSections, document, size_problem};
-pub(crate) use answer::csv;
 pub use ask::prefilled_question_url;
 use budgets::Budgets;
 use catalog::{ApprovedAnalysis, PendingAnalysis};
@@ -58,6 +63,7 @@ pub(crate) fn routes() -> Routes {
     let question = "/ui/contracts/{id}/questions/{question}";
     Routes::new()
         .page(new, new::show)
+        .page("/ui/reference/{name}", reference::show)
         .form(&format!("{new}/propose"), FormPermission::Proposals, propose::propose)
         .form(&format!("{new}/draft"), FormPermission::Draft, propose::save)
         .form(

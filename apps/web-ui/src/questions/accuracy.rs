@@ -2,71 +2,21 @@
 //! the answers.
 
 use askama::Template;
-use serde::Deserialize;
 use serde_json::{Map, Value};
-use workflows::answers::{Figure, Language, RowLimits, SumBounds, clamping_warning, describe_margins};
+use workflows::analyses::Accuracy;
 
 use super::{
-    analysis::{Analysis, number},
+    analysis::{Analysis, AnalysisHtml as _},
     catalog::DescribedTable,
-    dry_run::{self, AnalysisMistake},
+    dry_run,
 };
 use crate::{AnalysisDryRunError, state::Site};
-
-const DEPENDS_ON_VALUES: &str =
-    "The margin of error may depend on the parameter values, so it is shown with each answer.";
-
-/// The figures shared by all answers to an analysis. A figure is `None` if it depends on the question's parameter
-/// values, or if the analysis's language does not have it.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct AccuracyFigures {
-    refused: Option<AnalysisMistake>,
-    people_within: Option<Figure>,
-    smallest_shown: Option<u64>,
-    sum_within: Option<Figure>,
-    sum_bounds: Option<SumBounds>,
-    explanation: Option<Vec<String>>,
-    measures: Option<Vec<Measure>>,
-    cuts: Option<Vec<Cut>>,
-}
-
-/// A column of a `people_2` answer.
-#[derive(Debug, Deserialize)]
-struct Measure {
-    kind: String,
-    heading: Option<String>,
-    within: Option<Figure>,
-}
-
-/// A bound that can cut a person's contribution to a `people_2` answer.
-#[derive(Debug, Deserialize)]
-struct Cut {
-    kind: String,
-    of: Option<String>,
-    bounds: Option<SumBounds>,
-}
 
 /// The entries of an HTML description list.
 #[derive(Template)]
 #[template(path = "questions/accuracy.html")]
 pub(super) struct AccuracyFacts {
-    /// Why the clean room would refuse every question.
-    pub(super) refusal: Option<AnalysisMistake>,
-    /// Plain sentences that say what is counted.
-    explanation: Vec<String>,
-    /// The parameter values that the explanation assumes, or empty if there are none.
-    assumed: String,
-    /// Each measure's heading and margin of error.
-    margins: Vec<(String, String)>,
-    /// The margin of error as a sentence, or the reason why it cannot be shown.
-    margin: String,
-    /// Sentences about the bounds on each person's contribution.
-    bounds: Vec<String>,
-    /// A warning about clamped columns and row limits, or `None` if they cannot affect an answer.
-    row_cuts: Option<String>,
-    smallest_group: Option<u64>,
-    smallest_shown: Option<u64>,
+    pub(super) accuracy: Accuracy,
 }
 
 impl AccuracyFacts {
@@ -87,112 +37,16 @@ impl AccuracyFacts {
         values: &Map<String, Value>,
         response: Result<&Value, &AnalysisDryRunError>,
     ) -> Self {
-        let figures = response
-            .ok()
-            .and_then(|response| AccuracyFigures::deserialize(response).ok());
-        let figures = figures.unwrap_or_default();
-        let source = analysis.source();
-        let is_summed = source.has_sum() || response.is_ok_and(|response| response.get("sumWithin").is_some());
-        let measures = figures.measures.as_deref().unwrap_or_default();
-        let margin = match (figures.people_within, response) {
-            _ if figures.refused.is_some() => {
-                "No margin of error is available, because the clean room would reject this analysis.".into()
-            }
-            _ if !measures.is_empty() => "The noise stays within these margins in 95% of cases.".into(),
-            (Some(people), _)
-                if figures.sum_within.is_none() && (is_summed || analysis.language == Language::People2) =>
-            {
-                let margin = describe_margins(people, None);
-                format!("{margin} Other margins of error depend on the parameter values in each question.")
-            }
-            (Some(people), _) => describe_margins(people, figures.sum_within),
-            (None, Ok(_)) => DEPENDS_ON_VALUES.into(),
-            (None, Err(why)) => format!(
-                "The margin of error could not be calculated in advance. {why} Each answer will show its own margin of \
-                 error."
-            ),
-        };
-        let find = |name: &str| tables.iter().find(|table| table.name == name).map(|table| &table.table);
-        let is_fixed = analysis.parameters.is_empty() && figures.measures.is_some();
-        let exact_limits = response
-            .ok()
-            .filter(|_| is_fixed)
-            .and_then(|response| RowLimits::deserialize(response).ok());
-        let bounds = match &figures.cuts {
-            Some(cuts) => describe_cuts(cuts),
-            None => is_summed
-                .then(|| clamping_warning(figures.sum_bounds))
-                .into_iter()
-                .collect(),
-        };
-        let in_own_words = || {
-            let sentence = format!("{}.", analysis.rich_summary(values).plain());
-            std::iter::once(sentence)
-                .chain(source.funnel_note().map(str::to_owned))
-                .collect()
-        };
-        Self {
-            margins: measures.iter().map(Measure::margin).collect(),
-            margin,
-            bounds,
-            row_cuts: exact_limits.unwrap_or_else(|| source.row_cuts(find)).warning(),
-            explanation: figures.explanation.unwrap_or_else(in_own_words),
-            assumed: analysis.describe_values(values),
-            smallest_group: analysis.smallest_group,
-            smallest_shown: figures.smallest_shown,
-            refusal: figures.refused,
+        let mut accuracy = Accuracy::new(tables, analysis, values, response);
+        if accuracy.explanation.is_empty() {
+            accuracy
+                .explanation
+                .push(format!("{}.", analysis.rich_summary(values).plain()));
+            accuracy
+                .explanation
+                .extend(analysis.source().funnel_note().map(str::to_owned));
         }
-    }
-}
-
-impl Measure {
-    fn margin(&self) -> (String, String) {
-        let margin = match (self.within, self.kind.as_str()) {
-            (Some(within), _) => format!("±{}", figure(within)),
-            (None, "people" | "withValue" | "rows" | "sum") => "depends on the parameter values".into(),
-            (None, _) => "an interval is shown with each answer".into(),
-        };
-        (
-            self.heading
-                .clone()
-                .unwrap_or_else(|| "A figure that the asker chooses".into()),
-            margin,
-        )
-    }
-}
-
-fn describe_cuts(cuts: &[Cut]) -> Vec<String> {
-    let describe = |cut: &Cut| {
-        let of = cut.of.as_deref().unwrap_or("the chosen value");
-        let Some(SumBounds { least, most }) = cut.bounds else {
-            return format!("The parameter values set a bound on each person's {}.", cut.kind);
-        };
-        let least = figure(least);
-        let most = figure(most);
-        match cut.kind.as_str() {
-            "groups" => format!("A person with rows in more groups than {most} keeps {most} of them at random."),
-            "rows" => format!("For {of}, a person with more rows than {most} in a group counts as {most}."),
-            _ => {
-                format!("For {of}, a value above {most} counts as {most} and a value below {least} counts as {least}.")
-            }
-        }
-    };
-    let mut sentences: Vec<String> = cuts.iter().map(describe).collect();
-    if !sentences.is_empty() {
-        let note = "The margins of error cover only the noise, so each answer also reports how many people were cut.";
-        sentences.push(note.into());
-    }
-    sentences
-}
-
-/// Formats a figure with thousands separators, and without trailing zeros.
-fn figure(figure: Figure) -> String {
-    let text = figure.to_string();
-    let (whole, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
-    match whole.parse::<i64>() {
-        // The sign of a number between −1 and 0 would be lost.
-        Ok(whole) if whole != 0 => number(whole) + fraction,
-        _ => text.replace('-', "−"),
+        Self { accuracy }
     }
 }
 
@@ -231,8 +85,9 @@ mod tests {
         let figures = json!({
             "peopleWithin": 21, "smallestShown": 44, "explanation": ["Counts <them>."], "rowLimits": {"a": 30},
             "measures": [{"kind": "people", "heading": "People", "within": 21},
-                         {"kind": "sum", "heading": "Sum of a.b", "within": 120_000.0},
+                         {"kind": "sum", "heading": "Sum of a.b", "label": "<Cost>", "unit": "€", "within": 120_000.0},
                          {"kind": "rows", "heading": null, "within": null}, {"kind": "mean", "heading": "Mean"}],
+            "notes": [{"code": "old", "text": "An old rule for `last` applies."}],
             "cuts": [{"kind": "sum", "of": "total a.b", "bounds": {"least": -0.5, "most": 6500.5}},
                      {"kind": "groups", "of": "", "bounds": {"least": 0, "most": 3}}],
         });
@@ -240,7 +95,8 @@ mod tests {
         for part in [
             "Counts &#60;them&#62;.",
             "People</bdi>: <b>±21</b>",
-            "Sum of a.b</bdi>: <b>±120,000</b>",
+            "&#60;Cost&#62;</bdi>: <b>±120,000 €</b>",
+            "An old rule for <code>last</code> applies.",
             "asker chooses</bdi>: depends on the parameter values",
             "Mean</bdi>: an interval",
             "For total a.b, a value above 6,500.5 counts as 6,500.5 and a value below −0.5 counts",

@@ -10,7 +10,7 @@ use workflows::{CurrentText, TextKind, answers::AnalysisText};
 use super::{
     accuracy::AccuracyFacts,
     agreement,
-    analysis::Analysis,
+    analysis::{Analysis, AnalysisHtml as _},
     answer::html as html_of,
     budgets::Budgets,
     catalog::{self, ApprovedAnalysis, DescribedTable},
@@ -46,6 +46,14 @@ pub(super) struct AnalysisView<'a> {
     askers: Option<Safe<String>>,
     /// Names of the members that review each answer.
     reviewers: Safe<String>,
+    /// The form that loads the sample answer, if the analysis can run.
+    pub(super) preview: Option<Safe<String>>,
+}
+
+#[derive(Template)]
+#[template(path = "questions/preview.html")]
+struct PreviewForm<'a> {
+    analysis: &'a Analysis,
     /// URL for running the analysis on synthetic data.
     trial: String,
     /// URL of the page that shows this view, to which the preview links back.
@@ -100,17 +108,22 @@ impl<'a> AnalysisView<'a> {
             .choices()
             .into_iter()
             .map(|(name, range)| (name, range.describe()));
+        let has_preview = crate::may(crate::FormPermission::Look) && facts.accuracy.refusal.is_none();
+        let preview = PreviewForm {
+            analysis,
+            trial: dry_run_url(contract),
+            back,
+            form_token: visit.site.form_token(),
+        };
         Ok(Self {
-            listing: Listing::new(analysis, facts.refusal.as_ref()),
+            listing: Listing::new(analysis, facts.accuracy.refusal.as_ref()),
             places: places.collect(),
             facts,
             charge: budgets.describe_charge(analysis),
             answers_left: budgets.answers_left(analysis),
             askers: analysis.askers.as_deref().map(names),
             reviewers: names(&reviewers(terms::status(visit.service(), contract).await?.as_ref())),
-            trial: dry_run_url(contract),
-            back,
-            form_token: visit.site.form_token(),
+            preview: has_preview.then(|| render(&preview)).transpose()?.map(Safe),
             analysis,
         })
     }

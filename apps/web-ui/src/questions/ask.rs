@@ -13,7 +13,7 @@ use workflows::TextKind;
 
 use super::{
     accuracy::AccuracyFacts,
-    analysis::{Analysis, plain},
+    analysis::{Analysis, AnalysisHtml as _, RangeField as _, plain},
     analysis_view, ask_url,
     budgets::Budgets,
     catalog::{self, ApprovedAnalysis, DescribedTable},

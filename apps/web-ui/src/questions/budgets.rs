@@ -1,7 +1,7 @@
 //! A contract's budgets: how much each member has spent, how much pending questions reserve, and how many answers
 //! remain.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use askama::{Template, filters::Safe};
 use client::{BudgetStatus, ChargedQuestions, Names, Question, QuestionState};
@@ -95,12 +95,6 @@ impl Budgets {
         ))
     }
 
-    /// Returns the names of the budgets that are measured in rho.
-    pub(super) fn in_rho(&self) -> BTreeSet<String> {
-        let budgets = self.0.iter().filter(|budget| budget.unit == Some(BudgetUnit::Rho));
-        budgets.map(|budget| budget.name.clone()).collect()
-    }
-
     /// Totals what a contract's questions have charged to each budget, and what its `open` questions reserve.
     fn new(
         budgets: Vec<BudgetStatus>,
@@ -169,7 +163,7 @@ impl Budgets {
 pub(super) fn amount_in_unit(amount: Amount, language: Language) -> String {
     match language {
         Language::People1 => format!("epsilon {}", format_amount(amount)),
-        Language::People2 => privacy::describe(amount, Some(&BudgetUnit::Rho)).amount,
+        Language::People2 | Language::People3 => privacy::describe(amount, Some(&BudgetUnit::Rho)).amount,
     }
 }
 
@@ -310,7 +304,6 @@ mod tests {
             budgets.describe_charge(&Analysis::from_document(&data).unwrap()),
             "rho 0.02 of the privacy budget “visits”, whose total is rho 1 (epsilon 7.8 at delta 10⁻⁶)"
         );
-        assert_eq!(Vec::from_iter(budgets.in_rho()), ["visits"]);
         let html = budgets.html().unwrap().0;
         assert!(
             html.contains("<b>rho 0.98 left</b> of rho 1") && html.contains("right 76%"),

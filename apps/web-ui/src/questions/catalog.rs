@@ -10,11 +10,11 @@ use client::{ChangeKind, ClientError, ContractState, QuestionState, Service, Use
 use futures_util::future::join_all;
 use serde_json::Value;
 use supervisor::Mutex;
-use tabular::Table;
+pub(crate) use workflows::analyses::{DescribedTable, as_pinned};
 use workflows::{
     answers::AnalysisText,
     jobs::{Catalogue, JobVersion},
-    tables::{PublishedTable, TableVersion, read_terms},
+    tables::{PublishedTable, read_terms},
 };
 
 use super::analysis::Analysis;
@@ -28,25 +28,6 @@ const MAX_RECENTLY_ACCEPTED: usize = 50;
 
 /// Maximum number of recent questions searched for one that used a table.
 const MAX_RECENT_QUESTIONS: usize = 200;
-
-/// A table whose description its data owner has accepted.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct DescribedTable {
-    /// The table's name, as used in analyses.
-    pub(crate) name: String,
-    /// ID of the document that contains `table`.
-    pub(crate) document: String,
-    /// Member ID of the data owner that accepted the description.
-    pub(crate) owner: String,
-    /// When the description was accepted, in Unix seconds, or `None` if the service does not know yet.
-    pub(crate) time: Option<i64>,
-    /// Whether clean rooms are currently allowed to use the table.
-    pub(crate) is_allowed: bool,
-    /// The newest description, unless [`as_pinned`] has selected another.
-    pub(crate) table: Table,
-    /// All descriptions, oldest first.
-    pub(crate) versions: Vec<TableVersion>,
-}
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct ApprovedAnalysis {
@@ -134,47 +115,12 @@ async fn published_tables(service: &Service, contract: &str) -> client::Result<V
             .iter()
             .find(|agreed| agreed.document.id == table.first.document);
         let described = DescribedTable {
-            name: table.name.clone(),
-            document: table.newest().document.clone(),
-            owner: table.owner.clone(),
             time: first.and_then(|first| first.time),
-            is_allowed: true,
-            table: table.newest().table.clone(),
-            versions: table.versions().cloned().collect(),
+            ..DescribedTable::from(&table)
         };
         (table, described)
     };
     Ok(published.into_iter().map(describe).collect())
-}
-
-/// Returns the `tables` field with which a new analysis reads the newest descriptions of the tables in `names`. A table
-/// that has only its first description needs no pin, so that older services accept the analysis.
-pub(super) fn pins<'a>(
-    tables: &[DescribedTable],
-    names: impl IntoIterator<Item = &'a str>,
-) -> BTreeMap<String, String> {
-    let names: BTreeSet<&str> = names.into_iter().collect();
-    let read = tables.iter().filter(|table| names.contains(table.name.as_str()));
-    read.filter_map(|table| Some((table.name.clone(), table.versions.get(1..)?.last()?.digest.clone())))
-        .collect()
-}
-
-/// Returns the tables as an analysis with these pins reads them. A table without a pin has its first description, and a
-/// table whose pin matches none of its descriptions is left out.
-pub(super) fn as_pinned(mut tables: Vec<DescribedTable>, pins: &BTreeMap<String, String>) -> Vec<DescribedTable> {
-    tables.retain_mut(|table| {
-        let pin = pins.get(&table.name);
-        let version = table
-            .versions
-            .iter()
-            .find(|version| pin.is_none_or(|pin| *pin == version.digest));
-        if let Some(version) = version {
-            table.table = version.table.clone();
-            table.document.clone_from(&version.document);
-        }
-        version.is_some() || pin.is_none()
-    });
-    tables
 }
 
 /// Returns whether a clean room has recently answered a question about a table, and started on that question after

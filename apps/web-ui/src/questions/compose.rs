@@ -1,16 +1,18 @@
 //! Composes an analysis from the builder's form, or from a text that the author has written.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
-use strict_input::amount::Amount;
-use workflows::answers::{AnalysisText, Language};
+use workflows::{
+    analyses::{AvailableTables, Draft},
+    answers::Language,
+};
 
 use super::{
-    analysis::{Analysis, MAX_TITLE_CHARS, ValueRange},
-    catalog::{self, DescribedTable},
-    parameters::{ASKER_CHOICE, AvailableTables, Choices, ColumnRef, EACH, MAX_CONDITIONS, row_date},
-    selection::{ColumnGrouping, DEFAULT_SMALLEST_GROUP, FunnelStep, Scale, Selection, default_amount},
+    analysis::{Analysis, ValueRange},
+    catalog::DescribedTable,
+    parameters::{ASKER_CHOICE, Choices, ColumnRef, EACH, MAX_CONDITIONS, row_date},
+    selection::{ColumnGrouping, FunnelStep, Scale, Selection},
 };
 use crate::text::list;
 
@@ -45,11 +47,6 @@ impl AnalysisBuilder {
     }
 }
 
-/// Returns whether the author is editing the analysis as text instead of using the form.
-pub(super) fn is_typed(choices: &Choices) -> bool {
-    choices.all("text").next().is_some()
-}
-
 /// Builds an analysis from the author's choices, with a suggested title.
 ///
 /// # Errors
@@ -57,94 +54,35 @@ pub(super) fn is_typed(choices: &Choices) -> bool {
 pub(super) fn compose(choices: &Choices, tables: &AvailableTables) -> Result<Analysis, String> {
     let selection = Selection::new(choices, tables);
     let mut draft = AnalysisBuilder::default();
-    if is_typed(choices) {
-        choices.value("text").clone_into(&mut draft.text);
-        draft.parameters = parse_parameter_definitions(choices.value("parameters"))?;
-    } else {
-        write_lines(&mut draft, &selection)?;
-    }
-    let source = AnalysisText::new(selection.language, &draft.text, &draft.parameters);
-    source.check_size()?;
-    let names = source.possible_tables();
-    let is_used = |table: &&DescribedTable| names.contains(table.name.as_str());
-    let used: Vec<&DescribedTable> = tables.all.iter().filter(is_used).collect();
-    let language = common_language(tables, &used)?;
-    let amount = choices.value_or("amount", default_amount(language));
-    let amount = Amount::parse(&amount).filter(|amount| !amount.is_zero());
-    let amount = amount.ok_or("The privacy budget for each answer must be a positive number, such as 0.02.")?;
-    let smallest = choices.value_or("smallest", DEFAULT_SMALLEST_GROUP).parse::<u64>().ok();
-    let smallest = smallest.filter(|smallest| *smallest > 0);
-    let smallest = smallest.ok_or("The minimum group size must be a whole number of at least 1.")?;
-    let amounts: BTreeMap<String, Amount> = used.iter().map(|table| (table.table.budget.clone(), amount)).collect();
-    let title = if is_typed(choices) {
-        format!("Analysis of {}", table_names(&used))
-    } else {
-        suggest_title(&selection)
-    };
-    Ok(Analysis {
-        title: Some(
-            title
-                .chars()
-                .take(MAX_TITLE_CHARS)
-                .collect::<String>()
-                .trim_end()
-                .to_owned(),
-        ),
-        language,
-        tables: catalog::pins(&tables.all, names),
-        text: draft.text,
-        parameters: draft.parameters,
-        smallest_group: Some(smallest),
-        amounts,
-        askers: None,
-        until: None,
-    })
+    write_lines(&mut draft, &selection)?;
+    compose_text(
+        choices,
+        tables,
+        draft.text,
+        draft.parameters,
+        Some(suggest_title(&selection)),
+    )
 }
 
-/// Returns the language that the privacy budgets of all used tables require.
-fn common_language(tables: &AvailableTables, used: &[&DescribedTable]) -> Result<Language, String> {
-    let is_rho = |table: &&DescribedTable| tables.language(table) == Language::People2;
-    let (rho, epsilon): (Vec<&DescribedTable>, Vec<&DescribedTable>) = used.iter().copied().partition(is_rho);
-    match (rho.is_empty(), epsilon.is_empty()) {
-        (true, true) => {
-            let all: Vec<&DescribedTable> = tables.all.iter().collect();
-            Err(format!(
-                "The query does not use any of the contract's tables, which are {}. Start with `people in` and the \
-                 name of a table.",
-                table_names(&all)
-            ))
-        }
-        (false, false) => Err(format!(
-            "The privacy budget is measured in rho for {}, but in epsilon for {}. An analysis can use only one unit, \
-             so remove one of these tables.",
-            table_names(&rho),
-            table_names(&epsilon)
-        )),
-        _ => Ok(tables.language_for(used)),
-    }
+/// Builds an analysis from its text and the privacy settings in `choices`.
+pub(super) fn compose_text(
+    choices: &Choices,
+    tables: &AvailableTables,
+    text: String,
+    parameters: Map<String, Value>,
+    title: Option<String>,
+) -> Result<Analysis, String> {
+    tables.compose(Draft {
+        text,
+        parameters,
+        title,
+        amount: choices.value("amount"),
+        smallest_group: choices.value("smallest"),
+    })
 }
 
 fn table_names(tables: &[&DescribedTable]) -> String {
     list(&tables.iter().map(|table| table.name.clone()).collect::<Vec<_>>())
-}
-
-/// Parses the JSON parameter definitions for a hand-written analysis.
-fn parse_parameter_definitions(typed: &str) -> Result<Map<String, Value>, String> {
-    const EXAMPLE: &str = r#"{"youngest": {"type": "integer", "least": 40, "most": 70}}"#;
-    if typed.is_empty() {
-        return Ok(Map::new());
-    }
-    match strict_input::json::from_storable_json(typed.as_bytes()) {
-        Ok(Value::Object(parameters)) => match parameters.iter().find(|(_, range)| !ValueRange::is_valid(range)) {
-            Some((name, _)) => Err(format!(
-                "The parameter {name} is not a range of whole numbers, a range of dates or a list of choices. For \
-                 example, write {EXAMPLE}."
-            )),
-            None => Ok(parameters),
-        },
-        Ok(_) => Err(format!("The parameters must be a JSON object, such as {EXAMPLE}.")),
-        Err(why) => Err(format!("The parameters are not valid JSON: {why}.")),
-    }
 }
 
 fn write_lines(draft: &mut AnalysisBuilder, selection: &Selection<'_>) -> Result<(), String> {
@@ -163,7 +101,7 @@ fn write_lines(draft: &mut AnalysisBuilder, selection: &Selection<'_>) -> Result
     draft.push_line(&format!("people in {}", names.join(link)));
     for number in 1..=MAX_CONDITIONS {
         if let Some(column) = selection.column(&format!("where{number}")) {
-            let values = condition(draft, choices, number, column)?;
+            let values = condition(draft, selection, number, column)?;
             draft.push_line(&format!("with {} {values}", column.full_name()));
         }
     }
@@ -235,10 +173,11 @@ fn sum_line(column: ColumnRef<'_>, choices: &Choices) -> Result<String, String> 
 /// choice to the asker, the values become the range of a new parameter.
 fn condition(
     draft: &mut AnalysisBuilder,
-    choices: &Choices,
+    selection: &Selection<'_>,
     index: usize,
     column: ColumnRef<'_>,
 ) -> Result<String, String> {
+    let choices = selection.choices;
     let is_open = !choices.value(&format!("open{index}")).is_empty();
     let name = column.name;
     let all = column.range();
@@ -251,7 +190,7 @@ fn condition(
             let choices = some.cloned().collect();
             return Ok(draft.add_parameter(name, &ValueRange::Text { choices }));
         }
-        let quoted: Vec<String> = some.map(|choice| quote_if_needed(choice)).collect();
+        let quoted: Vec<String> = some.map(|choice| quote_if_needed(choice, selection.language)).collect();
         return Ok(quoted.join(" or "));
     }
     let (least, most) = all.bounds();
@@ -333,16 +272,17 @@ fn grouping_text(grouping: &ColumnGrouping<'_>, selection: &Selection<'_>) -> Re
 }
 
 /// Formats a column value for use in an analysis line, quoting it if it could be mistaken for syntax.
-fn quote_if_needed(text: &str) -> String {
+fn quote_if_needed(text: &str, language: Language) -> String {
     let is_word = |word: &str| !["", "or", "not"].contains(&word) && !word.starts_with(['$', '"']);
-    if text.split(' ').all(is_word) && !text.contains(',') {
+    // `people_3` gives a meaning to parentheses and to many more words.
+    if language != Language::People3 && text.split(' ').all(is_word) && !text.contains(',') {
         return text.to_owned();
     }
     format!("\"{}\"", text.replace('"', "\"\""))
 }
 
 /// Suggests a title that says what the form selects.
-fn suggest_title(selection: &Selection<'_>) -> String {
+pub(super) fn suggest_title(selection: &Selection<'_>) -> String {
     let people = table_names(&selection.chosen);
     let numbers = 1..=selection.max_groupings();
     let columns: Vec<ColumnGrouping<'_>> = numbers.filter_map(|number| selection.grouping(number)).collect();
@@ -394,6 +334,7 @@ mod tests {
         for (language, by_day, amount) in [
             (Language::People1, "first claims.day", 500),
             (Language::People2, "each claims.day each month, up to 3", 20),
+            (Language::People3, "each claims.day each month, up to 3", 20),
         ] {
             let text = format!(
                 "people in patients and claims\nwith patients.age 60 to 99\n\
@@ -450,12 +391,14 @@ mod tests {
     fn typed_text_charges_only_its_tables_in_one_unit() {
         let mut tables = sample_tables(Language::People2, &["patients", "claims"]);
         tables.all[0].table.budget = "older".into();
-        let typed = |text: &str| compose(&Choices(vec![("text".into(), text.into())]), &tables);
+        let typed = |text: &str| compose_text(&Choices::default(), &tables, text.into(), Map::new(), None);
         let analysis = typed("people in claims\ncount claims, up to 5").unwrap();
         assert_eq!(analysis.language, Language::People2);
         assert_eq!(json!(analysis.amounts), json!({"privacy": 20}));
         let why = typed("people in patients\ncount claims, up to 5").unwrap_err();
         assert!(why.contains("in rho for claims, but in epsilon for patients"), "{why}");
+        let why = typed("people in patient").unwrap_err();
+        assert!(why.contains("tables, which are patients and claims"), "{why}");
     }
 
     #[test]
@@ -517,15 +460,6 @@ mod tests {
                 "A sequence of steps must start from a single table",
             ),
             ("table=patients&amount=0", "The privacy budget for each answer"),
-            ("text=people+in+patient", "tables, which are patients, claims and stays"),
-            (
-                "text=people+in+patients&parameters=7",
-                "The parameters must be a JSON object",
-            ),
-            (
-                "text=people+in+patients&parameters={\"a\":7}",
-                "The parameter a is not a range",
-            ),
         ] {
             let refused = composed(query).unwrap_err();
             assert!(refused.contains(why), "{query}: {refused}");

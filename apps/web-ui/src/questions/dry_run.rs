@@ -2,16 +2,15 @@
 
 use std::{
     collections::VecDeque,
-    fmt,
-    sync::{Arc, LazyLock},
+    sync::LazyLock,
     time::{Duration, Instant},
 };
 
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use supervisor::Mutex;
 use tokio::sync::Semaphore;
-use workflows::answers::Answer;
+pub(super) use workflows::analyses::{AnalysisMistake, DryRun};
+use workflows::analyses::{AvailableTables, SqlQuery, Translation, engine_request};
 
 use super::{analysis::Analysis, catalog::DescribedTable};
 use crate::{AnalysisDryRunError, state::Site};
@@ -45,7 +44,10 @@ impl OutcomeCache {
 
     fn insert(&mut self, digest: String, now: Instant, outcome: &Outcome) {
         // Do not cache the error that the query engine is not installed, because the user can install it at any time.
-        if matches!(outcome, Err(AnalysisDryRunError::Unavailable(_))) {
+        if matches!(
+            outcome,
+            Err(AnalysisDryRunError::Unavailable(_) | AnalysisDryRunError::TranslatorMissing)
+        ) {
             return;
         }
         if self.0.len() >= MAX_CACHED {
@@ -55,44 +57,45 @@ impl OutcomeCache {
     }
 }
 
-/// A command supported by the query engine.
+/// A command supported by the query engine or the SQL translator.
 #[derive(Debug, Clone, Copy)]
 enum Command {
     Try,
     Accuracy,
+    Translate,
 }
 
-/// The outcome of running an analysis on synthetic data.
+/// The outcome of translating SQL.
 #[derive(Debug, Clone)]
-pub(super) enum DryRun {
-    /// The answer computed from synthetic data.
-    Answer(Arc<Answer>),
-    /// The analysis text contains an error.
+pub(super) enum TranslationOutcome {
+    Translated(Translation),
     Refused(AnalysisMistake),
-    /// The query engine is missing or failed. The message says what to do.
+    /// The translator is being installed. The sentence reports the progress.
+    Installing(String),
+    /// SQL cannot be translated for this contract or on this machine. The message says what to do.
     Missing(String),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct AnalysisMistake {
-    /// One-based line number.
-    pub(super) line: usize,
-    text: String,
-    way_out: String,
-}
-
-impl fmt::Display for AnalysisMistake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Line {}: {} {}", self.line, self.text, self.way_out)
+/// Translates SQL. If the translator's libraries are missing, starts to install them.
+pub(super) async fn translate(site: &Site, tables: &AvailableTables, query: &SqlQuery<'_>) -> TranslationOutcome {
+    let request = match query.request(tables) {
+        Ok(request) => request,
+        Err(why) => return TranslationOutcome::Missing(why),
+    };
+    let response = match (run(site, Command::Translate, request).await, site.trial()) {
+        (Err(AnalysisDryRunError::TranslatorMissing), Some(trial)) => {
+            return trial
+                .install_translator_in_background()
+                .map_or_else(TranslationOutcome::Missing, TranslationOutcome::Installing);
+        }
+        (_, None) => Err("SQL is not available in this web UI. Use the query language.".to_owned()),
+        (response, _) => response.map_err(|why| why.to_string()),
+    };
+    match response.and_then(|response| Translation::from_response(&response)) {
+        Ok(Ok(translation)) => TranslationOutcome::Translated(translation),
+        Ok(Err(mistake)) => TranslationOutcome::Refused(mistake),
+        Err(why) => TranslationOutcome::Missing(why),
     }
-}
-
-#[derive(Serialize)]
-struct Request<'a> {
-    tables: Map<String, Value>,
-    analysis: Analysis,
-    parameters: &'a Map<String, Value>,
 }
 
 pub(super) async fn dry_run(
@@ -101,7 +104,8 @@ pub(super) async fn dry_run(
     analysis: &Analysis,
     parameters: &Map<String, Value>,
 ) -> DryRun {
-    parse_dry_run(run(site, Command::Try, tables, analysis, parameters).await)
+    let request = engine_request(tables.iter().map(DescribedTable::entry), analysis, parameters);
+    DryRun::from_response(run(site, Command::Try, request).await.as_ref())
 }
 
 /// Returns the response from [`crate::AnalysisDryRun::accuracy`].
@@ -114,35 +118,20 @@ pub(super) async fn accuracy(
     analysis: &Analysis,
     parameters: &Map<String, Value>,
 ) -> Outcome {
-    run(site, Command::Accuracy, tables, analysis, parameters).await
+    let request = engine_request(tables.iter().map(DescribedTable::entry), analysis, parameters);
+    run(site, Command::Accuracy, request).await
 }
 
-async fn run(
-    site: &Site,
-    command: Command,
-    tables: &[DescribedTable],
-    analysis: &Analysis,
-    parameters: &Map<String, Value>,
-) -> Outcome {
+async fn run(site: &Site, command: Command, request: Value) -> Outcome {
     let unavailable =
         || AnalysisDryRunError::Unavailable("Previews with synthetic data are not available in this web UI.".into());
     let trial = site.trial().ok_or_else(unavailable)?;
-    let described = tables.iter().map(|table| (table.name.clone(), json!(table.table)));
-    let request = json!(Request {
-        tables: described.collect(),
-        // The title does not affect the outcome, so leave it out of the cache key.
-        analysis: Analysis {
-            title: None,
-            ..analysis.clone()
-        },
-        parameters,
-    });
     let digest = hex::encode(crypto::sha256(format!("{command:?} {request}").as_bytes()));
     if let Some(outcome) = cached_outcome(&digest) {
         return outcome;
     }
     let slots = match command {
-        Command::Try => &DRY_RUN_PERMITS,
+        Command::Try | Command::Translate => &DRY_RUN_PERMITS,
         Command::Accuracy => &ACCURACY_PERMITS,
     };
     // The semaphores are never closed, so acquiring a permit cannot fail.
@@ -155,6 +144,7 @@ async fn run(
         let outcome = match command {
             Command::Try => trial.answer(&request),
             Command::Accuracy => trial.accuracy(&request),
+            Command::Translate => trial.translate(&request),
         };
         OUTCOME_CACHE.lock().insert(digest, Instant::now(), &outcome);
         drop(slot);
@@ -169,44 +159,11 @@ fn cached_outcome(digest: &str) -> Option<Outcome> {
     OUTCOME_CACHE.lock().get(digest, Instant::now())
 }
 
-fn parse_dry_run(response: Outcome) -> DryRun {
-    let answer = match response {
-        Ok(answer) => answer,
-        Err(why) => return DryRun::Missing(why.to_string()),
-    };
-    if let Some(mistake) = answer.get("refused") {
-        return match AnalysisMistake::deserialize(mistake) {
-            Ok(mistake) => DryRun::Refused(mistake),
-            Err(why) => DryRun::Missing(format!(
-                "The preview returned a response that this version of cgs cannot read: {why}."
-            )),
-        };
-    }
-    match Answer::deserialize(&answer) {
-        Ok(answer) => DryRun::Answer(Arc::new(answer)),
-        Err(_) => DryRun::Missing("The preview returned a response that this version of cgs cannot read.".into()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use serde_json::json;
 
-    #[test]
-    fn dry_run_yields_answer_or_actionable_error() {
-        let tried = parse_dry_run;
-        let counts = json!({"by": [], "groups": [{"group": [], "people": 12}], "peopleWithin": 6, "smallestShown": 22});
-        assert!(matches!(tried(Ok(counts)), DryRun::Answer(_)));
-        let refused = json!({"refused": {"line": 2, "text": "No table is called `x`.", "wayOut": "Write another."}});
-        assert!(matches!(
-            tried(Ok(refused)),
-            DryRun::Refused(AnalysisMistake { line: 2, .. })
-        ));
-        assert!(matches!(tried(Ok(json!({"groups": 7}))), DryRun::Missing(_)));
-        assert!(
-            matches!(tried(Err(AnalysisDryRunError::Unavailable("Install it.".into()))), DryRun::Missing(why) if why == "Install it.")
-        );
-    }
+    use super::*;
 
     #[test]
     fn failures_are_cached_briefly_unless_engine_is_missing() {

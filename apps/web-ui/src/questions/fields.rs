@@ -2,7 +2,10 @@
 
 use askama::{Template, filters::Safe};
 use strict_input::amount::Amount;
-use workflows::answers::Language;
+use workflows::{
+    analyses::{DEFAULT_SMALLEST_GROUP, default_amount},
+    answers::Language,
+};
 
 use super::{
     analysis::ValueRange,
@@ -12,7 +15,7 @@ use super::{
         ASKER_CHOICE, Choices, ColumnRef, EACH, MAX_CONDITIONS, MAX_STEPS, SelectOption, input, leading_select,
         row_date, select,
     },
-    selection::{DEFAULT_SMALLEST_GROUP, FunnelStep, Scale, Selection, default_amount, window_openers, window_starts},
+    selection::{FunnelStep, Scale, Selection, window_openers, window_starts},
     templates::histogram,
 };
 
@@ -150,7 +153,7 @@ impl PrivacyFields {
     pub(super) fn new(choices: &Choices, language: Language) -> Self {
         let offered: &[u64] = match language {
             Language::People1 => &EPSILONS,
-            Language::People2 => &RHOS,
+            Language::People2 | Language::People3 => &RHOS,
         };
         let mut amounts: Vec<Amount> = offered.iter().copied().map(Amount::from_thousandths).collect();
         // Always offer the current amount, so that the list shows what the analysis charges.
@@ -170,7 +173,7 @@ impl PrivacyFields {
 impl BoundFields {
     fn new(selection: &Selection<'_>, column: ColumnRef<'_>) -> Self {
         let (from, to) = column.sum_bounds(selection.choices);
-        let has_histogram = column.is_total() && selection.language == Language::People2;
+        let has_histogram = column.is_total() && selection.language != Language::People1;
         Self {
             is_total: column.is_total(),
             row_cuts: column.row_cuts().warning(),
@@ -240,7 +243,7 @@ fn steps(selection: &Selection<'_>) -> Vec<StepFields> {
         return Vec::new();
     };
     let can_follow = |table: &&DescribedTable| {
-        let can_repeat = selection.language == Language::People2 && table.table.rows != tabular::Rows::One;
+        let can_repeat = selection.language != Language::People1 && table.table.rows != tabular::Rows::One;
         row_date(table).is_some() && selection.tables.can_join(first, table) && (table.name != first.name || can_repeat)
     };
     let others: Vec<&DescribedTable> = selection.tables.all.iter().filter(can_follow).collect();
@@ -264,7 +267,7 @@ fn steps(selection: &Selection<'_>) -> Vec<StepFields> {
 impl WindowFields {
     fn new(step: &FunnelStep<'_>, language: Language) -> Self {
         let field = |name: &str| format!("{name}{}", step.number);
-        let has_choices = language == Language::People2;
+        let has_choices = language != Language::People1;
         let starts = window_starts(step.previous);
         Self {
             previous: step.previous.name.clone(),
@@ -346,7 +349,7 @@ impl GroupingFields {
                 fields.top = top
                     .as_ref()
                     .map(|top| input(&field("top"), "Start of the last group", "number", top));
-                fields.powers = (selection.language == Language::People2).then_some(false);
+                fields.powers = (selection.language != Language::People1).then_some(false);
             }
         }
         fields

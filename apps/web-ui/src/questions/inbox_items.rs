@@ -9,7 +9,7 @@ use protocol::jobs::parse_document_id;
 use workflows::jobs::is_job;
 
 use super::{
-    analysis::Analysis,
+    analysis::{Analysis, AnalysisHtml as _},
     ask_url,
     catalog::{self, ApprovedAnalysis},
 };

@@ -1,23 +1,24 @@
-//! The analysis builder, where a party chooses a template, adjusts it with a form or as text, and checks the result.
+//! The analysis builder, where a party chooses a template, and adjusts it with a form or in the editor.
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
 use http::StatusCode;
-use workflows::TextKind;
+use workflows::{TextKind, analyses::AvailableTables};
 
 use super::{
-    analysis::Analysis,
     analysis_view::AnalysisView,
     budgets::Budgets,
     catalog,
-    compose::{compose, is_typed},
+    compose::compose,
+    editor::{self, EditorPage},
     fields::{PrivacyFields, QueryFields},
     new_analysis_url,
-    parameters::{AvailableTables, Choices},
+    parameters::Choices,
     propose::SignForm,
     selection::Selection,
     stages::Stage,
-    templates::{self, AnalysisTemplate, templates},
+    templates::{AnalysisTemplate, in_editor, templates},
+    title::Title,
 };
 use crate::{
     context::PageContext,
@@ -36,6 +37,7 @@ struct TemplatesPage<'a> {
     /// URL of the builder.
     address: String,
     templates: Vec<AnalysisTemplate>,
+    tables: &'a AvailableTables,
     /// The query strings for a plain count in the form, and in the text editor.
     blank: String,
     blank_text: String,
@@ -50,14 +52,11 @@ struct BuilderPage<'a> {
     back: String,
     /// URL of this page, without its query string.
     address: String,
-    /// The form's fields, or `None` if the author is writing the analysis as text.
-    fields: Option<Safe<String>>,
+    fields: QueryFields,
     privacy: Safe<String>,
-    choices: &'a Choices,
     /// The query string that opens the current analysis in the text editor.
     as_text: Option<String>,
-    /// The title that the current choices suggest. The title follows the choices until the author changes it.
-    suggested: String,
+    title: Title<'a>,
     /// Why the current choices do not form an analysis yet.
     problem: Option<String>,
     /// What the analysis counts and costs.
@@ -67,7 +66,7 @@ struct BuilderPage<'a> {
     sign: Option<Safe<String>>,
 }
 
-/// Shows the templates or, once the query string holds any choices, the builder.
+/// Shows the templates or, once the query string holds any choices, the form or the editor.
 pub(super) async fn show(
     visit: PageContext,
     Path(contract): Path<String>,
@@ -76,10 +75,7 @@ pub(super) async fn show(
     let choices = Choices::from_query(chosen);
     let all = catalog::tables(visit.service(), &contract).await?;
     let budgets = Budgets::load(&visit, &contract, &all).await?;
-    let tables = AvailableTables {
-        all,
-        rho_budgets: budgets.in_rho(),
-    };
+    let tables = AvailableTables::new(visit.service(), &contract, all).await?;
     let Some(first) = tables.all.first() else {
         let why = "An analysis needs at least one table. Parties can add tables on the contract page.";
         return Err(Refusal::new(
@@ -88,15 +84,23 @@ pub(super) async fn show(
             why,
         ));
     };
+    if choices.all("text").next().is_some() {
+        return Ok(page(
+            &EditorPage::load(&visit, &contract, &choices, &tables, &budgets).await?,
+        ));
+    }
     if choices.0.is_empty() {
+        let blank = Choices::new(&[("table", &first.name)]);
+        let in_language = || Choices::new(&[("text", &format!("people in {}", first.name))]);
         return Ok(page(&TemplatesPage {
             frame: visit.frame(Section::Contracts),
             contract: &contract,
             back: TextKind::Contract.address(&contract),
             address: new_analysis_url(&contract),
             templates: templates(&tables, visit.session.member_id()),
-            blank: templates::choices(&[("table", &first.name)]).to_query(),
-            blank_text: templates::choices(&[("text", &format!("people in {}", first.name))]).to_query(),
+            tables: &tables,
+            blank: blank.to_query(),
+            blank_text: in_editor(&blank, &tables).unwrap_or_else(in_language).to_query(),
         }));
     }
     Ok(page(
@@ -117,17 +121,15 @@ impl<'a> BuilderPage<'a> {
         let language = composed
             .as_ref()
             .map_or(selection.language, |analysis| analysis.language);
-        let fields = (!is_typed(choices)).then(|| render(&QueryFields::new(&selection)));
         let mut builder = Self {
             frame: visit.frame(Section::Contracts),
             contract,
             back: TextKind::Contract.address(contract),
             address: new_analysis_url(contract),
-            fields: fields.transpose()?.map(Safe),
+            fields: QueryFields::new(&selection),
             privacy: Safe(render(&PrivacyFields::new(choices, language))?),
-            choices,
             as_text: None,
-            suggested: String::new(),
+            title: Title::new(choices),
             problem: composed.as_ref().err().cloned(),
             shown: None,
             refused: None,
@@ -136,14 +138,11 @@ impl<'a> BuilderPage<'a> {
         let Ok(mut analysis) = composed else {
             return Ok(builder);
         };
-        builder.suggested = analysis.title.clone().unwrap_or_default();
-        if let Some(title) = builder.own_title() {
-            analysis.title = Some(title.to_owned());
-        }
-        builder.as_text = builder.fields.is_some().then(|| as_text(&analysis, choices));
+        builder.as_text = Some(editor::choices_for(&analysis, choices).to_query());
+        builder.title.apply(&mut analysis);
         let back = format!("{}?{}", builder.address, choices.to_query());
         let view = AnalysisView::load(visit, contract, &analysis, tables.all.clone(), budgets, back).await?;
-        if view.facts.refusal.is_some() {
+        if view.facts.accuracy.refusal.is_some() {
             builder.refused = Some(Safe(render(&view.listing)?));
         } else {
             builder.shown = Some(Safe(render(&view)?));
@@ -151,27 +150,4 @@ impl<'a> BuilderPage<'a> {
         }
         Ok(builder)
     }
-
-    /// Returns the title, if the author has changed it from the previous suggestion.
-    fn own_title(&self) -> Option<&'a str> {
-        let title = self.choices.value("title");
-        (!title.is_empty() && title != self.choices.value("suggested")).then_some(title)
-    }
-}
-
-/// Returns the query string that opens an analysis in the text editor.
-fn as_text(analysis: &Analysis, choices: &Choices) -> String {
-    let parameters = if analysis.parameters.is_empty() {
-        String::new()
-    } else {
-        serde_json::to_string_pretty(&analysis.parameters).unwrap_or_default()
-    };
-    let fields = [
-        ("text", analysis.text.as_str()),
-        ("parameters", &parameters),
-        ("title", analysis.title.as_deref().unwrap_or_default()),
-        ("amount", choices.value("amount")),
-        ("smallest", choices.value("smallest")),
-    ];
-    templates::choices(&fields).to_query()
 }

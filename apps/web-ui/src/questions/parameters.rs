@@ -2,8 +2,6 @@
 //!
 //! The choices are held in the query string, so the page can be reloaded and works without JavaScript.
 
-use std::collections::BTreeSet;
-
 use askama::filters::Safe;
 use tabular::{Column, Rows};
 use workflows::answers::{Language, RowLimits};
@@ -38,6 +36,18 @@ const MAX_YEARS_BY_MONTH: i32 = 5;
 pub(super) struct Choices(pub(super) Vec<(String, String)>);
 
 impl Choices {
+    pub(super) fn new(fields: &[(&str, &str)]) -> Self {
+        let fields = fields.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
+        Self(fields.collect())
+    }
+
+    /// Adds a field unless its value is empty.
+    pub(super) fn add(&mut self, name: &str, value: &str) {
+        if !value.is_empty() {
+            self.0.push((name.to_owned(), value.to_owned()));
+        }
+    }
+
     /// Reads the choices from a query string, normalising the CRLF line breaks that browsers send.
     ///
     /// After the author selects a different column, the form still submits the values that were entered for the
@@ -96,46 +106,6 @@ impl Choices {
 
     pub(super) fn to_query(&self) -> String {
         serde_urlencoded::to_string(&self.0).unwrap_or_default()
-    }
-}
-
-/// The tables that a new analysis can use.
-#[derive(Debug, Clone)]
-pub(super) struct AvailableTables {
-    pub(super) all: Vec<DescribedTable>,
-    /// Names of the contract's budgets that are measured in rho.
-    pub(super) rho_budgets: BTreeSet<String>,
-}
-
-impl AvailableTables {
-    pub(super) fn find(&self, name: &str) -> Option<&DescribedTable> {
-        self.all.iter().find(|table| table.name == name)
-    }
-
-    /// Returns the query language that a table's privacy budget requires.
-    pub(super) fn language(&self, table: &DescribedTable) -> Language {
-        if self.rho_budgets.contains(&table.table.budget) {
-            Language::People2
-        } else {
-            Language::People1
-        }
-    }
-
-    /// Returns the language of an analysis whose first table is the first of `used`.
-    pub(super) fn language_for(&self, used: &[&DescribedTable]) -> Language {
-        let first = used.first().copied().or(self.all.first());
-        first.map_or(Language::People1, |table| self.language(table))
-    }
-
-    /// Returns whether one analysis can read both tables.
-    pub(super) fn can_join(&self, first: &DescribedTable, other: &DescribedTable) -> bool {
-        self.language(first) == self.language(other) && first.table.person.key().joins(&other.table.person.key())
-    }
-
-    /// Returns the tables whose people are counted.
-    pub(super) fn chosen(&self, choices: &Choices) -> Vec<&DescribedTable> {
-        let is_chosen = |table: &&DescribedTable| choices.has("table", &table.name);
-        self.all.iter().filter(is_chosen).collect()
     }
 }
 
@@ -219,7 +189,7 @@ impl<'a> ColumnRef<'a> {
         };
         let picks = [
             ("total", "the total of the person's rows", self.is_number()),
-            (EACH, "every value that the person has", language == Language::People2),
+            (EACH, "every value that the person has", language != Language::People1),
             ("first", "the person's earliest row", order.is_some()),
             ("last", "the person's latest row", order.is_some()),
             ("least", "the person's lowest value", true),
@@ -234,7 +204,7 @@ impl<'a> ColumnRef<'a> {
     /// Returns the calendar periods by which the column can be grouped, starting with the default. The result is empty
     /// if there is no choice.
     pub(super) fn periods(self, language: Language) -> Vec<SelectOption> {
-        let (Column::Date { least, most, .. }, Language::People2) = (self.column, language) else {
+        let (Column::Date { least, most, .. }, Language::People2 | Language::People3) = (self.column, language) else {
             return Vec::new();
         };
         let year = |day: &str| day.parse::<jiff::civil::Date>().map_or(0, |day| i32::from(day.year()));
@@ -338,7 +308,7 @@ pub(super) fn input(name: &str, label: &str, kind: &str, typed: &str) -> Safe<St
 
 /// Returns tables for tests, with all of them on a budget in rho or all on a budget in epsilon.
 #[cfg(test)]
-pub(super) fn sample_tables(language: Language, names: &[&str]) -> AvailableTables {
+pub(super) fn sample_tables(language: Language, names: &[&str]) -> workflows::analyses::AvailableTables {
     use serde_json::json;
 
     let day = json!({"type": "date", "least": "2025-01-01", "most": "2025-12-31"});
@@ -375,9 +345,14 @@ pub(super) fn sample_tables(language: Language, names: &[&str]) -> AvailableTabl
             versions: Vec::new(),
         }
     };
-    AvailableTables {
+    workflows::analyses::AvailableTables {
+        rho_language: if language == Language::People2 {
+            language
+        } else {
+            Language::People3
+        },
         all: names.iter().map(described).collect(),
-        rho_budgets: (language == Language::People2)
+        rho_budgets: (language != Language::People1)
             .then(|| "privacy".to_owned())
             .into_iter()
             .collect(),

@@ -10,7 +10,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use workflows::{TextKind, answers::explain_start_failure, jobs::Run};
 
 use super::{
-    analysis::{Analysis, plain},
+    analysis::{Analysis, AnalysisHtml as _, plain},
     ask_url,
     catalog::ApprovedAnalysis,
     question_url,

@@ -2,16 +2,18 @@
 
 use askama::{Template, filters::Safe};
 use axum::extract::Path;
-use client::{ApproverKind, ClientError, ContractState, Service, UserBallot, UserDraft};
+use client::{ApproverKind, ContractState, Service, UserBallot};
 use http::StatusCode;
 use serde::Deserialize;
-use workflows::TextKind;
+use workflows::{
+    TextKind,
+    analyses::{Accuracy, MAX_TITLE_CHARS, NewAnalysis, ProposedAnalysis, clean_title},
+};
 
 use super::{
-    accuracy::AccuracyFacts,
-    analysis::{Analysis, MAX_TITLE_CHARS},
+    analysis::{Analysis, AnalysisHtml as _},
     catalog,
-    dry_run::{DryRun, dry_run},
+    dry_run::{accuracy, dry_run},
     new_analysis_url,
 };
 use crate::{
@@ -62,7 +64,7 @@ impl SignForm<'_> {
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct NewAnalysis {
+pub(super) struct AnalysisForm {
     /// The title, or empty to keep the suggested title.
     #[serde(default)]
     title: String,
@@ -70,36 +72,22 @@ pub(super) struct NewAnalysis {
     analysis: String,
 }
 
-/// An analysis that has been checked, with the ID of its document.
-struct CheckedAnalysis {
-    id: String,
-    analysis: Analysis,
-    /// The document's state, if an earlier submission of the form has already stored it.
-    state: Option<ContractState>,
-}
-
 /// Proposes an analysis to its approvers, and approves it on the member's behalf if the member is one of them.
-pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Form(new): Form<NewAnalysis>) -> Result {
+pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Form(new): Form<AnalysisForm>) -> Result {
     if crate::user::current_user().is_some() {
         let why = "Save the analysis as a draft first, so that a colleague can review it before it is signed.";
         return Err(Refusal::new(StatusCode::CONFLICT, "Nothing was signed.", why));
     }
-    let checked = CheckedAnalysis::new(&visit, &contract, &new).await?;
+    let checked = check(&visit, &contract, &new).await?;
     let address = TextKind::UserDocument.address(&checked.id);
-    if checked.state.is_some_and(|state| state != ContractState::Draft) {
+    if checked.was_proposed() {
         return Ok(redirect_to(&address));
     }
     let me = visit.session.member_id().map(str::to_owned);
     let signing = visit.session.signed(|service| async move {
-        checked.write(&service, &contract).await?;
-        let document = service.user_document(&checked.id).await?;
-        // Other members can edit a draft, so check that it is still the analysis and contract that the page showed.
-        let is_shown = Analysis::from_document(&document.data).is_some_and(|stored| checked.is_stored_as(&stored));
-        if !is_shown || document.contract_id != contract {
+        let Some(ProposedAnalysis { proposal, approvers }) = checked.propose(&service).await? else {
             return Ok(false);
-        }
-        let approvers = service.usual_approvers(&contract, &document.data).await?;
-        let proposal = service.propose_user_document(&document, &approvers).await?;
+        };
         let decides = |id: &String| {
             approvers
                 .iter()
@@ -123,110 +111,67 @@ pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Fo
 }
 
 /// Saves an analysis as a draft, which can then be proposed from its own page.
-pub(super) async fn save(visit: PageContext, Path(contract): Path<String>, Form(new): Form<NewAnalysis>) -> Result {
-    let checked = CheckedAnalysis::new(&visit, &contract, &new).await?;
+pub(super) async fn save(visit: PageContext, Path(contract): Path<String>, Form(new): Form<AnalysisForm>) -> Result {
+    let checked = check(&visit, &contract, &new).await?;
     let address = TextKind::UserDocument.address(&checked.id);
     let saving = visit
         .session
-        .signed(|service| async move { checked.write(&service, &contract).await });
+        .signed(|service| async move { checked.write(&service).await });
     saving.await?;
     Ok(redirect_to(&address))
 }
 
-impl CheckedAnalysis {
-    async fn new(visit: &PageContext, contract: &str, new: &NewAnalysis) -> Result<Self> {
-        let service = visit.service();
-        let shown = Analysis::from_field(&new.analysis)?;
-        let typed = Some(new.title.as_str()).filter(|title| !title.trim().is_empty());
-        let words = typed.or(shown.title.as_deref()).unwrap_or_default().split_whitespace();
-        let title = words.collect::<Vec<_>>().join(" ");
-        if title.is_empty() || title.chars().count() > MAX_TITLE_CHARS || title.chars().any(char::is_control) {
-            let why = format!("Go back and enter a title of 1 to {MAX_TITLE_CHARS} characters.");
-            return Err(Refusal::invalid("Nothing was signed.", why));
-        }
-        let mut checked = Self {
-            id: String::new(),
-            analysis: Analysis {
-                title: Some(title.clone()),
-                ..shown
-            },
-            state: None,
-        };
-        if let Some((id, state)) = checked.find_duplicate(service, contract).await? {
-            checked.id = id;
-            checked.state = Some(state);
-            return Ok(checked);
-        }
-        // Try the analysis now, because its text cannot be changed once it is accepted.
-        let analysis = &checked.analysis;
-        let tables = catalog::as_pinned(catalog::all_tables(service, contract).await?, &analysis.tables);
-        let values = analysis.default_values();
-        let refusal = match dry_run(&visit.site, &tables, analysis, &values).await {
-            DryRun::Answer(_) => None,
-            DryRun::Refused(mistake) => Some(mistake),
-            DryRun::Missing(_) => {
-                AccuracyFacts::load(&visit.site, &tables, analysis, &values)
-                    .await
-                    .refusal
-            }
-        };
-        if let Some(mistake) = refusal {
-            return Err(Refusal::invalid("Nothing was signed.", mistake.to_string()));
-        }
-        checked.id = free_name(TextKind::UserDocument, &title, &title, service).await?;
-        Ok(checked)
-    }
+async fn check(visit: &PageContext, contract: &str, form: &AnalysisForm) -> Result<NewAnalysis> {
+    let service = visit.service();
+    let mut analysis = Analysis::from_field(&form.analysis)?;
+    let typed = Some(form.title.as_str()).filter(|title| !title.trim().is_empty());
+    let Some(title) = typed.or(analysis.title.as_deref()).and_then(clean_title) else {
+        let why = format!("Go back and enter a title of 1 to {MAX_TITLE_CHARS} characters.");
+        return Err(Refusal::invalid("Nothing was signed.", why));
+    };
+    analysis.title = Some(title.clone());
+    let (id, state) = if let Some((id, state)) = find_duplicate(&analysis, service, contract).await? {
+        (id, Some(state))
+    } else {
+        try_out(visit, contract, &analysis).await?;
+        (free_name(TextKind::UserDocument, &title, &title, service).await?, None)
+    };
+    Ok(NewAnalysis {
+        contract: contract.to_owned(),
+        id,
+        analysis,
+        state,
+    })
+}
 
-    /// Returns the ID and state of a document with the same analysis, such as one from submitting the form twice.
-    async fn find_duplicate(&self, service: &Service, contract: &str) -> Result<Option<(String, ContractState)>> {
-        let open = catalog::open_analyses(service, contract).await?;
-        if let Some(same) = open.into_iter().find(|open| self.is_stored_as(&open.analysis)) {
-            let state = if same.is_proposed {
-                ContractState::Proposed
-            } else {
-                ContractState::Draft
-            };
-            return Ok(Some((same.document, state)));
-        }
-        let mut approved = catalog::analyses(service, contract).await?.into_iter();
-        let same = approved.find(|approved| self.is_stored_as(&approved.analysis));
-        Ok(same.map(|same| (same.document, ContractState::Accepted)))
-    }
-
-    /// Returns whether `stored` is this analysis. An older service stores it without its title.
-    fn is_stored_as(&self, stored: &Analysis) -> bool {
-        *stored == self.analysis || *stored == self.untitled()
-    }
-
-    fn untitled(&self) -> Analysis {
-        Analysis {
-            title: None,
-            ..self.analysis.clone()
-        }
-    }
-
-    /// Writes the draft, unless an earlier submission already did.
-    async fn write(&self, service: &Service, contract: &str) -> client::Result<()> {
-        if self.state.is_some() {
-            return Ok(());
-        }
-        let draft = |analysis: &Analysis| UserDraft {
-            contract,
-            data: analysis.to_document(),
-            ..UserDraft::default()
-        };
-        match service.put_user_document(&self.id, &draft(&self.analysis)).await {
-            // A service below format level 2 cannot store a title. The document's ID is derived from the title, and is
-            // shown in its place.
-            Err(why) if lacks_titles(&why) => service.put_user_document(&self.id, &draft(&self.untitled())).await,
-            written => written,
-        }
-        .map(drop)
+/// Fails if the query engine refuses the analysis, whose text cannot be changed once it is accepted.
+async fn try_out(visit: &PageContext, contract: &str, analysis: &Analysis) -> Result<()> {
+    let tables = catalog::as_pinned(catalog::all_tables(visit.service(), contract).await?, &analysis.tables);
+    let values = analysis.default_values();
+    let response = accuracy(&visit.site, &tables, analysis, &values).await;
+    let facts = Accuracy::new(&tables, analysis, &values, response.as_ref());
+    match facts.mistake(&dry_run(&visit.site, &tables, analysis, &values).await) {
+        Some(mistake) => Err(Refusal::invalid("Nothing was signed.", mistake.to_string())),
+        None => Ok(()),
     }
 }
 
-/// Returns whether an error can be the response of an older service to a title. Such a service reports any field that
-/// it does not know as `InvalidAnalysis`.
-fn lacks_titles(error: &ClientError) -> bool {
-    matches!(error.code(), Some("UpgradeIncomplete" | "InvalidAnalysis"))
+/// Returns the ID and state of a document with the same analysis, such as one from submitting the form twice.
+async fn find_duplicate(
+    analysis: &Analysis,
+    service: &Service,
+    contract: &str,
+) -> Result<Option<(String, ContractState)>> {
+    let open = catalog::open_analyses(service, contract).await?;
+    if let Some(same) = open.into_iter().find(|open| analysis.is_stored_as(&open.analysis)) {
+        let state = if same.is_proposed {
+            ContractState::Proposed
+        } else {
+            ContractState::Draft
+        };
+        return Ok(Some((same.document, state)));
+    }
+    let mut approved = catalog::analyses(service, contract).await?.into_iter();
+    let same = approved.find(|approved| analysis.is_stored_as(&approved.analysis));
+    Ok(same.map(|same| (same.document, ContractState::Accepted)))
 }

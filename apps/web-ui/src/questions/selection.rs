@@ -2,27 +2,17 @@
 //! derived from this selection, so they cannot disagree.
 
 use tabular::Column;
-use workflows::answers::Language;
+use workflows::{analyses::AvailableTables, answers::Language};
 
 use super::{
     catalog::DescribedTable,
-    parameters::{AvailableTables, Choices, ColumnRef, EACH, MAX_STEPS, SelectOption, date_columns, row_date},
+    parameters::{Choices, ColumnRef, EACH, MAX_STEPS, SelectOption, date_columns, row_date},
 };
-
-pub(super) const DEFAULT_SMALLEST_GROUP: u64 = 10;
 
 /// The default for the number of groups in which one person can count.
 const DEFAULT_MOST_GROUPS: u64 = 3;
 
 const DEFAULT_WINDOW_DAYS: u64 = 30;
-
-/// Returns the default charge per answer: epsilon for `people_1` and rho for `people_2`.
-pub(super) fn default_amount(language: Language) -> &'static str {
-    match language {
-        Language::People1 => "0.500",
-        Language::People2 => "0.020",
-    }
-}
 
 pub(super) struct Selection<'a> {
     pub(super) choices: &'a Choices,
@@ -73,7 +63,8 @@ pub(super) enum Scale {
 
 impl<'a> Selection<'a> {
     pub(super) fn new(choices: &'a Choices, tables: &'a AvailableTables) -> Self {
-        let chosen = tables.chosen(choices);
+        let is_chosen = |table: &&DescribedTable| choices.has("table", &table.name);
+        let chosen: Vec<&DescribedTable> = tables.all.iter().filter(is_chosen).collect();
         let steps = chosen
             .first()
             .map(|first| steps(choices, tables, first))
@@ -103,7 +94,7 @@ impl<'a> Selection<'a> {
     pub(super) fn max_groupings(&self) -> usize {
         match self.language {
             Language::People1 => 2,
-            Language::People2 => 4,
+            Language::People2 | Language::People3 => 4,
         }
     }
 
@@ -140,7 +131,7 @@ impl<'a> Selection<'a> {
 
     fn scaled(&self, column: ColumnRef<'a>, pick: String, choices: &Choices, number: usize) -> ColumnGrouping<'a> {
         let field = |name: &str| format!("{name}{number}");
-        let wants_powers = self.language == Language::People2 && !choices.value(&field("powers")).is_empty();
+        let wants_powers = self.language != Language::People1 && !choices.value(&field("powers")).is_empty();
         let periods = column.periods(self.language);
         let scale = match column.column {
             Column::Integer { .. } if wants_powers => Scale::PowersOfTwo,

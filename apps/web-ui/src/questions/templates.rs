@@ -1,12 +1,16 @@
-//! The templates from which a new analysis starts. A template is a set of choices for the builder's form.
+//! The templates from which a new analysis starts. A template is a set of choices for the builder's form, from
+//! which its query for the editor is derived.
+
+mod query;
 
 use tabular::{Column, Rows};
-use workflows::answers::Language;
+use workflows::{analyses::AvailableTables, answers::Language};
 
 use super::{
     catalog::DescribedTable,
-    parameters::{AvailableTables, Choices, ColumnRef, date_columns, row_date},
+    parameters::{Choices, ColumnRef, date_columns, row_date},
 };
+pub(super) use query::in_editor;
 
 /// The rho charged for a histogram of totals, which only has to show their order of magnitude.
 const HISTOGRAM_AMOUNT: &str = "0.010";
@@ -62,17 +66,12 @@ pub(super) fn templates(tables: &AvailableTables, me: Option<&str>) -> Vec<Analy
 
 /// Returns the choices for a histogram of a column's totals per person, in powers of two.
 pub(super) fn histogram(column: ColumnRef<'_>) -> Choices {
-    choices(&[
+    Choices::new(&[
         ("table", &column.table.name),
         ("by1", &column.full_name()),
         ("powers1", "on"),
         ("amount", HISTOGRAM_AMOUNT),
     ])
-}
-
-pub(super) fn choices(fields: &[(&str, &str)]) -> Choices {
-    let fields = fields.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
-    Choices(fields.collect())
 }
 
 /// Returns the first two tables that can be joined, preferring tables of different owners.
@@ -97,7 +96,7 @@ fn overlap(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Choic
     let mut lists = usable.to_vec();
     lists.sort_by_key(|table| table.table.rows != Rows::One);
     let (first, other) = pair(tables, &lists).ok_or(why)?;
-    Ok(choices(&[("table", &first.name), ("by1", &other.name)]))
+    Ok(Choices::new(&[("table", &first.name), ("by1", &other.name)]))
 }
 
 fn conversion(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Choices, &'static str> {
@@ -111,7 +110,7 @@ fn conversion(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Ch
     dated.sort_by_key(|table| (table.table.rows == Rows::One, has_amount(table)));
     let why = "It needs two tables that can be joined and whose rows have a date.";
     let (first, other) = pair(tables, &dated).ok_or(why)?;
-    Ok(choices(&[("table", &first.name), ("then1", &other.name)]))
+    Ok(Choices::new(&[("table", &first.name), ("then1", &other.name)]))
 }
 
 fn spend_by_segment(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Choices, &'static str> {
@@ -128,7 +127,7 @@ fn spend_by_segment(tables: &AvailableTables, usable: &[&DescribedTable]) -> Res
         let segment = segments
             .iter()
             .find(|segment| tables.can_join(segment.table, amount.table))?;
-        Some(choices(&[
+        Some(Choices::new(&[
             ("table", &amount.table.name),
             ("table", &segment.table.name),
             ("by1", &segment.full_name()),
@@ -145,10 +144,10 @@ fn readmission(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<C
     if ordered.is_empty() {
         return Err("It needs a table with several rows per person that are ordered by a date.");
     }
-    ordered.retain(|table| tables.language(table) == Language::People2);
+    ordered.retain(|table| tables.language(table) != Language::People1);
     let stays = ordered.into_iter().min_by_key(|table| end_date(table).is_none());
     let stays = stays.ok_or(NEEDS_RHO)?;
-    Ok(choices(&[
+    Ok(Choices::new(&[
         ("table", &stays.name),
         ("then1", &stays.name),
         ("since1", end_date(stays).unwrap_or_default()),
@@ -167,7 +166,7 @@ fn distribution(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<
     if totals.is_empty() {
         return Err("It needs a numeric column in a table with several rows per person.");
     }
-    totals.retain(|column| tables.language(column.table) == Language::People2);
+    totals.retain(|column| tables.language(column.table) != Language::People1);
     let column = totals.into_iter().min_by_key(|column| !column.has_decimals());
     column.map(histogram).ok_or(NEEDS_RHO)
 }
