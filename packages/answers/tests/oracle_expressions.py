@@ -119,12 +119,13 @@ class Expressions:
             return self.column(self.source, self.choose(self._names(self.source, kind)))
         source = self.choose([name for name in self.others if self._names(name, kind)])
         if not self.has_several(source):
-            return self._reduced("", self.about(source)._stored(kind))
+            return self.reduced("", self.about(source)._stored(kind))
         picks = ["least", "most", *["first", "last"] * 2 * (self.analysis.table(source) in ORDER)]
         picks += ["total"] * 2 * (kind == "number")
-        return self._reduced(self.choose(picks), self.about(source).value(kind))
+        return self.reduced(self.choose(picks), self.about(source).value(kind))
 
-    def _reduced(self, pick: str, value: Expression) -> Expression:
+    def reduced(self, pick: str, value: Expression) -> Expression:
+        """Returns a person value such as `first VALUE`."""
         text = f"{pick} {self._operand(value)}".strip()
         result = Expression(text, lambda person, _: person.reduced(pick, value), None, value.type)
         return replace(
@@ -154,7 +155,7 @@ class Expressions:
         return self._computed("days from {} to {}", lambda start, end: (end - start).days, Type(-9, 30), *ends)
 
     def _age(self, _: str) -> Expression:
-        born = self._reduced("", self.column("patients", self.choose(["born", "year"])))
+        born = self.reduced("", self.column("patients", self.choose(["born", "year"])))
         day = self.value("date") if self.source else self._companion("date")
         return self._computed("age at {} born {}", age, COUNT, day, born)
 
@@ -222,26 +223,15 @@ class Expressions:
             return Expression(f"count {window.other}.{window.other_column} {seen_from_row(window)}", of, self.source)
         source = self.other()
         if self.is_new and self.random.random() < 0.6:
-            return replace(self._reduced("count distinct", self.about(source).value()), type=Type(0, 3))
+            return replace(self.reduced("count distinct", self.about(source).value()), type=Type(0, 3))
         return Expression(f"count {source}", lambda person, _: len(person.rows(source)))
 
     def _nearest(self, kind: str) -> Expression:
         other = self.other("date")
         window = self.window(self.source or "", other)
         value = self.about(other).value(kind)
-
-        def of(part: Callable[[Person, Row], Any], person: Person, row: Row) -> Any:
-            rows = person.matches(window, row, person.rows(other))
-            pick = "last" if window.sign > 0 else "first"
-            found = person.one_of(person.outermost(rows, window.other_column, pick), (other, pick))
-            return found and part(person, found)
-
         is_usual = window.other_column == ORDER[self.analysis.table(other)] and kind != "date"
-        dated = "" if is_usual else f" dated {other}.{window.other_column}"
-        text = f"nearest {self._operand(value)}{dated} {seen_from_row(window)}"
-        return Expression(
-            text, partial(of, value.of), self.source, value.type, partial(of, value.time), partial(of, as_end(value).of)
-        )
+        return nearest(window, replace(value, text=self._operand(value)), is_usual=is_usual)
 
     def condition(self) -> Expression:
         """Returns a condition on the rows of the source, or on people."""
@@ -303,14 +293,7 @@ class Expressions:
     def _within(self) -> Expression:
         window = self.window(self.source or "", self.other("date"))
         pick = self.choose(["any", "first", "last"])
-        is_negated = self.random.random() < 0.3
-
-        def of(person: Person, row: Row) -> bool:
-            others = [other for other in person.rows(window.other) if other[window.other_column]]
-            is_known = row[window.column] is not None and (pick == "any" or bool(others))
-            return is_known and bool(person.matches(window, row, others, pick)) != is_negated
-
-        return Expression(window_text(window, pick, is_negated=is_negated), of, self.source)
+        return within(window, pick, is_negated=self.random.random() < 0.3)
 
     def _two_dates(self) -> Expression:
         days = self.random.sample([self.value("date"), self._companion("date")], 2)
@@ -353,6 +336,34 @@ class Expressions:
             return bool(period) and any(overlap(period, one) for one in person.values(other)) != is_negated
 
         return Expression(f"{own.text} {'not ' * is_negated}overlaps any {other.text}", of, self.source)
+
+
+def within(window: Window, pick: str, *, is_negated: bool = False) -> Expression:
+    """Returns a condition such as `T A to B days after any S`."""
+
+    def of(person: Person, row: Row) -> bool:
+        others = [other for other in person.rows(window.other) if other[window.other_column]]
+        is_known = row[window.column] is not None and (pick == "any" or bool(others))
+        return is_known and bool(person.matches(window, row, others, pick)) != is_negated
+
+    return Expression(window_text(window, pick, is_negated=is_negated), of, window.source)
+
+
+def nearest(window: Window, value: Expression, *, is_usual: bool = True) -> Expression:
+    """Returns `nearest VALUE …`, with `dated` unless the window uses the usual date."""
+    other = window.other
+
+    def of(part: Callable[[Person, Row], Any], person: Person, row: Row) -> Any:
+        rows = person.matches(window, row, person.rows(other))
+        pick = "last" if window.sign > 0 else "first"
+        found = person.one_of(person.outermost(rows, window.other_column, pick), (other, pick))
+        return found and part(person, found)
+
+    dated = "" if is_usual else f" dated {other}.{window.other_column}"
+    text = f"nearest {value.text}{dated} {seen_from_row(window)}"
+    return Expression(
+        text, partial(of, value.of), window.source, value.type, partial(of, value.time), partial(of, as_end(value).of)
+    )
 
 
 def overlap(one: tuple[date, date], other: tuple[date, date]) -> bool:

@@ -14,11 +14,13 @@ from random import Random
 from typing import Any
 
 import pytest
-from oracle import Analysis, Outcome, Person
-from oracle_analyses import OPERATIONS, analyses_with, operations
-from oracle_rows import Rows, load, random_person
+from oracle import Analysis, Expression, Measure, Outcome, Person, Window
+from oracle_analyses import OPERATIONS, analyses_with, mapped, operations
+from oracle_expressions import Expressions, nearest, window_text, within
+from oracle_rows import TABLES, Rows, load, random_person
 
 from answers.database import Database
+from answers.people_2.language import parse
 from answers.people_2.plan import Exact, Plan, Sum
 from answers.people_2.queries import exact
 
@@ -127,3 +129,34 @@ def test_random_analyses_equal_the_oracle(seed: int, tmp_path: Path) -> None:
             for analysis, plan in analyses_with(missing, language, random):
                 if compare(analysis, plan, exact(database, plan, key=random.randbytes(16)), people):
                     missing -= operations(analysis, missing)
+
+
+def same_day_analysis(sign: int) -> Analysis:
+    """Returns an analysis with every operation that compares times, in one direction."""
+    analysis = Analysis("people_3", conditions=[Expression("", lambda person, _: person.rows("drugs"))])
+    window = Window("stays", "start", 0, 1, sign, "drugs", "day")
+    for pick in ("any", "first", "last"):
+        met = mapped(within(window, pick), lambda is_met: is_met or None)
+        analysis.measures.append(Measure(f"count stays with {met.text}, up to 9", met, most_rows=9))
+    writer = Expressions(Random(0), analysis, [])
+    dose = writer.column("drugs", "dose")
+    for value in (
+        writer.reduced("last" if sign > 0 else "first", dose),
+        writer.reduced("total", nearest(window, dose)),
+    ):
+        analysis.measures.append(Measure(f"sum {value.text} 0 to 99", value, (Decimal(0), Decimal(99))))
+    analysis.steps = [(replace(window, sign=1), "any" if sign > 0 else "first")]
+    analysis.lines = ["people in drugs", f"then {window_text(*analysis.steps[0])}"]
+    analysis.lines += [measure.text for measure in analysis.measures]
+    return analysis
+
+
+def test_times_of_day_decide_as_in_the_oracle(tmp_path: Path) -> None:
+    """In a random analysis, a time too rarely changes the result."""
+    random = Random(0)
+    people = [random_person(random, person, has_ties=False) for person in range(300)]
+    with Database(tmp_path, memory=1 << 28, threads=1) as database:
+        load(database, people, random)
+        for analysis in map(same_day_analysis, (1, -1)):
+            plan = parse(analysis.text, {}, TABLES, analysis.language)
+            assert compare(analysis, plan, exact(database, plan), people)
