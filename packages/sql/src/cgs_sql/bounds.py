@@ -36,16 +36,16 @@ class Bounds:
     def groups(self) -> int:
         """Returns the most groups in which one person counts."""
         hint = "A person with rows in more groups counts in a random selection of them. A higher limit adds noise."
-        return self._limit("groups", self._ask("groups", "groups", "Most groups per person", hint), MOST_CELLS)
+        return self._limit("groups", self._ask("groups", "groups", "Groups per person", hint), MOST_CELLS)
 
     def rows(self, name: str, label: str) -> int:
         """Returns the most rows that count for one person in a group."""
         hint = "A person's further rows in a group do not count. A higher limit adds noise."
-        return self._limit(name, self._ask(name, "rows", f"{label}: most rows per person", hint), LARGEST_MOST_ROWS)
+        return self._limit(name, self._ask(name, "rows", f"{label}: rows per person", hint), LARGEST_MOST_ROWS)
 
     def range(self, name: str, label: str, decimals: int, described: str) -> str:
         """Returns `LEAST to MOST`. `described` says what the descriptions reveal about the range."""
-        hint = f"Write LEAST..MOST. Values outside count as the nearest end, and a wider range adds noise. {described}"
+        hint = f"Values outside count as the nearest end, and a wider range adds noise. {described}"
         text = self._ask(name, "range", label, hint.strip())
         if text is None:
             return f"-{MOST_INTEGER // 10**decimals} to {MOST_INTEGER // 10**decimals}"
