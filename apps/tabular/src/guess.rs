@@ -218,7 +218,12 @@ pub fn guess_with_hints(source: Source<'_>, max_bytes: u64, hints: KeyHints<'_>)
         let fields = (0..headers.len()).map_while(|at| row.field(at));
         sample.push(fields.map(|field| decode(field).trim().to_owned()).collect());
     }
-    header::check(&headers, &names, &sample)?;
+    let stored = ..file.stored_columns();
+    header::check(
+        headers.get(stored).unwrap_or_default(),
+        names.get(stored).unwrap_or_default(),
+        &sample,
+    )?;
     let is_named = usable_headers(&headers);
     let proposed = find_person(&names, &is_named, &sample, hints.contract);
     let is_person_guessed = hints.person.is_none() && proposed.is_guess;
@@ -226,6 +231,9 @@ pub fn guess_with_hints(source: Source<'_>, max_bytes: u64, hints: KeyHints<'_>)
         Some(chosen) => Some(chosen_column_index(chosen, &names, &headers)?),
         None => proposed.column,
     };
+    if let Some((kind, header)) = person.and_then(|at| file.types.get(at).zip(headers.get(at))) {
+        kind.check_readable(header)?;
+    }
 
     let key = person.and_then(|at| {
         let ids: Vec<&str> = sample
@@ -250,10 +258,12 @@ pub fn guess_with_hints(source: Source<'_>, max_bytes: u64, hints: KeyHints<'_>)
     }
     let this_year = TimeZone::UTC.to_datetime(Timestamp::now()).year().into();
     let columns = headers.into_iter().zip(names).zip(is_named).zip(&statistics.columns);
-    let columns = columns.map(|(((header, name), is_named), values)| {
+    let columns = columns.enumerate().map(|(at, (((header, name), is_named), values))| {
+        let is_duration = file.types.get(at).is_some_and(|kind| kind.duration_unit().is_some());
         let (proposal, doubts) = values.propose(&SourceColumn {
             header: &header,
-            name: &name,
+            // Durations must not be taken for Unix times or codes, whatever their name suggests.
+            name: if is_duration { "quantity" } else { &name },
             separator: file.separator,
             this_year,
         });
@@ -289,12 +299,29 @@ pub fn guess_with_hints(source: Source<'_>, max_bytes: u64, hints: KeyHints<'_>)
         encoding,
         notes: Vec::new(),
     };
+    apply_file_types(&mut found, &file);
     complete(&mut found, statistics.key, &file);
     Ok(found)
 }
 
+/// Corrects the proposals with what the file records about its columns.
+fn apply_file_types(found: &mut Guess, file: &TableFile<'_>) {
+    for (at, column) in found.columns.iter_mut().enumerate() {
+        let kind = file.types.get(at).cloned().unwrap_or_default();
+        match (&mut column.values, kind.left_out) {
+            (values, Some(why)) => *values = Err(why),
+            (Ok(Column::Date { time_zone, .. }), _) if kind.time_zone.is_some() => *time_zone = kind.time_zone,
+            (Err(why @ (LeftOut::RareWords | LeftOut::FewPeople)), _) if file.merged_cells(at) * 2 >= found.rows => {
+                *why = LeftOut::MergedCells;
+            }
+            _ => {}
+        }
+    }
+}
+
 /// Applies the column limit, and adds the proposed key and the notes about the file.
 fn complete(found: &mut Guess, key: Option<(usize, KeyProposal)>, file: &TableFile<'_>) {
+    dates::propose_period_ends(found);
     let person = found.person;
     let others = found.columns.iter_mut().enumerate();
     let described = others.filter(|(at, column)| Some(*at) != person && column.values.is_ok());
@@ -302,7 +329,8 @@ fn complete(found: &mut Guess, key: Option<(usize, KeyProposal)>, file: &TableFi
         column.values = Err(LeftOut::TooManyColumns);
     }
     // A note, such as that formulas have no results, can explain why a column is empty.
-    let is_relevant = |column: &InferredColumn| matches!(column.values, Ok(_) | Err(LeftOut::Empty));
+    let is_relevant =
+        |column: &InferredColumn| matches!(column.values, Ok(_) | Err(LeftOut::Empty | LeftOut::MergedCells));
     let is_used = |at| Some(at) == person || found.columns.get(at).is_some_and(is_relevant);
     found.notes = file.notes(is_used).into_iter().map(TableWarning::File).collect();
     if let Some((at, key)) = key

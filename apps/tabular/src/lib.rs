@@ -2,7 +2,7 @@
 //!
 //! [`Table`] is the description that the data owner signs. [`guess()`] proposes a description for a file, and
 //! [`convert()`] validates each row of the file against it. Both accept CSV files as users and spreadsheets save them,
-//! gzipped CSV, `.xlsx` and Parquet, and run in bounded memory.
+//! gzipped CSV, `.xlsx`, Parquet and folders of parts, and run in bounded memory.
 //!
 //! ```
 //! use tabular::{convert, guess};
@@ -40,7 +40,7 @@ pub use description::{
     find_other_choice, is_name, parse_choices,
 };
 pub use encoding::UnknownEncoding;
-pub use file::{CellChange, FileError, FileFormat, FileNote, Source};
+pub use file::{CellChange, FileError, FileFormat, FileNote, FolderProblem, PartFolder, Source, TypeReading};
 pub use formats::{DateForm, NumberForm};
 pub use guess::{Guess, InferredColumn, KeyHints, guess, guess_with_hints};
 pub use key::{ContractKey, JoinKey, KeyNote, LetterCase, Matching, PersonKind, Removal};

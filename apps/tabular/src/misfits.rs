@@ -24,6 +24,8 @@ pub struct Misfits {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Misfit {
+    /// The file's path within the folder, if the table is a folder of parts.
+    pub part: Option<String>,
     /// Line number in the file, starting at 1.
     pub line: u64,
     /// Name of the column in the file.
@@ -33,7 +35,15 @@ pub struct Misfit {
 
 impl fmt::Display for Misfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { line, column, reason } = self;
+        let Self {
+            part,
+            line,
+            column,
+            reason,
+        } = self;
+        if let Some(part) = part {
+            write!(f, "{part:?}, ")?;
+        }
         write!(f, "line {line}, column {column:?}: {reason}")
     }
 }
@@ -69,6 +79,7 @@ impl Misfits {
         self.total += 1;
         if self.first.len() < MAX_REPORTED_MISFITS {
             self.first.push(Misfit {
+                part: None,
                 line,
                 column: column.to_owned(),
                 reason,

@@ -12,12 +12,16 @@
 mod adjustments;
 #[path = "files/disclosure.rs"]
 mod disclosure;
+#[path = "files/exports.rs"]
+mod exports;
 #[path = "files/formats.rs"]
 mod formats;
 #[path = "files/keys.rs"]
 mod keys;
 #[path = "files/report.rs"]
 mod report;
+#[path = "files/times.rs"]
+mod times;
 #[path = "files/values.rs"]
 mod values;
 

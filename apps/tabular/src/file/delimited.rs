@@ -1,5 +1,8 @@
 //! Reads delimited text as users save it, detecting the encoding and the separator.
 
+mod escapes;
+mod validator;
+
 use std::{
     io::{self, BufRead, BufReader, Cursor, Read},
     mem,
@@ -10,6 +13,7 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use strict_input::text::NotText;
 
+use self::validator::RowValidator;
 use super::{
     error::FileError,
     layout::{MAX_HEADER_ROWS, Reading, header_candidate},
@@ -109,6 +113,10 @@ impl<'a> DelimitedText<'a> {
         self.separators.iter().map(read).collect()
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.beginning.trim_ascii().is_empty() && (self.beginning.len() as u64) < HEADER_SEARCH_BYTES
+    }
+
     pub(super) fn into_records(self, separator: u8) -> Records<'a> {
         // Line numbers are only correct if the last line is terminated too.
         let text = Cursor::new(self.beginning).chain(self.rest).chain(&b"\n"[..]);
@@ -144,6 +152,17 @@ impl<'a> Records<'a> {
         Self(builder(separator).from_reader(RowValidator::new(text, separator)))
     }
 
+    /// Resolves ambiguous backslashes in the same way as in the previous part of a folder.
+    pub(super) fn follow_quoting(&mut self, previous: &Records<'_>) {
+        let previous = previous.0.get_ref();
+        self.0.get_mut().expects_escapes = previous.has_escapes || previous.expects_escapes;
+    }
+
+    /// Returns the notes about quoting, with `offset` added to their line numbers.
+    pub(super) fn notes(&self, offset: u64) -> Vec<FileNote> {
+        self.0.get_ref().notes(offset).collect()
+    }
+
     /// Reads the next record, and returns `false` at the end of the file.
     pub(super) fn read(&mut self, record: &mut Record) -> Result<bool, FileError> {
         let has_more = self
@@ -177,110 +196,6 @@ fn builder(separator: u8) -> ReaderBuilder {
         .delimiter(separator)
         .buffer_capacity(BUFFER);
     builder
-}
-
-/// A reader that strips whitespace at the start of each field, where it would hide an opening quotation mark. Fails if
-/// a row contains an unclosed quotation mark or exceeds the size limit.
-struct RowValidator<R> {
-    text: R,
-    separator: u8,
-    at: FieldState,
-    /// Current line number, starting at 1.
-    line: u64,
-    /// The line on which the current row, or the currently open quotation mark, starts.
-    first_line: u64,
-    /// Number of bytes in the current row so far.
-    length: u64,
-    /// The error that stopped reading, if any.
-    fault: Option<FileError>,
-}
-
-/// The parser's state within a row.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum FieldState {
-    FieldStart,
-    Field,
-    Quoted,
-    /// After a quotation mark that either closes the field or is the first half of an escaped quote (`""`).
-    AfterMark,
-}
-
-impl<R> RowValidator<R> {
-    fn new(text: R, separator: u8) -> Self {
-        Self {
-            text,
-            separator,
-            at: FieldState::FieldStart,
-            line: 1,
-            first_line: 1,
-            length: 0,
-            fault: None,
-        }
-    }
-
-    fn follow(&mut self, byte: u8) -> Result<(), FileError> {
-        let ends_line = byte == b'\n';
-        self.at = match (self.at, byte) {
-            (FieldState::FieldStart, b'"') => {
-                self.first_line = self.line;
-                FieldState::Quoted
-            }
-            (FieldState::Quoted, b'"') => FieldState::AfterMark,
-            (FieldState::Quoted, _) | (FieldState::AfterMark, b'"') => FieldState::Quoted,
-            _ if ends_line || byte == self.separator => FieldState::FieldStart,
-            // Text after a closing quote is an error only if the quote spanned several lines. Within one line, as in
-            // `"Ann" Birch`, it is harmless.
-            (FieldState::AfterMark, _) if self.line > self.first_line => {
-                return Err(FileError::OpenQuote(self.first_line));
-            }
-            _ => FieldState::Field,
-        };
-        self.line += u64::from(ends_line);
-        if ends_line && self.at == FieldState::FieldStart {
-            self.length = 0;
-            self.first_line = self.line;
-        }
-        self.length += 1;
-        match self.at {
-            _ if self.length <= MAX_ROW_BYTES => Ok(()),
-            FieldState::Quoted => Err(FileError::OpenQuote(self.first_line)),
-            _ => Err(FileError::LongRow(self.first_line)),
-        }
-    }
-}
-
-impl<R: Read> Read for RowValidator<R> {
-    fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
-        let mut kept = 0;
-        while kept == 0 {
-            if let Some(fault) = self.fault.take() {
-                return Err(io::Error::other(fault));
-            }
-            let read = self.text.read(target)?;
-            if read == 0 {
-                let is_whole = target.is_empty() || self.at != FieldState::Quoted;
-                self.fault = (!is_whole).then_some(FileError::OpenQuote(self.first_line));
-                if is_whole {
-                    break;
-                }
-            }
-            for next in 0..read {
-                let byte = target.get(next).copied().unwrap_or_default();
-                if byte == b' ' && self.at == FieldState::FieldStart {
-                    continue;
-                }
-                if let Err(fault) = self.follow(byte) {
-                    self.fault = Some(fault);
-                    break;
-                }
-                if let Some(place) = target.get_mut(kept) {
-                    *place = byte;
-                }
-                kept += 1;
-            }
-        }
-        Ok(kept)
-    }
 }
 
 /// A reader that converts Windows (CR LF) and classic Mac OS (CR) line endings to `\n`. Spreadsheet programs still

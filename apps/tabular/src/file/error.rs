@@ -43,10 +43,10 @@ pub enum FileError {
     /// A workbook or Parquet file is too large to hold in memory. Holds the limit in MB.
     #[error("the {0} is larger than {1} MB. Export it as CSV, or pass the name of a Parquet file instead of piping it")]
     TooLarge(FileFormat, u64),
-    /// A Parquet column holds lists, maps or structures. Holds the column name.
+    /// A described Parquet column holds lists, maps or structures. Holds the column name.
     #[error("column {0:?} is nested (a list, map or structure). Flatten or drop the column, and export the file again")]
     NestedColumn(String),
-    /// A Parquet column has a type without a text form. Holds the column name.
+    /// A described Parquet column has a type without a text form. Holds the column name.
     #[error("column {0:?} has an unsupported Parquet type. Convert it to text, a number or a date, or drop it")]
     UnsupportedType(String),
     /// A Parquet file uses a compression codec that is not built in. Holds the codec's name.
@@ -54,6 +54,11 @@ pub enum FileError {
         "the Parquet file is compressed with {0}, which is not supported. Export it with Snappy, gzip or Zstandard"
     )]
     UnsupportedCodec(&'static str),
+    #[error(transparent)]
+    Folder(#[from] FolderProblem),
+    /// The problem concerns one entry of a folder. Holds its path within the folder.
+    #[error("{0:?}: {1}")]
+    Part(String, Box<FileError>),
     /// The workbook lacks the chosen sheet.
     #[error("the workbook has no sheet {chosen:?}. Its sheets are {}", format_names(.found))]
     UnknownSheet {
@@ -121,7 +126,72 @@ pub enum FileError {
     Write(#[source] io::Error),
 }
 
+/// The reason why a folder cannot be read as one table.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum FolderProblem {
+    #[error("the folder contains no Parquet or CSV files with data")]
+    NoParts,
+    /// Holds the limit.
+    #[error("the folder contains more than {0} files and directories. Export the table in fewer parts")]
+    TooManyFiles(usize),
+    /// A log determines which files are current. Holds the name of the table format.
+    #[error(
+        "the folder belongs to a table in the {0} format, whose files can include deleted or outdated rows. Export \
+         the current rows as plain Parquet or CSV"
+    )]
+    Managed(&'static str),
+    /// A temporary, empty or growing file shows that rows may be missing.
+    #[error("the export or its download is unfinished. Wait for it to finish, or repeat it with a new folder")]
+    Unfinished,
+    /// The file has been overwritten by a later commit, or exists both compressed and uncompressed.
+    #[error("another file in the folder replaces this file, so rows would be read twice. Move it out of the folder")]
+    Superseded,
+    #[error(
+        "a directory must add a partition column, with a name such as year=2025. Rename it, or move it out of the \
+         folder"
+    )]
+    NoPartition,
+    #[error("links and special files are not read as parts. Copy the data into the folder instead")]
+    NoFile,
+    #[error("the name is not valid UTF-8. Rename the file or directory")]
+    InvalidName,
+    /// Holds the path of the first part.
+    #[error("its directories specify different partition columns than {0:?}. Export the table to a new folder")]
+    OtherPartitions(String),
+    #[error("the parts must be either all Parquet or all CSV. Move other files out of the folder")]
+    OtherFormat,
+    #[error(
+        "the header row is missing, or differs from the previous part. Export every part with the same header row \
+         (header=True in Spark), and move other files out of the folder"
+    )]
+    OtherHeader,
+    /// Holds the columns that only one of two Parquet parts has.
+    #[error(
+        "its columns differ from the previous part in {}. Export all parts with the same columns",
+        format_names(.0)
+    )]
+    OtherColumns(Vec<String>),
+    /// Holds the name of a column whose durations are described as plain numbers.
+    #[error("column {0:?} has a different unit than in the previous part. Export all parts with the same types")]
+    OtherUnit(String),
+}
+
+impl FolderProblem {
+    pub(super) fn at(self, path: &str) -> FileError {
+        FileError::from(self).in_part(path)
+    }
+}
+
 impl FileError {
+    pub(super) fn in_part(self, path: &str) -> Self {
+        match self {
+            // Callers treat I/O errors differently from invalid data.
+            Self::Read(why) => Self::Read(io::Error::new(why.kind(), format!("{path:?}: {why}"))),
+            why => Self::Part(path.to_owned(), Box::new(why)),
+        }
+    }
+
     /// Converts a read error, recovering the [`FileError`] that a reader in the chain has wrapped in it.
     pub(super) fn from_read(why: io::Error) -> Self {
         why.downcast().unwrap_or_else(Self::Read)

@@ -1,11 +1,20 @@
 //! What the data owner must know about how a file was read.
 
-use std::fmt;
+use std::{fmt, mem};
+
+use indexmap::IndexMap;
 
 use crate::wording::{format_names, pluralise};
 
+const BACKSLASH_ESCAPES: &str =
+    r#"The file uses backslash escapes, as Spark does. In quoted values, \" is read as " and \\ as \."#;
+const LITERAL_BACKSLASHES: &str = "has the first value whose backslashes could be escapes. They are kept as \
+     written. If they are escapes, export the table as Parquet instead.";
+const UNREADABLE_TYPES: &str = "The time zones and units that the Parquet file records cannot be read. Check the \
+     columns that contain times, periods or durations.";
+
 /// An assumption or change that was made while reading a file.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the comment of each variant explains its fields")]
 pub enum FileNote {
@@ -33,10 +42,63 @@ pub enum FileNote {
         change: CellChange,
         cells: u64,
     },
+    /// A folder's `files` are read as one table, and the `columns` are taken from its directory names.
+    Parts { files: u64, columns: Vec<String> },
+    /// The entries of a folder with these `names` are not read.
+    SkippedFiles { names: Vec<String> },
+    /// The `line` that another warning mentions is line `part_line` of a folder's `part`.
+    LineInPart { line: u64, part: String, part_line: u64 },
+    /// Backslashes in quoted values are read as escapes.
+    BackslashEscapes,
+    /// Backslashes that could be escapes are kept, first on `line`.
+    LiteralBackslashes { line: u64 },
+    /// Some `values` continue after their closing quotation mark, first on `line`.
+    TextAfterQuote { values: u64, line: u64 },
+    /// The type that a Parquet file records for a `column` requires a particular `reading`.
+    Type { column: String, reading: TypeReading },
+    /// The types that a Parquet file records in its metadata cannot be decoded.
+    UnreadableTypes,
+}
+
+/// How a type without an equivalent in table descriptions is read.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum TypeReading {
+    /// Durations are numbers of this unit.
+    Duration(&'static str),
+    /// A period, such as a month, is read as its start.
+    PeriodStart,
+    /// This recorded time zone has no known IANA name, or the description has no time zone.
+    UnusedZone(String),
+    /// The description reads the internal representation of the values.
+    Stored,
+}
+
+/// The notes about the parts of a folder, in which notes that differ only in their counts and lines are added up.
+#[derive(Clone, Default)]
+pub(super) struct NoteTotals(IndexMap<FileNote, FileNote>);
+
+impl NoteTotals {
+    pub(super) fn add(&mut self, notes: Vec<FileNote>) {
+        for note in notes {
+            let mut kind = note.clone();
+            let [count, _] = kind.count_and_line().map(|number| number.map_or(0, mem::take));
+            let add_count = |first: &mut FileNote| {
+                if let [Some(total), _] = first.count_and_line() {
+                    *total += count;
+                }
+            };
+            self.0.entry(kind).and_modify(add_count).or_insert(note);
+        }
+    }
+
+    pub(super) fn into_notes(self) -> impl Iterator<Item = FileNote> {
+        self.0.into_values()
+    }
 }
 
 /// The reason why a cell may not have been read as the data owner expects.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum CellChange {
     /// The text is not UTF-8 and no encoding is specified, so it was read as Windows-1252.
@@ -51,9 +113,28 @@ pub enum CellChange {
     NoFormulaResult,
     /// The cell holds a date that the format or the calendar cannot represent, and counts as missing.
     InvalidDate,
+    /// The cell is covered by a merged cell above it.
+    Merged,
 }
 
 impl FileNote {
+    pub(super) fn line(&self) -> Option<u64> {
+        let [_, line] = self.clone().count_and_line().map(|number| number.copied());
+        line
+    }
+
+    fn count_and_line(&mut self) -> [Option<&mut u64>; 2] {
+        match self {
+            Self::AboveHeader { rows: count, line }
+            | Self::ExtraSeparators { rows: count, line }
+            | Self::QuotedRows { rows: count, line }
+            | Self::TextAfterQuote { values: count, line } => [Some(count), Some(line)],
+            Self::RepeatedHeaders { rows: count } | Self::Cells { cells: count, .. } => [Some(count), None],
+            Self::LiteralBackslashes { line } => [None, Some(line)],
+            _ => [None, None],
+        }
+    }
+
     /// Returns the sheet that was read, if another visible sheet could have been read instead.
     pub(super) fn chosen_sheet(&self) -> Option<String> {
         match self {
@@ -114,6 +195,52 @@ impl fmt::Display for FileNote {
                 let cells = pluralise(*cells, "cell contains", "cells contain");
                 write!(f, "Column {column:?}: {cells} {}", change.explanation())
             }
+            Self::Parts { files, columns } => f.write_str(&explain_parts(*files, columns)),
+            Self::SkippedFiles { names } => {
+                write!(f, "These entries of the folder are not read: {}.", format_names(names))
+            }
+            Self::LineInPart { line, part, part_line } => {
+                write!(f, "Line {line} of the table is line {part_line} of {part:?}.")
+            }
+            Self::BackslashEscapes => f.write_str(BACKSLASH_ESCAPES),
+            Self::LiteralBackslashes { line } => write!(f, "Line {line} {LITERAL_BACKSLASHES}"),
+            Self::TextAfterQuote { values, line } => f.write_str(&explain_text_after_quote(*values, *line)),
+            Self::Type { column, reading } => write!(f, "Column {column:?}: {reading}"),
+            Self::UnreadableTypes => f.write_str(UNREADABLE_TYPES),
+        }
+    }
+}
+
+fn explain_parts(files: u64, columns: &[String]) -> String {
+    let mut text = format!("{} read as one table.", pluralise(files, "file is", "files are"));
+    if !columns.is_empty() {
+        text += &format!(" The directory names supply the values of {}.", format_names(columns));
+    }
+    text
+}
+
+fn explain_text_after_quote(values: u64, line: u64) -> String {
+    format!(
+        "{} after a closing quotation mark, first on line {line}. The first two quotation marks are removed. To keep \
+         a quotation mark, write it twice (\"\") and enclose the whole field in quotation marks.",
+        pluralise(values, "value continues", "values continue")
+    )
+}
+
+impl fmt::Display for TypeReading {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Duration(unit) => write!(f, "the values are durations, and are read as numbers of {unit}."),
+            Self::PeriodStart => f.write_str("the values are periods, such as months. Each is read as its start."),
+            Self::UnusedZone(zone) => write!(
+                f,
+                "the file records the time zone {zone:?}, which is not applied. Check that the column's time zone \
+                 (\"timeZone\") is the matching IANA name, because dates can otherwise be off by a day."
+            ),
+            Self::Stored => f.write_str(
+                "the file records a type that differs from the description, so the values are read in their internal \
+                 representation. Export the column as text, numbers or dates.",
+            ),
         }
     }
 }
@@ -134,6 +261,10 @@ impl CellChange {
             Self::NoFormulaResult => {
                 "a formula without a stored result, which counts as a missing value. To compute the results, open the \
                  workbook in a spreadsheet program and save it."
+            }
+            Self::Merged => {
+                "only the continuation of a merged cell, whose value applies to its first row alone. Unmerge the cells \
+                 and repeat the value in each row (merge_cells=False in pandas)."
             }
             Self::InvalidDate => "a date outside the supported calendar, which counts as a missing value.",
         }

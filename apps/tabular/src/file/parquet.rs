@@ -1,8 +1,12 @@
-//! Reads a Parquet file with flat columns.
+//! Reads the flat columns of a Parquet file.
 
 mod cells;
+mod codecs;
+mod columns;
 mod pages;
+mod recorded;
 mod thrift;
+mod times;
 
 use std::sync::Arc;
 
@@ -21,9 +25,11 @@ use self::{
 use super::{
     error::{FileError, FileFormat},
     layout::MAX_FILE_COLUMNS,
+    notes::FileNote,
     record::Record,
+    schema::DescribedColumns,
     source::RandomAccess,
-    worker::{CELL_COST, RowSender, check_size},
+    worker::{CELL_COST, Preamble, RowSender, check_size},
 };
 
 /// Maximum size of the metadata at the end of a file.
@@ -33,20 +39,30 @@ const FREE_BYTES: u64 = 128 << 20;
 /// Maximum ratio of the size of the rows as text to the size of the file, beyond [`FREE_BYTES`]. Sorted and constant
 /// columns take almost no space, so the limit is much higher than for gzip.
 const MAX_RATIO: u64 = 5000;
+/// Maximum depth of the schema tree.
+const MAX_NESTING: usize = 64;
 /// Number of rows that are decoded together.
 const BATCH_ROWS: usize = 128;
 
 /// Sends the column names, and then the rows.
-pub(super) fn read(data: RandomAccess, rows: &mut RowSender) -> Result<(), FileError> {
+pub(super) fn read(
+    data: RandomAccess,
+    described: Option<&DescribedColumns>,
+    rows: &mut RowSender,
+) -> Result<(), FileError> {
     let metadata = read_metadata(&data)?;
-    let columns = metadata.file_metadata().schema_descr().columns();
-    let formats = columns.iter().map(|column| CellFormat::of(column));
-    let formats: Vec<CellFormat> = formats.collect::<Result<_, _>>()?;
+    let recorded = recorded::read(metadata.file_metadata());
+    let schema = metadata.file_metadata().schema_descr();
+    let columns = columns::plan(schema, recorded.as_deref().unwrap_or_default(), described)?;
+    rows.begin(Preamble {
+        note: recorded.is_none().then_some(FileNote::UnreadableTypes),
+        types: columns.iter().map(|column| column.kind.clone()).collect(),
+        merged: Vec::new(),
+    })?;
     rows.allowance = data.length().saturating_mul(MAX_RATIO).saturating_add(FREE_BYTES);
     let mut total: u64 = 0;
     for group in metadata.row_groups() {
         total = total.saturating_add(group.num_rows().unsigned_abs());
-        group.columns().iter().try_for_each(check_codec)?;
     }
     if total != metadata.file_metadata().num_rows().unsigned_abs() || columns.is_empty() {
         return Err(damaged());
@@ -57,29 +73,42 @@ pub(super) fn read(data: RandomAccess, rows: &mut RowSender) -> Result<(), FileE
     let budget = Arc::new(PageBudget::new(data, rows.allowance));
 
     let mut header = Record::new(0);
-    for column in columns {
-        header.push_text(column.name());
+    for column in &columns {
+        header.push_text(&column.header);
     }
     rows.add(header)?;
     let mut line = 0;
+    let mut capacity = 0;
     for group in metadata.row_groups().iter().filter(|group| group.num_rows() != 0) {
         let mut remaining = usize::try_from(group.num_rows()).map_err(|_| damaged())?;
-        let open = |chunk| open_column(chunk, remaining, &budget);
-        let mut readers: Vec<Box<dyn Column>> = group.columns().iter().map(open).collect::<Result<_, _>>()?;
+        let mut readers = Vec::new();
+        for column in &columns {
+            readers.push(match &column.values {
+                Some((at, format)) => {
+                    let chunk = group.columns().get(*at).ok_or_else(damaged)?;
+                    Some((open_column(chunk, remaining, &budget)?, format))
+                }
+                None => None,
+            });
+        }
         while remaining > 0 {
             let batch = remaining.min(BATCH_ROWS);
             remaining -= batch;
-            for reader in &mut readers {
+            for (reader, _) in readers.iter_mut().flatten() {
                 reader.load(batch).ok_or_else(|| budget.failure())?;
             }
             rows.bytes_read += budget.take_bytes_read();
             for _ in 0..batch {
                 line += 1;
-                let mut record = Record::new(line);
-                for (reader, format) in readers.iter_mut().zip(&formats) {
-                    reader.push_next(*format, &mut record).ok_or_else(damaged)?;
+                let mut record = Record::with_capacity(line, capacity, columns.len());
+                for reader in &mut readers {
+                    match reader {
+                        Some((reader, format)) => reader.push_next(format, &mut record).ok_or_else(damaged)?,
+                        None => record.push_skipped(),
+                    }
                     check_size(&record)?;
                 }
+                capacity = record.fields.as_slice().len().next_power_of_two();
                 rows.add(record)?;
             }
         }
@@ -101,37 +130,35 @@ fn read_metadata(data: &RandomAccess) -> Result<ParquetMetaData, FileError> {
         return Err(FileError::Expansion(FileFormat::Parquet));
     }
     let footer = data.read(start, length as usize).map_err(FileError::Read)?;
-    check_flat(&footer)?;
-    ParquetMetaDataReader::decode_metadata(&footer).map_err(|_| damaged())
+    let decode = |footer: &[u8]| {
+        check_schema(footer)?;
+        ParquetMetaDataReader::decode_metadata(footer).map_err(|_| damaged())
+    };
+    decode(&footer).or_else(|why| decode(&Thrift::new(&footer).without_hints().ok_or(why)?))
 }
 
-/// Rejects a schema with nested columns. The library must not see such a schema, because it recurses without a limit
-/// and allocates memory for any number of children that an element claims.
-fn check_flat(footer: &[u8]) -> Result<(), FileError> {
+/// Checks the shape of the schema tree. The library recurses without a limit, allocates memory for any number of
+/// children that an element claims, and copies the names of a column's ancestors for each column.
+fn check_schema(footer: &[u8]) -> Result<(), FileError> {
     let elements = Thrift::new(footer).schema(MAX_FILE_COLUMNS + 2).ok_or_else(damaged)?;
-    let (root, columns) = elements.split_first().ok_or_else(damaged)?;
-    if let Some(nested) = columns.iter().find(|column| column.children != 0 || column.is_repeated) {
-        return Err(FileError::NestedColumn(
-            String::from_utf8_lossy(nested.name).into_owned(),
-        ));
-    }
-    if columns.len() > MAX_FILE_COLUMNS {
+    if elements.len() > MAX_FILE_COLUMNS + 1 {
         return Err(FileError::TooManyColumns(MAX_FILE_COLUMNS));
     }
-    if usize::try_from(root.children) != Ok(columns.len()) {
-        return Err(damaged());
+    // For each open group, the number of children still to come and the size of its path.
+    let mut groups = vec![(1, 0)];
+    let mut path_bytes = 0;
+    for element in elements {
+        let (remaining, parent) = groups.last_mut().ok_or_else(damaged)?;
+        *remaining -= 1;
+        let path = *parent + element.name.len() + size_of::<String>();
+        path_bytes += path;
+        groups.push((u64::try_from(element.children).map_err(|_| damaged())?, path));
+        if groups.len() > MAX_NESTING || path_bytes > MAX_FOOTER_BYTES as usize {
+            return Err(FileError::Expansion(FileFormat::Parquet));
+        }
+        while groups.pop_if(|(remaining, _)| *remaining == 0).is_some() {}
     }
-    Ok(())
-}
-
-fn check_codec(chunk: &ColumnChunkMetaData) -> Result<(), FileError> {
-    let name = match chunk.compression() {
-        Compression::UNCOMPRESSED | Compression::SNAPPY | Compression::GZIP(_) | Compression::ZSTD(_) => return Ok(()),
-        Compression::BROTLI(_) => "Brotli",
-        Compression::LZ4 | Compression::LZ4_RAW => "LZ4",
-        Compression::LZO => "LZO",
-    };
-    Err(FileError::UnsupportedCodec(name))
+    groups.is_empty().then_some(()).ok_or_else(damaged)
 }
 
 fn open_column(
@@ -139,6 +166,9 @@ fn open_column(
     rows: usize,
     budget: &Arc<PageBudget>,
 ) -> Result<Box<dyn Column>, FileError> {
+    if chunk.compression() == Compression::LZO {
+        return Err(FileError::UnsupportedCodec("LZO"));
+    }
     let pages = CheckedPages::new(chunk, rows, Arc::clone(budget)).ok_or_else(damaged)?;
     let is_optional = chunk.column_descr().max_def_level() > 0;
     Ok(match get_column_reader(chunk.column_descr_ptr(), Box::new(pages)) {
@@ -158,7 +188,7 @@ trait Column {
     /// Decodes the next `rows` cells.
     fn load(&mut self, rows: usize) -> Option<()>;
     /// Appends the next decoded cell to `record`.
-    fn push_next(&mut self, format: CellFormat, record: &mut Record) -> Option<()>;
+    fn push_next(&mut self, format: &CellFormat, record: &mut Record) -> Option<()>;
 }
 
 struct TypedColumn<T: DataType> {
@@ -192,7 +222,7 @@ impl<T: DataType<T: Cell>> Column for TypedColumn<T> {
         (read == rows).then_some(())
     }
 
-    fn push_next(&mut self, format: CellFormat, record: &mut Record) -> Option<()> {
+    fn push_next(&mut self, format: &CellFormat, record: &mut Record) -> Option<()> {
         if self.levels.pop() == Some(0) {
             record.push_text("");
             return Some(());

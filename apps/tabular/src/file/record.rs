@@ -24,8 +24,14 @@ pub(super) enum CellKind {
     Text,
     /// A typed number, written with a decimal point.
     Number,
+    /// A workbook's date, written to the second.
+    Date {
+        milliseconds: u16,
+    },
     /// A cell that counts as missing, for the given reason.
     Unusable(CellChange),
+    /// A cell of a column that is not decoded.
+    Skipped,
 }
 
 impl Record {
@@ -34,6 +40,24 @@ impl Record {
             line,
             ..Self::default()
         }
+    }
+
+    pub(super) fn with_capacity(line: u64, bytes: usize, fields: usize) -> Self {
+        Self {
+            fields: ByteRecord::with_capacity(bytes, fields),
+            kinds: Vec::with_capacity(fields),
+            line,
+        }
+    }
+
+    /// Returns whether there is a non-empty field beyond the first `columns` fields.
+    pub(super) fn has_extra_fields(&self, columns: usize) -> bool {
+        self.fields.len() > columns
+            && self
+                .fields
+                .iter()
+                .skip(columns)
+                .any(|field| !field.trim_ascii().is_empty())
     }
 
     pub(super) fn has_value(&self) -> bool {
@@ -46,7 +70,7 @@ impl Record {
         (self.fields.as_slice().len() + self.fields.len()) as u64
     }
 
-    fn push(&mut self, text: &[u8], kind: CellKind) {
+    pub(super) fn push(&mut self, text: &[u8], kind: CellKind) {
         self.fields.push_field(text);
         self.kinds.push(kind);
     }
@@ -60,6 +84,10 @@ impl Record {
         } else {
             self.push(text, CellKind::Text);
         }
+    }
+
+    pub(super) fn push_skipped(&mut self) {
+        self.push(b"", CellKind::Skipped);
     }
 
     pub(super) fn push_unusable(&mut self, why: CellChange) {

@@ -13,6 +13,7 @@ use encoding_rs::Encoding;
 
 use super::{
     error::{FileError, FileFormat},
+    folder::PartFolder,
     gzip::GzipReader,
 };
 use crate::{Table, encoding::find_encoding};
@@ -29,7 +30,7 @@ pub(super) type Progress<'a> = Box<dyn FnMut(usize) -> io::Result<()> + 'a>;
 /// A data file to read. Any reader converts into a source.
 pub struct Source<'a> {
     input: Input<'a>,
-    progress: Option<Progress<'a>>,
+    pub(super) progress: Option<Progress<'a>>,
     pub(crate) sheet: Option<String>,
     pub(crate) encoding: Option<String>,
 }
@@ -37,6 +38,7 @@ pub struct Source<'a> {
 enum Input<'a> {
     Stream(Box<dyn Read + 'a>),
     File(File),
+    Folder(Arc<PartFolder>),
 }
 
 /// A file's content, by format.
@@ -74,6 +76,26 @@ impl<'a> Source<'a> {
         Self::new(Input::File(file))
     }
 
+    /// Creates a source that reads the parts of a folder as one table.
+    #[must_use]
+    pub fn folder(folder: PartFolder) -> Self {
+        Self::new(Input::Folder(Arc::new(folder)))
+    }
+
+    /// Returns the size of a regular file or of a folder's parts, in bytes.
+    #[must_use]
+    pub fn size(&self) -> Option<u64> {
+        match &self.input {
+            Input::Stream(_) => None,
+            Input::File(file) => file
+                .metadata()
+                .ok()
+                .filter(|found| found.is_file())
+                .map(|found| found.len()),
+            Input::Folder(folder) => Some(folder.size()),
+        }
+    }
+
     /// Calls `progress` with the size of each piece that is read. An error from `progress` stops the reading.
     #[must_use]
     pub fn on_progress(mut self, progress: impl FnMut(usize) -> io::Result<()> + 'a) -> Self {
@@ -102,6 +124,13 @@ impl<'a> Source<'a> {
             .with_encoding(table.encoding.clone())
     }
 
+    pub(super) fn as_folder(&self) -> Option<Arc<PartFolder>> {
+        match &self.input {
+            Input::Folder(folder) => Some(Arc::clone(folder)),
+            Input::Stream(_) | Input::File(_) => None,
+        }
+    }
+
     pub(super) fn encoding(&self) -> Result<Option<&'static Encoding>, FileError> {
         Ok(self.encoding.as_deref().map(find_encoding).transpose()?)
     }
@@ -109,6 +138,7 @@ impl<'a> Source<'a> {
     pub(super) fn into_content(self) -> Result<Content<'a>, FileError> {
         let stream: Box<dyn Read + 'a> = match self.input {
             Input::Stream(stream) => stream,
+            Input::Folder(_) => return Err(FileError::Read(io::ErrorKind::IsADirectory.into())),
             Input::File(file) => {
                 let mut magic = [0; 8];
                 // A pipe cannot be read at an offset, and is then treated like any other stream.

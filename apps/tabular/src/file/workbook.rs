@@ -10,14 +10,16 @@ use super::{
     error::{FileError, FileFormat},
     gzip::max_expanded_bytes,
     notes::{CellChange, FileNote},
-    record::Record,
-    worker::{CELL_COST, RowSender, check_size},
+    record::{CellKind, Record},
+    worker::{CELL_COST, Preamble, RowSender, check_size},
 };
 
 /// Number of cells per sheet that are counted to find the sheet with the table, as opposed to a cover page or summary.
 const MAX_COUNTED_CELLS: usize = 5000;
 /// The number of columns in an Excel sheet.
 const MAX_COLUMNS: usize = 16_384;
+/// Maximum number of merged ranges that are held in memory.
+const MAX_MERGED_RANGES: usize = 4 << 20;
 /// Spreadsheets keep 15 significant digits, and replace the other digits of a longer ID with zeros.
 const INEXACT_FROM: f64 = 1e15;
 /// The serial number of 1 January 10000.
@@ -28,15 +30,23 @@ const DAMAGED: FileError = FileError::Damaged(FileFormat::Workbook);
 type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
 
 /// Sends the rows of the `chosen` sheet, or of the first large visible sheet.
-pub(super) fn read(bytes: &[u8], chosen: Option<&str>, rows: &mut RowSender) -> Result<(), FileError> {
-    archive::check(bytes)?;
+pub(super) fn read(mut bytes: Vec<u8>, chosen: Option<&str>, rows: &mut RowSender) -> Result<(), FileError> {
+    archive::align_times(&mut bytes).ok_or(DAMAGED)?;
+    let bytes = bytes.as_slice();
+    let merge_tags = archive::check(bytes)?;
     rows.allowance = max_expanded_bytes(bytes.len() as u64) * CELL_COST;
     let open = || Workbook::new(Cursor::new(bytes)).map_err(|_| DAMAGED);
     let mut workbook = open()?;
     let (sheet, note) = choose_sheet(&survey(&mut workbook)?, chosen)?;
-    if let Some(note) = note {
-        rows.note(note)?;
-    }
+    // The ranges follow the cells, so listing them takes another pass. They only explain why cells are empty.
+    let merged = (1..=MAX_MERGED_RANGES)
+        .contains(&merge_tags)
+        .then(|| workbook.merge_cells_by_sheet_name(&sheet));
+    rows.begin(Preamble {
+        note,
+        types: Vec::new(),
+        merged: merged.and_then(Result::ok).unwrap_or_default(),
+    })?;
     let mut cells = workbook.worksheet_cells_reader(&sheet).map_err(|_| DAMAGED)?;
     let widths: Vec<usize> = cells.styles().iter().map(padded_width).collect();
     // A reader returns either the formulas or the styles of the cells, so the styles need a second reader.
@@ -160,7 +170,7 @@ fn push_cell(record: &mut Record, value: &DataRef<'_>, width: usize) {
         DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => record.push_text(text),
         DataRef::Bool(flag) => record.push_text(flag.to_string()),
         DataRef::DateTime(moment) => match format_moment(moment) {
-            Some(text) => record.push_text(text),
+            Some((text, kind)) => record.push(text.as_bytes(), kind),
             None => record.push_unusable(CellChange::InvalidDate),
         },
         DataRef::Error(_) => record.push_unusable(CellChange::FormulaError),
@@ -170,7 +180,7 @@ fn push_cell(record: &mut Record, value: &DataRef<'_>, width: usize) {
 
 /// Formats a date, a time of day or a duration. Returns `None` for a serial number outside Excel's calendar, which
 /// calamine would move to the nearest valid date.
-fn format_moment(moment: &ExcelDateTime) -> Option<String> {
+fn format_moment(moment: &ExcelDateTime) -> Option<(String, CellKind)> {
     let serial = moment.as_f64();
     if !(0.0..END_OF_CALENDAR).contains(&serial) {
         return None;
@@ -179,12 +189,13 @@ fn format_moment(moment: &ExcelDateTime) -> Option<String> {
         let seconds = (serial * 86_400.0).round();
         let hours = (seconds / 3600.0).floor();
         let minutes = (seconds / 60.0).floor() % 60.0;
-        return Some(format!("{hours:02}:{minutes:02}:{:02}", seconds % 60.0));
+        return Some((format!("{hours:02}:{minutes:02}:{:02}", seconds % 60.0), CellKind::Text));
     }
-    let (year, month, day, hour, minute, second, _) = moment.to_ymd_hms_milli();
+    let (year, month, day, hour, minute, second, milliseconds) = moment.to_ymd_hms_milli();
     let date = format!("{year:04}-{month:02}-{day:02}");
-    Some(match (hour, minute, second) {
+    let text = match (hour, minute, second) {
         (0, 0, 0) => date,
         _ => format!("{date}T{hour:02}:{minute:02}:{second:02}"),
-    })
+    };
+    Some((text, CellKind::Date { milliseconds }))
 }

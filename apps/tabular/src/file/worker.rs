@@ -13,10 +13,13 @@ use std::{
     thread, vec,
 };
 
+use calamine::Dimensions;
+
 use super::{
     error::{FileError, FileFormat},
     notes::FileNote,
     record::{MAX_ROW_BYTES, Record},
+    schema::ColumnType,
     source::Progress,
 };
 
@@ -31,22 +34,30 @@ thread_local! {
     static IS_DECODER: Cell<bool> = const { Cell::new(false) };
 }
 
+/// What a decoder knows about a file before its first row.
+#[derive(Default)]
+pub(super) struct Preamble {
+    pub(super) note: Option<FileNote>,
+    pub(super) types: Vec<ColumnType>,
+    /// The merged ranges of a sheet.
+    pub(super) merged: Vec<Dimensions>,
+}
+
 enum Message {
-    Note(FileNote),
-    /// Non-empty rows, and the number of bytes of the file that have been read since the previous message.
+    Preamble(Box<Preamble>),
+    /// Rows, and the number of bytes of the file that have been read since the previous message.
     Rows(Vec<Record>, usize),
     End(Result<(), FileError>),
 }
 
 /// The reader's end of a decoding thread. Dropping it stops the thread at its next batch.
 pub(super) struct Worker<'a> {
-    format: FileFormat,
+    pub(super) format: FileFormat,
     /// `None` after the last row.
     messages: Option<Receiver<Message>>,
     batch: vec::IntoIter<Record>,
     progress: Option<Progress<'a>>,
-    /// The decoder's note about the whole file, which precedes the first row.
-    pub(super) note: Option<FileNote>,
+    pub(super) preamble: Box<Preamble>,
 }
 
 impl<'a> Worker<'a> {
@@ -79,7 +90,7 @@ impl<'a> Worker<'a> {
             messages: Some(messages),
             batch: Vec::new().into_iter(),
             progress,
-            note: None,
+            preamble: Box::default(),
         })
     }
 
@@ -93,7 +104,7 @@ impl<'a> Worker<'a> {
             };
             // The channel closes without an end message only if the decoder has panicked.
             match messages.recv().map_err(|_| FileError::Damaged(self.format))? {
-                Message::Note(note) => self.note = Some(note),
+                Message::Preamble(preamble) => self.preamble = preamble,
                 Message::Rows(rows, bytes_read) => {
                     self.batch = rows.into_iter();
                     if let Some(progress) = &mut self.progress {
@@ -138,11 +149,12 @@ pub(super) struct RowSender {
 }
 
 impl RowSender {
-    pub(super) fn note(&self, note: FileNote) -> Result<(), FileError> {
-        self.send(Message::Note(note))
+    pub(super) fn begin(&self, preamble: Preamble) -> Result<(), FileError> {
+        self.send(Message::Preamble(Box::new(preamble)))
     }
 
-    /// Passes a row to the reader, unless it is empty.
+    /// Passes a row to the reader, unless it is an empty row of a sheet. A Parquet row can have values in columns that
+    /// are not decoded.
     pub(super) fn add(&mut self, record: Record) -> Result<(), FileError> {
         check_size(&record)?;
         self.width = self.width.max(record.fields.len());
@@ -150,7 +162,7 @@ impl RowSender {
         let remaining = self.allowance.checked_sub(cost);
         self.allowance = remaining.ok_or(FileError::Expansion(self.format))?;
         self.batch_cost += cost;
-        if record.has_value() {
+        if self.format == FileFormat::Parquet || record.has_value() {
             self.batch.push(record);
         }
         if self.batch_cost >= BATCH_COST {

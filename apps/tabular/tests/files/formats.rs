@@ -15,7 +15,7 @@ use zip::{CompressionMethod, ZipWriter, write::SimpleFileOptions};
 
 use super::{FILE, TEXT, converted, payments, table_from_json};
 
-fn gzip(bytes: &[u8]) -> Vec<u8> {
+pub(super) fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     encoder.write_all(bytes).unwrap();
     encoder.finish().unwrap()
@@ -25,9 +25,12 @@ fn parquet_path(name: &str) -> String {
     format!("{}/tests/files/parquet/{name}.parquet", env!("CARGO_MANIFEST_DIR"))
 }
 
-fn parquet(name: &str) -> Vec<u8> {
+pub(super) fn parquet(name: &str) -> Vec<u8> {
     std::fs::read(parquet_path(name)).unwrap()
 }
+
+/// A cell in the first column that is merged with the cell above it.
+const MERGED: &str = r#"s="0">"#;
 
 /// Builds a workbook from each sheet's name, state and rows. A cell is a string, or `ATTRIBUTES>CONTENT` of its XML.
 /// Style 1 is a date, and style 2 pads with zeros. The parts are not compressed, so that tests can damage them.
@@ -44,10 +47,14 @@ fn workbook(sheets: &[(&str, &str, &[&[&str]])]) -> Vec<u8> {
     for (at, (name, state, rows)) in sheets.iter().enumerate() {
         listed += &format!(r#"<sheet name="{name}" state="{state}" r:id="r{at}"/>"#);
         links += &format!(r#"<Relationship Id="r{at}" Type="{TYPES}/worksheet" Target="sheet{at}.xml"/>"#);
+        let merged = rows.iter().zip(0..).filter(|(row, _)| row.first() == Some(&MERGED));
+        let merged: String = merged
+            .map(|(_, above)| format!(r#"<mergeCell ref="A{above}:A{}"/>"#, above + 1))
+            .collect();
         let rows: String = rows.iter().map(row).collect();
         parts.push((
             format!("xl/sheet{at}.xml"),
-            format!("<worksheet><sheetData>{rows}</sheetData></worksheet>"),
+            format!("<worksheet><sheetData>{rows}</sheetData><mergeCells>{merged}</mergeCells></worksheet>"),
         ));
     }
     let root = format!(r#"<Relationship Id="r" Type="{TYPES}/officeDocument" Target="xl/workbook.xml"/>"#);
@@ -90,7 +97,7 @@ const PAYMENTS: &[&[&str]] = &[
     &["bob@ada.example", "01.02.2025", ">", "><v>7</v>"],
 ];
 
-fn described(person: &str, kind: &str, columns: &Value) -> Table {
+pub(super) fn described(person: &str, kind: &str, columns: &Value) -> Table {
     table_from_json(json!({
         "data": "ada/t", "budget": "privacy", "person": { "column": person, "kind": kind }, "rows": "one",
         "columns": columns,
@@ -98,7 +105,7 @@ fn described(person: &str, kind: &str, columns: &Value) -> Table {
 }
 
 /// Converts a file, and returns its rows and the notes about the file.
-fn read<'a>(table: &Table, source: impl Into<Source<'a>>) -> (String, Vec<FileNote>) {
+pub(super) fn read<'a>(table: &Table, source: impl Into<Source<'a>>) -> (String, Vec<FileNote>) {
     let mut text = Vec::new();
     let summary = convert(table, source, &mut text).unwrap();
     let notes = summary.warnings.into_iter().filter_map(|warning| match warning {
@@ -195,6 +202,15 @@ fn column_without_values_is_reported_with_its_cause() {
     };
     let cause = TableWarning::File(cells("total", CellChange::NoFormulaResult, 1));
     assert_eq!(found.warnings(), [cause, omitted]);
+
+    let rows: &[&[&str]] = &[
+        &["ward", "email"],
+        &["heart", "a@ada.example"],
+        &[MERGED, "b@ada.example"],
+    ];
+    let found = guess(workbook(&[("Data", "visible", rows)]).as_slice(), u64::MAX, None).unwrap();
+    assert_eq!(found.columns[0].values, Err(LeftOut::MergedCells));
+    assert_eq!(found.notes, [TableWarning::File(cells("ward", CellChange::Merged, 1))]);
 }
 
 #[test]
@@ -296,7 +312,7 @@ fn parquet_values_keep_their_meaning() {
         cells("day", CellChange::InvalidDate, 1),
         cells("ward", CellChange::LineBreak, 1),
     ];
-    for codec in ["snappy", "gzip", "zstd"] {
+    for codec in ["snappy", "gzip", "zstd", "brotli", "lz4"] {
         let in_place = Source::file(File::open(parquet_path(codec)).unwrap());
         assert_eq!(read(&typed_table(), in_place), (expected.to_owned(), notes.clone()));
         assert_eq!(read(&typed_table(), parquet(codec).as_slice()).0, expected);
@@ -326,11 +342,6 @@ fn parquet_values_keep_their_meaning() {
 #[test]
 fn unsupported_files_and_bombs_are_rejected() {
     let error = |file: &[u8]| guess(file, u64::MAX, None).unwrap_err();
-    assert!(matches!(
-        error(&parquet("brotli")),
-        FileError::UnsupportedCodec("Brotli")
-    ));
-    assert!(matches!(error(&parquet("nested")), FileError::NestedColumn(name) if name == "codes"));
     let document = archive(&[("content.xml".into(), "<a/>".into())], CompressionMethod::Stored);
     assert!(matches!(error(&document), FileError::NotText(_)));
 
@@ -352,6 +363,24 @@ fn unsupported_files_and_bombs_are_rejected() {
             "{error}"
         );
     }
+}
+
+#[test]
+fn harmless_quirks_of_writers_are_not_damage() {
+    // The time in a part's local header differs from the archive's directory.
+    let mut book = workbook(&[("Data", "visible", PAYMENTS)]);
+    book[10] ^= 1;
+    assert_eq!(converted(&payments(), &book).unwrap(), TEXT);
+
+    // After the first column's data offset (field 9), insert a dictionary offset of zero (field 11) and a list
+    // (field 15), as Dremio writes them. The statistics then follow as field 20.
+    let mut file = parquet("nested");
+    let at = file.windows(3).position(|bytes| bytes == b"\x26\x08\x3c").unwrap() + 2;
+    file.splice(at..=at, *b"\x26\0\x49\x1c\x15\0\0\x5c");
+    let tail = file.len() - 8;
+    let length = file[tail..].first_chunk_mut().unwrap();
+    *length = (u32::from_le_bytes(*length) + 7).to_le_bytes();
+    assert_eq!(read(&described("id", "id", &json!({})), file.as_slice()).0, "1\n");
 }
 
 #[test]
@@ -456,5 +485,21 @@ fn very_wide_files_are_read_and_described_within_the_column_limit() {
     assert_eq!(
         read(&described("email", "email", &last), file.as_bytes()).0,
         "p0@ada.example\ta\n"
+    );
+}
+
+#[test]
+fn workbook_keeps_midnight_and_milliseconds_and_marks_errors() {
+    let rows: &[&[&str]] = &[
+        &["id", "at"],
+        &["a", r#"s="1"><v>45688</v>"#],
+        &["b", r#"s="1"><v>45688.50000289352</v>"#],
+        &["c", r#"t="e"><v>#REF!</v>"#],
+    ];
+    let at = json!({ "type": "date", "least": "2025-01-01", "most": "2025-12-31", "time": true, "openEnded": true });
+    let table = described("id", "id", &json!({ "at": at }));
+    assert_eq!(
+        converted(&table, &workbook(&[("Data", "visible", rows)])).unwrap(),
+        "id\tat\tat.time\na\t2025-01-31\t0\nb\t2025-01-31\t1200000250000\nc\t?\t\n"
     );
 }

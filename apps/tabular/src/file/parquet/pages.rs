@@ -8,7 +8,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use flate2::read::MultiGzDecoder;
 use parquet::{
     basic::{Compression, Encoding},
     column::page::{Page, PageMetadata, PageReader},
@@ -19,7 +18,7 @@ use parquet::{
     },
 };
 
-use super::thrift::Thrift;
+use super::{codecs::Codec, thrift::Thrift};
 use crate::file::{
     error::{FileError, FileFormat},
     source::RandomAccess,
@@ -33,9 +32,6 @@ const MAX_HELD_BYTES: u64 = 512 << 20;
 const DICTIONARY_ENTRY_BYTES: u64 = 32;
 /// Number of bytes at the start of a page header that contain the page's size.
 const SIZE_FIELDS_BYTES: usize = 32;
-const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
-/// Number of places in a page at which the start of its gzip data is sought.
-const MAX_GZIP_STARTS: usize = 16;
 
 /// A file, and the limits that all of its columns share.
 pub(super) struct PageBudget {
@@ -97,7 +93,6 @@ fn invalid() -> ParquetError {
 /// for the page.
 struct ColumnChunk {
     budget: Arc<PageBudget>,
-    is_gzip: bool,
     sizes: Mutex<PageSizes>,
 }
 
@@ -105,6 +100,8 @@ struct ColumnChunk {
 struct PageSizes {
     /// The uncompressed size that the latest page header declares.
     declared: u64,
+    /// The declared size of the latest page that has passed the limits.
+    reserved: u64,
     largest: u64,
 }
 
@@ -156,27 +153,14 @@ impl ChunkReader for ColumnChunk {
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
         let declared = self.sizes().declared;
         self.reserve(declared.max(length as u64))?;
+        self.sizes().reserved = declared;
         let page = self.budget.read(start, length)?;
         self.budget.state().bytes_read += page.len();
-        if page.len() < length || (self.is_gzip && inflates_beyond(&page, declared)) {
+        if page.len() < length {
             return Err(invalid());
         }
         Ok(page)
     }
-}
-
-/// Returns whether a gzip page is larger than its header declares. The library would only notice that after holding all
-/// of it in memory.
-fn inflates_beyond(page: &[u8], declared: u64) -> bool {
-    // In version 2 pages, the compressed values follow uncompressed levels, which can contain the magic bytes too.
-    let starts = page.windows(2).enumerate().filter(|(_, bytes)| *bytes == GZIP_MAGIC);
-    for (start, _) in starts.take(MAX_GZIP_STARTS) {
-        let mut values = MultiGzDecoder::new(page.get(start..).unwrap_or_default()).take(declared + 1);
-        if let Ok(size) = io::copy(&mut values, &mut io::sink()) {
-            return size > declared;
-        }
-    }
-    false
 }
 
 struct OffsetReader {
@@ -196,23 +180,30 @@ impl Read for OffsetReader {
 pub(super) struct CheckedPages {
     pages: SerializedPageReader<ColumnChunk>,
     chunk: Arc<ColumnChunk>,
+    codec: Option<Codec>,
     is_optional: bool,
 }
 
 impl CheckedPages {
     pub(super) fn new(metadata: &ColumnChunkMetaData, rows: usize, budget: Arc<PageBudget>) -> Option<Self> {
+        // Some writers mark the absence of a dictionary with offset 0, where the file's magic bytes are.
+        let dictionary = metadata.dictionary_page_offset().filter(|offset| *offset != 0);
+        let codec = Codec::of(metadata.compression());
+        let compression = codec.map_or(metadata.compression(), |_| Compression::UNCOMPRESSED);
+        let builder = metadata.clone().into_builder().set_dictionary_page_offset(dictionary);
+        let metadata = builder.set_compression(compression).build().ok()?;
         let offset = metadata.dictionary_page_offset().unwrap_or(metadata.data_page_offset());
         if offset < 0 || metadata.compressed_size() < 0 {
             return None;
         }
         let chunk = Arc::new(ColumnChunk {
             budget,
-            is_gzip: matches!(metadata.compression(), Compression::GZIP(_)),
             sizes: Mutex::default(),
         });
         Some(Self {
-            pages: SerializedPageReader::new(Arc::clone(&chunk), metadata, rows, None).ok()?,
+            pages: SerializedPageReader::new(Arc::clone(&chunk), &metadata, rows, None).ok()?,
             chunk,
+            codec,
             is_optional: metadata.column_descr().max_def_level() > 0,
         })
     }
@@ -249,7 +240,11 @@ impl CheckedPages {
 
 impl PageReader for CheckedPages {
     fn get_next_page(&mut self) -> Result<Option<Page>> {
-        let page = self.pages.get_next_page()?;
+        let mut page = self.pages.get_next_page()?;
+        if let (Some(codec), Some(page)) = (self.codec, &mut page) {
+            let size = usize::try_from(self.chunk.sizes().reserved)?;
+            codec.decompress_page(page, size).ok_or_else(invalid)?;
+        }
         page.iter().try_for_each(|page| self.check(page))?;
         Ok(page)
     }

@@ -10,12 +10,16 @@ const BINARY: u8 = 8;
 const LIST: u8 = 9;
 const STRUCT: u8 = 12;
 
+/// The field IDs that lead from `FileMetaData` through `RowGroup` and `ColumnChunk` to `ColumnMetaData`.
+const COLUMN_PATH: [i64; 3] = [4, 1, 3];
+/// The first field of `ColumnMetaData` that only helps to search a column.
+const FIRST_HINT: i64 = 14;
+
 /// A node of the schema tree.
 #[derive(Default)]
 pub(super) struct SchemaElement<'a> {
     pub(super) name: &'a [u8],
     pub(super) children: i64,
-    pub(super) is_repeated: bool,
 }
 
 pub(super) struct Thrift<'a>(&'a [u8]);
@@ -30,6 +34,49 @@ impl<'a> Thrift<'a> {
         self.find_field(2, LIST)?;
         let (length, _) = self.list_header()?;
         (0..length).take(most).map(|_| self.schema_element()).collect()
+    }
+
+    /// Copies a `FileMetaData` without the columns' search hints. Dremio used one of their IDs for a field of its own,
+    /// which the library misreads because it ignores a field's type.
+    pub(super) fn without_hints(mut self) -> Option<Vec<u8>> {
+        let mut copy = Vec::new();
+        self.copy_value(STRUCT, Some(&COLUMN_PATH), 2 * MAX_DEPTH, &mut copy)?;
+        Some(copy)
+    }
+
+    /// Copies a value. `path` leads from the value to a `ColumnMetaData`, if the value can contain one.
+    fn copy_value(&mut self, kind: u8, path: Option<&[i64]>, depth: u8, copy: &mut Vec<u8>) -> Option<()> {
+        let depth = depth.checked_sub(1)?;
+        if kind == LIST {
+            // Booleans are skipped without consuming input, and no footer has a list of them.
+            let (length, kind) = self
+                .copying(copy, Self::list_header)
+                .filter(|(length, kind)| *length == 0 || *kind > 2)?;
+            return (0..length).try_for_each(|_| self.copy_value(kind, path, depth, copy));
+        } else if kind != STRUCT {
+            return self.copying(copy, |thrift| thrift.skip(kind, depth));
+        }
+        let (mut id, mut is_hint) = (0, false);
+        loop {
+            let start = copy.len();
+            let kind = self.copying(copy, |thrift| thrift.field_header(&mut id))?;
+            if kind == 0 {
+                return Some(());
+            }
+            self.copy_value(kind, path.and_then(|path| path.strip_prefix(&[id])), depth, copy)?;
+            is_hint |= id >= FIRST_HINT && path.is_some_and(<[i64]>::is_empty);
+            if is_hint {
+                copy.truncate(start);
+            }
+        }
+    }
+
+    /// Appends the bytes that `read` consumes to `copy`.
+    fn copying<T>(&mut self, copy: &mut Vec<u8>, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
+        let before = self.0;
+        let value = read(self)?;
+        copy.extend_from_slice(before.get(..before.len() - self.0.len())?);
+        Some(value)
     }
 
     /// Reads the uncompressed size from a `PageHeader`.
@@ -66,7 +113,7 @@ impl<'a> Thrift<'a> {
             let kind = self.field_header(&mut id)?;
             match (id, kind) {
                 (_, 0) => return Some(element),
-                (3, I32) => element.is_repeated = self.integer()? == 2,
+                (3, I32) => self.skip(kind, MAX_DEPTH)?,
                 (4, BINARY) => element.name = self.binary()?,
                 (5, I32) => element.children = self.integer()?,
                 (3..=5, _) => return None,

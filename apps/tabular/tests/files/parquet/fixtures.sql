@@ -12,8 +12,15 @@ FROM (VALUES
 COPY typed TO 'snappy.parquet' (COMPRESSION snappy);
 COPY typed TO 'gzip.parquet' (COMPRESSION gzip);
 COPY typed TO 'zstd.parquet' (COMPRESSION zstd, PARQUET_VERSION v2);
-COPY (SELECT 1 AS id) TO 'brotli.parquet' (COMPRESSION brotli);
-COPY (SELECT 1 AS id, [1, 2] AS codes) TO 'nested.parquet';
+COPY typed TO 'lz4.parquet' (COMPRESSION lz4);
+COPY typed TO 'brotli.parquet' (COMPRESSION brotli);
+COPY (SELECT 1 AS id, [1, 2] AS codes, INTERVAL 1 DAY AS stay) TO 'nested.parquet';
+COPY (SELECT 1 AS id, 90000000::BIGINT AS stay) TO 'spark.parquet' (KV_METADATA {
+    'org.apache.spark.sql.parquet.row.metadata': '{"fields":[{"name":"stay","type":"interval day to second"}]}'
+});
+COPY (SELECT 1 AS id, TIME '00:01:30' AS stay) TO 'fastparquet.parquet' (KV_METADATA {
+    pandas: '{"columns":[{"name":"stay","numpy_type":"timedelta64[ns]"}]}'
+});
 -- The first file claims a page of 150 MB, and the second has 60 million rows.
 COPY (SELECT repeat('a', 150000000) AS id) TO 'large-page.parquet' (COMPRESSION zstd);
 COPY (SELECT 1 AS id FROM range(60000000)) TO 'many-rows.parquet' (ROW_GROUP_SIZE 60000000, COMPRESSION zstd);

@@ -1,0 +1,238 @@
+//! Lists the parts of a table that a data warehouse has exported as a folder.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    io::{self, BufReader, Read},
+    path::Path,
+    sync::Arc,
+};
+
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+
+use super::{
+    error::{FileError, FolderProblem},
+    record::decode,
+    storage::{Entry, MAX_ENTRIES, OpenPart, Storage},
+};
+
+const MAX_PARTITION_COLUMNS: usize = 32;
+/// Maximum size of a Databricks commit file.
+const MAX_COMMIT_BYTES: u64 = 32 << 20;
+/// The directory name that Hive, Spark and Arrow use for a missing value.
+const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
+
+/// The directories in which table formats record which of their files are current.
+const LOGS: [(&str, &str); 3] = [
+    ("_delta_log", "Delta Lake"),
+    (".hoodie", "Hudi"),
+    ("_spark_metadata", "Spark streaming"),
+];
+const UNFINISHED_PREFIXES: [&str; 4] = ["_temporary", ".spark-staging", ".hive-staging", "__magic"];
+const UNFINISHED_SUFFIXES: [&str; 6] = [".tmp", ".part", ".partial", ".crdownload", ".inprogress", "._COPYING_"];
+const MARKER_PREFIXES: [&str; 7] = [
+    "_SUCCESS",
+    "_metadata",
+    "_common_metadata",
+    "_started_",
+    "_committed_",
+    ".DS_Store",
+    "._",
+];
+const MARKER_SUFFIXES: [&str; 2] = [".crc", "_$folder$"];
+/// The endings of files that accompany an export or its encryption.
+const COMPANION_SUFFIXES: [&str; 6] = ["manifest", ".json", ".md", ".age", ".key", ".versions"];
+
+/// A folder of Parquet or CSV files that form one table.
+#[derive(Debug, Clone)]
+pub struct PartFolder {
+    pub(super) storage: Storage,
+    /// The non-empty parts, sorted by name.
+    pub(super) parts: Vec<Part>,
+    /// The files and directories that are neither parts nor well-known markers.
+    pub(super) skipped: Vec<String>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Part {
+    /// The path within the folder.
+    pub(super) name: String,
+    pub(super) length: u64,
+    pub(super) partition: Arc<Partition>,
+}
+
+/// The columns and values in a path such as `year=2025/region=north`.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Partition {
+    pub(super) columns: Vec<String>,
+    pub(super) values: Vec<String>,
+}
+
+impl PartFolder {
+    /// Lists the parts in `root` and in its `COLUMN=VALUE` directories.
+    ///
+    /// # Errors
+    /// Returns [`FileError`] if the folder cannot be listed, or if its files may not be exactly the table's rows.
+    pub fn open(root: &Path) -> Result<Self, FileError> {
+        let root = root.canonicalize().map_err(FileError::Read)?;
+        // The log also governs a single partition of a table, and Iceberg's `data` directory.
+        for directory in root.ancestors() {
+            check_unmanaged(&Storage::Disk(directory.to_owned()), "", |name| {
+                directory.join(name).exists()
+            })?;
+            let name = directory.file_name().unwrap_or_default().to_string_lossy();
+            if !name.contains('=') && name != "data" {
+                break;
+            }
+        }
+        Self::new(Storage::Disk(root))
+    }
+
+    /// Like [`Self::open`], for files that are not on disk. `files` holds the size of each file by its path within the
+    /// folder, such as `year=2025/part-0.parquet`, and `open` opens such a path.
+    ///
+    /// # Errors
+    /// See [`Self::open`].
+    pub fn from_uploads(
+        files: BTreeMap<String, u64>,
+        open: impl Fn(&str) -> io::Result<Box<dyn Read>> + Send + Sync + 'static,
+    ) -> Result<Self, FileError> {
+        Self::new(Storage::Upload(files, Arc::new(open)))
+    }
+
+    fn new(storage: Storage) -> Result<Self, FileError> {
+        let mut folder = Self {
+            storage,
+            parts: Vec::new(),
+            skipped: Vec::new(),
+        };
+        folder.add_directory("", &Arc::default(), &mut 0)?;
+        let first = folder.parts.first().ok_or(FolderProblem::NoParts)?;
+        if let Some(other) = folder
+            .parts
+            .iter()
+            .find(|part| part.partition.columns != first.partition.columns)
+        {
+            return Err(FolderProblem::OtherPartitions(first.name.clone()).at(&other.name));
+        }
+        Ok(folder)
+    }
+
+    /// Returns the total size of the parts, in bytes.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        self.parts.iter().fold(0, |size, part| size.saturating_add(part.length))
+    }
+
+    fn add_directory(
+        &mut self,
+        prefix: &str,
+        partition: &Arc<Partition>,
+        entries: &mut usize,
+    ) -> Result<(), FileError> {
+        let listed = self.storage.list(prefix)?;
+        let exists = |name: &str| listed.contains_key(name);
+        check_unmanaged(&self.storage, prefix, exists)?;
+        *entries += listed.len();
+        if *entries > MAX_ENTRIES {
+            return Err(FolderProblem::TooManyFiles(MAX_ENTRIES).into());
+        }
+        let mut replaced = HashSet::new();
+        for (name, entry) in listed.iter().filter(|(name, _)| name.starts_with("_committed_")) {
+            let path = format!("{prefix}{name}");
+            let removed =
+                removed_files(&self.storage, &path, *entry).ok_or_else(|| FolderProblem::Unfinished.at(&path))?;
+            replaced.extend(removed.into_iter().filter(|name| exists(name)));
+        }
+        for (name, &entry) in &listed {
+            let path = format!("{prefix}{name}");
+            let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+            let ends = |suffixes: &[&str]| suffixes.iter().any(|suffix| name.ends_with(suffix));
+            let is_uncommitted = name
+                .strip_prefix("_started_")
+                .is_some_and(|id| !exists(&format!("_committed_{id}")));
+            if !matches!(entry, Entry::File(_)) && !name.starts_with('.') && name.contains('=') {
+                let inner = partition
+                    .with(name)
+                    .ok_or_else(|| FolderProblem::NoPartition.at(&path))?;
+                if entry == Entry::Special {
+                    return Err(FolderProblem::NoFile.at(&path));
+                }
+                self.add_directory(&format!("{path}/"), &Arc::new(inner), entries)?;
+            } else if starts(&UNFINISHED_PREFIXES) || ends(&UNFINISHED_SUFFIXES) || is_uncommitted {
+                return Err(FolderProblem::Unfinished.at(&path));
+            } else if starts(&MARKER_PREFIXES) || ends(&MARKER_SUFFIXES) {
+                // Markers hold no rows, so they need no mention.
+            } else if starts(&["_", ".", "README"]) || ends(&COMPANION_SUFFIXES) {
+                self.skipped.push(path);
+            } else if entry == Entry::Directory {
+                return Err(FolderProblem::NoPartition.at(&path));
+            } else if entry == Entry::Special {
+                return Err(FolderProblem::NoFile.at(&path));
+            } else if name.starts_with("ducklake-") {
+                return Err(FolderProblem::Managed("DuckLake").into());
+            } else if replaced.contains(name) || name.strip_suffix(".gz").is_some_and(exists) {
+                return Err(FolderProblem::Superseded.at(&path));
+            } else if let Entry::File(length @ 1..) = entry {
+                self.parts.push(Part {
+                    name: path,
+                    length,
+                    partition: Arc::clone(partition),
+                });
+            } else if ends(&[".parquet", ".parq", ".pq", ".gz"]) {
+                // These formats take some bytes even without rows.
+                return Err(FolderProblem::Unfinished.at(&path));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Partition {
+    /// Returns the partition of a subdirectory, or `None` if its name does not add a column.
+    fn with(&self, directory: &str) -> Option<Self> {
+        let unescape = |text| {
+            Some(
+                decode(percent_decode_str(text).decode_utf8().ok()?.as_bytes())
+                    .trim()
+                    .to_owned(),
+            )
+        };
+        let (column, value) = directory.split_once('=')?;
+        let column = unescape(column).filter(|column| !column.is_empty() && !self.columns.contains(column))?;
+        let mut inner = self.clone();
+        inner.columns.push(column);
+        inner
+            .values
+            .push(unescape(if value == NULL_PARTITION { "" } else { value })?);
+        (inner.columns.len() <= MAX_PARTITION_COLUMNS).then_some(inner)
+    }
+}
+
+/// Rejects a table format whose files include deleted and replaced rows.
+fn check_unmanaged(storage: &Storage, prefix: &str, exists: impl Fn(&str) -> bool) -> Result<(), FolderProblem> {
+    if let Some((_, format)) = LOGS.iter().find(|(log, _)| exists(log)) {
+        return Err(FolderProblem::Managed(format));
+    }
+    let metadata = storage.list(&format!("{prefix}metadata/")).unwrap_or_default();
+    if metadata.keys().any(|name| name.contains(".metadata.json")) {
+        return Err(FolderProblem::Managed("Iceberg"));
+    }
+    Ok(())
+}
+
+/// Returns the files that a Databricks commit has overwritten. They can remain until the folder is vacuumed.
+fn removed_files(storage: &Storage, path: &str, entry: Entry) -> Option<Vec<String>> {
+    #[derive(Deserialize)]
+    struct Commit {
+        removed: Vec<String>,
+    }
+
+    let Entry::File(size) = entry else { return None };
+    let file: Box<dyn Read> = match storage.open(path, size).ok()? {
+        OpenPart::File(file) => Box::new(file),
+        OpenPart::Stream(stream) => stream,
+    };
+    let commit: Commit = serde_json::from_reader(BufReader::new(file.take(MAX_COMMIT_BYTES))).ok()?;
+    Some(commit.removed)
+}

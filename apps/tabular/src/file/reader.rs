@@ -1,0 +1,355 @@
+//! Reads the rows of a single file, and counts what is changed or doubtful in them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    mem,
+    sync::Arc,
+};
+
+use csv::ByteRecord;
+
+use super::{
+    delimited::{DelimitedText, Records},
+    error::{FileError, FileFormat},
+    layout::{Layout, MAX_HEADER_ROWS, Reading, header_candidate},
+    notes::{CellChange, FileNote},
+    parquet,
+    record::{CellKind, Record, decode},
+    schema::{ColumnType, DescribedColumns},
+    source::{Content, Source},
+    workbook,
+    worker::{Preamble, Worker},
+};
+
+/// The separator that stands in for formats without one. It implies a decimal point, with which typed numbers are
+/// written.
+const TYPED_SEPARATOR: u8 = b',';
+
+/// A reader for a file's data rows, created once the header row has been detected.
+pub(super) struct FileReader<'a> {
+    rows: RowSource<'a>,
+    pub(super) headers: Vec<String>,
+    pub(super) separator: u8,
+    /// `None` for delimited text.
+    pub(super) format: Option<FileFormat>,
+    /// The type of each column of a Parquet file.
+    pub(super) types: Vec<ColumnType>,
+    pub(super) record: Record,
+    /// The approximate size of the rows read so far as text, including the earlier parts of a folder.
+    pub(super) bytes_read: u64,
+    /// The number of lines in the earlier parts of a folder, which is added to every line number.
+    line_offset: u64,
+    /// The line of the latest non-empty record.
+    pub(super) last_line: u64,
+    /// The columns in which typed numbers are written with a decimal comma.
+    pub(super) comma_columns: BTreeSet<usize>,
+    /// Notes about the file as a whole.
+    notes: Vec<FileNote>,
+    /// The number of changed cells, by column index.
+    changes: BTreeMap<(usize, CellChange), u64>,
+    repeated_headers: u64,
+    /// Whether any row of a text file has no more fields than the header row.
+    has_regular_rows: bool,
+    /// The number of rows with empty fields beyond the header row, and the line of the first.
+    padded_rows: Option<(u64, u64)>,
+    /// The number of apparent rows within quoted values, and the line of the first row with such a value.
+    quoted_rows: Option<(u64, u64)>,
+}
+
+enum RowSource<'a, Text = Box<Records<'a>>> {
+    Text(Text),
+    /// A workbook or Parquet file, and the rows that have already been read in search of the header row.
+    Typed(Worker<'a>, VecDeque<Record>),
+}
+
+/// A file whose header row has not been chosen yet.
+pub(super) struct FileStart<'a> {
+    rows: RowSource<'a, DelimitedText<'a>>,
+    /// `None` for delimited text.
+    pub(super) format: Option<FileFormat>,
+    /// The first records as parsed with each candidate separator.
+    pub(super) readings: Vec<Reading>,
+}
+
+impl<'a> FileStart<'a> {
+    pub(super) fn read(source: Source<'a>, described: Option<Arc<DescribedColumns>>) -> Result<Self, FileError> {
+        let encoding = source.encoding()?;
+        let sheet = source.sheet.clone();
+        let (mut worker, searched_rows) = match source.into_content()? {
+            Content::Text(text) => {
+                let text = DelimitedText::open(text, encoding)?;
+                return Ok(Self {
+                    readings: text.readings()?,
+                    rows: RowSource::Text(text),
+                    format: None,
+                });
+            }
+            Content::Workbook(bytes) => {
+                let read = move |rows: &mut _| workbook::read(bytes.into(), sheet.as_deref(), rows);
+                (Worker::start(FileFormat::Workbook, None, read)?, MAX_HEADER_ROWS)
+            }
+            Content::Parquet(data, progress) => {
+                let read = move |rows: &mut _| parquet::read(data, described.as_deref(), rows);
+                (Worker::start(FileFormat::Parquet, progress, read)?, 1)
+            }
+        };
+        let mut first = VecDeque::new();
+        while first.len() <= searched_rows
+            && let Some(record) = worker.next_record()?
+        {
+            first.push_back(record);
+        }
+        let rows = first.iter().take(searched_rows).map(header_candidate);
+        let mut rows: Vec<Vec<String>> = rows.collect::<Result<_, _>>()?;
+        // A workbook omits the empty cells at the end of a row.
+        let width = rows.iter().map(Vec::len).max().unwrap_or_default();
+        for row in &mut rows {
+            row.resize(width, String::new());
+        }
+        Ok(Self {
+            format: Some(worker.format),
+            rows: RowSource::Typed(worker, first),
+            readings: vec![(TYPED_SEPARATOR, rows)],
+        })
+    }
+
+    /// Returns whether the file certainly has no data rows.
+    pub(super) fn is_empty(&self) -> bool {
+        match &self.rows {
+            RowSource::Text(text) => text.is_empty(),
+            RowSource::Typed(_, first) => first.len() < 2,
+        }
+    }
+}
+
+impl<'a> FileReader<'a> {
+    /// Skips to the first data row. In a folder, `previous` is the part before this file.
+    pub(super) fn new(
+        start: FileStart<'a>,
+        layout: Layout,
+        previous: Option<&FileReader<'_>>,
+    ) -> Result<Self, FileError> {
+        let (preamble, rows) = match start.rows {
+            RowSource::Text(mut text) => {
+                let preamble = Preamble {
+                    note: text.note.take(),
+                    ..Preamble::default()
+                };
+                let mut records = Box::new(text.into_records(layout.separator));
+                if let Some(RowSource::Text(previous)) = previous.map(|previous| &previous.rows) {
+                    records.follow_quoting(previous);
+                }
+                (preamble, RowSource::Text(records))
+            }
+            RowSource::Typed(mut worker, first) => (mem::take(&mut *worker.preamble), RowSource::Typed(worker, first)),
+        };
+        let notes = Vec::from_iter(preamble.note);
+        let line_offset = previous.map_or(0, |previous| previous.last_line);
+        let mut file = Self {
+            rows,
+            headers: layout.headers,
+            separator: layout.separator,
+            format: start.format,
+            types: preamble.types,
+            record: Record::default(),
+            bytes_read: previous.map_or(0, |previous| previous.bytes_read),
+            line_offset,
+            last_line: line_offset,
+            comma_columns: BTreeSet::new(),
+            notes,
+            changes: BTreeMap::new(),
+            repeated_headers: 0,
+            has_regular_rows: false,
+            padded_rows: None,
+            quoted_rows: None,
+        };
+        for _ in 0..=layout.at {
+            file.read_record()?;
+        }
+        if layout.at > 0 {
+            let rows = layout.at as u64;
+            let line = file.record.line;
+            file.notes.push(FileNote::AboveHeader { rows, line });
+        }
+        for range in preamble.merged {
+            let covered = u64::from(range.end.0.saturating_sub(range.start.0));
+            if covered > 0 && u64::from(range.start.0) >= file.record.line {
+                *file
+                    .changes
+                    .entry((range.start.1 as usize, CellChange::Merged))
+                    .or_default() += covered;
+            }
+        }
+        file.count_encoding_problems();
+        Ok(file)
+    }
+
+    /// Reads the next data row into `record`, and returns `false` at the end of the file.
+    pub(super) fn advance(&mut self) -> Result<bool, FileError> {
+        loop {
+            if !self.read_record()? {
+                return Ok(false);
+            }
+            if !self.is_header_copy() {
+                break;
+            }
+            self.repeated_headers += 1;
+        }
+        self.count_encoding_problems();
+        if matches!(self.rows, RowSource::Text(_)) {
+            self.count_doubtful_rows();
+        }
+        self.rewrite_cells();
+        Ok(true)
+    }
+
+    /// Returns the number of cells in column `at` that are covered by a merged cell above them.
+    pub(super) fn merged_cells(&self, at: usize) -> u64 {
+        self.changes.get(&(at, CellChange::Merged)).copied().unwrap_or_default()
+    }
+
+    /// Returns what the data owner must know about how the rows so far were read.
+    pub(super) fn notes(&self) -> Vec<FileNote> {
+        let mut notes = self.notes.clone();
+        if let RowSource::Text(records) = &self.rows {
+            notes.extend(records.notes(self.line_offset));
+        }
+        notes.extend(self.headers.iter().zip(&self.types).filter_map(|(column, kind)| {
+            Some(FileNote::Type {
+                reading: kind.reading.clone()?,
+                column: column.clone(),
+            })
+        }));
+        if self.repeated_headers > 0 {
+            let rows = self.repeated_headers;
+            notes.push(FileNote::RepeatedHeaders { rows });
+        }
+        // Some programs end every row with a separator, which is harmless.
+        let padded = self.padded_rows.filter(|_| self.has_regular_rows);
+        notes.extend(padded.map(|(rows, line)| FileNote::ExtraSeparators { rows, line }));
+        notes.extend(self.quoted_rows.map(|(rows, line)| FileNote::QuotedRows { rows, line }));
+        notes.extend(self.changes.iter().filter_map(|(&(at, change), &cells)| {
+            let column = self.headers.get(at)?.clone();
+            Some(FileNote::Cells { column, change, cells })
+        }));
+        notes
+    }
+
+    /// Reads the next non-empty record, and returns `false` at the end of the file.
+    fn read_record(&mut self) -> Result<bool, FileError> {
+        match &mut self.rows {
+            RowSource::Text(records) => loop {
+                if !records.read(&mut self.record)? {
+                    return Ok(false);
+                }
+                if self.record.has_value() {
+                    break;
+                }
+            },
+            RowSource::Typed(worker, first) => {
+                let next = first
+                    .pop_front()
+                    .map_or_else(|| worker.next_record(), |record| Ok(Some(record)));
+                let Some(record) = next? else { return Ok(false) };
+                self.record = record;
+            }
+        }
+        self.record.line += self.line_offset;
+        self.last_line = self.record.line;
+        self.bytes_read += self.record.size().max(self.headers.len() as u64);
+        Ok(true)
+    }
+
+    /// Returns whether the current record repeats the header row, as happens when files are concatenated.
+    fn is_header_copy(&self) -> bool {
+        let fields = &self.record.fields;
+        let is_same = |(field, header): (&[u8], &String)| {
+            let field = field.strip_prefix("\u{feff}".as_bytes()).unwrap_or(field);
+            if field.is_ascii() {
+                field.trim_ascii() == header.as_bytes()
+            } else {
+                decode(field).trim() == header
+            }
+        };
+        let cells = fields.iter().zip(&self.headers).enumerate();
+        let mut decoded = cells
+            .filter(|(at, _)| self.record.kinds.get(*at) != Some(&CellKind::Skipped))
+            .peekable();
+        fields.len() == self.headers.len() && decoded.peek().is_some() && decoded.all(|(_, cell)| is_same(cell))
+    }
+
+    /// Counts the signs that a separator or quotation mark in a text file was meant as part of a value.
+    fn count_doubtful_rows(&mut self) {
+        let record = &self.record;
+        let columns = self.headers.len();
+        if record.fields.len() <= columns {
+            self.has_regular_rows = true;
+        } else if !record.has_extra_fields(columns) {
+            self.padded_rows.get_or_insert((0, record.line)).0 += 1;
+        }
+        if columns < 2 || !record.fields.as_slice().contains(&b'\n') {
+            return;
+        }
+        // Two stray quotation marks in one column enclose a whole row's separators for each line break.
+        for field in &record.fields {
+            let count = |wanted: u8| field.split(|byte| *byte == wanted).count() - 1;
+            let lines = count(b'\n');
+            if lines > 0 && count(self.separator) == lines * (columns - 1) {
+                self.quoted_rows.get_or_insert((0, record.line)).0 += lines as u64;
+            }
+        }
+    }
+
+    fn count_encoding_problems(&mut self) {
+        if self.record.fields.as_slice().is_ascii() {
+            return;
+        }
+        for (at, field) in self.record.fields.iter().enumerate().take(self.headers.len()) {
+            let change = match std::str::from_utf8(field) {
+                Err(_) => CellChange::AssumedEncoding,
+                Ok(text) if text.contains(char::REPLACEMENT_CHARACTER) => CellChange::Undecodable,
+                Ok(_) => continue,
+            };
+            *self.changes.entry((at, change)).or_default() += 1;
+        }
+    }
+
+    /// Replaces line breaks, empties cells without a usable value and applies the decimal comma.
+    fn rewrite_cells(&mut self) {
+        let Record { fields, kinds, .. } = &mut self.record;
+        let is_kept = |kind: &CellKind| match kind {
+            CellKind::Text | CellKind::Date { .. } | CellKind::Skipped => true,
+            CellKind::Number => self.comma_columns.is_empty(),
+            CellKind::Unusable(_) => false,
+        };
+        if kinds.iter().all(is_kept) && !fields.as_slice().contains(&b'\n') {
+            return;
+        }
+        let mut rewritten = ByteRecord::with_capacity(fields.as_slice().len(), fields.len());
+        for (at, field) in fields.iter().enumerate() {
+            let mut count = |change| {
+                if at < self.headers.len() {
+                    *self.changes.entry((at, change)).or_default() += 1;
+                }
+            };
+            match kinds.get(at) {
+                Some(CellKind::Unusable(change)) => {
+                    count(*change);
+                    rewritten.push_field(b"");
+                }
+                Some(CellKind::Number) if self.comma_columns.contains(&at) => {
+                    let parts: Vec<&[u8]> = field.split(|byte| *byte == b'.').collect();
+                    rewritten.push_field(&parts.join(&b','));
+                }
+                _ if field.trim_ascii().contains(&b'\n') => {
+                    count(CellChange::LineBreak);
+                    let lines = field.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+                    let lines: Vec<&[u8]> = lines.filter(|line| !line.is_empty()).collect();
+                    rewritten.push_field(&lines.join(&b' '));
+                }
+                _ => rewritten.push_field(field),
+            }
+        }
+        *fields = rewritten;
+    }
+}
