@@ -19,9 +19,9 @@ use operations::data::{
     record::{KeyRecord, file_time, version_now},
 };
 use serde_json::json;
-use tabular::{ConversionSummary, PUBLICATION_NOTICE, Table};
+use tabular::{ConversionSummary, PUBLICATION_NOTICE, PartFolder, Table};
 use toolkit::{
-    error::{Result, argument, bail, usage},
+    error::{Result, bail, usage},
     files,
     new_file::{InterruptibleWork, directory, refuse_existing},
 };
@@ -48,7 +48,8 @@ pub(crate) struct EncryptArgs {
     /// Output file, which must not already exist; use `-` for standard output [default: next to the input]
     #[arg(long, value_name = "FILE")]
     pub(super) to: Option<PathBuf>,
-    /// Validate the file against this description from `cgs table describe`, and name the output after the table
+    /// Validate the file, or the folder of parts, against this description from `cgs table describe`, and name the
+    /// output after the table
     #[arg(long, value_name = "FILE", conflicts_with = "follow_links")]
     table: Option<PathBuf>,
     /// Bind the table to this contract. The contract's clean rooms accept the file without a new grant, and all other
@@ -67,6 +68,8 @@ pub(crate) struct EncryptArgs {
 enum Source {
     File(File),
     Folder(Folder),
+    /// A folder that is read as one table.
+    Parts(PartFolder),
 }
 
 pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
@@ -84,7 +87,7 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     let from = IoLocation::from_path(&args.source, "standard input");
     let source = match &from {
         IoLocation::File(path) if path.is_dir() && table.is_some() => {
-            return Err(argument!("--table requires a single file, but {from} is a directory"));
+            Some(Source::Parts(table::open_folder(path, &from)?))
         }
         IoLocation::Stream(_) => None,
         IoLocation::File(path) if path.is_dir() => Some(Source::Folder(Folder::new(path, args.follow_links)?)),
@@ -231,7 +234,7 @@ fn build_label(to: &IoLocation, source_path: &Path, source: Option<&Source>, tab
         (Some(table), ..) => Some(signed_table::data_name(table).to_owned()),
         (_, IoLocation::File(file), _) => name_of(file),
         (_, _, Some(Source::Folder(folder))) => Some(format!("{}.tar", folder.name())),
-        (_, _, Some(Source::File(_))) => name_of(source_path),
+        (_, _, Some(Source::File(_) | Source::Parts(_))) => name_of(source_path),
         (_, _, None) => None,
     };
     let name = name.unwrap_or_default();
@@ -295,6 +298,13 @@ fn target(args: &EncryptArgs, source: Option<&Source>, table: Option<&Table>) ->
             let name = table.map(signed_table::data_name).unwrap_or_default();
             args.source.with_file_name(format!("{name}.age"))
         }
+        (None, Some(Source::Parts(_))) => {
+            let name = table.map(signed_table::data_name).unwrap_or_default();
+            match args.source.file_name() {
+                Some(_) => args.source.with_file_name(format!("{name}.age")),
+                None => args.source.join(format!("../{name}.age")),
+            }
+        }
         (None, None) => PathBuf::from("-"),
         (None, Some(Source::Folder(folder))) => {
             // `.` and `..` have no file name, so use the canonical path for them.
@@ -343,6 +353,7 @@ fn encrypt(
 ) -> Result<(EncryptionSummary, Option<DataVersion>)> {
     let source_length = match &content.source {
         Some(Source::File(file)) => file.metadata().map_or(0, |metadata| metadata.len()),
+        Some(Source::Parts(folder)) => folder.size(),
         _ => 0,
     };
     // age adds 16 bytes to every 64 KiB.
@@ -351,10 +362,15 @@ fn encrypt(
         Encryptor::labelled(recipients, &label.to_bytes(), output).map_err(|why| to.error_mapper()(why.into()))?;
     let Content { source, from, table } = content;
     let encrypted = match (source, table) {
-        (Some(Source::File(file)), Some(table)) => {
-            EncryptionSummary::Table(table::write(table, Some(file), (from, to), &mut output, work)?)
+        (source, Some(table)) => {
+            let rows = match source {
+                Some(Source::File(file)) => tabular::Source::file(file),
+                Some(Source::Parts(folder)) => tabular::Source::folder(folder),
+                _ => io::stdin().lock().into(),
+            };
+            EncryptionSummary::Table(table::write(table, rows, (from, to), &mut output, work)?)
         }
-        (_, Some(table)) => EncryptionSummary::Table(table::write(table, None, (from, to), &mut output, work)?),
+        (Some(Source::Parts(_)), None) => bail!("reading {from} as a table requires --table"),
         (None, None) => EncryptionSummary::Bytes(
             Progress::new(None, work).copy((&mut io::stdin().lock(), from), (&mut output, to))?,
         ),

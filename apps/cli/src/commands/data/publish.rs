@@ -98,6 +98,11 @@ async fn publish(args: SignArgs, session: &Session, context: &Context) -> Result
         true => None,
         false => Some(granting.choose_services(&grant, session, context).await?),
     };
+    if let Some(warning) = table.version_warning()
+        && !workflows::analyses::supports_people_3(session, &contract).await?
+    {
+        context.note(format!("warning: {warning}"));
+    }
     if !is_wider {
         join_key::confirm(&table, &contract, session, context).await?;
     }

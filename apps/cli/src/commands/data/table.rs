@@ -11,18 +11,18 @@ use crypto::shell_path;
 use operations::data::copy::{IoLocation, Progress};
 use serde_json::{Value, json};
 use tabular::{
-    ContractKey, ConversionSummary, FileError, Guess, KeyHints, PUBLICATION_NOTICE, Source, Table, TableWarning,
-    convert, convert_leaving_out, guess_with_hints,
+    ContractKey, ConversionSummary, FileError, Guess, KeyHints, PUBLICATION_NOTICE, PartFolder, Source, Table,
+    TableWarning, convert, convert_leaving_out, guess_with_hints,
 };
 use toolkit::{
     error::{CliError, Result, usage},
     files,
     new_file::InterruptibleWork,
 };
-use workflows::tables::DEFAULT_BUDGET;
+use workflows::{analyses::supports_people_3, tables::DEFAULT_BUDGET};
 
 use super::join_key;
-use crate::context::Context;
+use crate::context::{Context, Session};
 
 /// Maximum number of candidates for the person column to list in an error.
 const MAX_CANDIDATES: usize = 10;
@@ -32,7 +32,8 @@ const MAX_RECORDED_BYTES: usize = 64 << 20;
 /// Arguments of `cgs table describe`.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct DescribeArgs {
-    /// CSV file (also tab-separated or gzipped), .xlsx workbook or Parquet file; use `-` to read from standard input
+    /// CSV file (also tab-separated or gzipped), .xlsx workbook, Parquet file, or folder of Parquet or CSV parts; use `-`
+    /// to read from standard input
     file: PathBuf,
     /// Owner and name of the table. OWNER is your member name [default: your profile name as OWNER and the file name as
     /// NAME]
@@ -91,6 +92,12 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     for (column, file) in &args.choices {
         use_code_list(&mut found, column, file)?;
     }
+    if let Some(contract) = &args.contract {
+        let is_supported = async |session: &Session| Ok(supports_people_3(session, contract).await?);
+        if !context.online(is_supported).await? {
+            found.restrict_to_people_2();
+        }
+    }
     let table = found.table(&data, &args.budget);
     let table = table.ok_or_else(|| unknown_person_error(&found, &from))?;
     if !args.choices.is_empty() || args.region.is_some() {
@@ -104,6 +111,9 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
             warn(&found.warnings(), context);
             context.note(format!("warning: there is no import report: {why}"));
         }
+    }
+    if let Some(notice) = table.version_notice() {
+        context.note(format!("note: {notice}"));
     }
     if let Some(conflict) = declared.and_then(|declared| declared.check(&table.person.key())) {
         context.note(format!("warning: {conflict}"));
@@ -129,6 +139,7 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
 /// The means of reading a table's source a second time.
 enum Recorded {
     File(PathBuf),
+    Folder(PartFolder),
     /// The bytes that came from a pipe, or `None` if there were too many.
     Pipe(Option<Vec<u8>>),
 }
@@ -147,23 +158,24 @@ fn infer_description(
         region: region.as_deref(),
         contract,
     };
-    let read = |source: Source<'_>, total| {
+    let read = |source: Source<'_>| {
         let source = source
             .with_sheet(args.sheet.clone())
             .with_encoding(args.encoding.clone());
-        let found = with_progress(source, total, work, |source| guess_with_hints(source, u64::MAX, hints));
+        let found = with_progress(source, work, |source| guess_with_hints(source, u64::MAX, hints));
         found.map_err(|why| to_cli_error(why, from, from))
     };
     let source: Box<dyn Read> = match from {
         IoLocation::Stream(_) => Box::new(io::stdin().lock()),
+        IoLocation::File(path) if path.is_dir() => {
+            let folder = open_folder(path, from)?;
+            return Ok((read(Source::folder(folder.clone()))?, Recorded::Folder(folder)));
+        }
         IoLocation::File(path) => {
             let file = File::open(path).map_err(from.error_mapper())?;
             let metadata = file.metadata().map_err(from.error_mapper())?;
             if metadata.is_file() {
-                return Ok((
-                    read(Source::file(file), Some(metadata.len()))?,
-                    Recorded::File(path.clone()),
-                ));
+                return Ok((read(Source::file(file))?, Recorded::File(path.clone())));
             }
             Box::new(file)
         }
@@ -172,7 +184,7 @@ fn infer_description(
         source,
         bytes: Some(Vec::new()),
     };
-    Ok((read(Source::from(&mut pipe), None)?, Recorded::Pipe(pipe.bytes)))
+    Ok((read(Source::from(&mut pipe))?, Recorded::Pipe(pipe.bytes)))
 }
 
 /// Converts the source without writing it anywhere. Returns the import report, or the reason why there is none.
@@ -185,14 +197,10 @@ fn dry_run(
     if let Err(why) = table.check() {
         return Ok(Err(why.to_string()));
     }
+    let read = |source| with_progress(source, work, |source| convert_leaving_out(table, source, io::sink()));
     let converted = match recorded {
-        Recorded::File(path) => {
-            let file = File::open(path).map_err(from.error_mapper())?;
-            let total = file.metadata().map_err(from.error_mapper())?.len();
-            with_progress(Source::file(file), Some(total), work, |source| {
-                convert_leaving_out(table, source, io::sink())
-            })
-        }
+        Recorded::File(path) => read(Source::file(File::open(path).map_err(from.error_mapper())?)),
+        Recorded::Folder(folder) => read(Source::folder(folder)),
         Recorded::Pipe(Some(bytes)) => convert_leaving_out(table, bytes.as_slice(), io::sink()),
         Recorded::Pipe(None) => {
             return Ok(Err(format!(
@@ -268,6 +276,10 @@ fn warn(warnings: &[TableWarning], context: &Context) {
     }
 }
 
+pub(super) fn open_folder(path: &Path, from: &IoLocation) -> Result<PartFolder> {
+    PartFolder::open(path).map_err(|why| to_cli_error(why, from, from))
+}
+
 pub(super) fn read(file: &Path) -> Result<Table> {
     let document: Value = files::json(file)?;
     Table::from_document(&document).map_err(|why| usage!("{}: {why}", file.display()))
@@ -280,19 +292,16 @@ pub(super) struct Conversion<'a> {
     pub(super) leaves_out: bool,
 }
 
-/// Converts a file, or standard input, to the text format that clean rooms read.
+/// Converts a table to the text format that clean rooms read.
 pub(super) fn write(
     conversion: Conversion<'_>,
-    source: Option<File>,
+    source: Source<'_>,
     places: (&IoLocation, &IoLocation),
     output: impl Write,
     work: &InterruptibleWork,
 ) -> Result<ConversionSummary> {
     let (from, to) = places;
-    let metadata = source.as_ref().map(File::metadata).transpose();
-    let total = metadata.map_err(from.error_mapper())?.map(|metadata| metadata.len());
-    let source = source.map_or_else(|| Source::from(io::stdin().lock()), Source::file);
-    let converted = with_progress(source, total, work, |source| {
+    let converted = with_progress(source, work, |source| {
         if conversion.leaves_out {
             convert_leaving_out(conversion.table, source, output)
         } else {
@@ -356,13 +365,8 @@ impl<R: Read> Read for RecordingReader<R> {
 }
 
 /// Passes `read` a source that reports its progress, and that fails once the command is interrupted.
-fn with_progress<T>(
-    source: Source<'_>,
-    total: Option<u64>,
-    work: &InterruptibleWork,
-    read: impl FnOnce(Source<'_>) -> T,
-) -> T {
-    let mut progress = Progress::new(total, work);
+fn with_progress<T>(source: Source<'_>, work: &InterruptibleWork, read: impl FnOnce(Source<'_>) -> T) -> T {
+    let mut progress = Progress::new(source.size(), work);
     let result = read(source.on_progress(|bytes| {
         let added = progress.add(bytes);
         added.map_err(|_| io::Error::other("the command was interrupted"))
