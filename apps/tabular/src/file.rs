@@ -233,8 +233,8 @@ impl<'a> TableFile<'a> {
 pub(crate) struct Row<'a> {
     record: &'a Record,
     slots: &'a [Slot],
-    /// The number of fields in the header row of a text file. Other formats fix each cell's column, so their rows cannot
-    /// be too short or too long.
+    /// The number of fields in the header row of a text file. Other formats fix each cell's column, so their rows
+    /// cannot be too short or too long.
     width: Option<usize>,
 }
 
