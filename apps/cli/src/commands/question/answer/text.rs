@@ -171,7 +171,8 @@ mod tests {
             r#"{"language": "people_3",
             "by": [{"heading": "a.site", "kind": "choices", "labels": ["north", "south"]},
                    {"heading": "a.kind", "kind": "choices", "labels": ["old", "new"]}],
-            "measures": [{"kind": "people", "heading": "People", "decimals": 0, "values": [90, 80, 70, null], "within": 9},
+            "measures": [{"kind": "people", "heading": "People", "decimals": 0, "values": [90, 80, 70, null],
+                          "within": 9},
                          {"kind": "sum", "heading": "Sum of a.load", "label": "Load", "unit": "mW", "rank": 0,
                           "decimals": 0, "values": [9123, 8123, 7123, null], "within": 550}]}"#,
         );
