@@ -44,6 +44,12 @@ ada table describe both.csv.gz --contract trial | grep '"kind": "email"'
 ada table describe both.csv.gz --person patient_id >both.json
 ada table publish trial both.json --key ada.key 2>&1 | grep "cannot be joined with .* the contract's first table"
 
+# The same rows as a partitioned export, which is encrypted next to its folder.
+mkdir -p export/site=north && cp both.csv.gz export/site=north/part-0.csv.gz && touch export/_SUCCESS
+cgs table describe export --person email --data ada/export >export.json
+cgs data encrypt export/ --table export.json --key ada.key
+test "$(cgs data decrypt export.age --key ada.key --to - | grep -c north)" = 30
+
 birch analysis check trial costs.sql 2>&1 | grep 'SQL requires tables whose privacy budget is measured in rho'
 
 cat >cost.json <<'JSON'
