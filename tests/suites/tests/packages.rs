@@ -113,6 +113,11 @@ fn sql_translator_passes_its_tests() -> Result<()> {
     test("test_sql.py")
 }
 
+#[test]
+fn answers_become_data_frames() -> Result<()> {
+    test("test_frames.py")
+}
+
 /// Uses `cgs job` and `cgs result` with `cgs dev --jobs`.
 #[test]
 #[ignore = "needs bubblewrap, a working job sandbox"]
