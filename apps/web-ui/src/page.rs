@@ -201,6 +201,7 @@ pub(crate) mod tests {
                 "{% if problem",
                 "{% if refused",
                 "{% if error",
+                "{% if !self.is_ready()",
                 "{{ refusal.headline",
                 "Not proposed",
             ];

@@ -108,7 +108,7 @@ impl<'a> AnalysisView<'a> {
             .choices()
             .into_iter()
             .map(|(name, range)| (name, range.describe()));
-        let has_preview = crate::may(crate::FormPermission::Look) && facts.accuracy.refusal.is_none();
+        let has_preview = facts.accuracy.refusal.is_none();
         let preview = PreviewForm {
             analysis,
             trial: dry_run_url(contract),

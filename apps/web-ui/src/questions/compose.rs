@@ -398,7 +398,7 @@ mod tests {
         let why = typed("people in patients\ncount claims, up to 5").unwrap_err();
         assert!(why.contains("in rho for claims, but in epsilon for patients"), "{why}");
         let why = typed("people in patient").unwrap_err();
-        assert!(why.contains("tables, which are patients and claims"), "{why}");
+        assert!(why.contains("tables, which are claims and patients"), "{why}");
     }
 
     #[test]

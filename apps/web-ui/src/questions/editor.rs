@@ -199,6 +199,14 @@ impl<'a> EditorPage<'a> {
         }
     }
 
+    /// Returns the events on which the browser checks the query again.
+    fn triggers(&self) -> &'static str {
+        match self.state {
+            State::Installing(_) => "change, submit, load delay:2s",
+            _ => "change, submit",
+        }
+    }
+
     fn is_ready(&self) -> bool {
         matches!(self.state, State::Ready(_))
     }

@@ -50,6 +50,13 @@ impl<'a> SqlFields<'a> {
 
     /// Returns the fields for a query, given its translation without bounds.
     pub(super) fn new(translation: &Translation, choices: &'a Choices) -> Self {
+        // Sums and means have a range, and counts need no unit.
+        let has_range = |column: &&String| {
+            translation
+                .bounds
+                .iter()
+                .any(|bound| bound.name == **column && bound.kind == BoundKind::Range)
+        };
         let unit = |column: &String| (column.clone(), choices.value(&format!("{UNIT}{column}")));
         Self {
             bounds: translation
@@ -57,7 +64,7 @@ impl<'a> SqlFields<'a> {
                 .iter()
                 .map(|bound| BoundFields::new(bound, choices))
                 .collect(),
-            units: translation.columns.iter().map(unit).collect(),
+            units: translation.columns.iter().filter(has_range).map(unit).collect(),
             hidden: Vec::new(),
         }
     }

@@ -10,7 +10,7 @@ use crate::questions::{
     parameters::{Choices, SelectOption, select},
 };
 
-/// Limits the size of the page. The service accepts fewer parameters.
+/// Limits the size of the page. An analysis cannot use parameters more often than this.
 const MAX_FIELDS: usize = 256;
 
 #[derive(Template)]
