@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import zipfile
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -22,6 +23,7 @@ CONTRACT = "/ui/contracts/study"
 ANSWER_SECONDS = 60
 PATIENTS = 600
 TITLE = "Shared patients <by> ward"
+SQL = "SELECT ward, COUNT(DISTINCT person) AS people\nFROM claims JOIN patients USING (person)\nGROUP BY ward"
 QUERY = "Count people in claims and patients, by patients.ward"
 FACTS = (
     "Groups the people by patients.ward.",
@@ -176,24 +178,43 @@ def expect_facts(page: Page, *facts: str) -> None:
         expect(page.get_by_role("definition").filter(has_text=words)).to_be_visible()
 
 
+def check_query(page: Page, text: str) -> None:
+    query = page.get_by_role("textbox", name="Query")
+    query.fill(text)
+    query.press("Control+Enter")
+
+
 def propose_analysis(birch: Page) -> None:
-    """Starts from the first template, adjusts it with the form, and signs it under a title of its own."""
+    """Starts from the first template, rewrites its SQL, and signs the translation under a title of its own."""
     birch.goto(CONTRACT)
     birch.get_by_role("link", name="Propose an analysis").click()
     expect(birch.locator(".cards a").first).to_have_text("Overlap")
     expect(birch.locator(".cards li").last).to_contain_text("It needs two tables that can be joined and whose rows")
     keep_picture(birch, "templates")
     birch.get_by_role("link", name="Overlap").click()
-    expect_facts(birch, "Groups the people by whether they are in claims.")
-    birch.get_by_label("claims", exact=True).check()
-    expect_facts(birch, "Counts the people who are in claims and in patients.")
-    birch.get_by_label("Title").fill(TITLE)
-    birch.get_by_label("Group by", exact=True).select_option("patients.ward")
+    heading = birch.get_by_role("heading", level=1)
+    sign = birch.get_by_role("button", name="Sign: propose this analysis")
+    expect(heading).to_have_text("Overlap of patients with claims")
+    expect(birch.get_by_role("region", name="Tables")).to_contain_text(WARDS[1])
+    expect(sign).to_be_enabled()
+    query = birch.get_by_role("textbox", name="Query")
+    query.fill(SQL.replace("patients", "patiens"))
+    expect(sign).to_be_disabled()
+    birch.get_by_role("button", name="Check query").click()
+    expect(birch.get_by_role("alert")).to_contain_text("Line 2, column 18")
+    # The marked word selects itself in the query, so that typing replaces it.
+    birch.get_by_role("link", name="patiens").click()
+    birch.keyboard.insert_text("patients")
+    query.press("Control+Enter")
     expect_facts(birch, *FACTS)
+    expect(heading).to_have_text("Analysis of claims and patients")
     expect(birch.get_by_role("heading", name="Sample answer from synthetic data")).to_be_visible()
-    look(birch, "builder")
-    birch.get_by_role("button", name="Sign: propose this analysis").click()
+    look(birch, "editor")
+    translation = birch.locator(".listing").inner_text()
+    birch.get_by_label("Title").fill(TITLE)
+    sign.click()
     expect(birch.get_by_text("This analysis is waiting for approval from ada.")).to_be_visible()
+    assert birch.locator(".listing").inner_text() == translation
 
 
 def test_two_parties_get_a_reviewed_answer(study: Study) -> None:
@@ -270,20 +291,41 @@ def test_author_enters_the_bound_of_a_total_and_corrects_a_refused_line(study: S
     # The margin that approvers see is the margin of the answer.
     margin = page.get_by_role("definition").locator("p", has_text=re.compile("^People: ")).locator("b").inner_text()
     expect(page.locator("#tried")).to_contain_text(re.compile(rf"± ?{margin[1:]}\b"))
-    keep_picture(page, "sum")
+    look(page, "builder")
 
     page.get_by_role("link", name="Edit the query as text").click()
-    text = page.get_by_label("Query")
-    text.fill(f"{text.input_value()}\ncount claims")
-    text.blur()
-    expect(page.locator(".listing mark")).to_have_text("count claims")
+    page.wait_for_url(re.compile("text="))
+    page.get_by_label("Title").fill("Costs")
+    check_query(page, "people in claims\n\ncount claims")
+    expect(page.locator("#verdict mark")).to_have_text("count claims")
     expect(page.get_by_role("alert")).to_contain_text("Line 3: The line must limit how many rows")
     expect(sign).to_be_hidden()
     keep_picture(page, "refused")
-    text.fill(f"{text.input_value()} up to 5")
-    text.blur()
-    expect_facts(page, "Counts the rows of claims, at most 5 per person and group.")
-    expect(sign).to_be_visible()
+    check_sql_fields(page)
+    expect(page.get_by_label("Title")).to_have_value("Costs")
+
+
+def check_sql_fields(page: Page) -> None:
+    """Parameters, bounds and units are fields, whose values appear in the translation."""
+    check_query(page, "SELECT SUM(amount) AS cost FROM claims WHERE amount >= $smallest")
+    expect(page.get_by_role("alert")).to_contain_text("for the parameter $smallest")
+    page.get_by_label("Lowest value of smallest").focus()
+    page.keyboard.type("10")
+    page.keyboard.press("Tab")
+    page.keyboard.type("50\n")
+    expect(page.get_by_text("Enter the missing bounds")).to_be_visible()
+    expect(page.get_by_role("button", name="Sign:")).to_be_hidden()
+    page.get_by_label("cost in").fill("EUR")
+    page.get_by_role("spinbutton", name="from", exact=True).focus()
+    page.keyboard.type("0")
+    page.keyboard.press("Tab")
+    page.keyboard.type("2000\n")
+    expect(page.locator(".listing")).to_contain_text('0 to 2000 as "Cost" in "EUR"')
+    expect_facts(page, "smallest: 10 to 50", "Cost: ±")
+    with page.expect_popup() as reference:
+        page.get_by_role("link", name="SQL reference").click()
+    expect(reference.value.get_by_role("heading", name="Bounds")).to_be_visible()
+    reference.value.close()
 
 
 def without_scripts(browser: Browser, page: Page) -> Page:
@@ -301,7 +343,7 @@ def test_preview_page_leads_back_and_signs(browser: Browser, study: Study) -> No
     page = without_scripts(browser, study.birch)
     page.goto(f"{CONTRACT}/new-analysis")
     page.get_by_role("link", name="Readmission").click()
-    expect_facts(page, "is 1 to 30 days after any claims.day. The same day does not count.")
+    expect(page.locator(".listing")).to_contain_text("1 to 30 days")
     builder = page.url
     page.get_by_role("button", name="Preview with synthetic data").click()
     expect(page.get_by_role("heading", name="Sample answer from synthetic data")).to_be_visible()
@@ -371,6 +413,29 @@ def test_a_table_changes_with_its_files(browser: Browser, study: Study) -> None:
     expect(study.ada.get_by_role("region", name="Tables")).to_contain_text("withdrawn by birch")
 
 
+def test_folder_of_parts_is_described_with_its_times(study: Study) -> None:
+    """The upload keeps the paths, which contain a column."""
+    page = study.ada
+    export = study.directory / "clicks"
+    for hour, region in (("09", "north"), ("18", "south")):
+        (export / f"region={region}").mkdir(parents=True)
+        rows = [f"p{number}@example.com,2025-03-01 {hour}:00" for number in range(60)]
+        (export / f"region={region}/part-0.csv").write_text("\n".join(["email,seen", *rows, ""]))
+    (export / "_SUCCESS").touch()
+    page.goto(CONTRACT)
+    page.get_by_text("Add another table").click()
+    page.get_by_text("The table is exported in several parts").click()
+    page.get_by_label("Directory with the Parquet or CSV parts").set_input_files(export)
+    page.get_by_role("button", name="Upload", exact=True).click()
+    sheet = page.locator("#sheet")
+    expect(sheet).to_contain_text("“north”, “south” or “other”")
+    expect(sheet).to_contain_text("with the time of day")
+    page.get_by_role("checkbox", name="Keep the time of day").uncheck()
+    expect(sheet).not_to_contain_text("with the time of day")
+    page.get_by_label("Person column").select_option(label="region")
+    expect(page.get_by_role("group", name="region")).to_contain_text("identifies the person")
+
+
 def open_analysis(page: Page) -> None:
     """Opens the page for asking a question."""
     page.goto(CONTRACT)
@@ -422,6 +487,10 @@ def check_spreadsheet(page: Page) -> None:
     assert len(lines) == 4 + len(WARDS)
     assert all(f"{TITLE}. {QUERY}" in line for line in lines[1:]), lines
     assert any(line.startswith('"\'=1+1",') for line in lines), lines
+    with page.expect_download() as download:
+        page.get_by_role("link", name="Excel").click()
+    with zipfile.ZipFile(download.value.path()) as workbook:
+        assert "<t>=1+1</t>" in workbook.read("xl/sharedStrings.xml").decode()
 
 
 def keep_picture(page: Page, name: str) -> None:

@@ -204,6 +204,8 @@ def check_analysis_needs_two_people(people: People) -> None:
     """Eve can only draft an analysis of the table. The second lawyer reads its title and what it counts."""
     eve = people.eve
     eve.goto("/ui/contracts/wards/new-analysis?table=patients&by1=patients.ward")
+    eve.get_by_role("link", name="Edit the query as text").click(timeout=30_000)
+    eve.get_by_text("SQL requires tables whose privacy budget is measured in rho").wait_for(timeout=30_000)
     expect(eve.get_by_role("button", name="Sign:")).to_be_hidden()
     eve.get_by_role("button", name="Save as a draft").click(timeout=30_000)
     eve.wait_for_url(re.compile("/ui/user-documents/"), timeout=30_000)
