@@ -6,14 +6,19 @@ Times, keys and transactions differ in each run. They are replaced, so that a pi
 from __future__ import annotations
 
 import base64
+import os
+import re
 import sys
+import time
 from pathlib import Path
 
 from playwright.sync_api import Browser, Page
 
-from harness import Consortium, chromium, demonstration
+from harness import Consortium, chromium, demonstration, running, scratch, target
+from ports import free_port
 
 MAX_BYTES = 150_000
+START_SECONDS = 180
 # Replaces texts that differ between two runs with others of the same form.
 STEADY = r"""() => {
     for (const time of document.querySelectorAll('time'))
@@ -89,7 +94,7 @@ def prepare(consortium: Consortium) -> None:
 
 
 def take(album: Album, browser: Browser, consortium: Consortium) -> None:
-    """Takes all pictures."""
+    """Takes the pictures of contracts."""
     context = browser.new_context(viewport={"width": 1100, "height": 800}, device_scale_factor=1.5)
     page = context.new_page()
     page.goto(consortium.page("ada-hospital"))
@@ -101,7 +106,29 @@ def take(album: Album, browser: Browser, consortium: Consortium) -> None:
     album.add("verdict", page, 640)
 
 
+def take_editor(album: Album, browser: Browser) -> None:
+    """Takes a picture of the query editor, with the tables of `cgs dev --answers`."""
+    directory = scratch("pictures-editor")
+    log = directory / "dev.log"
+    # The environment of the packages has the query engine's libraries.
+    os.environ["PATH"] = f"{target() / 'packages/venv/bin'}:{os.environ['PATH']}"
+    with running(log, "dev", "--answers", "--dir", directory / "dev", "--port", str(free_port())):
+        deadline = time.monotonic() + START_SECONDS
+        while not (link := re.search(r"Next: .*\s+(http://\S+)\n", log.read_text())):
+            assert time.monotonic() < deadline, log.read_text()
+            time.sleep(0.1)
+        page = browser.new_page(viewport={"width": 1440, "height": 900})
+        page.goto(link[1])
+        page.goto(page.url.partition("/analyses/")[0] + "/new-analysis")
+        page.get_by_role("link", name="Overlap").click()
+        page.locator("#tried").wait_for(timeout=START_SECONDS * 1000)
+        page.locator(".guidance").evaluate("banner => banner.remove()")
+        album.add("editor", page, 1040)
+
+
 if __name__ == "__main__":
     with demonstration("pictures") as consortium, chromium() as browser:
         prepare(consortium)
-        take(Album(Path(sys.argv[1]), browser), browser, consortium)
+        album = Album(Path(sys.argv[1]), browser)
+        take(album, browser, consortium)
+        take_editor(album, browser)
