@@ -80,9 +80,10 @@ fn compilers(report: &mut Report) -> Result<()> {
     report.check("rustdoc", RERUN_COMMAND, &mut doc)
 }
 
-/// Runs format, lint and type checks on the Python test scripts and the hardware check.
+/// Runs format, lint and type checks on the Python scripts outside the packages.
 fn check_scripts(report: &mut Report, python: &Path) -> Result<()> {
     for folder in [
+        "apps/toolkit/src/python",
         "tests/alarms",
         "tests/browser",
         "tests/clouds",
