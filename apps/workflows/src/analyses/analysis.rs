@@ -7,10 +7,7 @@ use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
 
 use super::parameters::ValueRange;
-use crate::{
-    answers::{AnalysisText, Language},
-    jobs::join,
-};
+use crate::answers::{AnalysisText, Language};
 
 /// Maximum length of a title that the service accepts.
 pub const MAX_TITLE_CHARS: usize = 100;
@@ -96,7 +93,12 @@ impl Analysis {
             }
             parts.push(part);
         }
-        if parts.is_empty() { String::new() } else { join(parts) }
+        let last = parts.pop().unwrap_or_default();
+        if parts.is_empty() {
+            last
+        } else {
+            format!("{} and {last}", parts.join(", "))
+        }
     }
 
     /// Returns the analysis text together with its parameters.
