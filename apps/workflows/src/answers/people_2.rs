@@ -244,8 +244,9 @@ impl Content {
             return None;
         }
         let of_kind = |kind: &str| self.measures.iter().position(|measure| measure.kind == kind);
-        let of_totals = |measure: &Measure| measure.series.heading.starts_with("Sum of total ");
-        let total = self.measures.iter().position(of_totals);
+        // Everybody has a total, so only other sums come with their own count of values.
+        let has_counts = of_kind("withValue").or_else(|| of_kind("rows")).is_some();
+        let total = of_kind("sum").filter(|_| !has_counts);
         total.or_else(|| ["mean", "sum", "rows"].into_iter().find_map(of_kind))
     }
 }
