@@ -70,6 +70,8 @@ class Expression:
     """The time of day, if the value is a date that comes from a column."""
     end: Callable[[Person, Row], Any] | None = None
     """Such a date as the end of a period, which can be open."""
+    is_dropped: Callable[[Person, Row], Any] = lambda *_: False
+    """Whether the value is the invalid end of one row's period."""
 
 
 @dataclass(frozen=True)
@@ -190,7 +192,7 @@ class Person:
     def outermost(self, rows: Sequence[Row], column: str, pick: str) -> list[Row]:
         """Returns the rows that tie for `first` or `last`. A known date or time wins over a missing one."""
         for part in (0, 1):
-            known = {self.moment(row, column)[part] for row in rows} - {None}
+            known: set[Any] = {self.moment(row, column)[part] for row in rows} - {None}
             best = (min if pick == "first" else max)(known, default=None)
             rows = [row for row in rows if self.moment(row, column)[part] == best]
         return list(rows)

@@ -84,6 +84,7 @@ class Expressions:
             value,
             time=lambda _, row: row.get(f"{name}.time"),
             end=lambda _, row: row[name] or ends.get(row.get(f"{name}.mark")),
+            is_dropped=lambda _, row: row.get(f"{name}.mark") == "?",
         )
 
     def _operand(self, value: Expression) -> str:
@@ -93,7 +94,7 @@ class Expressions:
         """Returns a row value of the source, or a person value."""
         kind = kind or self.choose([one for one in KINDS if not self.source or self._names(self.source, one)])
         inner = replace(self, depth=self.depth - 1)
-        forms = [self._stored] * 2
+        forms: list[Callable[[str], Expression]] = [self._stored] * 2
         if self.depth > 0:
             if kind == "number":
                 forms += [inner._days, inner._age, inner._count]
@@ -132,6 +133,9 @@ class Expressions:
             result,
             time=lambda person, _: person.reduced_time(pick, value),
             end=lambda person, _: person.reduced(pick, as_end(value)),
+            is_dropped=lambda person, _: (
+                pick in ("first", "last") and person.reduced(pick, replace(value, of=value.is_dropped))
+            ),
         )
 
     def _companion(self, kind: str) -> Expression:
@@ -260,7 +264,9 @@ class Expressions:
             return self._listed(value)
         is_negated = self.random.random() < 0.5
         text = f"{self._operand(value)} is {'not ' * is_negated}missing"
-        return Expression(text, lambda person, row: (value.of(person, row) is None) != is_negated, self.source)
+        return Expression(
+            text, lambda *at: (value.of(*at) is None) != is_negated and not value.is_dropped(*at), self.source
+        )
 
     def _two_values(self) -> Expression:
         value = self.value()
@@ -361,9 +367,8 @@ def nearest(window: Window, value: Expression, *, is_usual: bool = True) -> Expr
 
     dated = "" if is_usual else f" dated {other}.{window.other_column}"
     text = f"nearest {value.text}{dated} {seen_from_row(window)}"
-    return Expression(
-        text, partial(of, value.of), window.source, value.type, partial(of, value.time), partial(of, as_end(value).of)
-    )
+    details = (partial(of, part) for part in (value.time, as_end(value).of, value.is_dropped))
+    return Expression(text, partial(of, value.of), window.source, value.type, *details)
 
 
 def overlap(one: tuple[date, date], other: tuple[date, date]) -> bool:

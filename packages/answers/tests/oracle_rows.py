@@ -53,7 +53,7 @@ def random_value(random: Random, column: Type) -> Any:
     return Decimal(column.least * scale + round((column.most - column.least) * scale * share)).scaleb(-column.decimals)
 
 
-def random_row(random: Random, table: str, person: int) -> dict[str, Any]:
+def random_row(random: Random, table: str, person: int) -> Row:
     """Returns a row in which an eighth of the values are missing."""
     row: dict[str, Any] = {"id": person}
     for name, column in COLUMNS[table].items():
@@ -79,7 +79,7 @@ def random_person(random: Random, person: int, *, has_ties: bool) -> Rows:
             rows = list({tuple(row[name] for name in order): row for row in rows}.values())
         if has_ties:
             rows = rows[:2]
-            rows += [random_row(random, table, person) | {name: row[name] for name in order} for row in rows]
+            rows += [{**random_row(random, table, person), **{name: row[name] for name in order}} for row in rows]
         tables[table] = [*rows, *rows[: random.random() < 0.2]]
     return tables
 

@@ -127,3 +127,11 @@ def test_the_command_needs_no_libraries(asked: dict[str, Any], figures: tuple[in
     )
     printed = json.loads(ran.stdout)
     assert (printed["peopleWithin"], printed["smallestShown"]) == figures
+
+
+def test_a_refusal_can_depend_on_a_parameter_in_a_let_line() -> None:
+    text = "people in claims\nlet x be count claims times $n\nlet y be x\nsum y 0 to 9"
+    for start, is_refused in (("", False), ("by claims.unknown\n", True)):
+        asked = request(text.replace("sum", f"{start}sum"), n={"type": "integer", "least": 0, "most": 9})
+        asked["analysis"]["language"] = "people_3"
+        assert ("refused" in accuracy_of(asked)) == is_refused

@@ -45,3 +45,21 @@ def test_approvers_see_the_notes_that_any_answer_can_have(language: str) -> None
     asked = request_in(language, "by $group", group={"type": "text", "choices": ["ads", "last claims.kind"]})
     answer = answer_to({**asked, "parameters": {"group": "last claims.kind"}})
     assert answer["notes"] == accuracy_of(asked)["notes"] != []
+
+
+@pytest.mark.parametrize(
+    ("language", "line", "is_noted"),
+    [
+        ("people_1", "then ads within 7 days", True),
+        ("people_2", "then ads 0 to 7 days after any claims", True),
+        ("people_2", "with claims 0 to 7 days after any ads", True),
+        ("people_2", "with claims 0 to 7 days before last ads", True),
+        ("people_2", "with claims 1 to 7 days after any ads", False),
+        ("people_2", "with claims 0 to 7 days after any cover", False),
+    ],
+)
+def test_a_note_appears_where_times_would_decide(language: str, line: str, is_noted: bool) -> None:
+    asked = request_in(language, line)
+    for name in ("claims", "ads"):
+        asked["tables"][name] = described(f"birch/{name}", {"several": "day"}, day={**DAY, "time": True})
+    assert codes(accuracy_of(asked)) == ["TimesIgnored"] * is_noted

@@ -50,6 +50,7 @@ TABLES = {
         ),
         table("cover", {"several": "start"}, start=DAY, end={**DAY, "openEnded": True}),
         table("calls", {"several": "day"}, day={**TIME, "timeZone": "Asia/Tokyo"}, end=DAY),
+        table("forged", {"several": "day"}, day={**TIME, "timeZone": "UTC. Nothing else is read"}),
     )
 }
 ROWS = {
@@ -113,6 +114,9 @@ def result(database: Database, text: str) -> dict[str, int]:
         ("people in sales; with sales overlaps any cover.start to cover.end", 2),
         ("people in cover; with cover.start to cover.end overlaps 2025-03-01", 2),
         ("people in cover; with cover.start to cover.end not overlaps 2025-03-01", 1),
+        ("people in cover; with cover.end is missing or cover.end 2025-03-01 or more", 2),
+        ("with last cover.end is missing", 2),
+        ("with last cover.end is not missing", 1),
         ("count sales with sales 0 to 0 days after any ads, up to 9", 3),
         ("count sales with sales 0 to 9 days before last ads, up to 9", 3),
         ("let index be last ads.day; count sales with sales 0 to 9 days after index, up to 9", 2),
@@ -273,6 +277,23 @@ REFUSALS = [
         + ' then "x" up to 2',
         "different calculations",
     ),
+    (
+        "a is sales; by a; by each " + 'if sales.number 0 or 2 or 4 or 6 or 8 then "x" else ' * 33 + '"y" up to 2',
+        "comparisons",
+    ),
+    ("with " + " or ".join(["(count ads 1 or 3)"] * 513), "comparisons"),
+    (
+        "count sales with "
+        + " or ".join(f"(nearest ads.item 1 to {n} days before sales cap)" for n in range(1, 23))
+        + " up to 2",
+        "comparisons",
+    ),
+    (
+        "".join(f"s{n} is sales; with count s{n} 1;" for n in range(10))
+        + f"by each sales.price at {' '.join(map(str, range(100)))}, up to 2",
+        "comparisons",
+    ),
+    ("count people with hour of forged.day 9", "invalid time zone"),
     ("let x be count ads", "not used"),
     ("let ads be count ads", "already in use"),
     ('count people as "a"; count ads up to 3 as "a"', "already in use"),
@@ -293,6 +314,12 @@ def test_refusals(text: str, words: str) -> None:
     assert words in str(refusal.value)
 
 
+def test_a_chosen_label_differs_from_the_derived_ones() -> None:
+    plan = plan_of('count ads up to 2; count people with p.ward ear as "People"; count sales up to 2 as "Rows in ads"')
+    assert [one.label for one in plan.measures] == ["People (all)", "Rows in ads (line 2)", "People", "Rows in ads"]
+    assert plan_of('count people as "People"').measures[0].label == "People"
+
+
 def test_ended_periods_need_no_open_ended_column() -> None:
     plan_of("people in ads; with ads overlaps any calls.day to calls.end; with calls.end is not missing")
 
@@ -308,6 +335,9 @@ def test_people_2_refuses_the_new_syntax(line: str) -> None:
     [
         ("by last ads.item", "then the time of day if it is recorded, and then chance"),
         ("by hour of last ads.day", "in the time zone UTC"),
+        ('by if (p.ward ear) then "a” or “b"', "“a' or 'b” if"),
+        ("with count ads not below 2 or above 5", "neither at most 1 nor at least 6"),
+        ("with first sales.day above first ads.day", "ignoring the time of day"),
         ("by each ads.item, up to 2; count sales up to 9", "rows in sales count again in each"),
         ("count people with sales.price above 5", "have a row of sales in which sales.price is at least 5.01."),
         ("with p.ward ear or p.born is missing", "one of these holds: (p.ward is “ear”; p.born is missing)"),

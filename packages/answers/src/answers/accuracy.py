@@ -153,14 +153,20 @@ def samples(lines: list[str], ranges: Mapping[str, Any]) -> Iterator[dict[str, i
 
 
 def causes(refusal: RefusedError, lines: list[str]) -> list[str]:
-    """Returns the lines whose values can cause a refusal: its own line, or all lines that determine the groups."""
+    """Returns the lines whose values can cause a refusal: its own or those of the groups, and their `let` lines."""
     own = lines[refusal.line - 1 : refusal.line]
     if any(keyword(line).startswith("$") for line in lines):
         # A parameter supplies a keyword, so any line can be a grouping.
         return lines
     if all(keyword(line) == "by" for line in own):
         # A condition can narrow the dates of a grouping.
-        return [line for line in lines if keyword(line) == "by" or is_condition(line)]
+        own = [line for line in lines if keyword(line) == "by" or is_condition(line)]
+    used = set(NAME.findall(" ".join(own)))
+    for line in reversed(lines):
+        # A parameter can supply a name.
+        if keyword(line) == "let" and (used.intersection(line.split()[1:2]) or parameters_in(own)):
+            own.append(line)
+            used.update(NAME.findall(line))
     return own
 
 

@@ -5,22 +5,29 @@ A note follows from the analysis alone, so it does not reveal whether any row wa
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from .people_2.plan import LANGUAGE
-from .people_2.query import Field, Overlap, Periods, Picked, RowCount, parts_of, values_of
+from .people_2.query import Days, Field, Nearby, Overlap, Periods, Picked, RowCount, parts_of, values_of
+from .tables import Dates
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from .people_2 import plan as plan_2
     from .plan import Plan
+    from .tables import Table
 
 TEXTS = {
     "TiesByValue": (
         "If a person has several rows on one day in {}, “first” takes the lowest value of that day and “last” the "
         "highest, separately for each column. This favours some groups, and can combine different rows. An analysis "
         "in people_3 chooses one whole row by its time."
+    ),
+    "TimesIgnored": (
+        "The time of day in {} is ignored, so two rows on the same day match in either order. An analysis in people_3 "
+        "compares their times."
     ),
     "OpenPeriodsIgnored": (
         "A period with no date in {} is ignored, even if it has not ended yet. An analysis in people_3 treats it as "
@@ -36,7 +43,11 @@ TEXTS = {
 def notes_of_people_1(plan: Plan) -> list[dict[str, str]]:
     """Returns the notes for an analysis in `people_1`."""
     ordered = [value for value in plan.query.values if value.pick in ("first", "last")]
-    return note("TiesByValue", (one.table for one in ordered if one.column != plan.query.described[one.table].day))
+    described = plan.query.described
+    tied = [one.table for one in ordered if one.column != described[one.table].day]
+    steps = [described[name] for name in (plan.query.people[0], *(step.table for step in plan.query.funnel))]
+    timed = [one.name for pair in pairwise(steps) if all(has_time(one, one.when) for one in pair) for one in pair]
+    return note("TiesByValue", tied) + note("TimesIgnored", timed)
 
 
 def notes_of_people_2(plan: plan_2.Plan) -> list[dict[str, str]]:
@@ -53,7 +64,33 @@ def notes_of_people_2(plan: plan_2.Plan) -> list[dict[str, str]]:
         elif isinstance(part, Overlap):
             periods = ((part.start, part.end), (part.other_start, part.other_end))
             ends += [f"{end.source}.{end.column}" for start, end in periods if start != end and isinstance(end, Field)]
-    return note("TiesByValue", tied) + note("OpenPeriodsIgnored", ends) + note("RepeatedInEachPeriod", repeated(plan))
+    return [
+        *note("TiesByValue", tied),
+        *note("TimesIgnored", unordered(plan)),
+        *note("OpenPeriodsIgnored", ends),
+        *note("RepeatedInEachPeriod", repeated(plan)),
+    ]
+
+
+def unordered(plan: plan_2.Plan) -> Iterator[str]:
+    """Yields the tables whose times would decide on day 0 of a window."""
+    query = plan.query
+    windows = [one for value in values_of(query) for one in parts_of(value) if isinstance(one, Nearby)]
+    compared = [[step.day, step.after] for step in query.steps if step.least == 0]
+    compared += [[one.day, one.other] for one in windows if 0 in (one.least, one.most)]
+    for condition in (one for source in query.sources.values() for one in source.conditions):
+        if isinstance(condition.value, Days) and any(0 in ends for ends in condition.ranges):
+            compared.append([part for part in parts_of(condition.value) if isinstance(part, Field)])
+    tables = {name: plan.described[source.table] for name, source in query.sources.items()}
+    for days in compared:
+        if all(has_time(tables[day.source], day.column) for day in days):
+            yield from (tables[day.source].name for day in days)
+
+
+def has_time(table: Table, name: str | None) -> bool:
+    """Returns whether a column keeps the time of day."""
+    column = table.columns.get(name or "")
+    return isinstance(column, Dates) and column.has_time
 
 
 def repeated(plan: plan_2.Plan) -> Iterator[str]:

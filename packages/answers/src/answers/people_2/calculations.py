@@ -5,6 +5,7 @@ A calculation is refused unless its operands and all of its possible results are
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from datetime import date
 from typing import TYPE_CHECKING
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
     from ..words import Line
     from .query import DetailKind, Operator, Value
     from .scope import Scope
+
+ZONE = re.compile(r"[A-Za-z0-9_+:/-]{1,64}")
 
 
 def argument(line: Line, scope: Scope, operand: Operand) -> Operand:
@@ -170,7 +173,13 @@ def clock(line: Line, scope: Scope, day: Value, kind: DetailKind = "time") -> Va
     """Returns the time or hour that belongs to a date, or None if the date has none."""
     if isinstance(day, Field):
         column = scope.table(line, day.source).columns[day.column]
-        return Detail(day, kind) if scope.is_extended and isinstance(column, Dates) and column.has_time else None
+        if not (scope.is_extended and isinstance(column, Dates) and column.has_time):
+            return None
+        # Another party wrote the zone, and it appears in labels and in the explanation.
+        if column.time_zone and not ZONE.fullmatch(column.time_zone):
+            text = f"The description of {day.source}.{day.column} has an invalid time zone."
+            raise line.refused(text, "Ask the table's owner to use a name such as Europe/Paris.")
+        return Detail(day, kind)
     if not isinstance(day, Picked | Nearest) or (inner := clock(line, scope, day.value, kind)) is None:
         return None
     if isinstance(day, Nearest) or day.pick in ("first", "last") or not scope.table(line, day.source).has_several:

@@ -154,7 +154,19 @@ def read_missing(line: Line, scope: Scope, operand: Operand, choices: tuple[str,
     for _ in words:
         line.next()
     operand = argument(line, scope, operand)
-    return Clause(Condition(Missing(operand.value), HOLDS, "not" in words), operand.rows)
+    value = Missing(operand.value, None if "not" in words else dropped_end(line, scope, operand.value))
+    return Clause(Condition(value, HOLDS, "not" in words), operand.rows)
+
+
+def dropped_end(line: Line, scope: Scope, end: Value) -> Value | None:
+    """Returns whether a date was dropped, or None unless it is from one row of a column with open ends."""
+    if isinstance(end, Field):
+        column = scope.table(line, end.source).columns[end.column]
+        return Detail(end, "dropped") if isinstance(column, Dates) and not column.hides_dropped else None
+    if not isinstance(end, Picked | Nearest) or (inner := dropped_end(line, scope, end.value)) is None:
+        return None
+    is_one_row = isinstance(end, Nearest) or end.order or not scope.table(line, end.source).has_several
+    return replace(end, value=inner) if is_one_row else None
 
 
 def read_comparator(line: Line, scope: Scope, choices: tuple[str, ...]) -> Comparator | None:

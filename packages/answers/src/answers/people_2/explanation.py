@@ -174,7 +174,7 @@ class Explainer:
                 birth = "year" if value.is_year else "date"
                 words = f"the age at {self._value(value.day)} (with {self._value(value.born)} as the {birth} of birth)"
             case Constant(column=Texts(choices=choices)):
-                words = f"“{choices[0]}”"
+                words = quoted(choices[0])
             case Constant(column=column):
                 words = range_words(lowest(column), lowest(column), column, None)
             case Converted(value=inner) | Detail(day=inner, kind="end"):
@@ -237,7 +237,7 @@ class Explainer:
         most_rows = self._table(value.other.source).most_rows if isinstance(value, Nearby) else None
         if isinstance(column, Texts):
             indexes = (index for least, most in condition.ranges for index in range(least, most + 1))
-            values = [f"“{column.choices[index]}”" for index in indexes]
+            values = [quoted(column.choices[index]) for index in indexes]
         else:
             values = [range_words(least, most, column, most_rows) for least, most in condition.ranges]
         if len(values) > MOST_LISTED:
@@ -245,11 +245,14 @@ class Explainer:
         times = same_day(value.direction) if isinstance(value, Days) and value.times else ""
         if condition.is_negated:
             times = times.replace("but not", "or the time is")
+            if len(values) > 1 and UNBOUNDED in (-condition.ranges[0][0], condition.ranges[-1][1]):
+                return f"{self._value(value)} is neither {' nor '.join(values)}"
         return f"{self._value(value)} is {'not ' if condition.is_negated else ''}{joined(values, 'or')}{times}"
 
     def _truth(self, value: Truth, negation: str) -> str:
         if isinstance(value, Missing):
-            return f"{self._value(value.value)} is {negation}missing"
+            state = "empty or after the described range" if value.dropped else f"{negation}missing"
+            return f"{self._value(value.value)} is {state}"
         if isinstance(value, Compound):
             conditions = "; ".join(map(self._condition, value.conditions))
             return f"{'all of these hold' if value.needs_all else 'at least one of these holds'}: ({conditions})"
@@ -259,7 +262,9 @@ class Explainer:
             return f"{own} {'does not overlap' if negation else 'overlaps'} {other}"
         words = {"equals": "equal to", **(DATE_COMPARISONS if isinstance(self._column(value.left), Dates) else {})}
         comparison = words.get(value.operator, value.operator)
-        return f"{self._value(value.left)} is {negation}{comparison} {self._value(value.right)}"
+        columns = map(self._column, (value.left, value.right))
+        times = " (ignoring the time of day)" if all(isinstance(one, Dates) and one.has_time for one in columns) else ""
+        return f"{self._value(value.left)} is {negation}{comparison} {self._value(value.right)}{times}"
 
     def _grouping(self, axis: Axis, grouping: Grouping) -> str:
         if isinstance(axis.scale, Presence):
@@ -359,6 +364,11 @@ def open_range_words(least: int, most: int, column: Column | None) -> str:
             return "outside the calendar"
         side = DATE_COMPARISONS[side]
     return f"{side} {range_words(edge, edge, column, None)}"
+
+
+def quoted(text: str) -> str:
+    """Puts a party's text in quotation marks, which the text cannot close."""
+    return "“" + text.replace("“", "'").replace("”", "'") + "”"
 
 
 def counted(number: int, noun: str) -> str:

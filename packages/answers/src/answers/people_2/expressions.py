@@ -90,6 +90,8 @@ def truth(value: Value, evaluate: Callable[[Value], str]) -> str:
             result = f"{starts_in_time} * ({evaluate(value.end)} >= {evaluate(value.other_start)})::INTEGER"
         case Missing():
             result = f"{evaluate(value.value)} IS NULL"
+            if value.dropped:
+                result += f" AND coalesce({evaluate(value.dropped)}, 0) = 0"
         case Compound():
             link = " AND " if value.needs_all else " OR "
             result = link.join(test(one, evaluate(one.value)) for one in value.conditions)

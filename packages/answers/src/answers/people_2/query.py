@@ -19,7 +19,7 @@ DAYS_IN: Mapping[Period, int] = {"day": 1, "week": 7}
 MONTHS_IN: Mapping[Period, int] = {"month": 1, "quarter": 3, "year": 12}
 Operator = Literal["plus", "minus", "times", "divided by"]
 Comparator = Literal["below", "above", "at least", "at most", "equals"]
-DetailKind = Literal["time", "hour", "end"]
+DetailKind = Literal["time", "hour", "end", "dropped"]
 UNBOUNDED = 1 << 100
 """The end of an open range, which no value reaches."""
 HOLDS = ((1, 1),)
@@ -113,7 +113,7 @@ class Overlap:
 
 @dataclass(frozen=True)
 class Detail:
-    """The time or the hour of a date in one row, or the date as the end of a period, which can be open."""
+    """For a date in one row: its time, its hour, the date as an end that can be open, or 1 if it was dropped."""
 
     day: Field
     kind: DetailKind
@@ -167,6 +167,8 @@ class Missing:
     """1 if a value is missing, and otherwise 0."""
 
     value: Value
+    dropped: Value | None = None
+    """For the end of a period, 1 if the date was dropped. The result is then 0, so that the period is not open."""
 
 
 @dataclass(frozen=True)

@@ -157,8 +157,10 @@ class Relations:
         return result
 
     def detail(self, detail: Detail) -> str:
-        """Returns the SQL for a date's time or hour, or for the date as the end of a period."""
+        """Returns the SQL for a detail of a date."""
         column = self._table(detail.day.source).column(detail.day.column)
+        if detail.kind == "dropped":
+            return f"(end_{column} IS NULL)::BIGINT"
         return f"{detail.kind}_{column}::BIGINT"
 
     def time(self, day: Field) -> str:

@@ -5,11 +5,15 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from ..statement import MOST_COMPARED_RANGES
 from .query import (
     Aggregate,
     Calculation,
+    Cases,
+    Compound,
     Constant,
     Converted,
+    Edges,
     Nearest,
     Picked,
     Window,
@@ -30,6 +34,13 @@ MOST_VALUES = 2000
 LISTED_PER_VALUE = 50
 MOST_CALCULATIONS = 200
 MOST_LOOKUPS = 64
+MOST_COMPARISONS = 1024
+"""DuckDB skips the conditions that a row does not reach, so one private value can decide whether all of them run."""
+SEARCH = 16
+"""The work of a binary search in a long list, in comparisons. It grows by one for every `SEARCHED` ranges."""
+SEARCHED = 32
+NEAREST = 48
+"""The work of finding the nearest row, in comparisons."""
 SIMPLIFY = "Simplify the analysis, or split it in two."
 
 
@@ -77,11 +88,27 @@ def too_deep(line: Line) -> RefusedError:
 
 
 def check_query(line: Line, query: Query) -> None:
-    """Refuses a query that would take DuckDB too long to plan."""
+    """Refuses a query that would take DuckDB too long to plan, or in which one person could cause much work."""
     if sum(not isinstance(value, Constant | Converted) for value in calculations(query)) > MOST_CALCULATIONS:
         raise line.refused(f"The analysis has more than {MOST_CALCULATIONS} different calculations.", SIMPLIFY)
     if len(joined_values(query)) > MOST_LOOKUPS:
         raise line.refused(f"The analysis compares rows with other rows more than {MOST_LOOKUPS} times.", SIMPLIFY)
+    if comparisons(query) > MOST_COMPARISONS:
+        raise line.refused(f"The analysis needs more than {MOST_COMPARISONS} comparisons.", SIMPLIFY)
+
+
+def comparisons(query: Query) -> int:
+    """Returns the number of comparisons in conditions and bands, once for each pass in which they are evaluated."""
+    nested = [value for value in calculations(query) if isinstance(value, Cases | Compound)]
+    conditions = [*query.conditions, *(one for source in query.sources.values() for one in source.conditions)]
+    conditions += [one for value in nested for one in value.conditions]
+    lengths = [len(one.ranges) for one in conditions]
+    number = sum(length if length <= MOST_COMPARED_RANGES else SEARCH + length // SEARCHED for length in lengths)
+    for axis in query.axes:
+        if isinstance(axis.scale, Edges):
+            passes = sum(query.member(name) in axis.members for name in query.sources)
+            number += len(axis.scale.edges) * max(passes, 1)
+    return number + NEAREST * sum(isinstance(value, Nearest) for value in joined_values(query))
 
 
 def row_values(query: Query) -> Iterator[list[Value]]:

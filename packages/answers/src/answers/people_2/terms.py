@@ -159,6 +159,16 @@ class Measures:
                 return replace(result, label=caption.label or result.label, unit=caption.unit or result.unit)
             return replace(result, unit=result.unit or caption.unit)
 
+        def distinct(result: Result) -> Result:
+            """Changes a derived label that this line has chosen."""
+            if result.label != caption.label:
+                return result
+            number = (list(self.measures.values())[result.sum] if isinstance(result, Mean) else result).line
+            is_everybody = result is self.measures[Term("count")]
+            return replace(result, label=f"{result.label} ({'all' if is_everybody else f'line {number}'})")
+
+        self.means = [distinct(one) for one in self.means]
+        self.measures = {key: distinct(one) for key, one in self.measures.items()}
         self.measures[term] = named(self.measures[term], is_requested=request[0] == "measure")
         index = list(self.measures).index(term)
         self.means = [named(one, is_requested=request[0] == "mean") if one.sum == index else one for one in self.means]
