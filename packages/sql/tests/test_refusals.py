@@ -41,6 +41,7 @@ REFUSALS = {
     f"{COUNT} patients ^WHERE age = NULL": "IS NULL",
     f"{COUNT} patients WHERE ^age = $age": "not defined",
     f"{COUNT} patients\nWHERE ward = 'eyes'\n  AND ^age = 200": "only has values",
+    f"{COUNT} stays WHERE ^date_diff('week', start, stop) = 1": "'quarter' or 'year'",
     f"{COUNT} patients, ^deaths": "not joined on the person",
     f"{COUNT} patients p JOIN ^deaths d ON p.person = d.person OR age > 5": "not joined on the person",
     f"{COUNT} patients FULL ^JOIN deaths USING (person)": "UNION",

@@ -111,3 +111,8 @@ def test_clean_rooms_contain_no_translator() -> None:
         assert files
         assert not [file for file in files if "sqlglot" in file.read_text()]
     assert not [file for file in (PACKAGES / "answers/src").rglob("*.py") if "cgs_sql" in file.read_text()]
+
+
+def test_coalesce_does_not_open_a_period_whose_end_was_dropped() -> None:
+    sql = "SELECT SUM(COALESCE(stop, DATE '2025-06-30') - start) AS days FROM stays"
+    assert "if (stays.stop is missing) then" in response(sql, bounds={"days": "0..99"})["text"]

@@ -175,7 +175,8 @@ def date_function(node: exp.Expr, read: Read) -> Value | None:
             return truncate(period_of(node), read(node.this))
         case exp.DateDiff():
             if not node.args.get("date_part_boundary"):
-                raise RefusedError("The unit must be quoted text.", "Write `date_diff('day', a, b)`.")
+                text = "The unit must be 'day', 'month', 'quarter' or 'year', in single quotes."
+                raise RefusedError(text, "Write `date_diff('day', a, b)`.")
             return periods_between(period_of(node), read(node.expression), read(node.this))
         case exp.TimeToStr():
             pattern = node.args["format"]

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from answers.language import MOST_DAYS
 from answers.ranges import number_text
-from answers.tables import MOST_CHOICE_CHARACTERS, is_clean
+from answers.tables import MOST_CHOICE_CHARACTERS, Dates, is_clean
 from answers.words import shown
 
 from .calculations import AS_DATE, fixed_date
@@ -66,6 +66,7 @@ from .model import (
     Window,
     Within,
     choices_of,
+    column_of,
     decimals_of,
     extent_of,
     kind_of,
@@ -155,8 +156,8 @@ class Phrases:
                 return quotation(text)
             case Constant("number" | "date", exact):
                 return constant_text(value, exact)
-            case Choice(condition, Constant("null"), otherwise):
-                return self.value(Choice(negated(condition), otherwise, NULL))
+            case Choice(condition, then, otherwise) if then == NULL or fills_open_end(value):
+                return self.value(Choice(negated(condition), otherwise, then))
             case Choice(condition, then, otherwise):
                 first = f"if ({self.condition(condition)}) then {self.operand(then)}"
                 return first if otherwise == NULL else f"{first} else {self.value(otherwise)}"
@@ -256,6 +257,15 @@ class Phrases:
         return linked(
             "and", [f"{self.operand(span.end)} {one} {self.operand(span.start)}" for one in windows[least, most]]
         )
+
+
+def fills_open_end(value: Choice) -> bool:
+    """Returns whether a value is like `COALESCE(stop, …)`. It must test `is missing`, which excludes a dropped end."""
+    test = value.condition
+    if not isinstance(test, Within) or test != present(test.value) or value.otherwise == NULL:
+        return False
+    column = column_of(test.value)
+    return isinstance(column, Dates) and not column.hides_dropped and test.value in value.then.walk()
 
 
 def unwritable(value: Value) -> RefusedError:
