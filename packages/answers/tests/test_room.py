@@ -374,6 +374,7 @@ def test_a_question_waits_for_an_owners_service(
 def test_the_release_time_follows_from_the_sizes_of_the_files(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rooms, "FIRST_MOMENT", 5.0)
     assert release_time([], []) == 5
+    assert [release_time([], [], work) for work in (4, 125, 10_000)] == [5, 30, 65]
     assert release_time([33 << 20, 100 << 20], []) == release_time([63 << 20, 65 << 20], []) == 5 + 1 + 2
     assert release_time([33 << 20, 100 << 20], [33 << 20]) == 5 + 1 + 2 + 8
     assert release_time([33 << 20, 100 << 20], [33 << 20], work=3) == 5 + 3 * (1 + 2) + 8

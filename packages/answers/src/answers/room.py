@@ -35,6 +35,9 @@ FIRST_MOMENT = 5.0
 LOADED_PER_SECOND = 8 << 20
 COUNTED_PER_SECOND = 64 << 20
 """Bytes of a file for which the release time allows a second. One processor handles more than twice as many."""
+WORK_PER_SECOND = 5
+"""Units of work for which the release time allows a second, because a long statement is slow even on tiny files."""
+MOST_FIXED_SECONDS = 60
 FIRST_PAUSE = 5
 """Seconds until the room announces itself again if it could not. Each pause is twice as long as the one before."""
 LONGEST_PAUSE = 300
@@ -278,7 +281,8 @@ def release_time(sizes: list[int], sizes_to_load: list[int], work: int = 1) -> f
     another party's file by changing its own. `work` is `Approved.work`.
     """
     counted, loaded = (sum(1 << size.bit_length() for size in some) for some in (sizes, sizes_to_load))
-    return FIRST_MOMENT + loaded / LOADED_PER_SECOND + min(work * counted / COUNTED_PER_SECOND, MOST_SECONDS)
+    fixed = FIRST_MOMENT + min(work // WORK_PER_SECOND, MOST_FIXED_SECONDS)
+    return fixed + loaded / LOADED_PER_SECOND + min(work * counted / COUNTED_PER_SECOND, MOST_SECONDS)
 
 
 def until_moment(passed: float, planned: float) -> float:
