@@ -49,7 +49,7 @@ pub(crate) struct TableFile<'a> {
     parts: Option<Parts<'a>>,
     /// The headers of the file or the first part, followed by a folder's partition columns.
     pub(crate) headers: Vec<String>,
-    /// The column types of a Parquet file or the first part.
+    /// The column types of a Parquet file or the first part, each with the first time zone that a part records.
     pub(crate) types: Vec<ColumnType>,
     pub(crate) separator: u8,
     /// The sheet that is read, if a workbook offers a choice.
@@ -179,6 +179,11 @@ impl<'a> TableFile<'a> {
             };
             self.notes.add(self.reader.notes());
             self.slots = parts.slots(&self.headers, &next.headers);
+            for (kind, slot) in self.types.iter_mut().zip(&self.slots) {
+                if let (None, Slot::Field(at)) = (&kind.time_zone, slot) {
+                    kind.time_zone = next.types.get(*at).and_then(|later| later.time_zone.clone());
+                }
+            }
             self.reader = next;
             for at in std::mem::take(&mut self.comma_columns) {
                 self.use_decimal_comma(at);

@@ -321,7 +321,7 @@ fn apply_file_types(found: &mut Guess, file: &TableFile<'_>) {
 
 /// Applies the column limit, and adds the proposed key and the notes about the file.
 fn complete(found: &mut Guess, key: Option<(usize, KeyProposal)>, file: &TableFile<'_>) {
-    dates::propose_period_ends(found);
+    dates::propose_period_ends(found, |at| file.types.get(at)?.time_zone.clone());
     let person = found.person;
     let others = found.columns.iter_mut().enumerate();
     let described = others.filter(|(at, column)| Some(*at) != person && column.values.is_ok());

@@ -292,10 +292,21 @@ impl<'a> TextConverter<'a> {
         if let Some(Some(at)) = self.by_lower_case.get(&text.to_lowercase()) {
             return self.write_choice(*at, Some(Assumption::LetterCase), line);
         }
+        if let Some(at) = spelling_with_escapes(text).and_then(|text| self.choices.get_index_of(text.as_str())) {
+            return self.write_choice(at, None, line);
+        }
         line.extend_from_slice(self.other.ok_or(Reason::NoChoice)?.as_bytes());
         Ok(ConvertedValue {
             adjustment: Some(Adjustment::for_unlisted(text)),
             ..ConvertedValue::default()
         })
     }
+}
+
+/// Returns how versions of cgs that did not recognise Spark's escapes read a value with quotation marks. Descriptions
+/// that were signed then list `Plan "Gold"` as `Plan \Gold\""`, and approved analyses refer to that choice.
+fn spelling_with_escapes(text: &str) -> Option<String> {
+    let (before, after) = text.split_once('"')?;
+    let escape = |part: &str| part.replace('\\', r"\\").replace('"', r#"\""#);
+    Some(format!(r#"{}\{}""#, escape(before), escape(after)))
 }

@@ -30,15 +30,8 @@ const LOGS: [(&str, &str); 3] = [
 ];
 const UNFINISHED_PREFIXES: [&str; 4] = ["_temporary", ".spark-staging", ".hive-staging", "__magic"];
 const UNFINISHED_SUFFIXES: [&str; 6] = [".tmp", ".part", ".partial", ".crdownload", ".inprogress", "._COPYING_"];
-const MARKER_PREFIXES: [&str; 7] = [
-    "_SUCCESS",
-    "_metadata",
-    "_common_metadata",
-    "_started_",
-    "_committed_",
-    ".DS_Store",
-    "._",
-];
+const MARKERS: [&str; 4] = ["_SUCCESS", "_metadata", "_common_metadata", ".DS_Store"];
+const MARKER_PREFIXES: [&str; 3] = ["_started_", "_committed_", "._"];
 const MARKER_SUFFIXES: [&str; 2] = [".crc", "_$folder$"];
 /// The endings of files that accompany an export or its encryption.
 const COMPANION_SUFFIXES: [&str; 6] = ["manifest", ".json", ".md", ".age", ".key", ".versions"];
@@ -161,7 +154,7 @@ impl PartFolder {
                 self.add_directory(&format!("{path}/"), &Arc::new(inner), entries)?;
             } else if starts(&UNFINISHED_PREFIXES) || ends(&UNFINISHED_SUFFIXES) || is_uncommitted {
                 return Err(FolderProblem::Unfinished.at(&path));
-            } else if starts(&MARKER_PREFIXES) || ends(&MARKER_SUFFIXES) {
+            } else if MARKERS.contains(&name.as_str()) || starts(&MARKER_PREFIXES) || ends(&MARKER_SUFFIXES) {
                 // Markers hold no rows, so they need no mention.
             } else if starts(&["_", ".", "README"]) || ends(&COMPANION_SUFFIXES) {
                 self.skipped.push(path);

@@ -10,6 +10,7 @@ const BACKSLASH_ESCAPES: &str =
     r#"The file uses backslash escapes, as Spark does. In quoted values, \" is read as " and \\ as \."#;
 const LITERAL_BACKSLASHES: &str = "has the first value whose backslashes could be escapes. They are kept as \
      written. If they are escapes, export the table as Parquet instead.";
+const STORED_PARTITIONS: &str = "These columns are read from the files, and not from the directory names";
 const UNREADABLE_TYPES: &str = "The time zones and units that the Parquet file records cannot be read. Check the \
      columns that contain times, periods or durations.";
 
@@ -44,6 +45,8 @@ pub enum FileNote {
     },
     /// A folder's `files` are read as one table, and the `columns` are taken from its directory names.
     Parts { files: u64, columns: Vec<String> },
+    /// The parts contain these partition `columns` too, so the values in the directory names are ignored.
+    StoredPartitions { columns: Vec<String> },
     /// The entries of a folder with these `names` are not read.
     SkippedFiles { names: Vec<String> },
     /// The `line` that another warning mentions is line `part_line` of a folder's `part`.
@@ -196,6 +199,7 @@ impl fmt::Display for FileNote {
                 write!(f, "Column {column:?}: {cells} {}", change.explanation())
             }
             Self::Parts { files, columns } => f.write_str(&explain_parts(*files, columns)),
+            Self::StoredPartitions { columns } => write!(f, "{STORED_PARTITIONS}: {}.", format_names(columns)),
             Self::SkippedFiles { names } => {
                 write!(f, "These entries of the folder are not read: {}.", format_names(names))
             }

@@ -55,10 +55,14 @@ impl<'a> Parts<'a> {
     }
 
     pub(super) fn notes(&self, headers: &[String]) -> Vec<FileNote> {
+        let added = self.added_columns(headers);
+        let mut columns = self.partition_columns().to_vec();
+        columns.retain(|column| !added.contains(column));
         let mut notes = vec![FileNote::Parts {
             files: self.folder.parts.len() as u64,
-            columns: self.added_columns(headers),
+            columns: added,
         }];
+        notes.extend((!columns.is_empty()).then_some(FileNote::StoredPartitions { columns }));
         let names = self.folder.skipped.clone();
         notes.extend((!names.is_empty()).then_some(FileNote::SkippedFiles { names }));
         notes

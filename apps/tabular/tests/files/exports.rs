@@ -40,7 +40,7 @@ fn regions() -> Table {
 fn folder_is_one_table_with_its_partition_columns() {
     let files: &[(&str, &[u8])] = &[
         ("_SUCCESS", b""),
-        ("_old.csv", b"id,n\nZ,9\n"),
+        ("_metadata_old.csv", b"id,n\nZ,9\n"),
         ("region=__HIVE_DEFAULT_PARTITION__/0.csv", b"id,n\nA,1\nid,n\n"),
         ("region=a%2Fb+%C3%BC/.0.csv.crc", b"crc\0"),
         ("region=a%2Fb+%C3%BC/0.csv", b"n,id\nn,id\n2,B"),
@@ -56,7 +56,7 @@ fn folder_is_one_table_with_its_partition_columns() {
             columns: vec!["region".into()],
         },
         FileNote::SkippedFiles {
-            names: vec!["_old.csv".into()],
+            names: vec!["_metadata_old.csv".into()],
         },
         FileNote::RepeatedHeaders { rows: 2 },
     ];
@@ -273,4 +273,49 @@ fn backslash_escapes_are_recognised_or_reported() {
         let file = format!("id,x,v\nA,{},\"a\\\"b\"\n", "x".repeat(padding));
         assert_eq!(read(&table("a\"b"), file.as_bytes()).0, "A\ta\"b\n");
     }
+}
+
+#[test]
+fn stray_quotation_mark_does_not_turn_paths_into_escapes() {
+    let columns = json!({ "v": { "type": "text", "choices": [r"C:\", r"\\host\a\b", "other"], "other": "other" } });
+    for (path, stray) in [(r"C:\", r#"24""#), (r"\\host\a\b", r#""say \"hi\"""#)] {
+        let file = format!("id,v\nA,\"{path}\"\nB,x\nC,{stray}\nD,\"{path}\"\n");
+        let (rows, _) = read(&described("id", "id", &columns), file.as_bytes());
+        assert_eq!(rows, format!("A\t{path}\nB\tother\nC\tother\nD\t{path}\n"));
+    }
+    let file = "id,v\nA,\"C:\\\"\nB,x\nC,24\"\n";
+    assert_eq!(guess(file.as_bytes(), u64::MAX, Some("id")).unwrap().rows, 3);
+}
+
+#[test]
+fn choice_that_was_signed_with_its_escapes_keeps_its_rows() {
+    let choice = r#"Plan \Gold\"""#;
+    let table = described("id", "id", &json!({ "v": { "type": "text", "choices": [choice] } }));
+    let file = concat!("id,v\nA,", r#""Plan \"Gold\"""#);
+    assert_eq!(read(&table, file.as_bytes()).0, format!("A\t{choice}\n"));
+}
+
+#[test]
+fn ignored_directory_values_are_reported() {
+    let root = folder(&[("region=south/0.csv", b"id,n,Region\nA,1,north\n")]);
+    let (rows, notes) = read(&regions(), source(&root));
+    assert_eq!(rows, "A\t1\tnorth\n");
+    let columns = vec!["region".to_owned()];
+    assert!(notes.contains(&FileNote::StoredPartitions { columns }));
+}
+
+#[test]
+fn time_zone_is_proposed_despite_empty_parts_and_columns() {
+    let zones = |source: Source<'_>| {
+        let table = guess(source, u64::MAX, None)
+            .unwrap()
+            .table("ada/t", "privacy")
+            .unwrap();
+        ["start", "end"].map(|name| table.to_document()["table"]["columns"][name]["timeZone"].clone())
+    };
+    let root = folder(&[("0", &parquet("untyped")), ("1", &parquet("zoned"))]);
+    assert_eq!(zones(source(&root)), ["Europe/Berlin"; 2]);
+    let rows = Vec::from_iter((0..50).map(|person| format!("p{person}@ada.example,2025-02-01T10:00:00+01:00,\n")));
+    let file = format!("email,start,end\n{}", rows.concat());
+    assert_eq!(zones(file.as_bytes().into()), ["UTC"; 2]);
 }

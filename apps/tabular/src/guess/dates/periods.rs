@@ -51,9 +51,14 @@ const DEFAULT_YEARS: (i64, i64) = (1970, 2069);
 
 /// Makes each date column open-ended if its name or its missing-value codes suggest an end, and the file has a possible
 /// start. Also keeps an end column in which no period has ended yet.
-pub(in crate::guess) fn propose_period_ends(found: &mut Guess) {
+pub(in crate::guess) fn propose_period_ends(found: &mut Guess, recorded_zone: impl Fn(usize) -> Option<String>) {
     let Some(start) = found.columns.iter().position(can_be_start) else {
         return;
+    };
+    // The ends that later files contain need a time zone if the start does, and a wider version cannot add one.
+    let start_zone = match found.columns.get(start).map(|column| &column.values) {
+        Some(Ok(Column::Date { time_zone, .. })) => time_zone.clone(),
+        _ => None,
     };
     for (at, column) in found.columns.iter_mut().enumerate() {
         if at > start && has_only_open_ends(column) {
@@ -63,7 +68,7 @@ pub(in crate::guess) fn propose_period_ends(found: &mut Guess) {
                 clamp: true,
                 from: (column.header != column.name).then(|| column.header.clone()),
                 written: None,
-                time_zone: None,
+                time_zone: recorded_zone(at).or_else(|| start_zone.clone()),
                 time: false,
                 open_ended: true,
                 missing: Vec::new(),

@@ -1,4 +1,4 @@
-"""Run with pandas and PyArrow, in this directory, to write `recorded.parquet` again."""
+"""Run with pandas and PyArrow, in this directory, to write the files with recorded types again."""
 
 import pandas as pd
 
@@ -20,3 +20,6 @@ pd.DataFrame(columns).to_parquet(
     use_deprecated_int96_timestamps=True,
     write_statistics=False,
 )
+for name, start in (("untyped", None), ("zoned", columns["seen"])):
+    part = pd.DataFrame({"email": columns["email"], "start": start, "end": None})
+    part.to_parquet(f"{name}.parquet", write_statistics=False)
