@@ -84,6 +84,8 @@ impl Column {
         };
         let place = match detail {
             Detail::Full => -i32::from(self.stated_decimals),
+            // A precise rate such as 0.04% must not appear as 0.0%.
+            Detail::Summary if self.is_share && margin > 0.0 && margin < 0.001 => -4,
             Detail::Summary if self.is_share => -3,
             Detail::Summary => (margin.log10().floor() - 1.0).max(-f64::from(self.decimals)) as i32,
         };

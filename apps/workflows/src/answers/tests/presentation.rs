@@ -108,3 +108,12 @@ fn funnel_keeps_the_step_at_which_it_runs_dry() {
         [0, 2, 1, 3].map(|row| &report.rows[row])
     );
 }
+
+#[test]
+fn small_precise_rate_is_not_rounded_to_zero() {
+    let mut answer = people_2();
+    for (field, share) in [("values", 0.0004), ("low", 0.0003), ("high", 0.0005)] {
+        answer["measures"][0]["shares"][field][0] = json!(share);
+    }
+    assert_eq!(text(&report(&answer), 0, 1), "0.04% (0.03% to 0.05%)");
+}
