@@ -19,7 +19,6 @@ mod editor;
 mod fields;
 mod inbox_items;
 mod new;
-mod parameter_uses;
 mod parameters;
 mod progress;
 mod propose;

@@ -13,6 +13,7 @@ mod accuracy;
 mod analysis;
 mod draft;
 mod dry_run;
+pub mod parameter_uses;
 mod parameters;
 mod proposal;
 mod sql;

@@ -10,7 +10,6 @@ use serde_json::{Map, Value};
 pub(super) use workflows::analyses::{Analysis, ValueRange, plain};
 use workflows::answers::{AnalysisText, Language};
 
-use super::parameter_uses;
 use crate::{
     error_page::Refusal,
     rich_text::RichText,
@@ -197,7 +196,7 @@ fn split_line<'a>(analysis: &Analysis, line: &'a str) -> Vec<LineSegment<'a>> {
     let mut start = 0;
     let offsets: Vec<usize> = match analysis.language {
         Language::People1 | Language::People2 => line.match_indices('$').map(|(index, _)| index).collect(),
-        Language::People3 => parameter_uses::in_analysis(line)
+        Language::People3 => workflows::analyses::parameter_uses::in_analysis(line)
             .into_iter()
             .map(|(index, _)| index)
             .collect(),

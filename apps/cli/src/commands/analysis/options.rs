@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use crypto::shell_word;
 use toolkit::error::{Result, argument};
 use workflows::{
-    analyses::{MAX_TITLE_CHARS, clean_title},
+    analyses::{MAX_TITLE_CHARS, clean_title, parameter_uses},
     answers::Language,
     jobs::split_assignment,
 };
@@ -122,11 +122,8 @@ pub(super) fn refuse_unused(flag: &str, given: &BTreeMap<String, String>, used: 
 
 /// Fails if a parameter does not occur in the query, because askers would expect its value to have an effect.
 pub(super) fn refuse_unused_parameters<'a>(mut names: impl Iterator<Item = &'a String>, query: &str) -> Result {
-    let references = query.split('$').skip(1);
-    let used: Vec<&str> = references
-        .filter_map(|rest| rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next())
-        .collect();
-    match names.find(|name| !used.contains(&name.as_str())) {
+    let uses = parameter_uses::in_query(query);
+    match names.find(|name| uses.iter().all(|(_, used)| *used != name.as_str())) {
         Some(name) => Err(argument!("--parameter {name}: the query does not use ${name}")),
         None => Ok(()),
     }

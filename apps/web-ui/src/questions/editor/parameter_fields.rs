@@ -3,12 +3,9 @@
 use askama::{Template, filters::Safe};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use workflows::analyses::{ValueRange, is_sql, parse_parameters};
+use workflows::analyses::{ValueRange, parameter_uses, parse_parameters};
 
-use crate::questions::{
-    parameter_uses::{in_analysis, in_sql},
-    parameters::{Choices, SelectOption, select},
-};
+use crate::questions::parameters::{Choices, SelectOption, select};
 
 /// Limits the size of the page. An analysis cannot use parameters more often than this.
 const MAX_FIELDS: usize = 256;
@@ -34,9 +31,8 @@ struct Inputs {
 impl<'a> ParameterFields<'a> {
     pub(super) fn new(text: &'a str, choices: &Choices) -> Self {
         let linked = parse_parameters(choices.value("parameters"));
-        let uses = if is_sql(text) { in_sql(text) } else { in_analysis(text) };
         let mut rows: Vec<(&str, Inputs)> = Vec::new();
-        for (_, name) in uses {
+        for (_, name) in parameter_uses::in_query(text) {
             if rows.len() < MAX_FIELDS && rows.iter().all(|(known, _)| *known != name) {
                 let from_link = || Inputs::from_definition(linked.as_ref().ok()?.get(name)?);
                 rows.push((

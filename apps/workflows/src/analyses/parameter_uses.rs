@@ -1,7 +1,14 @@
 //! Finds the places where a query uses a parameter. A `$name` in quoted text or in an SQL comment is not a use.
 
-/// Returns the offset and the name of each `$name` in SQL.
-pub(super) fn in_sql(sql: &str) -> Vec<(usize, &str)> {
+use super::sql::is_sql;
+
+/// Returns the offset and the name of each `$name` in SQL or in the query language.
+#[must_use]
+pub fn in_query(text: &str) -> Vec<(usize, &str)> {
+    if is_sql(text) { in_sql(text) } else { in_analysis(text) }
+}
+
+fn in_sql(sql: &str) -> Vec<(usize, &str)> {
     find_uses(sql, |_, rest| {
         let delimiters = [("'", "'"), ("\"", "\""), ("--", "\n"), ("/*", "*/")];
         delimiters.into_iter().find_map(|(open, close)| {
@@ -13,7 +20,8 @@ pub(super) fn in_sql(sql: &str) -> Vec<(usize, &str)> {
 
 /// Returns the offset and the name of each `$name` in the query language, where quotation marks and dollar signs have
 /// a meaning only at the start of a word.
-pub(super) fn in_analysis(text: &str) -> Vec<(usize, &str)> {
+#[must_use]
+pub fn in_analysis(text: &str) -> Vec<(usize, &str)> {
     let separates = |c: char| c.is_whitespace() || c.is_control() || "()".contains(c);
     find_uses(text, |previous, rest| {
         if !separates(previous) {
@@ -57,6 +65,7 @@ mod tests {
 
     #[test]
     fn literal_text_and_comments_have_no_parameters() {
+        assert_eq!(in_query("SELECT $a -- $b"), [(7, "a")]);
         assert_eq!(
             in_sql("x>$a -- it's $b\n'it''s $c' \"$d\" /* $e */ ($f)"),
             [(2, "a"), (42, "f")]
