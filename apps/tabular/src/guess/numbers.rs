@@ -18,6 +18,8 @@ const MISSING_CODES: [i64; 11] = [-99_999, -9999, -999, -99, -9, -1, 99, 999, 99
 const DOUBTFUL_CODES: [i64; 2] = [-1, 99];
 /// A number is taken for a code only if it is more than this many times as large as any other value of the same sign.
 const CODE_DISTANCE: i64 = 3;
+/// The range for calendar years. The usual range would start at 0, and give thousands of groups.
+const YEARS: (i64, i64) = (1900, 2100);
 
 #[derive(Debug, Default)]
 pub(super) struct NumberStatistics {
@@ -28,6 +30,8 @@ pub(super) struct NumberStatistics {
     codes: [Tally; MISSING_CODES.len()],
     /// Whether any number has leading zeros, which means that the column holds codes or IDs.
     has_leading_zeros: bool,
+    /// The people who have a value that is not one of the [`YEARS`].
+    outside_years: Tally,
 }
 
 #[derive(Debug, Default)]
@@ -64,6 +68,12 @@ impl NumberStatistics {
             });
         }
         self.has_leading_zeros |= has_leading_zeros(text);
+        let is_year = text
+            .parse::<i64>()
+            .is_ok_and(|year| (YEARS.0..=YEARS.1).contains(&year));
+        if let Some(person) = person.filter(|_| !is_year) {
+            self.outside_years.add(person);
+        }
     }
 
     /// Returns whether the column holds numbers.
@@ -122,6 +132,8 @@ impl NumberStatistics {
             .iter()
             .filter_map(|(_, reading)| ordinary.clone().with(&reading.values.histogram, |step| step).numbers());
         let range = ranges.reduce(|merged, other| (merged.0.min(other.0), merged.1.max(other.1)));
+        let has_years = topics::suggests_years(source.name) && self.outside_years.people() <= MIN_PEOPLE;
+        let range = range.map(|range| if has_years { YEARS } else { range });
         candidates.retain(|(form, _)| written.is_none() || *form == written);
         let places = candidates.iter().map(|(_, reading)| reading.places).max().unwrap_or(0);
         let proposal = range.map(|(least, most)| Column::Integer {

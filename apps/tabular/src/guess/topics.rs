@@ -118,6 +118,11 @@ pub(super) fn suggests_times(name: &str) -> bool {
     suggests_dates(name) || has_any_word(name, &TIME_WORDS)
 }
 
+/// Returns whether a column has the name by which exports are partitioned into calendar years.
+pub(super) fn suggests_years(name: &str) -> bool {
+    matches!(words(name).as_slice(), [word] if word == "year" || word == "jahr")
+}
+
 pub(super) fn suggests_births(name: &str) -> bool {
     has_any_word(name, &BIRTH_WORDS)
 }

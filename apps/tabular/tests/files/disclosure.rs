@@ -31,6 +31,17 @@ fn conversion_warnings(table: &Table, file: &str) -> Vec<TableWarning> {
 }
 
 #[test]
+fn calendar_years_get_a_fixed_range() {
+    for (first, expected) in [(2023, json!([1900, 2100])), (1, json!([0, 5]))] {
+        let file = file("email,year", 90, |row| {
+            format!("p{row}@ada.example,{}", first + row % 3)
+        });
+        let year = column(&proposed(&file), "year");
+        assert_eq!(json!([year["least"], year["most"]]), expected);
+    }
+}
+
+#[test]
 fn choice_is_proposed_only_if_twenty_people_share_it() {
     // Each of 100 people has 30 rows, split between two spellings of the same email address.
     let file = file("email,name,drug", 3000, |row| {

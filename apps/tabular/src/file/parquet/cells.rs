@@ -42,7 +42,7 @@ pub(super) enum CellFormat {
 
 impl CellFormat {
     /// Returns `None` for a type without a text form.
-    pub(super) fn of(column: &ColumnDescriptor) -> Option<Self> {
+    pub(super) fn for_column(column: &ColumnDescriptor) -> Option<Self> {
         let convert = |unit: &TimeUnit| match unit {
             TimeUnit::MILLIS => Unit::Milliseconds,
             TimeUnit::MICROS => Unit::Microseconds,

@@ -20,7 +20,7 @@ pub(super) enum Codec {
 
 impl Codec {
     /// Returns `None` if decompression is left to the library.
-    pub(super) fn of(compression: Compression) -> Option<Self> {
+    pub(super) fn for_compression(compression: Compression) -> Option<Self> {
         match compression {
             Compression::GZIP(_) => Some(Self::Gzip),
             Compression::BROTLI(_) => Some(Self::Brotli),

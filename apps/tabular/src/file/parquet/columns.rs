@@ -75,7 +75,7 @@ impl FileColumn {
         recorded: &RecordedType,
         usage: Option<&ColumnUse>,
     ) -> Option<CellFormat> {
-        let stored = CellFormat::of(leaf)?;
+        let stored = CellFormat::for_column(leaf)?;
         let is_plain = matches!(stored, CellFormat::Plain);
         let is_integer = is_plain && matches!(leaf.physical_type(), Type::INT32 | Type::INT64);
         let is_date = !matches!(usage, Some(ColumnUse::Other));

@@ -188,7 +188,7 @@ impl CheckedPages {
     pub(super) fn new(metadata: &ColumnChunkMetaData, rows: usize, budget: Arc<PageBudget>) -> Option<Self> {
         // Some writers mark the absence of a dictionary with offset 0, where the file's magic bytes are.
         let dictionary = metadata.dictionary_page_offset().filter(|offset| *offset != 0);
-        let codec = Codec::of(metadata.compression());
+        let codec = Codec::for_compression(metadata.compression());
         let compression = codec.map_or(metadata.compression(), |_| Compression::UNCOMPRESSED);
         let builder = metadata.clone().into_builder().set_dictionary_page_offset(dictionary);
         let metadata = builder.set_compression(compression).build().ok()?;
