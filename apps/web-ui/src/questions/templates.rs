@@ -108,7 +108,7 @@ fn conversion(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Ch
     // An event table is the likelier first step, and a table with amounts the likelier second step.
     let has_amount = |table: &DescribedTable| ColumnRef::all(&[table]).iter().any(|column| column.is_number());
     dated.sort_by_key(|table| (table.table.rows == Rows::One, has_amount(table)));
-    let why = "It needs two tables that can be joined and whose rows have a date.";
+    let why = "It needs two tables that can be joined, each with one date column or with rows ordered by date.";
     let (first, other) = pair(tables, &dated).ok_or(why)?;
     Ok(Choices::new(&[("table", &first.name), ("then1", &other.name)]))
 }

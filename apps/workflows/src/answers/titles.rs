@@ -25,15 +25,15 @@ impl Report {
         let groupings = self
             .groupings
             .iter()
-            .filter(|one| is_full || one.kind != GroupingKind::Steps);
-        let groupings = groupings.map(|one| (&one.title, &one.heading));
+            .filter(|grouping| is_full || grouping.kind != GroupingKind::Steps);
+        let groupings = groupings.map(|grouping| (&grouping.title, &grouping.heading));
         let columns = self
             .ordered_columns()
             .filter(|(_, one)| is_full || one.share_of.is_none());
         let quantiles = self.quantiles.iter().filter(|_| is_full);
         groupings
             .chain(columns.map(|(_, one)| (&one.title, &one.name)))
-            .chain(quantiles.map(|one| (&one.title, &one.heading)))
+            .chain(quantiles.map(|quantile| (&quantile.title, &quantile.heading)))
             .filter(|(title, name)| !title.eq_ignore_ascii_case(name))
             .map(|(title, name)| (title.as_str(), name.as_str()))
             .collect()
@@ -52,10 +52,13 @@ impl Report {
     /// Completes the titles, which so far hold the answer's labels, and makes them distinct.
     pub(super) fn complete_titles(&mut self) {
         self.shorten_labels();
-        let groupings = self.groupings.iter_mut().map(|one| (&mut one.title, &one.heading));
+        let groupings = self
+            .groupings
+            .iter_mut()
+            .map(|grouping| (&mut grouping.title, &grouping.heading));
         let measures = self.columns.iter_mut().filter(|column| column.share_of.is_none());
         let mut titles: Vec<_> = groupings
-            .chain(measures.map(|one| (&mut one.title, &one.name)))
+            .chain(measures.map(|column| (&mut column.title, &column.name)))
             .collect();
         for (title, name) in titles.iter_mut().filter(|(title, _)| title.trim().is_empty()) {
             **title = from_heading(name);
@@ -67,9 +70,12 @@ impl Report {
             }
         }
         self.name_shares();
-        let groupings = self.groupings.iter_mut().map(|one| (&mut one.title, &one.unit));
+        let groupings = self
+            .groupings
+            .iter_mut()
+            .map(|grouping| (&mut grouping.title, &grouping.unit));
         let mut used = HashSet::new();
-        for (title, unit) in groupings.chain(self.columns.iter_mut().map(|one| (&mut one.title, &one.unit))) {
+        for (title, unit) in groupings.chain(self.columns.iter_mut().map(|column| (&mut column.title, &column.unit))) {
             if let Some(unit) = unit.as_ref().filter(|unit| !unit.is_empty()) {
                 *title += &format!(" ({unit})");
             }
