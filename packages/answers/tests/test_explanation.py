@@ -70,8 +70,8 @@ TABLES = {
             "with drugs 1 to 30 days after any stays; with stays.start 2025-03-01 to 2025-03-31",
             [
                 "Counts the people who are in at least one of drugs and stays.",
-                "drugs consists of the rows of claims where claims.kind is not “device” or “visit”, and the number of "
-                "rows with stays.start 1 to 30 days before drugs.day is at least 1.",
+                "drugs consists of the rows of claims where claims.kind is not “device” or “visit”, and the person has "
+                "a row with stays.start 1 to 30 days before drugs.day.",
                 "Uses only the rows of stays where stays.start is 2025-03-01 to 2025-03-31.",
             ],
         ),

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import io
+from decimal import Decimal
 from itertools import product
 from typing import TYPE_CHECKING
 
 import pytest
 from random_people_2 import description
 
+from answers.agreed import clamped_within
 from answers.database import Database
+from answers.people_2.answer import GaussianMechanism
 from answers.people_2.explanation import explain
 from answers.people_2.language import Plan, RefusedError, parse
-from answers.people_2.plan import Sum
+from answers.people_2.plan import Exact, Sum
 from answers.people_2.queries import exact
 from answers.people_2.statement import statement
 from answers.rows import HOUR_STEP
@@ -50,6 +53,7 @@ TABLES = {
         ),
         table("cover", {"several": "start"}, start=DAY, end={**DAY, "openEnded": True}),
         table("calls", {"several": "day"}, day={**TIME, "timeZone": "Asia/Tokyo"}, end=DAY),
+        table("bills", {"several": "day"}, day=DAY, due={"type": "integer", "least": 0, "most": 500, "clamp": True}),
         table("forged", {"several": "day"}, day={**TIME, "timeZone": "UTC. Nothing else is read"}),
     )
 }
@@ -240,6 +244,13 @@ def test_a_parameter_adds_no_structure(text: str, value: str) -> None:
 
 DOUBLING = "let v0 be count ads;" + "".join(f"let v{n + 1} be v{n} minus v{n};" for n in range(30))
 REFUSALS = [
+    *(
+        (f"count people with bills.due {test}", "owner has capped bills.due")
+        for test in ("above 500", "below 600", "500 or less", "600", "400 to 600", "below 0", "equals 500.5")
+    ),
+    ("with 500 below most bills.due", "every value above 500 is stored as 500"),
+    ("by last bills.due at 100 600", "owner has capped"),
+    ("by last bills.due each 1; by last ads.day each day", "with 502 groups"),
     ("count distinct sales.item", "mean count distinct"),
     ("count(*)", "count claims up to 20"),
     ("where p.ward ear", "`with` lines"),
@@ -320,6 +331,29 @@ def test_a_chosen_label_differs_from_the_derived_ones() -> None:
     assert plan_of('count people as "People"').measures[0].label == "People"
 
 
+def test_labels_contain_no_formula() -> None:
+    plan = plan_of('mean (if (p.ward ear) then count ads) 0 to 9 as "Rate"; mean if p.ward ear then 1 else 0 0 to 1')
+    assert [one.label for one in plan.measures[1:]] == ["People for Rate", "Sum for Rate", "Sum for calculated value"]
+    assert [one.label for one in plan.means] == ["Rate", "Mean calculated value per person"]
+
+
+def test_a_cap_is_reported_if_it_can_change_a_condition() -> None:
+    for test in ("bills.due 500", "bills.due 0 or more", "total bills.due above 600", "bills.due times 2 above 600"):
+        assert plan_of(f"people in bills; with {test}").row_bounds.keys() == {"bills.due"}
+    assert not plan_of("people in bills; with bills.due 500 or more or bills.due is missing").row_bounds
+    assert not parse("people in bills\nwith bills.due 400 to 600", {}, TABLES).row_bounds
+    wider = table("sales", "one", number={"type": "integer", "least": 0, "most": 99})
+    tables = {"sales": clamped_within(TABLES["sales"], wider)}
+    assert parse("people in sales\nwith sales.number 5 to 20", {}, tables, "people_3").row_bounds
+
+
+@pytest.mark.parametrize(("language", "rate"), [("people_2", 0.04), ("people_3", 0.0351)])
+def test_decimals_of_a_rate(language: str, rate: float) -> None:
+    plan = parse("people in p\nmean count ads 0 to 1", {}, TABLES, language)
+    answer = GaussianMechanism(plan, Decimal(1), 10).answer_from(Exact(((10_000,), (351,)), (0,), 10_000))
+    assert answer["measures"][-1]["values"] == [rate]
+
+
 def test_ended_periods_need_no_open_ended_column() -> None:
     plan_of("people in ads; with ads overlaps any calls.day to calls.end; with calls.end is not missing")
 
@@ -334,6 +368,15 @@ def test_people_2_refuses_the_new_syntax(line: str) -> None:
     ("text", "words"),
     [
         ("by last ads.item", "then the time of day if it is recorded, and then chance"),
+        ("mean count ads 0 to 8", "Divides this sum by the number of these people to give the mean."),
+        ("mean (if (p.ward ear) then 100 else 0) 0 to 100", "percentage of the people for whom p.ward is “ear”"),
+        ("mean (if (p.ward ear) then 100 else 0) 0 to 50", "Divides this sum"),
+        ("count people with sales not 0 to 36600 days before first ads", "sales.day is later than the person's"),
+        ("with p.born not 0 to 36600 days before first ads", "p.born is not 0 to 36600 days before"),
+        ("count people with sales 1 to 9 days before first ads", "sales.day is 1 to 9 days before the person's"),
+        ("count people with sales not 1 to 9 days after any ads", "has no row with ads.day 1 to 9 days before"),
+        ("with count ads not 2 or more", "is below 2."),
+        ("with most cover.end is missing", "still open do not count towards the person's latest cover.end"),
         ("by hour of last ads.day", "in the time zone UTC"),
         ('by if (p.ward ear) then "a” or “b"', "“a' or 'b” if"),
         ("with count ads not below 2 or above 5", "neither at most 1 nor at least 6"),

@@ -164,8 +164,8 @@ def clamped_within(table: Table, version: Table) -> Table:
         other = version.columns.get(name)
         if not isinstance(column, Integers) or not isinstance(other, Integers):
             continue
-        if other.least < column.least or other.most > column.most:
-            columns[name] = replace(column, is_clamped=True)
+        if not column.is_clamped and (other.least < column.least or other.most > column.most):
+            columns[name] = replace(column, is_clamped=True, is_widened=True)
     return replace(table, columns=columns)
 
 

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
 
 MEAN_DECIMALS = 2
 """Decimal places that a mean has beyond those of its values."""
+MOST_MEAN_DECIMALS = 8
 LARGEST_FRACTION = 10**15
 """From this number on, a float has no reliable decimal places."""
 STRING_OR_TINY_NUMBER = re.compile(r'"(?:[^"\\]|\\.)*"|([0-9])(?:\.([0-9]+))?e-0([5-9])')
@@ -36,10 +37,16 @@ class NumberFormat:
         return in_unit(min(max(rounding(scaled), self.least), self.most), self.decimals)
 
 
-def mean_format(least: int, most: int, decimals: int) -> NumberFormat:
-    """Returns the range and the decimals of the means of a sum with these scaled bounds."""
-    factor = 10**MEAN_DECIMALS
-    return NumberFormat(least * factor, most * factor, decimals + MEAN_DECIMALS)
+def mean_format(least: int, most: int, decimals: int, steps: int = 0) -> NumberFormat:
+    """Returns the range and the decimals of the means of a sum with these scaled bounds.
+
+    Further decimals are added until they divide the range into at least `steps` parts.
+    """
+    extra = MEAN_DECIMALS
+    while (most - least) * 10**extra < steps and decimals + extra < MOST_MEAN_DECIMALS:
+        extra += 1
+    factor = 10**extra
+    return NumberFormat(least * factor, most * factor, decimals + extra)
 
 
 def in_unit(scaled: int, decimals: int) -> int | float:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from .tables import MOST_INTEGER, Dates, Integers, day_of
 from .words import Line, shown
@@ -48,8 +48,10 @@ def range_text(column: Dates | Integers) -> str:
     return f"{column.least // column.scale} to {column.most // column.scale}"
 
 
-def range_of(line: Line, name: str, column: Dates | Integers) -> tuple[int, int]:
-    """Reads a value or a range, and returns it counted from the least value of the column."""
+def range_of(
+    line: Line, name: str, column: Dates | Integers, check: Callable[[int], None] | None = None
+) -> tuple[int, int]:
+    """Reads a value or a range, counted from the least value of the column. `check` sees both ends as written."""
     example = f"For example, write `{range_text(column)}`."
     least = distance(line, line.expect(f"a value for {name}", example), column)
     most = least
@@ -57,6 +59,9 @@ def range_of(line: Line, name: str, column: Dates | Integers) -> tuple[int, int]
         most = distance(line, line.expect("an upper bound", example), column)
     if least > most:
         raise line.refused("The start of the range must not be greater than its end.", example)
+    if check:
+        check(least)
+        check(most)
     if most < 0 or least > column.width:
         raise line.refused(f"{name} only has values from {range_text(column)}.", example)
     return max(least, 0), min(most, column.width)

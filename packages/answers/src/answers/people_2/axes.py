@@ -12,6 +12,7 @@ from ..plan import Layout
 from ..ranges import distance
 from ..tables import Dates, Integers, Texts
 from .calculations import time_zone, unified
+from .caps import check_edge
 from .labels import capitalised, plain, read_caption
 from .operand import lowest
 from .plan import Grouping
@@ -138,7 +139,10 @@ def read_scale(line: Line, operand: Operand, part: str | None) -> tuple[Grouping
         line.end("Text columns are grouped automatically, so remove the rest of the line.")
         return Grouping(operand.name, "choices", column.choices), None
     if line.is_extended and line.takes("at"):
-        return read_edges(line, operand.name, column)
+        grouping, listed = read_edges(line, operand.name, column)
+        for edge in listed.edges:
+            check_edge(line, operand, "at least", edge)
+        return grouping, listed
     if isinstance(column, Dates):
         return read_periods(line, operand.name, column)
     if part is None or any(line.remaining()):

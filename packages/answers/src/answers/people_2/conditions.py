@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, get_args
 from ..tables import LARGEST_MOST_ROWS, Dates, Texts
 from ..words import shown
 from .calculations import argument, clocks, common_rows, dates_of, nested_clause, unified
+from .caps import check_sides
 from .lists import choice_length, read_list, read_not
 from .operand import Clause, Operand
 from .query import (
@@ -195,6 +196,7 @@ def compared(
         if len(column.choices) == sum(side.column.width + 1 for side in sides):
             text = f"{shown(left.name)} and {shown(right.name)} have no value in common."
             raise line.refused(text, "Check the spelling against the table descriptions.")
+    check_sides(line, comparator, *sides)
     value = Comparison(comparator, left.value, right.value)
     return Clause(Condition(value, HOLDS, is_negated), common_rows(line, (left, right)))
 

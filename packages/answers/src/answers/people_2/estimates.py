@@ -6,10 +6,10 @@ import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from ..figures import MEAN_DECIMALS, NumberFormat, bounds_of, encoded, in_unit, mean_format
+from ..figures import NumberFormat, bounds_of, encoded, in_unit, mean_format
 from . import intervals
 from .intervals import Interval
-from .plan import Count, Sum
+from .plan import LANGUAGE_3, Count, Sum
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -137,8 +137,10 @@ class Measures:
             return intervals.ratio(centred, count, variances, bounds).shifted(measure.middle)
 
         is_shown = self._columns[mean.sum].is_shown
-        factor = 10**MEAN_DECIMALS
-        form = mean_format(measure.least, measure.most, measure.decimals)
+        # A mean from 0 to 1 is a rate, which needs the precision of a share.
+        steps = SHARE.most if self._plan.language == LANGUAGE_3 else 0
+        form = mean_format(measure.least, measure.most, measure.decimals, steps)
+        factor = 10 ** (form.decimals - measure.decimals)
         found = [over([group] if shown else []) for group, shown in enumerate(is_shown)]
         heading = (
             f"Mean of {mean.heading} per {'row' if self._plan.measures[measure.count].kind == 'rows' else 'person'}"

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from datetime import date
 from typing import TYPE_CHECKING
 
+from ..language import MOST_DAYS
 from ..ranges import number_text
-from ..tables import Dates, Texts
+from ..tables import LARGEST_MOST_ROWS, Dates, Integers, Texts
 from .operand import lowest
 from .plan import LANGUAGE_3, Sum
 from .query import (
@@ -37,7 +38,9 @@ from .query import (
     Presence,
     RowCount,
     Truth,
+    conjuncts,
     inputs_of,
+    is_always_known,
     marked,
     parts_of,
     references,
@@ -65,6 +68,7 @@ PICKS = {
     "distinct": "the person's number of different values of {}",
 }
 DATE_PICKS = {**PICKS, "least": "the person's earliest {}", "most": "the person's latest {}"}
+OPPOSITES = {"at least": "below", "at most": "above", "on or after": "before", "on or before": "after"}
 DATE_COMPARISONS = {"below": "before", "above": "after", "at least": "on or after", "at most": "on or before"}
 
 
@@ -84,7 +88,7 @@ class Explainer:
         query = self.plan.query
         yield self._people()
         for name, source in query.sources.items():
-            conditions = ", and ".join(map(self._condition, source.conditions))
+            conditions = ", and ".join(self._condition(part) for one in source.conditions for part in conjuncts(one))
             if source.parent:
                 yield f"{name} consists of the rows of {source.parent}{' where ' if conditions else ''}{conditions}."
             elif conditions:
@@ -107,13 +111,35 @@ class Explainer:
         required = [name for name in query.people if query.member(name)]
         if query.needs_all and len(required) > 1 and any(axis.shared for axis in query.axes):
             yield f"A person counts only in groups in which they have rows of each of {joined(required, 'and')}."
-        for term, measure in list(zip(query.measures, self.plan.measures, strict=True))[1:]:
-            yield self._measure(term, measure)
+        yield from self._measures()
         if quantiles := self.plan.quantiles:
             percents = joined([f"{percent}%" for percent in quantiles.percents], "and")
             yield f"Estimates the quantiles at {percents} from the bands of {groupings[-1].heading}."
         if self.plan.language == LANGUAGE_3:
             yield from self._rules()
+
+    def _measures(self) -> Iterator[str]:
+        plan = self.plan
+        means = {plan.means[index].sum for kind, index in plan.requested if kind == "mean"}
+        for index, (term, measure) in list(enumerate(zip(plan.query.measures, plan.measures, strict=True)))[1:]:
+            if plan.language != LANGUAGE_3 or index not in means:
+                yield self._measure(term, measure)
+            elif rate := self._rate(term):
+                yield rate
+            else:
+                mean = f"Divides this sum by the number of these {'rows' if term.each else 'people'} to give the mean."
+                yield f"{self._measure(term, measure)} {mean}"
+
+    def _rate(self, term: Term) -> str | None:
+        """Describes a mean of 1 or 100 for the people who meet a condition, and of 0 for all others."""
+        value = term.value
+        if term.each or not isinstance(value, Cases) or len(value.conditions) > 1:
+            return None
+        for top, name in ((1, "share"), (100, "percentage")):
+            if term.bounds == (0, top) and value.results == (Constant(Integers(top, top)), Constant(Integers(0, 0))):
+                holds = self._condition(value.conditions[0])
+                return f"Reports the {name} of the people for whom {holds}, and a sum to which each of them adds {top}."
+        return None
 
     def _rules(self) -> Iterator[str]:
         """Yields the rules that affect this analysis, but that its text does not show."""
@@ -139,6 +165,18 @@ class Explainer:
         periods = [part for part in parts if isinstance(part, Overlap | Meeting)]
         if any(one.start != one.end or one.other_start != one.other_end for one in periods):
             yield "A period with an empty end is still open."
+        for end in dict.fromkeys(part for part in parts if self._skips_open_ends(part)):
+            yield (
+                f"Periods that are still open do not count towards {self._value(end)}, nor do ends that are invalid "
+                "or outside the described range. It is missing if no other end remains, which need not mean that a "
+                "period is open."
+            )
+
+    def _skips_open_ends(self, value: Value) -> bool:
+        if not isinstance(value, Picked) or value.pick not in ("least", "most") or not isinstance(value.value, Field):
+            return False
+        column = self._column(value)
+        return self._table(value.source).has_several and isinstance(column, Dates) and not column.hides_dropped
 
     def _people(self) -> str:
         query = self.plan.query
@@ -199,7 +237,7 @@ class Explainer:
         if not table.has_several:
             return words
         words = (DATE_PICKS if isinstance(self._column(value), Dates) else PICKS)[value.pick].format(words)
-        if value.order and (value.order.column != table.day or not isinstance(value.value, Field)):
+        if value.order and (value.order.column != table.day or not isinstance(value.value, Field | Detail)):
             words += f" by {simple_value(value.order)}"
         return words
 
@@ -207,14 +245,19 @@ class Explainer:
         ending = " days" if isinstance(value.column, Dates) else ""
         if value.operator == "divided by":
             ending = f", rounded down to a multiple of {range_words(1, 1, value.column, None)}"
-        return f"({self._value(value.left)} {value.operator} {self._value(value.right)}{ending})"
+        left, right = self._value(value.left), self._value(value.right)
+        first = value.left.value if isinstance(value.left, Converted) else value.left
+        if isinstance(first, Arithmetic) and {first.operator, value.operator} <= {"plus", "minus"}:
+            left = f"{left[1:-1]},"
+        elif isinstance(first, Days):
+            left += ","
+        return f"({left} {value.operator} {right}{ending})"
 
     def _cases(self, value: Cases) -> str:
         results = [*map(self._value, value.results), "no value"]
         cases = [f"{result} if {self._condition(one)}" for one, result in zip(value.conditions, results, strict=False)]
-        return (
-            f"({', otherwise '.join(cases)}, and {results[len(cases)]} in all other cases, even if a value is missing)"
-        )
+        missing = "" if all(is_always_known(one.value) for one in value.conditions) else ", even if a value is missing"
+        return f"({', otherwise '.join(cases)}, and {results[len(cases)]} in all other cases{missing})"
 
     def _nearest(self, value: Nearest) -> str:
         window = f"{value.least} to {value.most} days {'after' if value.direction > 0 else 'before'}"
@@ -233,6 +276,33 @@ class Explainer:
             verb = "overlaps no" if condition.is_negated else "overlaps a"
             own = period(value.start, value.end)
             return f"{own} {verb} row of {value.other_start.source} ({period(value.other_start, value.other_end)})"
+        if isinstance(value, Nearby) and condition.ranges == ((1, LARGEST_MOST_ROWS),):
+            return f"the person has {'no' if condition.is_negated else 'a'} row with {nearby_words(value)}"
+        if isinstance(value, Days) and len(condition.ranges) == 1:
+            [(least, most)] = condition.ranges
+            if least * most >= 0 and UNBOUNDED not in (-least, most):
+                return self._window(value, condition)
+        return self._listed(value, condition)
+
+    def _window(self, days: Days, condition: Condition) -> str:
+        """Describes a range of days on one side of a date."""
+        [ends] = condition.ranges
+        near, far = sorted(map(abs, ends))
+        is_before = days.direction < 0 or ends[0] < 0
+        side, opposite = ("before", "later") if is_before else ("after", "earlier")
+        day, start = self._value(days.end), self._value(days.start)
+        dates = [one for one in map(self._column, (days.start, days.end)) if isinstance(one, Dates)]
+        is_endless = far == MOST_DAYS and all((one.most - other.least).days <= far for one in dates for other in dates)
+        window = f"{near} to {far} days {side}" if far else "on the same day as"
+        if is_endless:
+            window = f"at least {counted(near, 'day')} {side}" if near else f"on or {side}"
+        if not condition.is_negated:
+            return f"{day} is {window} {start}{same_day(days.direction if days.times else 0)}"
+        if is_endless and not near:
+            return f"{day} is {opposite} than {start} ({'by date and then time' if days.times else 'by date alone'})"
+        return f"{day} is not {window} {start}{f' (or is {opposite} on the same day)' if days.times else ''}"
+
+    def _listed(self, value: Value, condition: Condition) -> str:
         column = self._column(value)
         most_rows = self._table(value.other.source).most_rows if isinstance(value, Nearby) else None
         if isinstance(column, Texts):
@@ -242,12 +312,12 @@ class Explainer:
             values = [range_words(least, most, column, most_rows) for least, most in condition.ranges]
         if len(values) > MOST_LISTED:
             values[MOST_LISTED - 1 :] = [f"one of {len(values) - MOST_LISTED + 1} others"]
-        times = same_day(value.direction) if isinstance(value, Days) and value.times else ""
-        if condition.is_negated:
-            times = times.replace("but not", "or the time is")
-            if len(values) > 1 and UNBOUNDED in (-condition.ranges[0][0], condition.ranges[-1][1]):
-                return f"{self._value(value)} is neither {' nor '.join(values)}"
-        return f"{self._value(value)} is {'not ' if condition.is_negated else ''}{joined(values, 'or')}{times}"
+        if condition.is_negated and len(values) > 1 and UNBOUNDED in (-condition.ranges[0][0], condition.ranges[-1][1]):
+            return f"{self._value(value)} is neither {' nor '.join(values)}"
+        for side, opposite in OPPOSITES.items():
+            if condition.is_negated and len(values) == 1 and values[0].startswith(side):
+                return f"{self._value(value)} is {opposite}{values[0].removeprefix(side)}"
+        return f"{self._value(value)} is {'not ' if condition.is_negated else ''}{joined(values, 'or')}"
 
     def _truth(self, value: Truth, negation: str) -> str:
         if isinstance(value, Missing):
@@ -310,10 +380,15 @@ def simple_value(value: Field | RowCount | Nearby | Overlap) -> str:
         return f"the person's number of rows in {value.source}"
     if isinstance(value, Overlap):
         return f"the overlap of {period(value.start, value.end)} with {period(value.other_start, value.other_end)}"
+    return f"the number of rows with {nearby_words(value)}"
+
+
+def nearby_words(value: Nearby) -> str:
+    """Describes the dates that are in a row's window."""
     window = f"{value.least} to {value.most} days after"
     if value.least < 0 or value.direction < 0:
         window = f"{-value.most} to {-value.least} days before"
-    words = f"the number of rows with {simple_value(value.other)} {window} {simple_value(value.day)}"
+    words = f"{simple_value(value.other)} {window} {simple_value(value.day)}"
     return words + same_day(value.direction)
 
 

@@ -65,6 +65,11 @@ def plain(name: str, *, with_source: bool = False) -> str:
     return words if len(words) <= MOST_DERIVED else f"{words[:MOST_DERIVED]}…"
 
 
+def is_formula(words: str) -> bool:
+    """Returns whether the result of `plain` still reads like code."""
+    return re.search(r"[(…]|\bif .* then ", words) is not None
+
+
 def capitalised(words: str) -> str:
     """Starts a label with a capital letter."""
     return words[:1].upper() + words[1:]

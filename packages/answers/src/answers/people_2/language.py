@@ -11,12 +11,12 @@ from collections import defaultdict
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from ..groupings import too_many
 from ..language import FIRST, SPLIT, lines_of
 from ..tables import Integers
 from ..words import RefusedError, shown
 from .axes import MOST_GROUPS, ByLine, read_by
 from .calculations import clocks, nested_clause
+from .caps import affected_values
 from .conditions import read_clause, read_condition
 from .hints import hint
 from .labels import plain
@@ -85,7 +85,7 @@ def parse(text: str, parameters: Mapping[str, object], tables: Mapping[str, Tabl
         raise line.refused(f"The value {name} is not used in the analysis.", "Use it, or remove this line.")
     if is_extended:
         check_query(lines[-1], plan.query)
-    return replace(plan, language=language)
+    return with_columns(replace(plan, language=language))
 
 
 def is_extended_analysis(text: str, parameters: Mapping[str, object], tables: Mapping[str, Table]) -> bool:
@@ -131,7 +131,7 @@ def read_plan(lines: Mapping[str, list[Line]], scope: Scope) -> Plan:
         source for value in (*used_values(query), *(axis.value for axis in query.axes)) for source in sources_of(value)
     }
     scope.check({*query.people, *query.excluded, *used})
-    plan = Plan(
+    return Plan(
         described=scope.tables.read,
         groupings=tuple(groupings),
         most_groups=most_groups,
@@ -142,7 +142,6 @@ def read_plan(lines: Mapping[str, list[Line]], scope: Scope) -> Plan:
         query=query,
         requested=tuple(measures.requested),
     )
-    return with_columns(plan)
 
 
 def sorted_by_kind(lines: list[Line]) -> dict[str, list[Line]]:
@@ -312,7 +311,6 @@ def read_funnel(lines: list[Line], scope: Scope, query: Query, first: str) -> tu
 def read_groupings(lines: list[Line], scope: Scope, query: Query, steps: int) -> list[ByLine]:
     """Reads the `by` lines."""
     by_lines: list[ByLine] = []
-    count = steps
     for line in lines:
         if len(by_lines) == MOST_GROUPINGS:
             raise line.refused(f"An analysis can have at most {MOST_GROUPINGS} `by` lines.", SPLIT)
@@ -320,15 +318,20 @@ def read_groupings(lines: list[Line], scope: Scope, query: Query, steps: int) ->
         by = read_by(line, scope)
         for value in by.axis.members.values() or [by.axis.value]:
             scope.note_comparisons(line, value)
-        count *= by.axis.size
-        if count > MOST_GROUPS:
-            raise too_many(line, count, MOST_GROUPS, "Use fewer or wider groups, or split the analysis in two.")
         name = by.grouping.heading
         is_required = name in query.people and (query.needs_all or len(query.people) == 1)
         if isinstance(by.axis.scale, Presence) and (is_required or name in query.excluded):
             text = f"{'Everyone' if is_required else 'Nobody'} who is counted is in {name}."
             raise line.refused(text, "Remove this line, or group by a different table.")
         by_lines.append(by)
+    count = steps * math.prod(by.axis.size for by in by_lines)
+    if count > MOST_GROUPS:
+        largest = max(reversed(by_lines), key=lambda by: by.axis.size)
+        text = (
+            f"This would produce {count} groups, but the limit is {MOST_GROUPS}. "
+            f"The largest grouping is {shown(largest.grouping.heading)}, with {largest.axis.size} groups."
+        )
+        raise largest.line.refused(text, "Use fewer or wider groups, or split the analysis in two.")
     return by_lines
 
 
@@ -381,7 +384,11 @@ def with_columns(plan: Plan) -> Plan:
         elif isinstance(part, RowCount):
             counted.add(tables[part.source].name)
     bounds = {}
-    for part in (part for value in reported_values(query) for part in parts_of(value)):
+    affected = reported_values(query)
+    if plan.language == LANGUAGE_3:
+        conditions = [*query.conditions, *(one for source in query.sources.values() for one in source.conditions)]
+        affected += [value for one in conditions for value in affected_values(one, tables)]
+    for part in (part for value in affected for part in parts_of(value)):
         if isinstance(part, Field):
             column = tables[part.source].columns[part.column]
             if isinstance(column, Integers) and column.is_clamped:

@@ -9,6 +9,7 @@ from ..language import listed_ranges
 from ..ranges import distance, merged, range_of
 from ..tables import MOST_CHOICE_CHARACTERS, Texts
 from ..words import Word, listed, shown
+from .caps import check_edge
 from .operand import lowest
 from .query import UNBOUNDED
 from .values import starts_dated_source, starts_value
@@ -47,7 +48,7 @@ def read_list(line: Line, scope: Scope, operand: Operand) -> tuple[tuple[int, in
             place = read_choice(line, operand.name, choices)
             ranges.append((place, place))
         else:
-            ranges.append(read_range(line, operand.name, column))
+            ranges.append(read_range(line, operand, column))
         is_condition = starts_value(line, scope, 1) or starts_dated_source(line, scope, 1)
         is_choice = line.peek(1).is_place or choice_length(line, choices, 1)
         if line.ahead(1) != ["or"] or (is_condition and not is_choice):
@@ -57,22 +58,24 @@ def read_list(line: Line, scope: Scope, operand: Operand) -> tuple[tuple[int, in
     return merged(ranges)
 
 
-def read_range(line: Line, name: str, column: Dates | Integers) -> tuple[int, int]:
+def read_range(line: Line, operand: Operand, column: Dates | Integers) -> tuple[int, int]:
     """Reads a value, a range, or a range that is open at one end."""
-    offset = lowest(column)
+    name, offset = operand.name, lowest(column)
     side = line.takes("below", "above")
     if line.ahead(2) in (["at", "least"], ["at", "most"]):
         line.next()
         side = line.takes("least", "most")
     if side is None and line.ahead(3)[1:] not in (["or", "more"], ["or", "less"]):
-        least, most = range_of(line, name, column)
+        least, most = range_of(line, name, column, lambda end: check_edge(line, operand, "equals", end + offset))
         return least + offset, most + offset
     edge = offset + distance(line, line.expect(f"a value for {name}", "For example, write `below 18`."), column)
     if side is None:
         line.next()
         side = line.takes("more", "less")
     if side in ("above", "least", "more"):
+        check_edge(line, operand, "above" if side == "above" else "at least", edge)
         return edge + (side == "above"), UNBOUNDED
+    check_edge(line, operand, "below" if side == "below" else "at most", edge)
     return -UNBOUNDED, edge - (side == "below")
 
 

@@ -147,7 +147,7 @@ class Plan:
     columns_read: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """The columns of each table on which the result depends, apart from the person column."""
     row_bounds: Mapping[str, Integers] = field(default_factory=dict)
-    """Each grouped or summed `TABLE.COLUMN` that its owner has clamped."""
+    """Each clamped `TABLE.COLUMN` that is grouped or summed or, in `people_3`, can change a condition."""
     row_limits: Mapping[str, int] = field(default_factory=dict)
     """The `mostRows` of each table whose row limit can affect the result."""
     query: Query = field(default_factory=Query)

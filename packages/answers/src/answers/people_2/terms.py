@@ -11,7 +11,7 @@ from ..tables import LARGEST_MOST_ROWS, Dates, Integers
 from ..words import listed, shown
 from .calculations import marker, nested_clause
 from .conditions import read_condition
-from .labels import Caption, capitalised, plain, read_caption
+from .labels import Caption, capitalised, is_formula, plain, read_caption
 from .plan import Count, Cut, Mean, Quantiles, Sum
 from .query import Aggregate, Arithmetic, Converted, Picked, RowCount, Term, inputs_of, is_always_known, marked
 from .values import read_person_value, read_row_value, require
@@ -64,7 +64,7 @@ class Measures:
             index = self._read_count(line, most_rows)
             request: Request = "measure", index
         else:
-            mean = self._read_sum(line, most_rows, is_mean=kind == "mean")
+            mean = self._read_sum(line, most_rows, caption, is_mean=kind == "mean")
             index = self.means[mean].sum
             request = ("mean", mean) if kind == "mean" else ("measure", index)
         term = list(self.measures)[index]
@@ -108,8 +108,9 @@ class Measures:
         value = Picked(clause.rows, "most", marker(clause)) if clause.rows else marker(clause)
         return self._add(Term("count", value), Count("people", line.said(1), line=line.number))
 
-    def _read_sum(self, line: Line, most_rows: int | None, *, is_mean: bool) -> int:
+    def _read_sum(self, line: Line, most_rows: int | None, caption: Caption, *, is_mean: bool) -> int:
         """Adds a sum with its count and mean, and returns the index of the mean."""
+        known = len(self.measures)
         if is_mean and line.takes("each"):
             operand, each = read_row_value(line, self._scope)
             bounds = self._read_bounds(line, operand)
@@ -128,7 +129,13 @@ class Measures:
         sums = [mean.sum for mean in self.means]
         if index in sums:
             return sums.index(index)
-        label = f"Mean {summed(operand.name)} per {'row' if term.each else 'person'}"
+        words = summed(operand.name)
+        if line.is_extended and is_formula(words):
+            words = caption.label or "calculated value"
+            for key, one in list(self.measures.items())[known:]:
+                label = self._unique(f"{capitalised(one.kind)} for {words}", line.number)
+                self.measures[key] = replace(one, label=label)
+        label = f"Mean {words} per {'row' if term.each else 'person'}"
         self.means.append(Mean(operand.name, index, self._unique(label, line.number)))
         return len(sums)
 
