@@ -70,3 +70,7 @@ SELECT kind, reason, COUNT(DISTINCT person) FROM claims JOIN stays USING (person
 
 -- Monthly active people
 SELECT month, COUNT(*) FROM (SELECT person, strftime(day, '%Y-%m') AS month FROM claims GROUP BY ALL) GROUP BY 1;
+
+-- Hours from the first to the last ad
+SELECT SUM(date_diff('hour', DATE '2025-01-01', a + INTERVAL 1 DAY)), SUM(date_diff('hour', a, b))
+FROM (SELECT person, MIN(seen) AS a, MAX(seen) AS b FROM ads GROUP BY 1) WHERE date_diff('hour', a, b) >= 24;

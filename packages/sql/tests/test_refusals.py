@@ -42,6 +42,14 @@ REFUSALS = {
     f"{COUNT} patients WHERE ^age = $age": "not defined",
     f"{COUNT} patients\nWHERE ward = 'eyes'\n  AND ^age = 200": "only has values",
     f"{COUNT} stays WHERE ^date_diff('week', start, stop) = 1": "'quarter' or 'year'",
+    f"{COUNT} sales WHERE ^date_diff('minute', sold, sold) = 1": "'hour'",
+    f"{COUNT} ^generate_series(1, 12) t(m)": "once for each date",
+    f"{COUNT} ^range(12)": "once for each date",
+    f"{COUNT} patients WHERE ^year(age($day, born)) > 17": "born <= $born_by",
+    f"{COUNT} claims WHERE ^date_trunc('month', day) = $day": "day >= $day AND day < $until",
+    "SELECT a.kind, b.kind, COUNT(DISTINCT a.person) FROM claims a JOIN claims b\n"
+    "ON a.person = b.person AND ^a.kind < b.kind GROUP BY ALL": "Remove this condition",
+    "SELECT day, ^floor(amount), COUNT(*) FROM claims GROUP BY ALL": "claims.amount each 1`",
     f"{COUNT} patients, ^deaths": "not joined on the person",
     f"{COUNT} patients p JOIN ^deaths d ON p.person = d.person OR age > 5": "not joined on the person",
     f"{COUNT} patients FULL ^JOIN deaths USING (person)": "UNION",
@@ -62,7 +70,8 @@ REFUSALS = {
 
 @pytest.mark.parametrize("marked", REFUSALS, ids=range(len(REFUSALS)))
 def test_refusal_has_position_and_alternative(marked: str) -> None:
-    refusal = respond({"tables": DESCRIPTIONS, "sql": marked.replace("^", "")})["refused"]
+    parameters = {"day": {"choices": ["2025-01-01"]}}
+    refusal = respond({"tables": DESCRIPTIONS, "parameters": parameters, "sql": marked.replace("^", "")})["refused"]
     assert refusal["wayOut"]
     assert REFUSALS[marked] in f"{refusal['text']} {refusal['wayOut']}"
     lines = marked[: marked.index("^") + 1].split("\n")

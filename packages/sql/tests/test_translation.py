@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import re
@@ -11,7 +12,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sample_tables import DESCRIPTIONS, TABLES
+from answers.database import Database
+from answers.people_2.queries import KEY_BYTES, exact
+from sample_tables import DESCRIPTIONS, MONEY, TABLES, table
 
 from cgs_sql import translation, verification
 from cgs_sql.refusal import RefusedError
@@ -116,3 +119,45 @@ def test_clean_rooms_contain_no_translator() -> None:
 def test_coalesce_does_not_open_a_period_whose_end_was_dropped() -> None:
     sql = "SELECT SUM(COALESCE(stop, DATE '2025-06-30') - start) AS days FROM stays"
     assert "if (stays.stop is missing) then" in response(sql, bounds={"days": "0..99"})["text"]
+
+
+@pytest.mark.parametrize(
+    "test", ["stop >= '2025-02-01' OR stop IS NULL", "COALESCE(stop, '9999-12-31') >= '2025-02-01'"]
+)
+def test_dropped_end_is_not_open(test: str, tmp_path: Path) -> None:
+    plan = Translation(f"SELECT COUNT(DISTINCT person) FROM stays WHERE {test}", TABLES, {}).uncut
+    ends = ["", ">", "2025-02-01", "2025-01-31", "?", "?"]
+    rows = "".join(f"p{n}@mail.example\t2025-01-01\t{end}\tplanned\t0\n" for n, end in enumerate(ends))
+    with Database(tmp_path, memory=verification.MEMORY, threads=1) as database:
+        database.load(
+            TABLES["stays"], io.BytesIO(f"email\tstart\tstop\treason\tchange\n{rows}".encode()), uses_sha256=False
+        )
+        assert exact(database, plan, key=bytes(KEY_BYTES), seconds=600).measures[0][0] == 3
+
+
+NOTES = {
+    "deaths WHERE died >= '2025-02-01' OR died IS NULL": "openEnded",
+    "sales WHERE COALESCE(sold, '9999-12-31') >= '2025-02-01'": "openEnded",
+    "stays WHERE stop >= '2025-02-01' OR stop IS NULL": None,
+    "claims WHERE kind = 'drug' AND day > '2025-06-30'": "`day > '2025-06-30'` is never true",
+    "stays WHERE stop - start > 300": "never true",
+    "patients WHERE year(age(DATE '2025-01-01', born)) > 35": "never true",
+    "patients WHERE year(age(DATE '2025-01-01', born)) >= 35": None,
+    "sales WHERE price * quantity > 2500": "never true",
+    "sales WHERE price * quantity >= 2500": None,
+}
+
+
+@pytest.mark.parametrize(("rows", "note"), NOTES.items())
+def test_misleading_condition_gets_a_note(rows: str, note: str | None) -> None:
+    notes = Translation(f"SELECT COUNT(*) FROM {rows}", TABLES, {}).analysis.context.notes
+    assert len(notes) == bool(note)
+    assert note is None or note in notes[0]
+
+
+@pytest.mark.parametrize("test", ["> 600", "> 500", "<= 600", "= 600", "BETWEEN 100 AND 600"])
+def test_comparison_beyond_a_cap_is_refused(test: str) -> None:
+    tables = {"bills": table(None, amount={**MONEY, "clamp": True})}
+    refusal = response(f"SELECT COUNT(*) FROM bills\nWHERE amount {test}", tables=tables)["refused"]
+    assert "capped" in refusal["text"]
+    assert (refusal["line"], refusal["column"]) == (2, 7)

@@ -70,7 +70,7 @@ def analyse(select: exp.Select, context: Context) -> Analysis:
     expressions = Relations(context).open(select)
     outputs = outputs_of(select)
     keys = read_keys(select, expressions, [one for one in outputs if not has_aggregate(one.node)])
-    selection = divided(expressions.scope.selection, keys)
+    selection = divided(expressions.scope.selection, keys, context)
     with at(select.args.get("where")):
         population = selection.exists()
         if population == FALSE:
@@ -162,7 +162,22 @@ def read_order(select: exp.Select, expressions: Expressions, keys: list[Value]) 
     return values
 
 
-def divided(selection: Selection, keys: dict[Value, Output]) -> Selection:
+def compared_groups(paired: list[Condition], context: Context) -> RefusedError:
+    """Returns the refusal of conditions between the rows of two grouped tables."""
+    rows = {row for part in paired for row in part.free}
+    places = (
+        node for part, node in context.origins.items() if isinstance(part, Condition) and len(part.free & rows) > 1
+    )
+    way_out = (
+        "Remove this condition to get every combination of the groups. To match rows by date, group by one table "
+        "and select `arg_max(x, day)` of the other in a subquery with a window."
+    )
+    return RefusedError(
+        "A condition cannot compare two tables if the query groups by both.", way_out, next(places, None)
+    )
+
+
+def divided(selection: Selection, keys: dict[Value, Output], context: Context) -> Selection:
     """Marks the tables whose rows the groups divide."""
     grouped_rows = {row for value in keys for row in value.free}
     if not grouped_rows:
@@ -174,7 +189,9 @@ def divided(selection: Selection, keys: dict[Value, Output]) -> Selection:
             for row in value.free:
                 binding = bindings[row]
                 _, own, paired = binding.split(condition)
-                if paired or value.free != {row} or (binding.optional and binding.optional.free - {row}):
+                if paired and value.free == {row}:
+                    raise compared_groups(paired, context)
+                if value.free != {row} or (binding.optional and binding.optional.free - {row}):
                     way_out = (
                         "Group by one table, or select `arg_max(x, day)` of the other in a subquery with a window."
                     )

@@ -58,9 +58,10 @@ FROM_SUNDAY = tuple(number(day % 7) for day in range(1, 8))
 def expect(value: Value, *kinds: Kind) -> Value:
     """Returns a value that must have one of these types. Quoted text can stand for a date."""
     if isinstance(value, Parameter):
-        raise RefusedError(
-            f"${value.name} can only be compared with a value.", f"Write `x >= ${value.name}`, for example."
+        way_out = (
+            f"Calculate on the other side, as in `x - 30 < ${value.name}`, or pass the result as a second parameter."
         )
+        raise RefusedError(f"${value.name} can only be compared with a value.", way_out)
     if "date" in kinds and "text" not in kinds and isinstance(value, Constant) and value.kind == "text":
         day = day_of(re.sub(r"[ T]00:00:00\Z", "", value.text))
         if day is None:
@@ -277,6 +278,18 @@ def periods_between(period: Period, start: Value, end: Value) -> Value:
         if period == "year"
         else calculate("plus", calculate("times", years, number(12 // MONTHS_IN[period])), rest)
     )
+
+
+def hours_between(start: Value, end: Value) -> Value:
+    """Returns the result of `date_diff('hour', …)`, which counts boundaries and so ignores the minutes."""
+
+    def hour(value: Value) -> Value:
+        return each_result(
+            value, lambda one: date_part("hour", unshifted(one)[0]) if kind_of(one) == "timestamp" else ZERO
+        )
+
+    whole_days = calculate("times", periods_between("day", start, end), number(24))
+    return calculate("minus", calculate("plus", whole_days, hour(end)), hour(start))
 
 
 def looked_up(position: Value, results: Sequence[Value]) -> Value:

@@ -198,6 +198,12 @@ def check_spelling(value: Value, text: str, accepts: Callable[[str], bool]) -> N
 
 def compare_parameter(operator: str, value: Value, parameter: Parameter) -> Condition:
     """Compares with a parameter. The engine reads its value as words, so each value must be a single constant."""
+    if isinstance(value, Truncated):
+        way_out = (
+            f"Write `day >= ${parameter.name} AND day < $until`, with a second parameter for the start of the next "
+            f"{value.period}, or group by `date_trunc('{value.period}', day)`."
+        )
+        raise RefusedError("A truncated date cannot be compared with a parameter.", way_out)
     if isinstance(value, Moment):
         check_midnight(operator)
         value = value.value

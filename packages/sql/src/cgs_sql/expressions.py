@@ -10,8 +10,9 @@ from sqlglot import exp
 
 from .aggregates import PER_PERSON, Selection, ordered_row
 from .calculations import alike, expect
+from .cautions import NEVER, dropped_dates, is_impossible
 from .comparisons import check_spelling, compare, like, matching
-from .functions import as_number, period_of, scalar
+from .functions import as_number, scalar, unit_of
 from .joins import regrouped
 from .logic import OPPOSITE, all_of, any_of, choice, implies, missing, negated, present
 from .model import (
@@ -35,7 +36,7 @@ from .model import (
 )
 from .refusal import RefusedError, at
 from .scope import Relation, Scope
-from .syntax import bare, unsupported
+from .syntax import bare, quoted, unsupported
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -113,8 +114,12 @@ class Expressions:
         """Returns whether a condition is true, or whether it is false. With NULLs, it can be neither."""
         if node is None:
             return TRUE
+        notes = self.subqueries.context.notes
+        earlier = len(notes)
         with at(node):
             condition = self._holds(bare(node), truth)
+        if truth and is_impossible(condition) and not any(NEVER in note for note in notes[earlier:]):
+            notes.append(f"{quoted(node)} {NEVER}")
         self.subqueries.context.origins.setdefault(condition, node)
         return condition
 
@@ -161,12 +166,18 @@ class Expressions:
         if node.key in PREDICATES:
             true, false = self.holds(node), self.holds(node, False)
             return choice(true, YES, NO if false == negated(true) else choice(false, NO))
-        if isinstance(node, exp.DateDiff) and period_of(node) == "year":
+        if isinstance(node, exp.DateDiff) and unit_of(node.args.get("unit")) == "year":
             note = "date_diff('year', …) subtracts calendar years. For completed years, use year(age(day, born))."
             self.subqueries.context.notes.append(note)
         if isinstance(node, (exp.Left, exp.Substring, exp.Lower, exp.Upper)):
             self.subqueries.context.notes.append(LISTED)
-        return scalar(node, self.value)
+        return scalar(node, self._nullable if isinstance(node, (exp.Coalesce, exp.Least)) else self.value)
+
+    def _nullable(self, node: exp.Expr) -> Value:
+        """Reads a value whose NULL the query gives a meaning."""
+        value = self.value(node)
+        self.subqueries.context.notes.extend(dropped_dates(node, value))
+        return value
 
     def _case(self, node: exp.Case | exp.If) -> Value:
         branches = node.args["ifs"] if isinstance(node, exp.Case) else [node]
@@ -245,7 +256,7 @@ class Expressions:
             case exp.Like() | exp.ILike() | exp.StartsWith():
                 return self._like(node, truth != bool(node.args.get("negate")))
             case exp.Is() | exp.NullSafeEQ() | exp.NullSafeNEQ():
-                both_null = all_of(missing(self.value(node.this)), missing(self.value(node.expression)))
+                both_null = all_of(missing(self._nullable(node.this)), missing(self._nullable(node.expression)))
                 same = any_of(self._compare("=", node.this, node.expression), both_null)
                 return same if truth != isinstance(node, exp.NullSafeNEQ) else negated(same)
             case exp.Exists():

@@ -25,6 +25,7 @@ from .calculations import (
     expect,
     fixed_number,
     floor,
+    hours_between,
     looked_up,
     periods_between,
     rename,
@@ -43,6 +44,7 @@ from .model import (
     ZERO,
     Constant,
     Interval,
+    Parameter,
     Quotient,
     Truncated,
     Value,
@@ -174,10 +176,12 @@ def date_function(node: exp.Expr, read: Read) -> Value | None:
         case exp.TimestampTrunc() | exp.DateTrunc():
             return truncate(period_of(node), read(node.this))
         case exp.DateDiff():
-            if not node.args.get("date_part_boundary"):
-                text = "The unit must be 'day', 'month', 'quarter' or 'year', in single quotes."
+            unit = unit_of(node.args.get("unit"))
+            if not node.args.get("date_part_boundary") or unit not in ("hour", *PERIODS):
+                text = "The unit must be 'hour', 'day', 'month', 'quarter' or 'year', in single quotes."
                 raise RefusedError(text, "Write `date_diff('day', a, b)`.")
-            return periods_between(period_of(node), read(node.expression), read(node.this))
+            start, end = read(node.expression), read(node.this)
+            return hours_between(start, end) if unit == "hour" else periods_between(period_of(node), start, end)
         case exp.TimeToStr():
             pattern = node.args["format"]
             if not pattern.is_string or pattern.name not in FORMATS:
@@ -198,6 +202,12 @@ def extract(name: str, argument: exp.Expr, read: Read) -> Value:
     argument = bare(argument)
     if name == "year" and isinstance(argument, exp.Anonymous) and argument.name.lower() == "age":
         day, born = map(read, argument.expressions)
+        if isinstance(day, Parameter):
+            way_out = (
+                "Use a fixed date, or compare the date of birth with a second parameter, as in `born <= $born_by`. "
+                f"The query language also has `age at ${day.name} born TABLE.COLUMN`."
+            )
+            raise RefusedError(f"SQL cannot calculate an age at the parameter ${day.name}.", way_out)
         age = span("years", expect(born, "date"), day_part(day))
         if extent_of(age)[0] < 0:
             # The time of day matters only if the age is negative.

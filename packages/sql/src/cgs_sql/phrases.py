@@ -253,7 +253,8 @@ class Phrases:
             (0, 0): ["0 to 0 days after", "0 to 0 days before"],
         }
         if (least, most) not in windows or max(limits) - min(limits) > MOST_DAYS:
-            raise RefusedError("Times of day can be ordered, but windows count whole days.", ORDERED)
+            way_out = f"{ORDERED} For a duration, write `date_diff('hour', a, b) >= 24`, which ignores the minutes."
+            raise RefusedError("Times of day can be ordered, but windows count whole days.", way_out)
         return linked(
             "and", [f"{self.operand(span.end)} {one} {self.operand(span.start)}" for one in windows[least, most]]
         )

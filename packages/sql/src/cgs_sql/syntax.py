@@ -76,6 +76,11 @@ ALTERNATIVES = {
         "regexplike regexpfullmatch similarto escape contains": "Use a plain LIKE, or list the values with IN.",
         "dateadd date_sub datesub": "Use `day + INTERVAL 30 DAY`, `date_diff('day', a, b)` or `year(age(day, born))`.",
         "week weekofyear day dayofmonth": "Use `date_trunc('week', day)` or `date_trunc('day', day)`.",
+        "generateseries explodinggenerateseries generatedatearray range unnest explode": (
+            "To count events in each month, group by `date_trunc('month', day)`. To count the periods that cover a "
+            "date, write `start <= $day AND (stop >= $day OR stop IS NULL)` and ask once for each date, or select "
+            "one `COUNT(DISTINCT person) FILTER (WHERE …)` for each fixed date."
+        ),
         "db catalog": "Write the table's name without a schema.",
         "method": "Write `JOIN … USING (person)`. For the nearest row, use `arg_max` in a subquery with a date window.",
         "columns": "Name the columns with AS in the subquery.",

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any
 
 from answers import words
 from answers.people_2 import language
-from answers.tables import Table
+from answers.tables import LARGEST_MOST_ROWS, Table
 
 from .analysis import analyse
 from .bounds import Bounds
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
     from .lines import Line
 
 LANGUAGE = "people_3"
+BOUNDS = re.compile(rf'("[^"]*")|,? up to [0-9]+| -([0-9]{{10,}}) to \2| 0 to {LARGEST_MOST_ROWS}(?= as | in |$)')
+"""Quoted text, or what `Bounds` can write in place of a missing bound. A refusal quotes a line without the latter."""
 
 
 class Translation:
@@ -47,7 +50,8 @@ class Translation:
             return language.parse(text_of(lines), self.values, self.analysis.context.tables, LANGUAGE)
         except words.RefusedError as why:
             line = lines[min(why.line, len(lines)) - 1]
-            text = f"{why.text} This part is translated as {words.shown(line.text)}."
+            excerpt = line.text if line.text.startswith("with ") else BOUNDS.sub(r"\1", line.text)
+            text = f"{why.text} This part is translated as {words.shown(excerpt)}."
             raise RefusedError(text, why.way_out, line.node) from None
 
 

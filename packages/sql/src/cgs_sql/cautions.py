@@ -1,0 +1,81 @@
+"""Notes about SQL that is translated exactly, but that the table descriptions make misleading."""
+
+from __future__ import annotations
+
+import math
+import operator as operators
+from typing import TYPE_CHECKING
+
+from answers.tables import Dates
+
+from .model import (
+    EVERYTHING,
+    AllOf,
+    AnyOf,
+    Arithmetic,
+    Condition,
+    Limit,
+    Moment,
+    Part,
+    Shifted,
+    Span,
+    Truncated,
+    Value,
+    Within,
+    column_of,
+    extent_of,
+    results_of,
+)
+from .syntax import quoted
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from sqlglot import exp
+
+NEVER = "is never true for the values that the table descriptions allow. The tables contain no other values."
+PART_LIMITS = {"quarter": (1, 4), "month": (1, 12), "weekday": (1, 7), "hour": (0, 23)}
+FUNCTIONS = {"plus": operators.add, "minus": operators.sub, "times": operators.mul}
+
+
+def dropped_dates(node: exp.Expr, value: Value) -> Iterator[str]:
+    """Yields a note if a test for NULL cannot tell an empty date from a dropped one."""
+    for result in results_of(value):
+        if isinstance(result, (Moment, Shifted, Truncated)):
+            yield from dropped_dates(node, result.value)
+        elif isinstance(column := column_of(result), Dates) and column.hides_dropped:
+            yield (
+                f"{quoted(node)} is also NULL if the import dropped the date, for example because it is outside "
+                f"{column.least} to {column.most}. If NULL should mean that a period has not ended, ask the owner to "
+                "describe the column with `openEnded` and encrypt the table again."
+            )
+
+
+def is_impossible(condition: Condition) -> bool:
+    """Returns whether the descriptions evidently rule out a condition."""
+    match condition:
+        case AllOf(parts):
+            return any(map(is_impossible, parts))
+        case AnyOf(parts):
+            return all(map(is_impossible, parts))
+        case Within(value, ranges, False):
+            low, high = limits_of(value)
+            return all(most < low or least > high for least, most in ranges)
+    return False
+
+
+def limits_of(value: Value) -> tuple[Limit, Limit]:
+    """Extends `extent_of` to calculations. Only notes use these limits, since an owner can widen a description."""
+    match value:
+        case Part(name) if name in PART_LIMITS:
+            return PART_LIMITS[name]
+        case Span("days", start, end):
+            return limits_of(Arithmetic("minus", end, start))
+        case Span("years", start, end):
+            least, most = limits_of(Span("days", start, end))
+            return min(least / 365, least / 366 - 1), max(most / 365, 0)
+        case Arithmetic(operator, left, right):
+            first, second = limits_of(left), limits_of(right)
+            ends = [FUNCTIONS[operator](one, other) for one in first for other in second]
+            return (min(ends), max(ends)) if all(abs(end) < math.inf for end in ends) else EVERYTHING[0]
+    return extent_of(value)
