@@ -3,17 +3,17 @@ use toolkit::error;
 
 use crate::{
     commands::{
-        attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
-        deployment, document, event, inbox, invitation, job, join, jwt_issuer, key_release, ledger, log, login, member,
-        node, oidc, option, policy, profile, proposal, question, receipt, reference, result, room, secret, service,
-        signing, software, statement, status, user, user_document,
+        analysis, attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data,
+        demo, deployment, document, event, inbox, invitation, job, join, jwt_issuer, key_release, ledger, log, login,
+        member, node, oidc, option, policy, profile, proposal, question, receipt, reference, result, room, secret,
+        service, signing, software, statement, status, user, user_document,
     },
     context::Global,
     subcommands::Noun,
 };
 
 #[cfg(feature = "web")]
-use crate::commands::{agent, analysis, dev, ui};
+use crate::commands::{agent, dev, ui};
 
 const FOOTER: &str = include_str!("args/footer.txt");
 
