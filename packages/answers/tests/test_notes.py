@@ -1,4 +1,4 @@
-"""Answers in the older languages say where a rule that `people_3` has replaced applies."""
+"""Answers say where a rule of their language can mislead."""
 
 from typing import Any
 
@@ -33,7 +33,9 @@ def codes(response: dict[str, Any]) -> list[str]:
         ("people_2", "with claims.day overlaps any cover.start", []),
         ("people_2", "by each ads.day, up to 6\nsum total claims.amount 0 to 9", ["RepeatedInEachPeriod"]),
         ("people_2", "by each claims.day, up to 6\ncount claims up to 9", []),
-        ("people_3", f"{COVERED}\nby last claims.kind", []),
+        ("people_3", f"{COVERED}\nby last claims.day", []),
+        ("people_3", "by last claims.kind", ["TiesAtRandom"]),
+        ("people_3", "with nearest ads.campaign 1 to 7 days before claims spring", ["TiesAtRandom"]),
     ],
 )
 def test_d102_a_note_appears_only_where_its_rule_applies(language: str, lines: str, expected: list[str]) -> None:

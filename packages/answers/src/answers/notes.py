@@ -1,4 +1,4 @@
-"""The notes with which an answer says that a rule of its older language can mislead.
+"""The notes with which an answer says that a rule of its language can mislead.
 
 A note follows from the analysis alone, so it does not reveal whether any row was affected.
 """
@@ -9,7 +9,8 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from .people_2.plan import LANGUAGE
-from .people_2.query import Days, Field, Nearby, Overlap, Periods, Picked, RowCount, parts_of, values_of
+from .people_2.query import Days, Field, Nearby, Nearest, Overlap, Periods, Picked, RowCount, parts_of, values_of
+from .people_2.ties import needs_tie
 from .tables import Dates
 
 if TYPE_CHECKING:
@@ -20,6 +21,10 @@ if TYPE_CHECKING:
     from .tables import Table
 
 TEXTS = {
+    "TiesAtRandom": (
+        "There is no time of day in {}, so if a person has several rows on the deciding day, one is chosen at random. "
+        "The margins of error do not cover this choice."
+    ),
     "TiesByValue": (
         "If a person has several rows on one day in {}, “first” takes the lowest value of that day and “last” the "
         "highest, separately for each column. This favours some groups, and can combine different rows. An analysis "
@@ -51,9 +56,9 @@ def notes_of_people_1(plan: Plan) -> list[dict[str, str]]:
 
 
 def notes_of_people_2(plan: plan_2.Plan) -> list[dict[str, str]]:
-    """Returns the notes for an analysis in `people_2`. An analysis in `people_3` has none of these rules."""
+    """Returns the notes for an analysis in `people_2` or `people_3`."""
     if plan.language != LANGUAGE:
-        return []
+        return note("TiesAtRandom", untimed(plan))
     tied = []
     ends = []
     for part in (part for value in values_of(plan.query) for part in parts_of(value)):
@@ -70,6 +75,17 @@ def notes_of_people_2(plan: plan_2.Plan) -> list[dict[str, str]]:
         *note("OpenPeriodsIgnored", ends),
         *note("RepeatedInEachPeriod", repeated(plan)),
     ]
+
+
+def untimed(plan: plan_2.Plan) -> Iterator[str]:
+    """Yields the date columns that choose one of a person's rows, but have no time of day."""
+    parts = [part for value in values_of(plan.query) for part in parts_of(value)]
+    days = [part.order for part in parts if isinstance(part, Picked) and part.order and needs_tie(part)]
+    days += [part.other for part in parts if isinstance(part, Nearest) and part.value != part.other]
+    for day in days:
+        table = plan.described[plan.query.sources[day.source].table]
+        if table.has_several and not has_time(table, day.column):
+            yield f"{table.name}.{day.column}"
 
 
 def unordered(plan: plan_2.Plan) -> Iterator[str]:
