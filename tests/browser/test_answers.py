@@ -189,7 +189,7 @@ def propose_analysis(birch: Page) -> None:
     birch.goto(CONTRACT)
     birch.get_by_role("link", name="Propose an analysis").click()
     expect(birch.locator(".cards a").first).to_have_text("Overlap")
-    expect(birch.locator(".cards li").last).to_contain_text("It needs two tables that can be joined and whose rows")
+    expect(birch.locator(".cards li").last).to_contain_text("It needs two tables that can be joined, each with one")
     keep_picture(birch, "templates")
     birch.get_by_role("link", name="Overlap").click()
     heading = birch.get_by_role("heading", level=1)

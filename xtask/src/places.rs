@@ -82,7 +82,7 @@ pub(crate) fn install_once(folder: &Path, packages: &str, install: impl FnOnce()
     if std::fs::read_to_string(&list).is_ok_and(|have| have == packages) {
         return Ok(());
     }
-    println!("installing {} in {}", packages.replace('\n', ", "), folder.display());
+    println!("installing packages in {}", folder.display());
     install()?;
     Ok(std::fs::write(list, packages)?)
 }

@@ -98,6 +98,7 @@ const COMMAND_DIRECTORY: &str = "apps/cli/src/commands/";
 /// The tests of each command module, apart from a test module with the same name.
 const COMMAND_TESTS: &[(&str, &[&str])] = &[
     ("agent", &["agent_server::"]),
+    ("analysis", &["packages::query_engine_"]),
     ("audit", &["audit::"]),
     ("ca", &["command_line::application::"]),
     ("ca_bundle", &["command_line::service::"]),

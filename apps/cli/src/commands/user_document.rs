@@ -54,7 +54,7 @@ pub(crate) enum UserDocumentCommand {
     },
     /// Show a user document and its approvers
     ///
-    /// For an analysis, also shows what it counts and its margins of error. This requires Python 3.10 or later.
+    /// For an analysis, also shows what it counts and its margins of error (requires Python 3.10 or later).
     ///
     ///   cgs user-document show sales
     ///   cgs user-document show sales --to sales.json      # save it for editing

@@ -50,7 +50,7 @@ def notes_of_people_1(plan: Plan) -> list[dict[str, str]]:
     ordered = [value for value in plan.query.values if value.pick in ("first", "last")]
     described = plan.query.described
     tied = [one.table for one in ordered if one.column != described[one.table].day]
-    steps = [described[name] for name in (plan.query.people[0], *(step.table for step in plan.query.funnel))]
+    steps = [described[name] for name in (*plan.query.people[:1], *(step.table for step in plan.query.funnel))]
     timed = [one.name for pair in pairwise(steps) if all(has_time(one, one.when) for one in pair) for one in pair]
     return note("TiesByValue", tied) + note("TimesIgnored", timed)
 
