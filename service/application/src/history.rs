@@ -129,11 +129,11 @@ pub enum HistoryError {
 
 /// Read access to the committed writes to one key.
 pub trait WriteHistory {
-    /// Returns the sequence number of the last write to the key.
+    /// Returns the sequence number of the last write to the key in `..=to`.
     ///
     /// # Errors
     /// If the lookup fails.
-    fn last(&self) -> Result<Option<u64>, HistoryError>;
+    fn last(&self, to: u64) -> Result<Option<u64>, HistoryError>;
 
     /// Returns the sequence number of the first write in `from..=to`.
     ///
@@ -181,7 +181,9 @@ pub(crate) fn read_page(
     path: &str,
     more: &str,
 ) -> Result<HistoryPage<Write>, HistoryError> {
-    let range = SeqnoRange::parse(&input.query, writes.last()?, input.committed.seqno)?;
+    // The index may already contain writes that were committed after the request arrived.
+    let committed = input.committed.seqno;
+    let range = SeqnoRange::parse(&input.query, writes.last(committed)?, committed)?;
     let Page { mut writes, next } = read(writes, &range)?;
     writes.retain(|write| !write.value.is_empty());
     Ok(HistoryPage {

@@ -12,8 +12,8 @@ use super::*;
 pub(crate) struct MockWriteHistory(pub(crate) Vec<(u64, Bytes)>, pub(crate) usize);
 
 impl WriteHistory for MockWriteHistory {
-    fn last(&self) -> Result<Option<u64>, HistoryError> {
-        Ok(self.0.last().map(|(seqno, _)| *seqno))
+    fn last(&self, to: u64) -> Result<Option<u64>, HistoryError> {
+        Ok(self.0.iter().map(|(seqno, _)| *seqno).rfind(|seqno| *seqno <= to))
     }
 
     fn first(&self, from: u64, to: u64) -> Result<Option<u64>, HistoryError> {
@@ -161,6 +161,18 @@ fn default_range_ends_at_last_write_or_last_commit() {
             per_page: None
         }
     );
+}
+
+#[test]
+fn write_committed_during_the_request_is_left_for_the_next_request() {
+    let input = Input {
+        committed: TxId::new(2, 50),
+        ..Input::default()
+    };
+    let writes = MockWriteHistory(vec![(40, "{}".into()), (51, "{}".into())], 10);
+    let page = read_page(&input, &writes, "/events", "").unwrap();
+    let seqnos: Vec<_> = page.value.iter().map(|write| write.seqno).collect();
+    assert_eq!((seqnos, page.next_link), (vec![40], None));
 }
 
 #[test]

@@ -57,8 +57,8 @@ impl KeyWriteHistory {
 }
 
 impl WriteHistory for KeyWriteHistory {
-    fn last(&self) -> Result<Option<u64>, HistoryError> {
-        self.find_write(1, u64::MAX, ScanOrder::NewestFirst)
+    fn last(&self, to: u64) -> Result<Option<u64>, HistoryError> {
+        self.find_write(1, to, ScanOrder::NewestFirst)
     }
 
     fn first(&self, from: u64, to: u64) -> Result<Option<u64>, HistoryError> {
