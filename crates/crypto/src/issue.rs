@@ -22,7 +22,7 @@ pub use authority::{
     Leaf, Period, authority, authority_of_services, certify_service, endorse_earlier_service, serial_from, signer,
     successor_certificate,
 };
-pub use request::{endorse_request, requested_key, signing_request};
+pub use request::{endorse_request, fulfils_request, requested_key, signing_request};
 pub use subject::Validity;
 
 /// Creates the self-signed service certificate, which is the CA for the service's nodes.
@@ -97,6 +97,17 @@ pub fn node_certificate(
     let name = distinguished_name(common_name);
     let names = subject_alt_names(names)?;
     endorse(node, name, names, validity, service, service_certificate)
+}
+
+/// Returns whether a certificate has the subject and the alternative names that [`node_certificate`] would give it.
+#[must_use]
+pub fn has_names(certificate: &Certificate, common_name: &str, names: &[String]) -> bool {
+    subject_alt_names(names).is_ok_and(|names| is_named(certificate, &distinguished_name(common_name), &names))
+}
+
+fn is_named(certificate: &Certificate, subject: &DistinguishedName, names: &[SanType]) -> bool {
+    subject_of(certificate).is_ok_and(|own| own == *subject)
+        && subject_alt_names(&certificate.host_names()).is_ok_and(|own| own == names)
 }
 
 /// Creates the certificate that a node uses to sign statements. It matches the node certificate but omits the subject

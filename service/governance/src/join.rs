@@ -113,8 +113,8 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Res
     Ok(status)
 }
 
-/// Updates the software, addresses and keys in the record of a trusted node that has restarted. Fields that the members
-/// decided on are preserved.
+/// Updates the software, addresses, names and keys in the record of a trusted node that has restarted. Fields that the
+/// members decided on are preserved.
 fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result {
     let id = request.key.id();
     request
@@ -127,16 +127,20 @@ fn renew(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Result
         return Err(ApiError::internal("the node record is not a JSON object"));
     };
     let has_moved = NodeRecord::new(&stored).rpc_interfaces != NodeRecord::new(renewed).rpc_interfaces;
+    // Compare with the certificate, because an older primary may have stored the request without issuing one.
+    let is_renamed = stored::text(tx, tables::NODES_ENDORSED_CERTIFICATES, id.as_bytes())
+        .and_then(|pem| Certificate::from_pem(&pem).ok())
+        .is_some_and(|current| !issue::fulfils_request(&current, signing_request));
     let mut info = renewed.clone();
     for decided in crate::binding::DECIDED_NODE_FIELDS {
         if let Some(value) = stored.get(decided) {
             info.insert(decided.to_owned(), value.clone());
         }
     }
-    if info == stored {
+    if info == stored && !is_renamed {
         return Ok(());
     }
-    if has_moved {
+    if has_moved || is_renamed {
         let service = Certificate::from_pem(&service::record(tx)?.cert).map_err(ApiError::internal)?;
         let certificate = host
             .issuer

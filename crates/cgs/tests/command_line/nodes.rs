@@ -43,6 +43,26 @@ fn replacing_only_node_loses_no_data() {
         .expect_exit(0);
 }
 
+#[test]
+fn restarted_node_of_a_cluster_serves_an_added_name() {
+    let (scratch, first, me) = open_service();
+    let mut second = Node::join(scratch.path(), "second", &first);
+    second.wait_for_log("waits until");
+    me.run_line("node trust --vote").expect_exit(0);
+    second.kill();
+    second.configure(|config| {
+        config["node_certificate"]["subject_alt_names"] = json!(["iPAddress:127.0.0.1", "dNSName:all.example"]);
+    });
+    second.start();
+    let request = format!(
+        "curl --silent --fail --noproxy '*' --retry 60 --retry-delay 1 --retry-all-errors --cacert '{}' \
+         --connect-to ::{} https://all.example/node/network",
+        first.directory.join("service_cert.pem").display(),
+        second.url.trim_start_matches("https://"),
+    );
+    me.paste(&request).expect_exit(0);
+}
+
 /// Without `--with`, `cgs node replace` waits for a node to join, even if the intended node is already trusted.
 fn assert_replace_suggests_with(me: &TestUser, old: &str) {
     let mut command = me.command(&["node", "replace", old]);

@@ -3,7 +3,7 @@
 use rcgen::{CertificateParams, CertificateSigningRequestParams, DistinguishedName, SanType};
 use x509_parser::{certification_request::X509CertificationRequest, prelude::FromDer};
 
-use super::{Validity, certificate_error, distinguished_name, endorse, key_pair, subject_alt_names};
+use super::{Validity, certificate_error, distinguished_name, endorse, is_named, key_pair, subject_alt_names};
 use crate::{Certificate, CryptoError, PublicKey, Result, SigningKey, pem_file};
 
 const REQUEST_TAG: &str = "CERTIFICATE REQUEST";
@@ -30,6 +30,12 @@ pub fn endorse_request(
 /// Returns [`CryptoError::Certificate`] for an invalid request, as [`endorse_request`] does.
 pub fn requested_key(request: &str) -> Result<PublicKey> {
     SigningRequest::from_pem(request).map(|request| request.key)
+}
+
+/// Returns whether a certificate has the subject and the alternative names in a PEM certificate signing request.
+#[must_use]
+pub fn fulfils_request(certificate: &Certificate, request: &str) -> bool {
+    SigningRequest::from_pem(request).is_ok_and(|request| is_named(certificate, &request.name, &request.names))
 }
 
 /// Creates a PEM certificate signing request (RFC 2986) for a node key.

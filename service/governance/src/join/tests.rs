@@ -361,3 +361,42 @@ fn trusted_node_rejoin_preserves_governed_fields() {
         "other software needs a vote"
     );
 }
+
+#[test]
+fn trusted_node_gets_a_new_certificate_exactly_when_its_names_change() {
+    let consortium = Consortium::active(1);
+    let mut tx = tx_with_snp_policy(&consortium);
+    let key = SigningKey::generate(Curve::P384).unwrap();
+    let mut previous = None;
+    for (subject, names, is_new) in [
+        ("CN=CCF Node", "dNSName:a.example", true),
+        ("CN=CCF Node", "dNSName:a.example", false),
+        (
+            "CN=CCF Node",
+            "dNSName:a.example dNSName:All.example iPAddress:0:0::1",
+            true,
+        ),
+        ("CCF Node", "dNSName:a.example dNSName:All.example iPAddress:::1", false),
+        ("CN=CCF Node", "dNSName:a.example", true),
+        ("CN=Nœud, O=2", "dNSName:a.example", true),
+        ("CN=Nœud, O=2", "dNSName:a.example", false),
+    ] {
+        let names: Vec<String> = names.split(' ').map(str::to_owned).collect();
+        let csr = issue::signing_request(&key, subject, &names).unwrap();
+        let request = JoinRequest {
+            key: key.public().clone(),
+            info: json!({ "certificate_signing_request": csr }),
+            claims: snp_claims(),
+        };
+        assert_eq!(join(&mut tx, &request, &host()), Ok(NodeStatus::Trusted));
+        let pem = stored::text(
+            &mut tx,
+            tables::NODES_ENDORSED_CERTIFICATES,
+            request.key.id().as_bytes(),
+        );
+        let certificate = Certificate::from_pem(&pem.unwrap()).unwrap();
+        assert!(issue::has_names(&certificate, subject, &names), "{subject} {names:?}");
+        assert_eq!(previous.as_ref() != Some(&certificate), is_new, "{subject} {names:?}");
+        previous = Some(certificate);
+    }
+}

@@ -164,7 +164,11 @@ pub(crate) fn write_outputs(config: &Config, identity: &Identity) -> Result {
 pub(crate) fn write_service_certificate(config: &Config, service: &Certificate) -> Result {
     let file = &config.command.service_certificate_file;
     let written = replace_output(config, "command.service_certificate_file", file, service.to_pem());
+    let is_unchanged =
+        || read_text(file).is_ok_and(|text| Certificate::from_pem(&text).is_ok_and(|old| old == *service));
     match (&config.command.kind, written) {
+        // The operator's copy differs only in its formatting.
+        (CommandKind::Join(_), Err(_)) if is_unchanged() => Ok(()),
         // On a joining node, the service certificate file may be mounted read-only. Failing to update it is harmless,
         // because the node needs only the service's public key, which does not change.
         (CommandKind::Join(_), Err(why)) => {

@@ -150,8 +150,8 @@ pub(crate) async fn generate_key(node: &NodeInfo) -> Result<(), String> {
     generated.await.map_err(|why| why.to_string())?
 }
 
-/// Builds the request that updates this node's record with its current addresses, software and encryption key for
-/// ledger secrets. Returns `None` if the record is already up to date.
+/// Builds the request that updates this node's record with its current addresses, names, software and encryption key
+/// for ledger secrets. Returns `None` if the record is already up to date.
 ///
 /// # Errors
 /// Fails if a key cannot be generated or stored.
@@ -168,16 +168,17 @@ pub(crate) fn renew_record(
     let quote = node.quote.record();
     let stored = NodeRecord::new(&stored);
     let level = stored.supported_level().unwrap_or(1);
+    let subject = &config.node_certificate.subject_name;
     let is_current = stored.encryption_key.and_then(Value::as_str) == Some(&pair.public)
         && stored.keeps_encryption_key
         && *stored.node_to_node_interface == json!(addresses.node_to_node_interface)
         && stored.rpc_interfaces == Some(&json!(addresses.rpc_interfaces))
         && *stored.quote_info == json!(quote)
+        && issue::has_names(&node.certificates.current().endorsed, subject, names)
         && level == replication::FORMAT_LEVEL;
     if is_current {
         return Ok(None);
     }
-    let subject = &config.node_certificate.subject_name;
     // If the file with the signed statement about this node's host data cannot be read, only log a warning. The node
     // already belongs to the service and can start without the statement.
     let statement = files::statement(config).inspect_err(|why| tracing::warn!("{why}"));
