@@ -225,6 +225,18 @@ def test_run_waits_uncounted_for_an_output_directory_and_for_space(setup):
     assert (setup.contract.charges, setup.fake.failures) == ([], {})
 
 
+def test_run_waits_uncounted_until_its_inputs_and_limits_fit_into_memory(setup):
+    setup.replace_patients(bytes(8 << 20))
+    setup.approve("pass")["job"]["limits"] |= {"memoryMiB": 100, "scratchMiB": 50, "outputKiB": 128}
+    run = setup.fake.ask(NAME)
+    needed = ((8 + 100 + 50 + 256) << 20) + (128 << 10)
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+        setup.serve(directory=Path(directory), memory_limit=needed - 1)
+        assert (setup.events("code"), setup.contract.charges, setup.fake.failures) == (["SpaceMissing"], [], {})
+        setup.serve(directory=Path(directory), memory_limit=needed + (1 << 20))
+    assert setup.manifest(run)["outcome"] == "succeeded"
+
+
 def test_runner_refuses_to_start_if_the_self_test_fails(setup, monkeypatch, caplog):
     def fail():
         raise SandboxError("no user namespaces")

@@ -96,7 +96,9 @@ def run_room() -> int:
     """Answers questions until the program is stopped."""
     # Trials need no sidecar, and no package for it.
     from cgs import CleanRoom  # noqa: PLC0415
+    from cgs.questions import exit_on_sigterm  # noqa: PLC0415
 
+    exit_on_sigterm()
     from .room import Room  # noqa: PLC0415
 
     handler = logging.StreamHandler()

@@ -8,13 +8,14 @@ import os
 import resource
 import sys
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
 from . import __version__, local_check, local_run
 from .font_cache import with_font_cache
 from .libraries import Libraries, LockError
+from .ready_port import ReadyPort
 from .sandbox import SandboxError
 from .self_test import open_sandbox
 from .workspace import Workspace, is_in_memory, lock
@@ -51,16 +52,37 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument(
         "--output-dir", type=Path, metavar="DIR", help="directory for the encrypted outputs of jobs with the host store"
     )
+    parser.add_argument(
+        "--memory-limit",
+        type=positive_integer,
+        default=os.environ.get("CGS_JOBS_MEMORY_LIMIT"),
+        metavar="BYTES",
+        help="the container's memory limit; a run that could exceed it waits (default: CGS_JOBS_MEMORY_LIMIT)",
+    )
+    parser.add_argument(
+        "--ready-port",
+        type=positive_integer,
+        metavar="PORT",
+        help="accept TCP connections on this port once the service has admitted the runner, for a readiness probe",
+    )
     local_check.add_environment_option(parser)
     options = parser.parse_args(arguments)
+    # `try` works without the SDK.
+    from cgs.questions import exit_on_sigterm  # noqa: PLC0415
+
+    exit_on_sigterm()
     output_dir: Path | None = options.output_dir
     if output_dir is not None and not (output_dir.is_dir() and os.access(output_dir, os.W_OK | os.X_OK)):
         parser.error(f"--output-dir: {output_dir} is not a writable directory")
+    try:
+        on_ready = ReadyPort(options.ready_port).open if options.ready_port else None
+    except (OSError, OverflowError) as why:
+        parser.error(f"--ready-port: {why}")
     handler = logging.StreamHandler()
     handler.setFormatter(EscapingFormatter("%(asctime)s %(levelname)s %(message)s"))
     logging.basicConfig(level=logging.INFO, handlers=[handler])
     try:
-        return serve(output_dir, Libraries.load(options.environment))
+        return serve(output_dir, Libraries.load(options.environment), options.memory_limit, on_ready)
     except LockError as why:
         log.error("the job runner cannot start: %s", why)
         return 1
@@ -68,7 +90,19 @@ def main(arguments: Sequence[str]) -> int:
         return 130
 
 
-def serve(output_dir: Path | None, libraries: Libraries | None = None) -> int:
+def positive_integer(text: str) -> int:
+    """Parses an option's value."""
+    if not text.isdecimal() or int(text) == 0:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a positive integer")
+    return int(text)
+
+
+def serve(
+    output_dir: Path | None,
+    libraries: Libraries | None = None,
+    memory_limit: int | None = None,
+    on_ready: Callable[[], None] | None = None,
+) -> int:
     """Runs jobs until the process is told to stop."""
     # A core dump would write rows to the host's disk.
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
@@ -76,18 +110,19 @@ def serve(output_dir: Path | None, libraries: Libraries | None = None) -> int:
     with ExitStack() as resources:
         try:
             resources.enter_context(lock(directory))
-            workspace = Workspace(directory)
+            workspace = Workspace(directory, memory_limit)
         except BlockingIOError:
             log.error("another job runner is using %s. Give each runner its own working directory", Path.cwd())
             return 1
         except OSError as why:
             log.error("cannot store inputs in %s: %s. Mount a tmpfs there", Path.cwd(), why.strerror)
             return 1
-        return _serve_in(workspace, output_dir, libraries)
+        return _serve_in(workspace, output_dir, libraries, on_ready)
 
 
-def _serve_in(workspace: Workspace, output_dir: Path | None, libraries: Libraries | None) -> int:
-    # `try` works without the SDK.
+def _serve_in(
+    workspace: Workspace, output_dir: Path | None, libraries: Libraries | None, on_ready: Callable[[], None] | None
+) -> int:
     from cgs import CgsError, CleanRoom  # noqa: PLC0415
 
     from .room import JobRoom  # noqa: PLC0415
@@ -106,7 +141,7 @@ def _serve_in(workspace: Workspace, output_dir: Path | None, libraries: Librarie
             workspace.private,
         )
     try:
-        JobRoom(CleanRoom(), sandbox, workspace, output_dir, libraries).serve()
+        JobRoom(CleanRoom(), sandbox, workspace, output_dir, libraries).serve(on_ready=on_ready)
     except CgsError as why:
         log.error("cannot list the waiting runs: %s", why)
         return 1

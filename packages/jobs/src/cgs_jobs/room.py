@@ -25,10 +25,11 @@ from . import __version__
 from .answer import build_answer
 from .approval import CONSENT_MISSING, NOT_UNDERSTOOD, RefusalError, approved_job
 from .archive import write_failure
+from .capacity import file_bytes, memory_bytes
 from .execution import execute
 from .job import LANGUAGE, PROJECT_LANGUAGE, Job, JobInput, OwnerStore
 from .lease import MAX_OUTAGE_SECONDS, Lease, is_outage
-from .model import KIB, RunRecord, RunStoppedError
+from .model import MIB, RunRecord, RunStoppedError
 from .private_outputs import PrivateOutput
 from .source_check import misleading_files
 from .staging import InvalidArchiveError, stage_directory, stage_file
@@ -71,6 +72,10 @@ TAKEN = ("QuestionClaimed", "QuestionCancelled", "QuestionAnswered")
 """The codes with which a claim is refused if the run was taken or ended after it had been listed."""
 SPACE_MISSING = "SpaceMissing"
 TOO_SMALL = "The inputs and the output do not fit into the runner's directory. The operator must enlarge it."
+TOO_LITTLE_MEMORY = (
+    "The inputs and the job's limits do not fit into the runner's memory. The operator must add memory, or the job "
+    "needs lower limits for memory and scratch space."
+)
 LIMIT_REACHED = "LimitReached"
 ATTEMPT_LIMIT_REACHED = "AttemptLimitReached"
 
@@ -108,9 +113,11 @@ class JobRoom:
         self._input_sizes: dict[JobInput, int] = {}
         self._reported: deque[tuple[str, str]] = deque(maxlen=REMEMBERED_REPORTS)
 
-    def serve(self, *, wait: float | None = None) -> None:
+    def serve(self, *, wait: float | None = None, on_ready: Callable[[], None] | None = None) -> None:
         """Runs jobs until the process is told to stop, or until no run has arrived for `wait` seconds."""
         self._announce()
+        if on_ready:
+            on_ready()
         runner = self._workspace.runner_id
         for question in self._room.questions(
             wait=wait, languages=self._languages, interval=POLL_SECONDS, runner=runner
@@ -321,12 +328,13 @@ class JobRoom:
             raise RefusalError(code, f"input {one.identifier}: {why}") from None
 
     def _require_space(self, job: Job, input_bytes: int) -> None:
-        archives = 2 if isinstance(job.store, OwnerStore) else 1
-        needed = input_bytes + archives * job.limits.archive_bytes
-        # A private output is padded and then encrypted before it is archived.
-        needed += sum(2 * terms.size_kib * KIB for terms in job.private_outputs.values())
+        needed = file_bytes(job, input_bytes)
         if not has_space(self._workspace.private, needed):
             raise ObstacleError(SPACE_MISSING, TOO_SMALL, f"The run needs {needed} bytes in {self._workspace.private}.")
+        limit = self._workspace.memory_limit
+        if limit and (needed := memory_bytes(job, input_bytes, self._workspace)) > limit:
+            details = f"The run needs at least {math.ceil(needed / MIB)} MiB, and the limit is {limit // MIB} MiB."
+            raise ObstacleError(SPACE_MISSING, TOO_LITTLE_MEMORY, details)
 
     def _report(self, question: Question, code: str, problem: str) -> None:
         """Tells the parties once why a run is waiting."""

@@ -19,7 +19,9 @@ MEMORY_FILE_SYSTEMS = ("tmpfs", "ramfs")
 class Workspace:
     """A directory that only one runner uses."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, memory_limit: int | None = None) -> None:
+        self.memory_limit = memory_limit
+        """The bytes that the runner, its script and their files in memory can use together, if this is known."""
         self.private = directory / "run"
         """The only place where the runner writes unencrypted data."""
         self._attempts = directory / "attempts"

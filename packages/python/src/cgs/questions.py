@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import signal
 import threading
 import time
@@ -316,6 +317,19 @@ class StoppedError(BaseException):
     """Ends the wait for a question."""
 
 
+def exit_on_sigterm() -> None:
+    """Lets SIGTERM end a container's first process, for which the kernel discards signals that have no handler.
+
+    While `questions()` is running, the first signal still waits for the current question.
+    """
+    if os.getpid() == 1:
+        signal.signal(signal.SIGTERM, _exit)
+
+
+def _exit(number: int, _frame: object) -> None:
+    os._exit(128 + number)
+
+
 class Stop:
     """The request to stop, SIGTERM, which ends the wait for a question at once, and a computation never.
 
@@ -325,18 +339,19 @@ class Stop:
     def __init__(self) -> None:
         self.is_told = False
         self._is_waiting = False
+        self._previous = signal.getsignal(signal.SIGTERM)
 
     def __enter__(self) -> Stop:
         """Listens, unless the program does so itself."""
         is_main = threading.current_thread() is threading.main_thread()
-        if is_main and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
+        if is_main and self._previous in (signal.SIG_DFL, _exit):
             signal.signal(signal.SIGTERM, self._tell)
         return self
 
     def _tell(self, *_: object) -> None:
         self.is_told = True
         # The second one ends the program.
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        signal.signal(signal.SIGTERM, self._previous)
         if self._is_waiting:
             raise StoppedError
 
@@ -356,5 +371,5 @@ class Stop:
         # Another thread may close the generator.
         with suppress(ValueError):
             if signal.getsignal(signal.SIGTERM) == self._tell:
-                signal.signal(signal.SIGTERM, signal.SIG_DFL)
+                signal.signal(signal.SIGTERM, self._previous)
         return kind is StoppedError
