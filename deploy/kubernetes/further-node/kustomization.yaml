@@ -1,5 +1,4 @@
-# A further node of the service in ../service. For a third one, copy this folder and replace "second" everywhere. Before the start
-# put the certificate of the service into config/service_cert.pem (deploy/kubernetes/README.md).
+# A further node of the service in ../service. It needs config/service_cert.pem (see ../README.md).
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: cgs

@@ -34,6 +34,8 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        # Otherwise, every new pod would make the node's keys readable by the group.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -60,6 +62,11 @@ spec:
               port: admin
             timeoutSeconds: 5
             failureThreshold: 6
+          # The node keeps serving until the Service has stopped sending it new connections.
+          lifecycle:
+            preStop:
+              sleep:
+                seconds: 5
           resources:
             requests:
               cpu: "1"

@@ -1,4 +1,4 @@
-# TLS ends at the node: no proxy may end it before.
+# This node's own address. The members also need it while the node is not ready, for example to confirm a restart.
 apiVersion: v1
 kind: Service
 metadata:
@@ -7,6 +7,7 @@ spec:
   type: LoadBalancer
   selector:
     app: cgs-second-node
+  publishNotReadyAddresses: true
   ports:
     - name: https
       port: 8080

@@ -1,4 +1,4 @@
-# TLS ends at the node: no proxy may end it before.
+# The service's address, which leads to any node that is ready. TLS must terminate at the node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -6,7 +6,22 @@ metadata:
 spec:
   type: LoadBalancer
   selector:
+    app.kubernetes.io/name: cgs
+  ports:
+    - name: https
+      port: 8080
+      targetPort: https
+---
+# This node's own address. The members also need it while the node is not ready, for example to confirm a restart.
+apiVersion: v1
+kind: Service
+metadata:
+  name: cgs-first
+spec:
+  type: LoadBalancer
+  selector:
     app: cgs-node
+  publishNotReadyAddresses: true
   ports:
     - name: https
       port: 8080

@@ -6,6 +6,12 @@ spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   enableServiceLinks: false
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 65532
+    runAsGroup: 65532
+    seccompProfile:
+      type: RuntimeDefault
   # A sidecar container (Kubernetes 1.29 and later): it starts before the program, and is stopped when the program has finished. So
   # the pod completes, and the log of the sidecar ends with the pin for the next clean room.
   initContainers:
@@ -24,10 +30,13 @@ spec:
           value: ""
       resources:
         limits:
-          cpu: 200m
+          # The sidecar decrypts all data, so a lower limit slows reading.
+          cpu: "1"
           memory: 512Mi
       securityContext:
         allowPrivilegeEscalation: false
+        capabilities:
+          drop: [ALL]
   containers:
     # Your program. It asks the sidecar at http://localhost:8300, whose port opens when the service can be reached.
     - name: program
@@ -38,3 +47,5 @@ spec:
           memory: 4Gi
       securityContext:
         allowPrivilegeEscalation: false
+        capabilities:
+          drop: [ALL]

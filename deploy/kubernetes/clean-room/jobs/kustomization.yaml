@@ -1,7 +1,8 @@
-# The job runner beside the sidecar, in a Kata guest on SEV-SNP. Set the sidecar's image and settings in ../base.
+# A pool of job runners for one contract, each beside its own sidecar in a Kata guest on SEV-SNP.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
+# Give each contract's pool its own namespace.
+namespace: cgs-jobs
 resources:
-  - ../kata
-patches:
-  - path: pod.yaml
+  - namespace.yaml
+  - deployment.yaml

@@ -10,6 +10,12 @@ spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   enableServiceLinks: false
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 65532
+    runAsGroup: 65532
+    seccompProfile:
+      type: RuntimeDefault
   containers:
     # The layers may be encrypted, with a key that the contract has. The program fetches other resources at
     # http://127.0.0.1:8006/cdh/resource/trial/TYPE/TAG.
@@ -25,3 +31,5 @@ spec:
           memory: 4Gi
       securityContext:
         allowPrivilegeEscalation: false
+        capabilities:
+          drop: [ALL]

@@ -10,6 +10,9 @@ patches:
   - target:
       kind: Pod
     patch: |-
+      # The container that obtains evidence is privileged, and runs as root.
+      - op: remove
+        path: /spec/securityContext
       - op: move
         from: /spec/initContainers/0
         path: /spec/containers/1
