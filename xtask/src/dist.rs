@@ -46,12 +46,15 @@ enum Selection {
     #[default]
     Everything,
     Guests(&'static [Role]),
+    /// The container images that the Kubernetes manifests use.
+    Kubernetes,
 }
 
 impl Selection {
     fn binaries(self) -> Vec<Binary> {
         match self {
             Self::Everything => Binary::ALL.into(),
+            Self::Kubernetes => vec![Binary::Node, Binary::Sidecar],
             Self::Guests(roles) => {
                 let is_needed =
                     |binary: &Binary| *binary == Binary::Init || roles.iter().any(|role| role.program() == *binary);
@@ -74,6 +77,15 @@ impl Selection {
             }
             Self::Everything => pack(full, directory, release)?,
             Self::Guests(roles) => write_guests(roles)?,
+            Self::Kubernetes => {
+                let mut images = Vec::from_iter(JOB_RUNNER.image(&JOB_RUNNER.requirements())?);
+                for binary in self.binaries() {
+                    let mut image = image::service::image(binary, &binaries.join(binary.name()))?;
+                    image.add_notices(&notices::notices(binary)?);
+                    images.push(image);
+                }
+                write_images(&images, directory, release)?
+            }
         };
         let mut sums = String::new();
         for package in &packages {
@@ -107,13 +119,14 @@ impl Options {
                 "--to" => options.output_directory = Some(std::path::absolute(words.next()?).ok()?),
                 "--requirements" => options.requirements = Some(std::path::absolute(words.next()?).ok()?),
                 "--only" => {
-                    options.selection = Selection::Guests(match words.next()? {
-                        "guests" => &Role::ALL,
-                        "node-guest" => &[Role::Node],
-                        "clean-room-guest" => &[Role::CleanRoom],
-                        "jobs-guest" => &[Role::Jobs],
+                    options.selection = match words.next()? {
+                        "guests" => Selection::Guests(&Role::ALL),
+                        "node-guest" => Selection::Guests(&[Role::Node]),
+                        "clean-room-guest" => Selection::Guests(&[Role::CleanRoom]),
+                        "jobs-guest" => Selection::Guests(&[Role::Jobs]),
+                        "kubernetes" => Selection::Kubernetes,
                         _ => return None,
-                    });
+                    };
                 }
                 _ => return None,
             }
@@ -140,7 +153,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     };
     if options.selection != Selection::Everything && std::env::consts::ARCH != "x86_64" {
         return Err(format!(
-            "guest images are built on x86_64 only, not on {}",
+            "these images are built on x86_64 only, not on {}",
             std::env::consts::ARCH
         )
         .into());
@@ -168,6 +181,7 @@ fn package_once(options: Options, lock: &Path) -> Result<bool> {
         (Some(directory), _) => directory,
         (None, Selection::Everything) => cleared(target().join("dist/packages"))?,
         (None, Selection::Guests(_)) => cleared(target().join("dist/guests"))?,
+        (None, Selection::Kubernetes) => cleared(target().join("dist/kubernetes"))?,
     };
     let release = Release::from_working_tree()?;
     let packages = options.selection.pack(binary, lock, &directory, &release)?;
@@ -271,12 +285,7 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
         packages.extend([plain, notices, materials]);
     }
     let [plain, node] = [Binary::Full, Binary::Node].map(|binary| directory.join(release.file(binary.name(), "")));
-    let mut files = Vec::new();
-    for image in &images {
-        let file = directory.join(image.archive(release));
-        image.write(&file, release)?;
-        files.push(file);
-    }
+    let files = write_images(&images, directory, release)?;
     let measured = if release.is_for_clean_rooms() {
         let file = directory.join(release.file("cgs", ".images.json"));
         let nodes = guest::node_measurements(&plain, directory, release)?;
@@ -292,6 +301,16 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
     packages.extend(measured);
     packages.extend(packages::build(directory, &release.version)?);
     Ok(packages)
+}
+
+/// Writes each image's archive to a directory, and returns their paths.
+fn write_images(images: &[Image], directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
+    let write = |image: &Image| {
+        let file = directory.join(image.archive(release));
+        image.write(&file, release)?;
+        Ok(file)
+    };
+    images.iter().map(write).collect()
 }
 
 /// Returns a JSON document with the images' digests and layer hashes, from which `cgs` generates container policies for
@@ -419,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn guest_selection_builds_only_the_binaries_in_the_images() {
+    fn selection_builds_only_the_binaries_in_the_images() {
         let binaries = |words: &[&str]| Options::parse(words).unwrap().selection.binaries();
         assert_eq!(binaries(&["--check", "--only", "guests"]), Binary::ATTESTED);
         assert_eq!(
@@ -430,6 +449,7 @@ mod tests {
             binaries(&["--only", "jobs-guest", "--requirements", "lock.txt"]),
             [Binary::Sidecar, Binary::Init]
         );
+        assert_eq!(binaries(&["--only", "kubernetes"]), [Binary::Node, Binary::Sidecar]);
         assert_eq!(binaries(&[]), Binary::ALL);
         for invalid in [
             "--only",

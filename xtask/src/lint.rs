@@ -89,6 +89,7 @@ fn check_scripts(report: &mut Report, python: &Path) -> Result<()> {
         "tests/clouds",
         "tests/cluster",
         "tests/guest",
+        "tests/kubernetes",
         "tools/hardware-check",
     ] {
         let tool = |words: &[&str]| python::tool(python, &repository().join(folder), words);
@@ -142,6 +143,7 @@ fn check_manifests(report: &mut Report, python: &Path) -> Result<()> {
         "further-node",
         "clean-room/base",
         "clean-room/jobs",
+        "clean-room/key-broker",
         "clean-room/virtual-node",
     ] {
         for entry in std::fs::read_dir(repository().join("deploy/kubernetes").join(folder))? {

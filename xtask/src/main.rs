@@ -46,7 +46,7 @@ const USAGE: &str = "usage: cargo xtask check [PACKAGE|PATH]...
        cargo xtask book
        cargo xtask bench [--quick] [--only STEP,...] [--rounds N] [--seconds S] [--transactions N]
                          [--jemalloc] [--write]
-       cargo xtask dist [--only guests|node-guest|clean-room-guest|jobs-guest [--requirements FILE]]
+       cargo xtask dist [--only kubernetes|guests|node-guest|clean-room-guest|jobs-guest [--requirements FILE]]
                         [--check [--in DIR] | [--binary FILE] [--to DIR]]
        cargo xtask dist --only answers | --only jobs [--requirements FILE] | --update-pins
        cargo xtask install-test
@@ -56,8 +56,8 @@ check         Compile all crates with clippy, and run rustfmt, the project's rul
               if there is none)
 test          Build the binaries and run all tests: unit and property tests, and the end-to-end suites. NAME selects
               the tests whose names contain it. --only selects one step; an unknown step lists them all
-seeds         Run the full-length simulations of power loss, failing disks and bad networks, and boot the guest images.
-              Prints each failing seed and how to reproduce it
+seeds         Run the full-length simulations of power loss, failing disks and bad networks, boot the guest images,
+              and deploy the manifests on Kubernetes. Prints each failing seed and how to reproduce it
 cluster       Inject machine and network faults into a cluster under load. --for 2h tries seeds for two hours, and
               --seed repeats one
 lint          Run rustfmt, clippy, rustdoc, the project's rules and the book's link check. Warnings are errors.
@@ -71,8 +71,9 @@ bench         Compare a release build with a minimal server on the same stack. -
               docs/internals/performance.md
 dist          Build reproducible binaries and their packages in target/dist/packages. --check builds the last commit
               twice and compares the results, and --binary packages an existing cgs with the cgs-node, cgs-sidecar and
-              cgs-init beside it. --only builds only the guest images (in target/dist/guests) or a workload's
-              image. --requirements replaces the lock file of the job runner's libraries.
+              cgs-init beside it. --only builds only the guest images (in target/dist/guests), the images of the
+              Kubernetes manifests (in target/dist/kubernetes) or a workload's image. --requirements replaces the lock
+              file of the job runner's libraries.
               --update-pins pins the current versions of the guest images' Debian packages
 install-test  Install the Debian package in a fresh system and run nodes under systemd. Needs root, and downloads
               100 MB once";

@@ -1,7 +1,8 @@
-//! `cargo xtask seeds`: runs the simulations at full length, and boots the guest images under QEMU.
-//! `cargo xtask test` runs short versions of the simulations.
+//! `cargo xtask seeds`: runs the simulations at full length, boots the guest images under QEMU, and deploys the
+//! Kubernetes manifests. `cargo xtask test` runs short versions of the simulations.
 
 mod guest;
+mod kubernetes;
 
 use std::process::Command;
 
@@ -297,13 +298,13 @@ impl Options {
 
 fn validate_name(name: &str) -> Result<String> {
     let is_named = |simulation: &Simulation| simulation.suite == name || simulation.test == name;
-    if [guest::NAME, LONG].contains(&name) || SIMULATIONS.iter().any(is_named) {
+    if [guest::NAME, kubernetes::NAME, LONG].contains(&name) || SIMULATIONS.iter().any(is_named) {
         return Ok(name.to_owned());
     }
     let all: Vec<_> = SIMULATIONS
         .iter()
         .map(|simulation| format!("{} {}", simulation.suite, simulation.test))
-        .chain([LONG, guest::NAME].map(str::to_owned))
+        .chain([LONG, guest::NAME, kubernetes::NAME].map(str::to_owned))
         .collect();
     Err(format!(
         "there is no simulation `{name}`; there are (suite and test):\n{}",
@@ -360,6 +361,9 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     }
     if options.only.as_ref().is_none_or(|only| only == guest::NAME) {
         guest::run(&mut report)?;
+    }
+    if options.only.as_ref().is_none_or(|only| only == kubernetes::NAME) {
+        kubernetes::run(&mut report)?;
     }
     Ok(report.finish())
 }

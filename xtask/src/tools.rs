@@ -241,7 +241,7 @@ fn npm_package(name: &str, package: &str) -> Result<PathBuf> {
 }
 
 /// Installs conda-forge packages in `target/NAME`, and returns that directory, which contains `bin`.
-fn conda_packages(name: &str, packages: &[&str]) -> Result<PathBuf> {
+pub(crate) fn conda_packages(name: &str, packages: &[&str]) -> Result<PathBuf> {
     let directory = target().join(name);
     install_once(&directory, &packages.join("\n"), || {
         // A micromamba process can fail if another one rewrites their cached copy of the channel's index. `.ci/run`
