@@ -61,6 +61,10 @@ const FAILURE_MEMORY: Duration = Duration::from_secs(10);
 /// How long after a response a node is assumed to still be alive.
 const RESPONSE_MEMORY: Duration = Duration::from_secs(2);
 
+/// Maximum number of connections with which to reach the attested node behind a load balancer. A random choice among
+/// five nodes misses it this often with a probability below one in a million.
+const MAX_HANDSHAKES: usize = 64;
+
 /// Path used for liveness probes. Every node responds to it immediately, however busy the service is.
 const LIVENESS_PATH: &str = "/node/commit";
 
@@ -318,10 +322,22 @@ impl Endpoint {
                 ..
             }) => {
                 gate.attest().await.map_err(SendFailure::before_sending)?;
-                self.transmit(request).await
+                self.transmit_to_attested(request).await
             }
             response => response,
         }
+    }
+
+    /// Sends a request to the node that has just been attested. A load balancer chooses a node for each connection, so
+    /// several handshakes may be needed. The other nodes receive neither the request nor the client certificate.
+    async fn transmit_to_attested(&self, request: &NodeRequest<'_>) -> Result<Response, SendFailure> {
+        for _ in 1..MAX_HANDSHAKES {
+            match self.transmit(request).await {
+                Err(failure) if matches!(failure.error, ClientError::NotProven { .. }) => {}
+                response => return response,
+            }
+        }
+        self.transmit(request).await
     }
 
     /// Fetches the node's evidence and the TLS key of the connection that delivered it. Neither is verified.
@@ -342,7 +358,7 @@ impl Endpoint {
     /// certificate.
     async fn get_unattested(&self, path: &str) -> Result<(Answer, Option<Certificate>)> {
         let response = self
-            .transmit(&NodeRequest::get(path))
+            .transmit_to_attested(&NodeRequest::get(path))
             .await
             .map_err(|failure| failure.error)?;
         let peer = peer_certificate_der(&response).and_then(|der| Certificate::from_der(&der).ok());

@@ -288,6 +288,15 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// Returns whether a retry may succeed because the node is only unreachable or still starting.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreachable { .. } | Self::NotYet { .. } | Self::Refused { status: 503, .. }
+        )
+    }
+
     /// Checks that a payload destined for the public ledger contains no private key.
     ///
     /// # Errors

@@ -45,7 +45,7 @@ impl AttestedKeys {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// Replaces the attested keys with `key`, since only one node serves a URL at a time.
+    /// Replaces the attested keys with `key`, since a client uses one node of each URL at a time.
     pub(crate) fn replace(&self, key: &PublicKey) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = BTreeSet::from([key.id()]);
     }

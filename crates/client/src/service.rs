@@ -418,8 +418,8 @@ struct NodeInterface {
 
 impl Service {
     /// Returns the URLs of all trusted nodes (`GET /node/network/nodes`) on the interface through which this client
-    /// connected, and adds them to the connection. The list is empty if the nodes publish different addresses from the
-    /// one that this client uses, for example behind a forwarded port.
+    /// connected, and adds them to the connection. The list is empty if the client uses neither a published address
+    /// nor a DNS name for the whole cluster, for example behind a forwarded port.
     ///
     /// # Errors
     /// See [`Self::network`].
@@ -462,13 +462,35 @@ impl NetworkNodes {
             .iter()
             .filter(|node| node.status == NodeStatus::Retired.name());
         let mut interfaces = trusted().chain(retired).flat_map(|node| &node.rpc_interfaces);
-        let Some((name, _)) = interfaces.find(|(_, interface)| known.contains(&interface.published_address)) else {
+        let exact = interfaces.find(|(_, interface)| known.contains(&interface.published_address));
+        let shared = || interface_behind_name(trusted(), known.first()?);
+        let Some(name) = exact.map(|(name, _)| name).or_else(shared) else {
             return Vec::new();
         };
         let addresses = trusted().filter_map(|node| node.rpc_interfaces.get(name));
         let urls = addresses.filter_map(|interface| base_url(&interface.published_address).ok());
         urls.take(MAX_ADDRESSES).collect()
     }
+}
+
+/// Returns the interface to which a DNS name for the whole cluster leads, such as a load balancer's name. It is the only
+/// one that several nodes publish for other machines on that port.
+fn interface_behind_name<'a>(nodes: impl Iterator<Item = &'a NetworkNode>, address: &str) -> Option<&'a String> {
+    let ip = |host: &str| host.trim_matches(['[', ']']).parse::<std::net::IpAddr>().ok();
+    let is_local =
+        |host: &str| host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback() || ip.is_unspecified());
+    let (_, port) = address
+        .rsplit_once(':')
+        .filter(|(host, _)| ip(host).is_none() && !is_local(host))?;
+    let names: Vec<&String> = nodes
+        .flat_map(|node| &node.rpc_interfaces)
+        .filter_map(|(name, interface)| {
+            let (host, published_port) = interface.published_address.rsplit_once(':')?;
+            (published_port == port && !is_local(host)).then_some(name)
+        })
+        .collect();
+    let (first, others) = names.split_first()?;
+    (!others.is_empty() && others.iter().all(|name| name == first)).then_some(first)
 }
 
 fn receipt_path(tx_id: TxId) -> String {
@@ -502,7 +524,28 @@ mod tests {
             ["https://a:443", "https://c:443"],
             "a removed node leads to the remaining nodes"
         );
-        assert!(nodes.urls_on_interface(&[authority("https://forwarded:1")]).is_empty());
+        assert_eq!(
+            nodes.urls_on_interface(&[authority("https://all.example:1")]),
+            ["https://a:1", "https://c:1"],
+            "a name for the whole cluster leads to its nodes"
+        );
+        for forwarded in [
+            "localhost:1",
+            "127.0.0.1:1",
+            "[::1]:1",
+            "192.0.2.1:1",
+            "gateway.example:2",
+        ] {
+            assert!(nodes.urls_on_interface(&[forwarded.into()]).is_empty(), "{forwarded}");
+        }
+        for hosts in [&["a"][..], &["127.0.0.1", "0.0.0.0", "localhost"]] {
+            let nodes: Vec<_> = hosts.iter().map(|host| node("Trusted", host)).collect();
+            let nodes: NetworkNodes = serde_json::from_value(json!({ "nodes": nodes })).unwrap();
+            assert!(
+                nodes.urls_on_interface(&["all.example:1".into()]).is_empty(),
+                "{hosts:?}"
+            );
+        }
         assert_eq!(authority("https://[::1]"), "[::1]:443");
     }
 }

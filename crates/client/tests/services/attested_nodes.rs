@@ -3,6 +3,10 @@
 use client::{ClientError, Connection, NodePolicy, trust_on_first_use};
 use crypto::{Curve, SigningKey};
 use serde_json::{Value, json};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+};
 
 use crate::common::{CannedResponses, Keys, MockServer};
 
@@ -120,6 +124,35 @@ async fn replacement_node_is_attested_too() {
     assert_eq!(server.take_requested_paths(), [QUOTE]);
     server.replace_node(&keys, responses(&quote));
     connection.get("/node/network").await.unwrap();
+}
+
+#[tokio::test]
+async fn request_reaches_only_the_attested_node_behind_a_load_balancer() {
+    let (quote, key) = recorded_evidence();
+    let keys = Keys::generate();
+    let attested = MockServer::start(&keys.with_node(key), responses(&quote)).await;
+    let other = MockServer::start(&keys, responses(&quote)).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    // The mock closes each connection, so the first and the third fetch the evidence.
+    let turns = [&attested, &other, &attested, &other, &other, &attested].map(|node| node.url.replace("https://", ""));
+    tokio::spawn(async move {
+        for address in turns {
+            let (mut client, _) = listener.accept().await.unwrap();
+            let mut node = TcpStream::connect(address).await.unwrap();
+            tokio::spawn(async move { copy_bidirectional(&mut client, &mut node).await });
+        }
+    });
+    let policy = NodePolicy::promised(None, Some(HOST_DATA)).unwrap();
+    let connection = Connection::new(&url, keys.service.clone(), None).unwrap();
+    connection
+        .requiring(policy)
+        .unwrap()
+        .get("/node/network")
+        .await
+        .unwrap();
+    assert_eq!(attested.take_requested_paths(), [QUOTE, QUOTE, "/node/network"]);
+    assert!(other.take_requested_paths().is_empty());
 }
 
 #[tokio::test]

@@ -32,6 +32,9 @@ pub(super) async fn run(_: &NodeListArgs, context: &Context) -> Result {
             context.show(&value, || table(&group).to_string())?;
             group.faults().iter().for_each(|fault| context.remark(fault));
             if !context.output.is_json() {
+                if !group.consensus.is_from_primary() && group.responding_nodes().is_none() {
+                    context.note("note: only the primary knows the other nodes' health, and it could not be reached");
+                }
                 group.waiting().for_each(|why| context.note(one_line(why)));
                 // Only the primary knows the successors, and the list must also work without one.
                 let successors = tokio::time::timeout(SUCCESSORS_TIMEOUT, session.successors()).await;

@@ -192,7 +192,7 @@ impl<T: DeserializeOwned> Follow<'_, T> {
                 entry.map(Update::Entry)
             }
             Ok(StreamEvent::End(refusal)) => Err(refusal),
-            Err(error) if is_transient(&error) && self.failures < MAX_RETRIES => {
+            Err(error) if error.is_transient() && self.failures < MAX_RETRIES => {
                 self.stream = None;
                 self.failures += 1;
                 Ok(Update::Lost(error))
@@ -247,14 +247,6 @@ impl<T: DeserializeOwned> Follow<'_, T> {
             },
         })
     }
-}
-
-/// Returns whether a retry may succeed because the node is only unreachable or still starting.
-fn is_transient(error: &ClientError) -> bool {
-    matches!(
-        error,
-        ClientError::Unreachable { .. } | ClientError::NotYet { .. } | ClientError::Refused { status: 503, .. }
-    )
 }
 
 #[derive(Debug)]
