@@ -9,6 +9,7 @@ pub(crate) mod history;
 pub(crate) mod job_metrics;
 pub(crate) mod known_names;
 pub(crate) mod next_steps;
+pub(crate) mod outage;
 pub(crate) mod personal_data;
 pub(crate) mod restart;
 pub(crate) mod review;

@@ -25,6 +25,7 @@ use workflows::{
 use crate::{
     commands::user_document,
     context::{Context, Session},
+    support::outage::despite_outage,
 };
 use arguments::format_question;
 pub(crate) use arguments::format_values;
@@ -412,7 +413,7 @@ async fn wait(contract: &str, mut question: Question, session: &Session, context
             QuestionState::Asked => "is waiting for a clean room".to_owned(),
             QuestionState::Begun => "is being answered".to_owned(),
             QuestionState::Answered => {
-                let result = session.result(contract, &question.id).await?;
+                let result = despite_outage(Duration::MAX, context, || session.result(contract, &question.id)).await?;
                 let is_reviewer = result.description.is_some();
                 match result.state {
                     ResultState::Approved => return answer::show(contract, &result, session, context).await,
@@ -441,7 +442,7 @@ async fn wait(contract: &str, mut question: Question, session: &Session, context
             last = stage;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        let found = session.question(contract, &question.id).await?;
+        let found = despite_outage(Duration::MAX, context, || session.question(contract, &question.id)).await?;
         question = found.ok_or_else(|| usage!("the question {} no longer exists", question.id))?;
     }
 }

@@ -104,8 +104,9 @@ pub fn explain_start_failure(code: &str) -> String {
     let why = match code {
         "DataMissing" => "The runner could not find the file of an input. Its owner must provide the file again.",
         "InputReplaced" => {
-            "An input is no longer the version that the owners approved. Its owner must provide the approved file \
-             again, or the job must be proposed and approved again."
+            "An input is no longer the version that the owners approved. The runner may have been given another file of \
+             the same name. Otherwise, its owner must provide the approved file again, or the job must be proposed and \
+             approved again."
         }
         "KeyDoesNotOpen" => {
             "The runner could not decrypt an input. Its owner must put the granted file where the runner reads it, or \

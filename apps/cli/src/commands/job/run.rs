@@ -13,7 +13,10 @@ use toolkit::{
 use workflows::jobs::{Catalogue, JobVersion, Run, RunStage, VersionState, list_members, split_assignment};
 
 use super::{options::JobName, text};
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    support::outage::despite_outage,
+};
 
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -150,8 +153,9 @@ async fn wait(run: &mut Run, timeout: Option<Duration>, names: &Names, session: 
         tokio::time::sleep(poll_interval(elapsed).min(left)).await;
         // Reading the whole run takes several requests, so frequent polls only look for a change.
         let is_due = !run.question.is_open() || last_read.elapsed() >= MAX_POLL_INTERVAL.min(left);
-        if is_due || session.question(&run.contract, &id).await?.as_ref() != Some(&run.question) {
-            *run = Run::find(session, &run.contract, &id).await?;
+        let read_question = || session.question(&run.contract, &id);
+        if is_due || despite_outage(left, context, read_question).await?.as_ref() != Some(&run.question) {
+            *run = despite_outage(left, context, || Run::find(session, &run.contract, &id)).await?;
             last_read = Instant::now();
         }
     }
