@@ -7,7 +7,6 @@ import subprocess
 import sys
 import time
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 from job_documents import NAME
@@ -31,7 +30,9 @@ def first_process(directory, port):
     user = [] if os.geteuid() == 0 else ["--map-current-user"]
     command = ["unshare", *user, "--pid", "--kill-child", "--mount-proc", sys.executable, "-m", "cgs_jobs"]
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
-    with subprocess.Popen([*command, "--ready-port", str(port)], cwd=directory, env=environment) as process:
+    with subprocess.Popen(
+        [*command, "--ready-port", str(port)], cwd=directory, env=environment, process_group=0
+    ) as process:
         try:
             yield process
         finally:
@@ -39,7 +40,8 @@ def first_process(directory, port):
 
 
 def terminate(process):
-    os.kill(int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text()), signal.SIGTERM)
+    """Sends SIGTERM to the runner, which is in the process group of `unshare`. That program ignores the signal."""
+    os.killpg(process.pid, signal.SIGTERM)
     return process.wait(60)
 
 
@@ -54,7 +56,7 @@ def test_runner_that_waits_for_its_sidecar_is_not_ready_and_stops_on_sigterm(tmp
 
 
 def test_admitted_runner_is_ready_and_finishes_its_run_after_sigterm(setup):
-    setup.approve("import time; time.sleep(1)")
+    setup.approve("import time; time.sleep(3)")
     run = setup.fake.ask(NAME)
     port = free_port()
     with first_process(setup.directory.parent, port) as process:

@@ -61,6 +61,17 @@ def test_tar_input_is_a_directory_only_in_job_2(setup):
     assert setup.archive(run_project(setup))["stdout.txt"] == b"inputs/patients inputs/patients/a.csv\n"
 
 
+def test_memory_check_counts_a_page_for_each_small_file(setup, monkeypatch):
+    monkeypatch.setattr("cgs_jobs.capacity.is_in_memory", lambda _: True)
+    setup.replace_patients(archive_of(*(f"wards/{number}.csv" for number in range(1024))))
+    job = approve_project(setup, "pass")
+    job["inputs"]["patients"]["format"] = "tar"
+    job["limits"] |= {"memoryMiB": 100, "scratchMiB": 50}
+    setup.fake.ask(NAME)
+    setup.serve(libraries=LIBRARIES, memory_limit=(100 + 50 + 256 + 4) << 20)
+    assert (setup.events("code"), setup.contract.charges) == (["SpaceMissing"], [])
+
+
 def test_try_refuses_a_single_partition(tmp_path, capsys):
     (tmp_path / "year=2026").mkdir()
     project = tmp_path / "job.json"

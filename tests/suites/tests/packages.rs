@@ -134,7 +134,7 @@ fn members_use_jobs_from_python() -> Result<()> {
 
 /// Runs the job runner's own tests, the commands in `docs/tutorials/first-job.md`, and `examples/jobs`.
 #[test]
-#[ignore = "needs bubblewrap, a working job sandbox"]
+#[ignore = "needs bubblewrap, a working job sandbox, user namespaces"]
 fn job_runner_passes_its_tests_tutorial_and_examples() -> Result<()> {
     test_matching("test_job_examples.py", "not onnx")
 }

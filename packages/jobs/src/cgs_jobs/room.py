@@ -25,7 +25,7 @@ from . import __version__
 from .answer import build_answer
 from .approval import CONSENT_MISSING, NOT_UNDERSTOOD, RefusalError, approved_job
 from .archive import write_failure
-from .capacity import file_bytes, memory_bytes
+from .capacity import InputSize, file_bytes, memory_bytes
 from .execution import execute
 from .job import LANGUAGE, PROJECT_LANGUAGE, Job, JobInput, OwnerStore
 from .lease import MAX_OUTAGE_SECONDS, Lease, is_outage
@@ -110,7 +110,7 @@ class JobRoom:
         self._output_dir = output_dir
         self._libraries = libraries
         self._languages = [LANGUAGE, PROJECT_LANGUAGE] if libraries else [LANGUAGE]
-        self._input_sizes: dict[JobInput, int] = {}
+        self._input_sizes: dict[JobInput, InputSize] = {}
         self._reported: deque[tuple[str, str]] = deque(maxlen=REMEMBERED_REPORTS)
 
     def serve(self, *, wait: float | None = None, on_ready: Callable[[], None] | None = None) -> None:
@@ -295,13 +295,13 @@ class JobRoom:
         sizes = self._input_sizes
         if len(sizes) > REMEMBERED_INPUTS:
             sizes.clear()
-        self._require_space(job, sum(sizes.get(one, 0) for one in job.inputs if not one.allows_later_versions))
+        self._require_space(job, [sizes[one] for one in job.inputs if one in sizes and not one.allows_later_versions])
         opened = {}
         for one in sorted(job.inputs, key=lambda one: one in sizes):
             sizes.pop(one, None)
             opened[one] = files.enter_context(self._open(one))
-            sizes[one] = opened[one].size or 0
-        self._require_space(job, sum(sizes[one] for one in job.inputs))
+            sizes[one] = InputSize.of(one, opened[one])
+        self._require_space(job, [sizes[one] for one in job.inputs])
         return opened
 
     def _open(self, one: JobInput) -> Data:
@@ -327,12 +327,12 @@ class JobRoom:
             code = failure_code(why) or ("DataMissing" if isinstance(why, NotFound) else "KeyDoesNotOpen")
             raise RefusalError(code, f"input {one.identifier}: {why}") from None
 
-    def _require_space(self, job: Job, input_bytes: int) -> None:
-        needed = file_bytes(job, input_bytes)
+    def _require_space(self, job: Job, inputs: list[InputSize]) -> None:
+        needed = file_bytes(job, inputs)
         if not has_space(self._workspace.private, needed):
             raise ObstacleError(SPACE_MISSING, TOO_SMALL, f"The run needs {needed} bytes in {self._workspace.private}.")
         limit = self._workspace.memory_limit
-        if limit and (needed := memory_bytes(job, input_bytes, self._workspace)) > limit:
+        if limit and (needed := memory_bytes(job, inputs, self._workspace)) > limit:
             details = f"The run needs at least {math.ceil(needed / MIB)} MiB, and the limit is {limit // MIB} MiB."
             raise ObstacleError(SPACE_MISSING, TOO_LITTLE_MEMORY, details)
 

@@ -27,7 +27,7 @@ GRANTED = "granted"
 class Data(io.BufferedReader):
     """A member's dataset, exposed as a buffered binary file.
 
-    Seeking requires the sidecar to know the length of the data, which you can check with `seekable`. Like any Python
+    Seeking requires storage that supports range requests, which you can check with `seekable`. Like any Python
     file, the object can be shared between threads.
     """
 
@@ -36,7 +36,7 @@ class Data(io.BufferedReader):
     @property
     def size(self) -> int | None:
         """The size of the data in bytes, or `None` if the sidecar does not know it."""
-        return self.raw.length
+        return self.raw.size
 
     @property
     def version(self) -> str | None:
@@ -95,12 +95,15 @@ class Pieces(io.RawIOBase):
         self._position = 0
         self._next = 0
         """The position at which the body continues."""
+        self.size = self._body.left
         has_parts = first.getheader("accept-ranges") == "bytes"
-        self.length = self._body.left if has_parts else None
+        self.length = self.size if has_parts else None
         """Length of the data, if the sidecar answers with parts of them."""
         self.tag = first.getheader("etag")
         self.granted_version = first.getheader(VERSION_HEADER)
-        self.has_files = first.getheader(PARTS_HEADER) is not None
+        files = first.getheader(PARTS_HEADER)
+        self.file_count = int(files) if files and files.isdecimal() else None
+        self.has_files = files is not None
         """Whether the data is the archive of a dataset whose files can also be read one by one."""
         self._stuck = Interruption(0)
 
