@@ -367,7 +367,7 @@ fn trusted_node_gets_a_new_certificate_exactly_when_its_names_change() {
     let consortium = Consortium::active(1);
     let mut tx = tx_with_snp_policy(&consortium);
     let key = SigningKey::generate(Curve::P384).unwrap();
-    let mut previous = None;
+    let mut previous: Option<Certificate> = None;
     for (subject, names, is_new) in [
         ("CN=CCF Node", "dNSName:a.example", true),
         ("CN=CCF Node", "dNSName:a.example", false),
@@ -397,6 +397,15 @@ fn trusted_node_gets_a_new_certificate_exactly_when_its_names_change() {
         let certificate = Certificate::from_pem(&pem.unwrap()).unwrap();
         assert!(issue::has_names(&certificate, subject, &names), "{subject} {names:?}");
         assert_eq!(previous.as_ref() != Some(&certificate), is_new, "{subject} {names:?}");
+        if let (true, Some(stale)) = (is_new, &previous) {
+            // An older primary stores the request, but keeps the certificate.
+            let id = request.key.id();
+            tx.put(tables::NODES_ENDORSED_CERTIFICATES, id.clone(), stale.to_pem());
+            join(&mut tx, &request, &host()).unwrap();
+            let issued = stored::text(&mut tx, tables::NODES_ENDORSED_CERTIFICATES, id.as_bytes());
+            assert_ne!(issued, Some(stale.to_pem()));
+            tx.put(tables::NODES_ENDORSED_CERTIFICATES, id, certificate.to_pem());
+        }
         previous = Some(certificate);
     }
 }

@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// Delay after asking the primary to renew this node's ledger record before asking again. A primary running an older
-/// software version accepts the request but leaves the record unchanged.
+/// software version accepts the request but leaves the record or the certificate unchanged.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(30);
 
 /// Renews this node's record whenever it is out of date. Returns only once the service has removed this node, with the
@@ -71,7 +71,7 @@ async fn renew(service: &NodeService, names: &[String]) -> Result<bool, String> 
     join::generate_key(node).await?;
     let request = join::renew_record(&node.config, identity, node, names, &state).map_err(|why| why.to_string())?;
     let Some(request) = request else { return Ok(false) };
-    tracing::info!("updated this node's record");
+    tracing::info!("asking the primary to update this node's record and certificate");
     if service.replica().group().role == GroupRole::Leader {
         let registered = service.register_node(identity.node_key.public(), request).await;
         return registered.map(|()| true).map_err(|why| why.message);
