@@ -68,6 +68,13 @@ def test_new_pod_gets_an_added_name_and_keeps_its_keys_private() -> None:
     assert [(volume / "ledger.state/sealing.key").stat().st_mode & 0o777 for volume in volumes] == [0o600] * 3
 
 
+def test_client_of_the_common_address_finds_the_primary() -> None:
+    # Only the primary knows the backups' lag, and the Service chooses it for one connection in three.
+    for _ in range(10):
+        backups = [node for node in query("cgs node list") if node["role"] == "backup"]
+        assert [node["lagEntries"] is not None for node in backups] == [True, True]
+
+
 def test_only_one_machine_can_be_drained_at_a_time() -> None:
     first, second, _ = (pod["spec"]["nodeName"] for pod in query(f"{KUBECTL} get pods")["items"])
     drain = "kubectl drain --delete-emptydir-data --pod-selector app.kubernetes.io/name=cgs"

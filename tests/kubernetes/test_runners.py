@@ -110,6 +110,19 @@ def test_new_runner_starts_while_a_node_is_down(node: str) -> None:
         shell(f"{nodes} scale statefulset/{node} --replicas 1; {nodes} rollout status statefulset/{node}")
 
 
+def test_run_and_its_waiting_command_outlast_a_restart_of_all_nodes() -> None:
+    scale(1)
+    command = ["cgs", "job", "run", "study", "total", "--set", "seconds=20", "--wait", "--timeout", "240"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as waiting:
+        assert waiting.stdout
+        run = waiting.stdout.readline().strip()
+        runner_of(run)
+        shell("kubectl --namespace cgs delete pods --all; kubectl --namespace cgs rollout status statefulset")
+        _, notes = waiting.communicate()
+    assert waiting.returncode == 0, notes
+    assert_answered(run)
+
+
 def test_evicted_runner_finishes_its_run_and_is_replaced() -> None:
     scale(1)
     # The default grace period is 30 seconds.

@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 import cluster
@@ -81,21 +82,19 @@ def environment(prefixes: list[Path], state: Path) -> dict[str, str]:
 
 def run_outside(options: argparse.Namespace) -> int:
     """Runs this program again in the namespaces, and cleans up after it."""
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with tempfile.TemporaryDirectory(prefix="cgs-k8s-") as directory:
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    with tempfile.TemporaryDirectory(prefix="cgs-k8s-") as directory, ExitStack() as cleanup:
         state = Path(directory)
         names = [f"{state.name}-{machine}" for machine in cluster.MACHINES]
         (state / "logs").mkdir()
-        try:
-            for name in names:
-                create_cgroups(name)
-            command = [*UNSHARE, *INIT, sys.executable, __file__, "--inside", directory, *sys.argv[1:]]
-            return subprocess.run(command, env=environment(options.prefix, state), check=False).returncode
-        finally:
-            for name in names:
-                remove_cgroups(name)
-            if options.logs:
-                shutil.copytree(state / "logs", options.logs, dirs_exist_ok=True)
+        if options.logs:
+            cleanup.callback(shutil.copytree, state / "logs", options.logs, dirs_exist_ok=True)
+        for name in names:
+            cleanup.callback(remove_cgroups, name)
+            create_cgroups(name)
+        command = [*UNSHARE, *INIT, sys.executable, __file__, "--inside", directory, *sys.argv[1:]]
+        return subprocess.run(command, env=environment(options.prefix, state), check=False).returncode
 
 
 def main() -> int:
