@@ -220,8 +220,10 @@ impl OpenData {
             // Check the end of the file now, so that truncation is detected before the workload receives any data.
             opened.read_from(opened.length(), None)?;
         }
+        let length = length.and_then(|length| content.content_length(length));
+        let content = content.expecting_length(length).map_err(|why| fault(why.into()))?;
         Ok(Self {
-            length: length.and_then(|length| content.content_length(length)),
+            length,
             name: name.clone(),
             content: Box::new(content),
             version: version.cloned(),

@@ -123,6 +123,8 @@ pub struct Decryptor<R> {
     start: u64,
     /// Index of the final chunk, if the file length is known.
     last: Option<u64>,
+    /// The plaintext length on which the caller relies, if any.
+    length: Option<u64>,
     label: Option<Vec<u8>>,
     id: [u8; FILE_ID_LEN],
     /// Plaintext of the current chunk.
@@ -154,6 +156,7 @@ impl<R: Read> Decryptor<R> {
             chunks: ChunkCipher::new(&header.key, &nonce)?,
             start: header.length + NONCE_LEN as u64,
             last: None,
+            length: None,
             id: *hkdf_sha256(&*header.key, &nonce, b"cgs-id")?
                 .first_chunk()
                 .unwrap_or(&[0; FILE_ID_LEN]),
@@ -173,6 +176,16 @@ impl<R: Read> Decryptor<R> {
     #[must_use]
     pub fn content_length(&self, file: u64) -> Option<u64> {
         content_length(self.start, file)
+    }
+
+    /// Withholds the end of the plaintext unless it has exactly `length` bytes. A reader that stops at a length from
+    /// untrusted storage needs this, because it would otherwise accept a prefix.
+    ///
+    /// # Errors
+    /// Returns [`AgeError::Damaged`] if the first chunk already contradicts the length.
+    pub fn expecting_length(mut self, length: Option<u64>) -> Result<Self, AgeError> {
+        self.length = length;
+        self.check_length().map(|()| self)
     }
 
     /// Returns the label that was attached during encryption, if any.
@@ -216,7 +229,17 @@ impl<R: Read> Decryptor<R> {
             .map(|plain| plain.len())
             .map_err(|_| AgeError::Damaged(self.before))?;
         self.buffer.truncate(length);
-        Ok(())
+        self.check_length()
+    }
+
+    /// Refuses the current chunk unless it ends before the expected length, or is the final chunk and ends exactly there.
+    fn check_length(&self) -> Result<(), AgeError> {
+        let end = self.before + self.buffer.len() as u64;
+        let fits = |length| if self.is_last { end == length } else { end < length };
+        self.length
+            .is_none_or(fits)
+            .then_some(())
+            .ok_or(AgeError::Damaged(self.before))
     }
 }
 
@@ -270,6 +293,7 @@ impl Parts {
             },
             start: self.start,
             last: Some(last),
+            length: Some(self.content),
             label: None,
             id: self.id,
             buffer: Zeroizing::new(Vec::with_capacity(CHUNK_LEN + TAG_LEN)),

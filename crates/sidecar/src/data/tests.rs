@@ -1,3 +1,4 @@
+mod lengths;
 mod stored;
 
 use std::{
