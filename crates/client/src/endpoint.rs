@@ -331,9 +331,11 @@ impl Endpoint {
     /// Sends a request to the node that has just been attested. A load balancer chooses a node for each connection, so
     /// several handshakes may be needed. The other nodes receive neither the request nor the client certificate.
     async fn transmit_to_attested(&self, request: &NodeRequest<'_>) -> Result<Response, SendFailure> {
+        let deadline = Instant::now() + request.timeout.unwrap_or(REQUEST_TIMEOUT);
         for _ in 1..MAX_HANDSHAKES {
             match self.transmit(request).await {
-                Err(failure) if matches!(failure.error, ClientError::NotProven { .. }) => {}
+                Err(failure) if matches!(failure.error, ClientError::NotProven { .. }) && Instant::now() < deadline => {
+                }
                 response => return response,
             }
         }

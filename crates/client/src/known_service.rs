@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClientError, Result, Witnesses, connection::MAX_ADDRESSES, pin::Pin};
+use crate::{ClientError, Result, Witnesses, connection::MAX_ADDRESSES, endpoint::authority, pin::Pin};
 
 /// Cached information about a profile's service, refreshed whenever the pinned receipt advances.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,17 +59,20 @@ impl KnownService {
     }
 
     /// Merges in freshly fetched information, keeping the cached value for anything that could not be fetched. An older
-    /// or busy service is not an error.
+    /// or busy service is not an error. `url` is the profile's URL.
     pub(crate) fn with_refreshed(
         self,
+        url: &str,
         addresses: Result<Vec<String>>,
         witnesses: Result<Witnesses>,
         preferred: Option<&str>,
     ) -> Self {
         let note = |why: ClientError| tracing::debug!(%why, "keeping the cached service details");
         let published = addresses.map_err(note).ok().filter(|found| !found.is_empty());
-        // Forget the URLs that the profile used previously, once the service has published its complete node list.
-        let left = if published.is_some() { Vec::new() } else { self.left };
+        // Forget the URLs that the profile used previously, once the service has published its complete node list. If
+        // the profile's URL is not in that list, the former URLs may be the only other way to reach the service.
+        let is_direct = published.iter().flatten().any(|node| authority(node) == authority(url));
+        let left = if is_direct { Vec::new() } else { self.left };
         Self {
             addresses: published.unwrap_or(self.addresses),
             left,
@@ -77,6 +80,24 @@ impl KnownService {
             discarded_pin: self.discarded_pin.filter(|_| witnesses.is_err()),
             witnesses: witnesses.map_err(note).ok().or(self.witnesses),
             ..self
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn former_urls_are_kept_while_the_profile_uses_a_load_balancer() {
+        for (url, kept) in [("https://a.example", 0), ("https://all.example", 1)] {
+            let known = KnownService::new(String::new()).after_move("https://gateway.example");
+            let published = vec!["https://a.example:443".into(), "https://b.example:443".into()];
+            let witnesses = Err(ClientError::malformed("the members", "none"));
+            assert_eq!(
+                known.with_refreshed(url, Ok(published), witnesses, None).left.len(),
+                kept
+            );
         }
     }
 }

@@ -473,21 +473,17 @@ impl NetworkNodes {
     }
 }
 
-/// Returns the interface to which a DNS name for the whole cluster leads, such as a load balancer's name. It is the only
-/// one that several nodes publish for other machines on that port.
+/// Returns the interface to which a DNS name for the whole cluster leads, such as a load balancer's name. Several nodes
+/// must publish it in the same domain and on the same port, because other addresses may be private to their network.
 fn interface_behind_name<'a>(nodes: impl Iterator<Item = &'a NetworkNode>, address: &str) -> Option<&'a String> {
-    let ip = |host: &str| host.trim_matches(['[', ']']).parse::<std::net::IpAddr>().ok();
-    let is_local =
-        |host: &str| host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback() || ip.is_unspecified());
-    let (_, port) = address
-        .rsplit_once(':')
-        .filter(|(host, _)| ip(host).is_none() && !is_local(host))?;
+    if address.parse::<std::net::SocketAddr>().is_ok() {
+        return None;
+    }
+    let (_, domain) = address.split_once('.')?;
+    let is_sibling = |published: &str| published.split_once('.').is_some_and(|(_, own)| own == domain);
     let names: Vec<&String> = nodes
         .flat_map(|node| &node.rpc_interfaces)
-        .filter_map(|(name, interface)| {
-            let (host, published_port) = interface.published_address.rsplit_once(':')?;
-            (published_port == port && !is_local(host)).then_some(name)
-        })
+        .filter_map(|(name, interface)| is_sibling(&interface.published_address).then_some(name))
         .collect();
     let (first, others) = names.split_first()?;
     (!others.is_empty() && others.iter().all(|name| name == first)).then_some(first)
@@ -524,27 +520,19 @@ mod tests {
             ["https://a:443", "https://c:443"],
             "a removed node leads to the remaining nodes"
         );
-        assert_eq!(
-            nodes.urls_on_interface(&[authority("https://all.example:1")]),
-            ["https://a:1", "https://c:1"],
-            "a name for the whole cluster leads to its nodes"
-        );
-        for forwarded in [
-            "localhost:1",
-            "127.0.0.1:1",
-            "[::1]:1",
-            "192.0.2.1:1",
-            "gateway.example:2",
+        assert!(nodes.urls_on_interface(&[authority("https://forwarded:1")]).is_empty());
+        for (used, hosts, found) in [
+            ("all.example:1", "a.example b.example", 2),
+            ("all.example:2", "a.example b.example", 0),
+            ("all.example:1", "a.example", 0),
+            ("all.example:1", "a.private.example b.private.example", 0),
+            ("all.example:1", "10.0.0.1 10.0.0.2", 0),
+            ("localhost:1", "a.example b.example", 0),
+            ("127.0.0.1:1", "10.0.0.1 192.0.0.1", 0),
         ] {
-            assert!(nodes.urls_on_interface(&[forwarded.into()]).is_empty(), "{forwarded}");
-        }
-        for hosts in [&["a"][..], &["127.0.0.1", "0.0.0.0", "localhost"]] {
-            let nodes: Vec<_> = hosts.iter().map(|host| node("Trusted", host)).collect();
+            let nodes: Vec<_> = hosts.split(' ').map(|host| node("Trusted", host)).collect();
             let nodes: NetworkNodes = serde_json::from_value(json!({ "nodes": nodes })).unwrap();
-            assert!(
-                nodes.urls_on_interface(&["all.example:1".into()]).is_empty(),
-                "{hosts:?}"
-            );
+            assert_eq!(nodes.urls_on_interface(&[used.into()]).len(), found, "{used} {hosts}");
         }
         assert_eq!(authority("https://[::1]"), "[::1]:443");
     }

@@ -191,7 +191,8 @@ impl Service {
     /// the service against the pinned receipt.
     async fn refresh_known_service(&self, known: KnownService) -> KnownService {
         let (addresses, witnesses) = tokio::join!(self.addresses(), Witnesses::of(self));
-        known.with_refreshed(addresses, witnesses, self.connection.preferred())
+        let url = self.connection.urls().next().unwrap_or_default();
+        known.with_refreshed(url, addresses, witnesses, self.connection.preferred())
     }
 }
 

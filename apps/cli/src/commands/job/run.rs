@@ -122,6 +122,7 @@ fn explain_pause(error: CliError, version: &JobVersion, names: &Names) -> CliErr
 /// Updates `run` until the runner has finished with it, or `timeout` has passed.
 async fn wait(run: &mut Run, timeout: Option<Duration>, names: &Names, session: &Session, context: &Context) -> Result {
     let start = Instant::now();
+    let time_left = || timeout.map_or(Duration::MAX, |timeout| timeout.saturating_sub(start.elapsed()));
     let id = run.question.id.clone();
     let mut last_read = start;
     let mut reported = None;
@@ -138,7 +139,7 @@ async fn wait(run: &mut Run, timeout: Option<Duration>, names: &Names, session: 
             context.note(progress.as_str());
             reported = Some(progress);
         }
-        let left = timeout.map_or(Duration::MAX, |timeout| timeout.saturating_sub(elapsed));
+        let left = time_left();
         if is_waiting && !has_hinted && (elapsed >= START_HINT_DELAY || left.is_zero()) {
             has_hinted = true;
             context.note(format!(
@@ -153,9 +154,14 @@ async fn wait(run: &mut Run, timeout: Option<Duration>, names: &Names, session: 
         tokio::time::sleep(poll_interval(elapsed).min(left)).await;
         // Reading the whole run takes several requests, so frequent polls only look for a change.
         let is_due = !run.question.is_open() || last_read.elapsed() >= MAX_POLL_INTERVAL.min(left);
-        let read_question = || session.question(&run.contract, &id);
-        if is_due || despite_outage(left, context, read_question).await?.as_ref() != Some(&run.question) {
-            *run = despite_outage(left, context, || Run::find(session, &run.contract, &id)).await?;
+        let read_if_changed = || async {
+            if !is_due && session.question(&run.contract, &id).await?.as_ref() == Some(&run.question) {
+                return Ok(None);
+            }
+            Run::find(session, &run.contract, &id).await.map(Some)
+        };
+        if let Some(current) = despite_outage(time_left(), context, read_if_changed).await? {
+            *run = current;
             last_read = Instant::now();
         }
     }
