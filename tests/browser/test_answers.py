@@ -15,6 +15,7 @@ from playwright.sync_api import Browser, Locator, Page, expect
 
 from harness import cgs, running, scratch, target, user_interface
 from looks import faults
+from navigation import reload
 from onboarding import approve, invite, join, make_key, stop_services
 from ports import free_port
 
@@ -462,7 +463,7 @@ def check_withdrawal(approver: Page, reader: Page) -> None:
     for is_on in (False, True):
         approver.get_by_role("switch").click()
         expect(approver.get_by_role("switch")).to_have_attribute("aria-checked", str(is_on).lower())
-        reader.reload()
+        reload(reader)
         expect(reader.get_by_role("table")).to_have_count(int(is_on))
         expect(reader.get_by_role("link", name="CSV")).to_have_count(int(is_on))
 

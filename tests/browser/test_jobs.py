@@ -16,6 +16,7 @@ from playwright.sync_api import Browser, FilePayload, Page, expect
 
 from harness import cgs, running, scratch
 from looks import faults
+from navigation import reload
 from ports import free_port
 
 BWRAP = Path(os.environ.get("CGS_BWRAP") or "/usr/bin/bwrap")
@@ -116,7 +117,7 @@ def reload_until(page: Page, is_ready: Callable[[], bool]) -> None:
     while not is_ready():
         assert time.monotonic() < deadline, page.inner_text("main")
         time.sleep(0.2)
-        page.reload()
+        reload(page)
 
 
 def start(page: Page, value: str) -> None:
@@ -169,7 +170,7 @@ def propose_and_run(ada: Page, birch: Page) -> None:
     lines = ada.get_by_role("region", name="The script").get_by_role("listitem")
     assert lines.all_inner_texts() == SCRIPT.replace("\u202e", "\\u{202e}").splitlines()
     decide(ada, "Approve", "Sign: approve this job")
-    birch.reload()
+    reload(birch)
     run(birch, "60")
 
 
@@ -200,7 +201,7 @@ def pause_and_resume(ada: Page, birch: Page) -> None:
     expect(ada.get_by_text("All approved runs have been used.")).to_be_visible()
     ada.get_by_role("switch").click()
     expect(ada.get_by_role("switch")).not_to_be_checked()
-    birch.reload()
+    reload(birch)
     expect(birch.get_by_role("cell")).to_have_count(0)
     ada.get_by_role("switch").click()
     expect(ada.get_by_role("switch")).to_be_checked()
@@ -334,7 +335,7 @@ def block_and_cancel(ada: Page, birch: Page) -> None:
     ada.locator("li", has_text="Blocked").get_by_role("link").click()
     expect(ada.get_by_role("main")).to_contain_text(re.compile(r"This run is blocked\.\s+.*ada"))
     decide(ada, "Cancel", "Sign: cancel this run")
-    birch.reload()
+    reload(birch)
     expect(birch.get_by_text("cancelled by ada after it had started")).to_be_visible()
     ada.goto(job)
     ada.get_by_role("switch").click()
@@ -386,7 +387,7 @@ def release_private_output(trial: Trial, archive: Path) -> None:
     ada, birch = trial.ada, trial.birch
     expect(ada.get_by_text("model.txt is not shown, because only birch can read it.")).to_be_visible()
     decide(ada, "Approve", "Sign: release the output")
-    birch.reload()
+    reload(birch)
     open_archive(birch, archive)
     decide(birch, "Approve", "Sign: release the output")
     open_archive(birch, archive)

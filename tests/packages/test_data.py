@@ -198,7 +198,7 @@ pyarrow.parquet.write_table(table, "table", row_group_size=1000)
 
 
 def test_size_is_known_without_ranges(installed: tools.Installed, tmp_path: Path) -> None:
-    program = "import cgs\nwith cgs.CleanRoom().open('stream') as data: print(data.size, data.seekable())"
+    program = "import cgs\nwith cgs.CleanRoom().open('ada/stream') as data: print(data.size, data.seekable())"
     with shelf(stream=File(CONTENT, has_parts=False)) as settings:
         assert tools.run([installed.python, "-c", program], tmp_path, settings) == f"{len(CONTENT)} False\n"
 
