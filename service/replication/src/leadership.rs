@@ -184,7 +184,11 @@ impl Leadership {
             tokio::select! {
                 biased;
                 changed = metrics.changed() => changed.map_err(|why| raft_error(&self.raft, why))?,
-                request = requests.recv(), if !is_leader => if !reject(request) { return Ok(None) },
+                request = requests.recv(), if !is_leader => {
+                    if !request.is_some_and(SequencerRequest::reject) {
+                        return Ok(None);
+                    }
+                }
             }
         }
     }
@@ -196,26 +200,6 @@ fn has_caught_up(now: &Metrics) -> bool {
     let applied = now.last_applied.map(|applied| applied.leader_id.term);
     let has_applied = applied == Some(now.current_term) || failpoints::active(Failpoint::LeaderNotCaughtUp);
     now.state == ServerState::Leader && has_applied
-}
-
-/// Rejects a request because this node is not the leader. Returns whether the caller should keep running.
-fn reject(request: Option<SequencerRequest>) -> bool {
-    match request {
-        Some(SequencerRequest::Submit(submission)) => {
-            // Ignore a failure to send the rejection, because the client may have disconnected.
-            let _ = submission.answer.send(Err(SubmitError::NotLeader));
-            true
-        }
-        Some(SequencerRequest::ExclusiveSlot(request)) => {
-            let _ = request.grant.send(Err(SubmitError::NotLeader));
-            true
-        }
-        Some(SequencerRequest::AdoptPrivate(_, answer)) => {
-            let _ = answer.send(Err(SubmitError::NotLeader));
-            true
-        }
-        Some(SequencerRequest::Stop) | None => false,
-    }
 }
 
 /// Drops all queued requests, which notifies their senders. Keeps receiving until the channel is empty, because a

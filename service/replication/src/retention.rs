@@ -47,9 +47,13 @@ impl LogRetention {
         }
     }
 
-    /// Returns whether the log is retaining entries that are already in complete chunk files.
-    pub(crate) fn keeps_entries(&self) -> bool {
-        self.keeps.load(Relaxed)
+    /// Repeats the last purge if it had to retain entries for another member.
+    pub(crate) async fn retry_purge(&self) -> Result<(), String> {
+        if self.keeps.load(Relaxed) {
+            self.purge().await
+        } else {
+            Ok(())
+        }
     }
 
     /// Purges log entries that are in complete chunk files, unless another member may still need them.

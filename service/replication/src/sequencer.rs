@@ -29,16 +29,6 @@ const MAX_BATCH: usize = 4096;
 /// Total ledger entry size, in bytes, at which a batch is closed.
 const MAX_BATCH_BYTES: usize = 4 << 20;
 
-/// Action to take once the open batch is written.
-#[derive(Default)]
-enum NextStep {
-    #[default]
-    Continue,
-    GrantSlot(SlotRequest),
-    AdoptPrivate(Box<PrivateTables>, oneshot::Sender<Result<(), SubmitError>>),
-    Stop,
-}
-
 /// The batch that is being filled.
 #[derive(Default)]
 struct OpenBatch {
@@ -68,7 +58,8 @@ pub(crate) struct Sequencer<'a> {
     view: u64,
     head: State,
     open: OpenBatch,
-    next: NextStep,
+    /// A request that is not a transaction, and waits until the open batch is committed.
+    waiting: Option<SequencerRequest>,
     sealer: Sealer,
     pipeline: Pipeline,
     shared: Arc<ReplicaState>,
@@ -93,7 +84,7 @@ impl<'a> Sequencer<'a> {
             view,
             head,
             open: OpenBatch::default(),
-            next: NextStep::Continue,
+            waiting: None,
             sealer,
             pipeline: Pipeline::new(raft.clone(), shared.clone()),
             shared,
@@ -135,36 +126,36 @@ impl<'a> Sequencer<'a> {
     /// Processes requests until a stop request arrives or a batch cannot be written.
     pub(crate) async fn run(&mut self, requests: &mut mpsc::Receiver<SequencerRequest>) -> Result<(), TermEnd> {
         loop {
-            self.next = tokio::select! {
+            tokio::select! {
                 biased;
                 progress = self.pipeline.progress() => {
                     progress?;
-                    if self.retention.keeps_entries() {
-                        self.retention.purge().await?;
-                    }
-                    NextStep::Continue
+                    self.retention.retry_purge().await?;
                 }
                 request = requests.recv(), if !self.open.is_full() => {
-                    self.handle(request.unwrap_or(SequencerRequest::Stop))
+                    self.handle(request.unwrap_or(SequencerRequest::Stop));
                 }
             };
-            while matches!(self.next, NextStep::Continue) && !self.open.is_full() {
+            while self.waiting.is_none() && !self.open.is_full() {
                 let Ok(request) = requests.try_recv() else { break };
-                self.next = self.handle(request);
+                self.handle(request);
             }
-            if !matches!(self.next, NextStep::Continue) {
+            if self.waiting.is_some() {
                 self.write().await?;
             } else if self.pipeline.admits(self.open.ordered.len()) {
                 self.propose().await?;
             }
-            if matches!(self.next, NextStep::Stop) {
+            // A stop request stays in place, so that it survives a loss of leadership.
+            if matches!(self.waiting, Some(SequencerRequest::Stop)) {
                 return self.write_snapshots().await;
             }
-            match mem::take(&mut self.next) {
-                NextStep::GrantSlot(request) => self.grant_slot(request).await?,
+            match self.waiting.take() {
+                Some(SequencerRequest::ExclusiveSlot(request)) => self.grant_slot(request).await?,
                 // Ignore a failure to send the result, because the caller may have disconnected.
-                NextStep::AdoptPrivate(private, answer) => drop(answer.send(self.adopt_private(&private))),
-                NextStep::Continue | NextStep::Stop => {}
+                Some(SequencerRequest::AdoptPrivate(private, answer)) => {
+                    drop(answer.send(self.adopt_private(&private)))
+                }
+                Some(SequencerRequest::Submit(_) | SequencerRequest::Stop) | None => {}
             }
             self.write_snapshots().await?;
         }
@@ -177,32 +168,19 @@ impl<'a> Sequencer<'a> {
         for (_, answer) in self.open.answers {
             let _ = answer.send(Err(SubmitError::NotLeader));
         }
-        match self.next {
-            NextStep::GrantSlot(request) => drop(request.grant.send(Err(SubmitError::NotLeader))),
-            NextStep::AdoptPrivate(_, answer) => drop(answer.send(Err(SubmitError::NotLeader))),
-            NextStep::Continue => {}
-            NextStep::Stop => return false,
-        }
-        true
+        self.waiting.is_none_or(SequencerRequest::reject)
     }
 
-    fn handle(&mut self, request: SequencerRequest) -> NextStep {
+    fn handle(&mut self, request: SequencerRequest) {
         match request {
             // Snapshot evidence reaches the queue even during a handover, when the log must no longer grow.
-            SequencerRequest::Submit(submission)
+            SequencerRequest::Submit(_)
                 if self.links.is_handing_over() && !failpoints::active(Failpoint::HandOverNotDrained) =>
             {
-                // Ignore a failure to respond, because the client may have disconnected.
-                let _ = submission.answer.send(Err(SubmitError::NotLeader));
-                NextStep::Continue
+                request.reject();
             }
-            SequencerRequest::Submit(submission) => {
-                self.order(*submission);
-                NextStep::Continue
-            }
-            SequencerRequest::ExclusiveSlot(request) => NextStep::GrantSlot(request),
-            SequencerRequest::AdoptPrivate(private, answer) => NextStep::AdoptPrivate(private, answer),
-            SequencerRequest::Stop => NextStep::Stop,
+            SequencerRequest::Submit(submission) => self.order(*submission),
+            other => self.waiting = Some(other),
         }
     }
 
@@ -287,7 +265,8 @@ impl<'a> Sequencer<'a> {
     async fn write(&mut self) -> Result<(), TermEnd> {
         self.pipeline.drain().await?;
         self.propose().await?;
-        self.pipeline.drain().await
+        self.pipeline.drain().await?;
+        Ok(self.retention.retry_purge().await?)
     }
 
     /// Seals and proposes the open batch, if it is not empty. Waits for its commit only if it rekeys the ledger or ends

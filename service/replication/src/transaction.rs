@@ -267,6 +267,20 @@ pub(crate) enum SequencerRequest {
     Stop,
 }
 
+impl SequencerRequest {
+    /// Rejects the request because this node is not the leader. Returns whether the node should keep running.
+    pub(crate) fn reject(self) -> bool {
+        // Ignore failures to respond, because the client may have disconnected.
+        match self {
+            Self::Submit(submission) => drop(submission.answer.send(Err(SubmitError::NotLeader))),
+            Self::ExclusiveSlot(request) => drop(request.grant.send(Err(SubmitError::NotLeader))),
+            Self::AdoptPrivate(_, answer) => drop(answer.send(Err(SubmitError::NotLeader))),
+            Self::Stop => return false,
+        }
+        true
+    }
+}
+
 /// Request for an [`ExclusiveSlot`].
 pub(crate) struct SlotRequest {
     pub(crate) grant: oneshot::Sender<Result<ExclusiveSlot, SubmitError>>,

@@ -167,7 +167,7 @@ impl Dispatcher {
             RouteMatch::OtherMethods(resource) => Err(method_not_allowed(path, &resource.allow)),
             RouteMatch::Route(route, params) => {
                 self.check_operator_access(route, &request.peer.interface)?;
-                node::custody::check_expected_head(&committed.state, &request.headers)?;
+                node::custody::check_expected_head(&self.context, &committed.state, &request.headers)?;
                 let committed = self.refresh_issuer_keys(route, &request.headers, committed).await;
                 let credentials = RequestCredentials {
                     certificate: request.peer.certificate.as_ref(),

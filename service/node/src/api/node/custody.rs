@@ -41,10 +41,14 @@ pub(crate) fn add_head(context: &NodeContext, headers: &mut HeaderMap) {
 ///
 /// # Errors
 /// 412 `CustodyChanged`
-pub(crate) fn check_expected_head(state: &State, headers: &HeaderMap) -> Result {
+pub(crate) fn check_expected_head(context: &NodeContext, state: &State, headers: &HeaderMap) -> Result {
     let Some(expected) = headers.get(custody::HEADER) else {
         return Ok(());
     };
+    if context.custody_header.get(state).as_ref() == Some(expected) {
+        return Ok(());
+    }
+    // An empty chain has a head, but no cached header.
     let head = head(state)?;
     if *expected == head.to_string() {
         return Ok(());
