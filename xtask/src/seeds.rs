@@ -142,7 +142,10 @@ const SIMULATIONS: &[Simulation] = &[
     power_loss("every_sync_is_necessary_and_in_order"),
     cluster("network_faults_lose_no_acknowledged_write"),
     cluster("enabled_failpoints_are_detected"),
-    cluster("simulations_are_reproducible_by_seed"),
+    Simulation {
+        length: Length::Seeds(100),
+        ..cluster("simulations_are_reproducible_by_seed")
+    },
     cluster("group_restarts_while_most_voters_are_being_removed"),
     group("there_is_a_leader_soon_and_a_healthy_one_stays"),
     group("enabled_failpoints_are_detected"),

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Failpoints that can only be detected with multiple nodes.
-const FAILPOINTS: [Failpoint; 17] = [
+const FAILPOINTS: [Failpoint; 16] = [
     Failpoint::UncommittedWritesIndexed,
     Failpoint::VotesAtOnce,
     Failpoint::AcknowledgedBeforeDurable,
@@ -18,7 +18,6 @@ const FAILPOINTS: [Failpoint; 17] = [
     Failpoint::RestartSecretNotSent,
     Failpoint::ViewReused,
     Failpoint::AcknowledgedOnLeadershipLoss,
-    Failpoint::UncommittedSecretKept,
     Failpoint::LeadershipLossIgnored,
     Failpoint::ReadWithoutQuorum,
     Failpoint::ReplicatedRekeyIgnored,
@@ -41,7 +40,7 @@ fn first_seed(failpoint: Failpoint) -> u64 {
 #[test]
 fn enabled_failpoints_are_detected() {
     let mut missed = Vec::new();
-    for failpoint in FAILPOINTS.into_iter().step_by(sample_step(16)) {
+    for failpoint in FAILPOINTS.into_iter().step_by(sample_step(FAILPOINTS.len() - 1)) {
         let first = first_seed(failpoint);
         match find_failing(Some(failpoint), SEEDS, |seed| simulate(first + seed)) {
             Some((seed, why)) => {

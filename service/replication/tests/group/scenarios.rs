@@ -4,11 +4,14 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use fastrand::Rng;
-use replication::{GroupError, GroupRole, MAX_MESSAGE, SubmitError};
+use replication::{
+    GroupError, GroupRole, MAX_MESSAGE, Replica, SubmitError,
+    failpoints::{self, Failpoint},
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    common::{has, write},
+    common::{Keys, has, write},
     seeds::sample_step,
     service::{Service, names, put},
 };
@@ -44,6 +47,37 @@ async fn new_leader_is_elected_within_seconds_of_leader_loss() {
     assert_eq!((first.group().role, leader.group().term), (GroupRole::Follower, term));
 }
 
+/// Tells a leader about a later term, without sending it any entries.
+async fn depose(leader: &Replica) {
+    let heartbeat = openraft::raft::AppendEntriesRequest {
+        vote: openraft::Vote::new_committed(leader.group().term + 1, replication::raft_id("b")),
+        prev_log_id: None,
+        entries: Vec::new(),
+        leader_commit: None,
+    };
+    leader.raft().append_entries(heartbeat).await.unwrap();
+}
+
+/// The next replicated batch or term also drops this secret, so the cluster simulation cannot detect the failpoint.
+#[tokio::test(start_paused = true)]
+async fn deposed_leader_drops_the_secret_of_its_uncommitted_rekey() {
+    for failpoint in [Some(Failpoint::UncommittedSecretKept), None] {
+        failpoints::enable(failpoint);
+        let service = Service::create(&["a", "b", "c"], Rng::with_seed(1)).await;
+        let leader = service.node("a");
+        service.board.isolate("a");
+        let rekey = Keys::new().rekey(&leader);
+        let deposed = async {
+            sleep(Duration::from_millis(1)).await;
+            assert_eq!(leader.secrets().iter().count(), 2);
+            depose(&leader).await;
+        };
+        let (rekeyed, ()) = tokio::join!(leader.submit(rekey), deposed);
+        assert!(matches!(rekeyed, Err(SubmitError::Unconfirmed)), "{rekeyed:?}");
+        assert_eq!(leader.secrets().iter().count(), if failpoint.is_some() { 2 } else { 1 });
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn d109_deposed_leader_answers_its_whole_pipeline_and_still_stops() {
     let service = Service::create(&["a", "b", "c"], Rng::with_seed(1)).await;
@@ -56,17 +90,11 @@ async fn d109_deposed_leader_answers_its_whole_pipeline_and_still_stops() {
         writes.push(tokio::spawn(async move { put(&leader, key).await }));
         sleep(Duration::from_millis(1)).await;
     }
-    let depose = async {
+    let deposed = async {
         sleep(Duration::from_millis(1)).await;
-        let heartbeat = openraft::raft::AppendEntriesRequest {
-            vote: openraft::Vote::new_committed(leader.group().term + 1, replication::raft_id("b")),
-            prev_log_id: None,
-            entries: Vec::new(),
-            leader_commit: None,
-        };
-        leader.raft().append_entries(heartbeat).await.unwrap();
+        depose(&leader).await;
     };
-    let (stopped, ()) = tokio::join!(timeout(Duration::from_millis(100), leader.stop()), depose);
+    let (stopped, ()) = tokio::join!(timeout(Duration::from_millis(100), leader.stop()), deposed);
     stopped.unwrap().unwrap();
     let unsealed = writes.pop().unwrap().await.unwrap();
     assert!(matches!(unsealed, Err(SubmitError::NotLeader)), "{unsealed:?}");

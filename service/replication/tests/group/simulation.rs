@@ -18,6 +18,8 @@ use crate::{
 const NODES: [&str; 5] = ["a", "b", "c", "d", "e"];
 /// Maximum time without a leader while a majority is connected.
 const MAX_LEADERLESS_TIME: Duration = Duration::from_secs(5);
+/// Maximum time for a reconnected node to catch up, which includes the backoff after a lost message.
+const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(3);
 /// Maximum duration of a simulation, in simulated time.
 const SIMULATION_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -198,8 +200,17 @@ impl Simulation {
 
     async fn leader_hands_over(&mut self, leader: &str) -> Result<(), String> {
         let next = NODES[self.random.usize(..NODES.len())];
+        // A leader refuses to hand over to a node that is still catching up after an outage. The write puts the
+        // successor one batch behind again, as it usually is.
+        let node = self.service.node(leader);
+        let last = node.committed().state.tx_id().seqno;
+        let caught_up = timeout(MAX_CATCH_UP_TIME, self.service.node(next).wait_for_commit(last)).await;
+        if !matches!(caught_up, Ok(Ok(()))) {
+            return Err(format!("{next} does not catch up"));
+        }
+        put(&node, "last").await.map_err(|why| why.to_string())?;
         let begin = Instant::now();
-        let done = self.service.node(leader).hand_over(next).await;
+        let done = node.hand_over(next).await;
         done.map_err(|why| format!("{leader} does not hand over to {next}: {why}"))?;
         if begin.elapsed() > Duration::from_millis(1500) {
             return Err(format!("handing over took {:?}", begin.elapsed()));
