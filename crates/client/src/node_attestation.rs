@@ -204,6 +204,16 @@ impl NodePolicy {
         })
     }
 
+    /// Returns this policy with the minimum firmware versions of `earlier`. A service can move to other machines, so
+    /// processor models that `earlier` does not list get the minimum of this cgs version.
+    #[must_use]
+    pub fn with_firmware_of(self, earlier: &Self) -> Self {
+        let built_in = key_origin::MINIMUM_TCB.map(|(model, version)| (model.to_owned(), version.to_owned()));
+        let mut minimum_tcb = BTreeMap::from(built_in);
+        minimum_tcb.extend(earlier.minimum_tcb.clone());
+        Self { minimum_tcb, ..self }
+    }
+
     /// Creates a node policy from a service's accepted join policy.
     pub(crate) fn from_join_policy(policy: JoinPolicy) -> Self {
         let listed = policy.host_data.into_iter().map(|(host_data, _)| host_data);
@@ -258,10 +268,12 @@ impl NodePolicy {
             .cpuid_eax()
             .map(|cpuid| format!("{cpuid:08x}"))
             .unwrap_or_default();
-        let minimum = self
-            .minimum_tcb
-            .get(&cpuid)
-            .ok_or_else(|| format!("the policy does not accept processors with CPUID {cpuid}"))?;
+        let minimum = self.minimum_tcb.get(&cpuid).ok_or_else(|| {
+            format!(
+                "the policy does not accept processors with CPUID {cpuid}. If the members have admitted this model, \
+                 log in with a current invitation"
+            )
+        })?;
         let found = snp.tcb();
         let least = Tcb::from_hex(snp.chain.family(), minimum);
         if least.is_some_and(|least| found.is_at_least(least)) {

@@ -3,7 +3,7 @@
 use protocol::custody::meets_tcb;
 
 /// The TCB versions that fix AMD-SB-3019, by processor model. Under earlier versions, a host can load its own microcode.
-const MINIMUM_TCB: [(&str, &str); 7] = [
+pub const MINIMUM_TCB: [(&str, &str); 7] = [
     ("00a00f10", "db18000000000000"), // Milan's first stepping, which is held to the same versions
     ("00a00f11", "db18000000000000"), // Milan
     ("00a00f12", "4418000000000000"), // Milan-X

@@ -1,5 +1,6 @@
 #![allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
 
+mod node_policy;
 mod warnings;
 
 use std::path::{Path, PathBuf};
@@ -22,6 +23,7 @@ use crate::{
     context::Context,
     support::expected_programs::{ExpectedPrograms, ProgramArgs},
 };
+use node_policy::{fetch_initial_node_policy, updated_node_policy};
 use warnings::{warn_if_anonymous, warn_if_secrets_readable};
 
 /// Save a service's URL and your identity as a profile
@@ -104,7 +106,7 @@ pub(crate) struct LoginArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["member_cert", "member_key"])]
     token_file: Option<PathBuf>,
     /// Replace an existing profile even if it is for a different service. This discards the profile's node attestation
-    /// requirements
+    /// requirements, except that a strict profile keeps its minimum firmware with --image or --expect-*
     #[arg(long)]
     replace: bool,
     /// Make the profile strict. It stays strict at later logins
@@ -246,14 +248,17 @@ async fn create_profile(
     let is_new = before.is_none();
     if let Some(before) = before {
         earlier_programs = context.profiles()?.trusted_programs(&args.name)?;
-        // Keep the profile's existing attestation policy for nodes unless a new one was given. Otherwise, a
-        // man-in-the-middle could make the client require less than the member was promised.
-        profile.nodes = profile.nodes.or(before.nodes);
+        profile.nodes = updated_node_policy(args, profile.nodes, before.nodes, context)?;
         if profile.member_key_file.is_none() && profile.token_file.is_none() {
             profile.member_certificate_file = before.member_certificate_file;
             profile.member_key_file = before.member_key_file;
             profile.token_file = before.token_file;
         }
+    } else if profile.nodes.is_some()
+        && let Ok(replaced) = context.profiles()?.load(&args.name)
+    {
+        // A host can make `--replace` necessary, for example by recovering from an old backup.
+        profile.nodes = updated_node_policy(args, profile.nodes, replaced.nodes, context)?;
     }
     warn_if_secrets_readable(&profile, context);
     // Do not save a profile for a service that is currently unusable. Every later command would fail, and the currently
@@ -362,7 +367,7 @@ async fn update_profile(args: &LoginArgs, url: &str, given: &TrustedPrograms, co
         service_certificate: before.service_certificate.clone(),
         member_certificate_file: certificate.or(before.member_certificate_file.clone()),
         member_key_file: key.or(before.member_key_file.clone()),
-        nodes: args.node_policy(given).or(before.nodes.clone()),
+        nodes: updated_node_policy(args, args.node_policy(given), before.nodes.clone(), context)?,
         token_file: absolute(args.token_file.as_deref())?.or(before.token_file.clone()),
     };
     if args.member_key.is_some() || args.token_file.is_some() {
@@ -448,30 +453,6 @@ fn is_unusable(error: &ClientError) -> bool {
             | ClientError::TlsCertificate { .. }
             | ClientError::Unreachable { .. }
     )
-}
-
-/// Trust on first use: if the member was given no attestation policy for nodes, fetches the policy that the members
-/// voted for from the service, whose nodes must then satisfy it.
-async fn fetch_initial_node_policy(profile: &Profile, context: &Context) -> Result<Option<NodePolicy>, ClientError> {
-    match client::trust_on_first_use(&profile.url, &profile.service()?).await {
-        Err(error) if is_unusable(&error) => Err(error),
-        Err(why) => {
-            context.note(format!(
-                "warning: could not fetch the nodes' attestation policy ({why}). Log in again to enable attestation \
-                 checks"
-            ));
-            Ok(None)
-        }
-        Ok(policy) => {
-            if policy.is_some() {
-                context.note(
-                    "the nodes' attestation policy came from the service itself, not from an invitation. Review the \
-                     policy before you rely on it",
-                );
-            }
-            Ok(policy)
-        }
-    }
 }
 
 /// Builds the profile that the options describe. `attested` is the certificate that the node at `--url` reported.

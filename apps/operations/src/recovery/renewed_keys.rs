@@ -64,7 +64,8 @@ pub async fn explain_to_member(service: &Service, caller: &ActiveProfile<'_>) ->
     Some(caller.reporter.complete(&format!(
         "the service was recovered from a backup taken before you renewed your certificate, so it accepts only your \
          previous certificate and keys. Use a newer backup if there is one. Otherwise, get the recovered node's \
-         service_cert.pem from its operator over a trusted channel, and take part with the previous keys:\n  \
+         service_cert.pem from its operator over a trusted channel, and take part with the previous keys. Repeat \
+         any --image or --expect-host-data that you logged in with:\n  \
          cgs login {profile} --url {url} --service-cert service_cert.pem --replace --member-cert {certificate} \
          --member-key {key}\n  cgs member recover --accept-rollback\nonce the service is open, run `cgs member renew` \
          again. If the previous key was lost or stolen, tell the other members before they open the service"

@@ -128,6 +128,7 @@ async fn program_is_attested_only_by_images_that_member_supplies() -> Result<()>
     wrong_images_are_explained(&fixture, &old, &new)?;
     level_follows_expectation(&fixture, &old)?;
     installed_release_needs_no_image(&fixture, &old, &new)?;
+    d110_strict_profile_keeps_minimum_firmware(&fixture, &old)?;
     copied_node_record_attests_no_other_service(&fixture, &old)?;
     level_follows_join_policy(&fixture, &old, &new).await?;
     new.list_binary_of(&fixture.node).await?;
@@ -237,6 +238,56 @@ fn level_follows_expectation(fixture: &Fixture, image: &Image) -> Result<()> {
     let unchanged = recompute(&fixture.node.ledger(), &[&image.options()[..], &["--json"]].concat())?;
     let unchanged: Value = serde_json::from_str(&unchanged.expect_success("recompute.mjs")?)?;
     assert_eq!(unchanged["protection"], "none", "the evidence is simulated");
+    Ok(())
+}
+
+fn d110_strict_profile_keeps_minimum_firmware(fixture: &Fixture, image: &Image) -> Result<()> {
+    let profiles = fixture.directory.join("firmware-profiles");
+    let file = profiles.join("ada/profile.json");
+    let url = fixture.node.url();
+    let certificate = fixture.node.service_certificate().display().to_string();
+    let pinned = ["--service-cert", certificate.as_str()];
+    let log_in = |options: &[&[&str]]| {
+        cgs(
+            &profiles,
+            &[vec!["login", "ada", "--url", &url], options.concat()].concat(),
+        )
+    };
+    let require = |model: &str| -> Result<()> {
+        let mut profile: Value = serde_json::from_slice(&fs::read(&file)?)?;
+        profile["nodes"]["minimum_tcb"] = json!({ model: "ff18000000000004" });
+        Ok(fs::write(&file, profile.to_string())?)
+    };
+    let (this_model, other_model) = ("00a00f11", "00a10f11");
+
+    log_in(&[&pinned])?.expect_success("cgs login")?;
+    let warned = log_in(&[&image.options()])?;
+    assert!(warned.code == 0 && warned.stderr.contains("firmware"), "{warned:?}");
+    require(other_model)?;
+    log_in(&[&image.options(), &["--strict"]])?.expect_success("a login after a move to another model")?;
+    assert!(fs::read_to_string(&file)?.contains("ff18000000000004"));
+    require(this_model)?;
+    for more in [&pinned[..], &[], &["--replace"]] {
+        let refused = log_in(&[&image.options(), more])?;
+        assert!(
+            refused.code == NOT_AS_EXPECTED && refused.stderr.contains("ff18000000000004"),
+            "{refused:?}"
+        );
+    }
+    let invitation = fixture.directory.join("lower.json").display().to_string();
+    let invite = [
+        "member",
+        "invite",
+        &fixture.consortium.first().id,
+        "--file",
+        &invitation,
+    ];
+    fixture.cgs(&invite)?.expect_success("cgs member invite")?;
+    let lowered = cgs(&profiles, &["login", "ada", "--invitation", &invitation])?;
+    assert!(
+        lowered.code == 0 && lowered.stderr.contains("ff18000000000004"),
+        "{lowered:?}"
+    );
     Ok(())
 }
 

@@ -1,0 +1,72 @@
+//! Completes a profile's attestation policy for nodes where the login's options leave it open.
+
+use client::{ClientError, NodePolicy, Profile};
+use protocol::custody::meets_tcb;
+use toolkit::{error::Result, output::one_line};
+
+use super::{LoginArgs, is_unusable};
+use crate::context::Context;
+
+/// Returns an existing profile's policy after a login. It keeps what `given` omits, because a host could otherwise make
+/// the client require less than the member was promised (D110).
+pub(super) fn updated_node_policy(
+    args: &LoginArgs,
+    given: Option<NodePolicy>,
+    earlier: Option<NodePolicy>,
+    context: &Context,
+) -> Result<Option<NodePolicy>> {
+    let (given, earlier) = match (given, earlier) {
+        (Some(given), Some(earlier)) if !earlier.minimum_tcb.is_empty() => (given, earlier),
+        (given, earlier) => return Ok(given.or(earlier)),
+    };
+    if !given.minimum_tcb.is_empty() {
+        warn_of_lower_firmware(&given, &earlier, context);
+        return Ok(Some(given));
+    }
+    if args.strict || context.profiles()?.is_strict(&args.name)? {
+        return Ok(Some(given.with_firmware_of(&earlier)));
+    }
+    context.note(
+        "warning: this profile is not strict, so this login drops its minimum firmware versions for the nodes. To \
+         restore them, log in with --strict and a current invitation",
+    );
+    Ok(Some(given))
+}
+
+fn warn_of_lower_firmware(invited: &NodePolicy, earlier: &NodePolicy, context: &Context) {
+    for (model, before) in &earlier.minimum_tcb {
+        if let Some(after) = invited.minimum_tcb.get(model).filter(|after| !meets_tcb(after, before)) {
+            context.note(one_line(&format!(
+                "warning: the invitation lowers the minimum firmware of processor model {model} from {before} to \
+                 {after}. Unless the members voted for this, log in again with an invitation from another member"
+            )));
+        }
+    }
+}
+
+/// Trust on first use: if the member was given no attestation policy for nodes, fetches the policy that the members
+/// voted for from the service, whose nodes must then satisfy it.
+pub(super) async fn fetch_initial_node_policy(
+    profile: &Profile,
+    context: &Context,
+) -> Result<Option<NodePolicy>, ClientError> {
+    match client::trust_on_first_use(&profile.url, &profile.service()?).await {
+        Err(error) if is_unusable(&error) => Err(error),
+        Err(why) => {
+            context.note(format!(
+                "warning: could not fetch the nodes' attestation policy ({why}). Log in again to enable attestation \
+                 checks"
+            ));
+            Ok(None)
+        }
+        Ok(policy) => {
+            if policy.is_some() {
+                context.note(
+                    "the nodes' attestation policy came from the service itself, not from an invitation. Review the \
+                     policy before you rely on it",
+                );
+            }
+            Ok(policy)
+        }
+    }
+}
