@@ -87,7 +87,9 @@ birch result open trial "$question" --export answer.csv 2>&1 | grep 'already exi
 birch result open trial "$question" --export answer.txt 2>&1 | grep 'must end in .xlsx or .csv'
 
 ada consent withdraw trial --document trial.stays
-birch ask trial cost born=1940-01-01 2>&1 | grep 'consent for the table stays has been withdrawn'
+birch ask trial cost born=1940-01-01 >asked.txt 2>&1
+grep 'consent for the table stays has been withdrawn' asked.txt
+if grep 'will charge' asked.txt; then exit 1; fi
 
 # One member's large labels make the list of documents unreadable. Others can still ask and review, with the same warnings.
 python3 -c 'import json; print(json.dumps({"contractId": "trial", "data": 1, "labels": {"a": "x" * 1_000_000}}))' >large.json

@@ -146,7 +146,7 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
             let contract = &args.contract;
             let document = fetch_analysis(contract, &args.analysis, session).await?;
             let parameters = parse_parameters(&document, &args.values)?;
-            warn_of_withdrawn_tables(&document, &parameters, session, context).await?;
+            let is_withdrawn = warn_of_withdrawn_tables(&document, &parameters, session, context).await?;
             // Choose the ID first. If another command then asks the same question, either the search below finds that
             // question or both commands use the same ID, so the budget is not charged twice.
             let is_used = async |id: &str| Ok(session.question(contract, id).await?.is_some());
@@ -163,8 +163,9 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
                 None => (session.ask(contract, &id, &document.id, &parameters).await?, true),
             };
             let charge = budget_charges(contract, &document, session).await?;
+            let said = format_submission(&question, &document, is_new, if is_withdrawn { &[] } else { &charge });
             if args.wait {
-                context.remark(&format_submission(&question, &document, is_new, &charge));
+                context.remark(&said);
                 return wait(contract, question, session, context).await;
             }
             let mut value = json!(question);
@@ -172,7 +173,6 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
                 members.insert("charges".into(), json!(charge));
             }
             context.show(&value, || {
-                let said = format_submission(&question, &document, is_new, &charge);
                 context.complete(&format!("{said}\nnext: {}", follow_up(contract, &question)))
             })
         })
@@ -258,19 +258,20 @@ async fn approved_analyses(contract: &str, session: &Session) -> String {
     format!(". The approved analyses in {contract} are: {}", ids.join(", "))
 }
 
-/// Warns about each table used by the question whose owner has withdrawn consent.
+/// Warns about each table used by the question whose owner has withdrawn consent, and returns whether there is one.
 async fn warn_of_withdrawn_tables(
     document: &UserDocument,
     values: &Map<String, Value>,
     session: &Session,
     context: &Context,
-) -> Result {
+) -> Result<bool> {
     let Some(text) = AnalysisText::from_document(&document.data) else {
-        return Ok(());
+        return Ok(false);
     };
     let contract = &document.contract_id;
     let names = text.tables_of_question(values);
     let tables = tables_of_analysis(session, contract, &document.data).await?;
+    let mut is_withdrawn = false;
     for name in tables.keys().filter(|name| names.contains(name.as_str())) {
         let consent = session
             .document_consent(contract, &format!("{contract}.{name}"))
@@ -280,9 +281,10 @@ async fn warn_of_withdrawn_tables(
                 "warning: consent for the table {name} has been withdrawn. Until its owner gives consent again, new \
                  queries that use it will fail without being charged, and existing answers cannot be opened"
             ));
+            is_withdrawn = true;
         }
     }
-    Ok(())
+    Ok(is_withdrawn)
 }
 
 /// Converts `NAME=VALUE` arguments to the types of the analysis's parameters. The service validates the values and

@@ -158,8 +158,11 @@ fn command(action: &TaskAction, contract: &str) -> String {
         TaskAction::Vote { proposal } => format!("proposal show {}", shell_word(short(proposal))),
         TaskAction::ProposePolicy => format!("policy propose {contract} --help"),
         TaskAction::ProvideData { trusted_host: false } => format!("data provide {contract} PATH"),
-        TaskAction::ProvideData { trusted_host: true } | TaskAction::AllowTrustedHost => {
+        TaskAction::ProvideData { trusted_host: true } | TaskAction::AllowTrustedHost { tables: false } => {
             format!("data provide {contract} PATH --allow-trusted-host")
+        }
+        TaskAction::AllowTrustedHost { tables: true } => {
+            format!("data grant {contract} TABLE --key KEY --allow-trusted-host")
         }
         TaskAction::PublishTable => "table publish --help".into(),
         TaskAction::RunCleanRoom {

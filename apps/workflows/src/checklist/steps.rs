@@ -160,7 +160,8 @@ fn data(progress: &Progress, names: &Names) -> Step {
     let trusted_host = progress.needs_trusted_host();
     let withholding = without(owners, &progress.trusting_owners);
     if trusted_host && progress.is_accepted && !withholding.is_empty() {
-        let task = Task::for_each(TaskAction::AllowTrustedHost, &withholding, names);
+        let tables = progress.is_for_questions();
+        let task = Task::for_each(TaskAction::AllowTrustedHost { tables }, &withholding, names);
         return kind.open(
             format!("The trusted host cannot receive the data of {}", task.who),
             Some(task),

@@ -33,7 +33,9 @@ pub enum TaskAction {
     },
     PublishTable,
     /// The policy admits only trusted hosts, and the owner has not allowed them to receive its data.
-    AllowTrustedHost,
+    AllowTrustedHost {
+        tables: bool,
+    },
     RunCleanRoom {
         trusted_host: bool,
         answers: bool,
@@ -81,7 +83,7 @@ impl TaskAction {
             Self::ProvideData { trusted_host: false } => "provide data",
             Self::ProvideData { trusted_host: true } => "provide data that the host's operator may read",
             Self::PublishTable => "publish a table",
-            Self::AllowTrustedHost => "decide whether the trusted host's operator may read the data",
+            Self::AllowTrustedHost { .. } => "decide whether the trusted host's operator may read the data",
             Self::RunCleanRoom { jobs: Some(task), .. } => task.instruction(),
             Self::RunCleanRoom { .. } => "start the clean room",
             Self::Review { .. } => "review the result",

@@ -130,3 +130,42 @@ fn log_lists_grants_in_ledger_order() {
     }
     assert_eq!(founder.run_json("log --since 2999-01-01"), json!([]));
 }
+
+#[test]
+fn advice_lets_a_trusted_host_read_a_published_table() {
+    let (_scratch, _node, owner) = open_service();
+    let id = owner.online("me", async |service| service.members().await)[0]
+        .id
+        .clone();
+    owner.write("text.json", &json!("Counts of people."));
+    let terms = "--party member0 --reviewer member0 --recipient member0 --budget 'privacy: 8; only approved analyses'";
+    owner
+        .paste(&format!("cgs contract create trial --file text.json {terms}"))
+        .expect_exit(0);
+    let table = json!({
+        "data": format!("{id}/patients"), "budget": "privacy", "person": {"column": "email", "kind": "email"},
+        "rows": "one", "columns": {"ward": {"type": "text", "choices": ["heart"]}},
+    });
+    owner.write("patients.json", &json!({ "table": table }));
+    fs::write(
+        owner.directory.join("patients.csv"),
+        "email,ward\np@mail.example,heart\n",
+    )
+    .unwrap();
+    for line in [
+        "room keygen host.key",
+        "contract propose trial --trusted-host host.key.pub --operator member0 --vote",
+        "data keygen",
+        "data encrypt patients.csv --table patients.json --contract trial --to patients.age",
+        "table publish trial patients.json",
+    ] {
+        owner.run_line(line).expect_exit(0);
+    }
+    assert_next(&owner, "allowTrustedHost", "member0");
+    let status = owner.run_json("status trial");
+    let advice = status["next"]["command"].as_str().unwrap();
+    owner
+        .paste(&advice.replace("TABLE", "patients").replace("KEY", "data.key"))
+        .expect_exit(0);
+    assert_next(&owner, "runCleanRoom", "member0");
+}
