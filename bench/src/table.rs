@@ -85,10 +85,10 @@ pub struct BenchmarkResults {
 /// Formats the machine and run conditions as a Markdown list.
 pub fn conditions(options: &Options, before: &MachineConditions, after: &MachineConditions) -> String {
     format!(
-        "- **Machine:** {}.\n- **Node:** a release build of `cgs-node` with {}.\n- **Rounds:** {}.\n\
+        "- **Machine:** {}.\n- **Node:** `cgs-node`, {}.\n- **Rounds:** {}.\n\
          - **Before the run:** {}.\n- **After the run:** {}.\n",
         machine::describe_cpus(),
-        std::env::var("CGS_ALLOCATOR").unwrap_or_else(|_| "an unknown allocator".to_owned()),
+        std::env::var("CGS_BUILD").unwrap_or_else(|_| "an unknown build".to_owned()),
         options.describe(),
         before.describe(),
         after.describe()
@@ -219,7 +219,7 @@ fn storage_rows(storage: &StorageResults) -> [String; 6] {
     ]
 }
 
-fn decision_rows(decisions: &DecisionResults) -> [String; 4] {
+fn decision_rows(decisions: &DecisionResults) -> [String; 5] {
     let activation = "Time to activate a member with 1000 open proposals (s)";
     [
         row_with_limit("CPU time per decision with 3 members (ms)", decisions.of_three, 0, 15.0),
@@ -228,6 +228,12 @@ fn decision_rows(decisions: &DecisionResults) -> [String; 4] {
             decisions.of_many,
             0,
             100.0,
+        ),
+        row_with_limit(
+            "Ratio of the two decisions",
+            decisions.of_many / decisions.of_three,
+            1,
+            8.0,
         ),
         row_with_limit(
             "CPU time per vote with 1000 open proposals (ms)",

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use serde_json::json;
-use suites::{Consortium, KeyFolder, Node, Result, Settings};
+use serde_json::{Value, json};
+use suites::{Consortium, KeyFolder, Node, Result, Settings, cgs_binary};
 
 use crate::floor::BaselineServer;
 use crate::load::{CaseResults, Goal, LoadCase, RequestKind, Target};
@@ -15,7 +15,7 @@ const CASES: [LoadCase; 5] = [
         name: "Contract read",
         kind: RequestKind::Read,
         connections: 64,
-        goal: Goal::Rate(0.75),
+        goal: Goal::Rate(0.95),
     },
     LoadCase {
         name: "Contract read",
@@ -43,26 +43,33 @@ const CASES: [LoadCase; 5] = [
     },
 ];
 
-/// Runs every case, alternating between the node and the baseline server so that both run under similar machine
+/// The first case again, for a node that runs in the full binary.
+const FULL_BINARY_CASE: LoadCase = LoadCase {
+    name: "Contract read from `cgs node`",
+    ..CASES[0]
+};
+
+/// Runs every case, alternating between the nodes and the baseline server so that all run under similar machine
 /// conditions.
 pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<Vec<CaseResults>> {
     let consortium = Consortium::from_keys(keys)?;
-    let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
-    node.start().await?;
-    consortium.activate_and_open(&node).await?;
     let contract = json!({"data": {"text": "x".repeat(crate::CONTRACT_TEXT_LENGTH)}});
     let body = contract.to_string();
-    let api = node.api(Some(consortium.first()))?;
-    api.put("/app/contracts/bench", &contract).await?.expect_status(200)?;
-    let answer = api.post("/app/contracts/bench").await?.expect_status(200)?.body.len();
+    let prepare = |name: &str| Node::prepare(&directory.join(name), keys.path(), Settings::on_free_port()?);
+    let mut node = prepare("node")?;
+    let answer = start_with_contract(&mut node, keys, &contract).await?;
+    let mut full = prepare("full-binary")?;
+    full.set_binary(cgs_binary());
+    start_with_contract(&mut full, keys, &contract).await?;
 
     let floor = BaselineServer::start(&directory.join("floor"), answer)?;
     let member = consortium.first();
-    let service = Target::node(&node, member);
     let ground = Target::baseline(&floor, member);
-    let mut figures: Vec<CaseResults> = CASES.iter().map(|case| CaseResults::new(*case)).collect();
+    let on = |node: &Node, case: LoadCase| (Target::node(node, member), CaseResults::new(case));
+    let mut figures = Vec::from(CASES.map(|case| on(&node, case)));
+    figures.insert(1, on(&full, FULL_BINARY_CASE));
     for round in 1..=options.rounds {
-        for figure in &mut figures {
+        for (service, figure) in &mut figures {
             let sent = if figure.case.kind == RequestKind::Write {
                 body.as_str()
             } else {
@@ -79,5 +86,16 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
         }
     }
     node.stop().await?;
-    Ok(figures)
+    full.stop().await?;
+    Ok(figures.into_iter().map(|(_, figure)| figure).collect())
+}
+
+/// Opens a service and stores the contract that the read cases request. Returns the size of their response body.
+async fn start_with_contract(node: &mut Node, keys: &KeyFolder, contract: &Value) -> Result<usize> {
+    let consortium = Consortium::from_keys(keys)?;
+    node.start().await?;
+    consortium.activate_and_open(node).await?;
+    let api = node.api(Some(consortium.first()))?;
+    api.put("/app/contracts/bench", contract).await?.expect_status(200)?;
+    Ok(api.post("/app/contracts/bench").await?.expect_status(200)?.body.len())
 }

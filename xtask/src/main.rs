@@ -45,7 +45,7 @@ const USAGE: &str = "usage: cargo xtask check [PACKAGE|PATH]...
        cargo xtask docs
        cargo xtask book
        cargo xtask bench [--quick] [--only STEP,...] [--rounds N] [--seconds S] [--transactions N]
-                         [--jemalloc] [--write]
+                         [--jemalloc | --dist] [--write]
        cargo xtask dist [--only kubernetes|guests|node-guest|clean-room-guest|jobs-guest [--requirements FILE]]
                         [--check [--in DIR] | [--binary FILE] [--to DIR]]
        cargo xtask dist --only answers | --only jobs|spark [--requirements FILE] | --update-pins
@@ -67,7 +67,8 @@ counts        Report each crate's files, lines of code, tokens per line and impo
 binaries      Regenerate the dependency lists of the attested binaries, and report each binary's lines and crates
 docs          Regenerate the reference pages, the sample audit checklist and the screenshots
 book          Build the manual with mdBook in target/book, and check its links
-bench         Compare a release build with a minimal server on the same stack. --write updates bench/README.md
+bench         Compare a release build with a minimal server on the same stack. --dist measures the binaries that dist
+              has built, and --write updates bench/README.md
 dist          Build reproducible binaries and their packages in target/dist/packages. --check builds the last commit
               twice and compares the results, and --binary packages an existing cgs with the cgs-node, cgs-sidecar and
               cgs-init beside it. --only builds only the guest images (in target/dist/guests), the images of the

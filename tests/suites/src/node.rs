@@ -22,6 +22,7 @@ const LOG_LINES_SHOWN: usize = 40;
 pub struct Node {
     directory: PathBuf,
     settings: Settings,
+    binary: PathBuf,
     launcher: Vec<OsString>,
     child: Option<Child>,
 }
@@ -45,9 +46,15 @@ impl Node {
         Self {
             directory: directory.to_path_buf(),
             settings,
+            binary: node_binary(),
             launcher: Vec::new(),
             child: None,
         }
+    }
+
+    /// Makes later starts run `binary` instead of [`node_binary`].
+    pub fn set_binary(&mut self, binary: PathBuf) {
+        self.binary = binary;
     }
 
     /// Makes later starts run the node through `launcher`, a command that must replace itself with its arguments.
@@ -85,8 +92,8 @@ impl Node {
     /// # Errors
     /// See [`Self::spawn`].
     pub fn spawn_with(&mut self, output: impl Into<Stdio>, log: impl Into<Stdio>) -> Result<()> {
-        let binary = node_binary();
-        let child = launched_by(&self.launcher, &binary)
+        let binary = &self.binary;
+        let child = launched_by(&self.launcher, binary)
             .args(["node", "--config", "node.json"])
             .envs(self.settings.log.iter().map(|log| ("CGS_LOG", log)))
             .current_dir(&self.directory)
