@@ -62,7 +62,7 @@ export interface Spending {
   readonly parameters: unknown;
   readonly purpose: string | undefined;
   readonly seqno: number;
-  /** The ID of the question that the analysis was run for. */
+  /** The ID of the query that the analysis was run for. */
   readonly question: string | undefined;
 }
 

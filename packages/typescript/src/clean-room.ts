@@ -278,17 +278,17 @@ export class CleanRoom {
   }
 
   /**
-   * Yields the parties' questions as they arrive, as in `for await (const question of room.questions()) …`.
+   * Yields the parties' queries as they arrive, as in `for await (const question of room.questions()) …`.
    *
-   * For each question, call `question.begin()` to get the analysis to run, and then `question.answer(…)` to complete
-   * it. An unanswered question is delivered again, even if another workload process has already started on it. The
+   * For each query, call `question.begin()` to get the analysis to run, and then `question.answer(…)` to complete
+   * it. An unanswered query is delivered again, even if another workload process has already started on it. The
    * first redelivery happens after ten seconds.
    *
-   * The iterator polls every two seconds and resumes after an outage. On SIGTERM, it stops once the current question
-   * has been handled. If `wait` is set, the iterator also stops when no question has arrived for that many seconds.
+   * The iterator polls every two seconds and resumes after an outage. On SIGTERM, it stops once the current query
+   * has been handled. If `wait` is set, the iterator also stops when no query has arrived for that many seconds.
    *
-   * If you list the analysis `languages` that the workload understands, it receives only questions in those languages.
-   * Otherwise, it receives all questions except those in `people_2` or `people_3` and the runs of jobs.
+   * If you list the analysis `languages` that the workload understands, it receives only queries in those languages.
+   * Otherwise, it receives all queries except those in `people_2` or `people_3` and the runs of jobs.
    */
   questions(
     options: { readonly wait?: number; readonly languages?: readonly string[] } = {},

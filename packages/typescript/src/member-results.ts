@@ -38,7 +38,7 @@ export interface CleanRoomResult {
   readonly summary: string | undefined;
   /** The location of the encrypted file. */
   readonly location: string | undefined;
-  /** Whether the service stores the encrypted file, as it does for the answer to a question. */
+  /** Whether the service stores the encrypted file, as it does for the answer to a query. */
   readonly hasContent: boolean;
 }
 

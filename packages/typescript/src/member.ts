@@ -332,12 +332,12 @@ export class Member {
   // Questions to clean rooms, and results that leave by approval.
 
   /**
-   * Asks a question, which is a request to run an approved analysis with the given parameter values.
+   * Submits a query, which is a request to run an approved analysis with the given parameter values.
    *
    * `analysis` is the ID of the analysis document. The answer is delivered as a result with the same ID as the
-   * question. The reviewers must approve that result.
+   * query. The reviewers must approve that result.
    *
-   * If the response to this call is lost, you can retry within ten minutes without creating a second question. If you
+   * If the response to this call is lost, you can retry within ten minutes without creating a second query. If you
    * supply your own `id`, you can safely retry at any time.
    */
   async ask(
@@ -354,14 +354,14 @@ export class Member {
     return id === undefined ? await this.#unanswered.send(JSON.stringify([contract, body]), ask) : await ask(id);
   }
 
-  /** Returns the questions asked under a contract, oldest first. */
+  /** Returns the queries submitted under a contract, oldest first. */
   async questions(contract: string): Promise<readonly AskedQuestion[]> {
     const found = list(await this.#get(["contracts", contract, "questions"]), "value");
     const questions = found.map((one) => askedQuestionOf(contract, one));
     return questions.sort((one, other) => (one.time < other.time ? -1 : Number(one.time > other.time)));
   }
 
-  /** Decrypts the answer to a question and returns it as parsed JSON. The access rules of `openResult` apply. */
+  /** Decrypts the answer to a query and returns it as parsed JSON. The access rules of `openResult` apply. */
   async readAnswer(result: CleanRoomResult): Promise<unknown> {
     return JSON.parse(Buffer.from(await this.openResult(result)).toString());
   }
@@ -380,7 +380,7 @@ export class Member {
    * Decrypts a result into memory.
    *
    * Pass the encrypted file as a path or as bytes. You can omit the file if the service stores it (`hasContent` is
-   * true), as it does for the answer to a question. The content is returned only if it matches what the clean room
+   * true), as it does for the answer to a query. The content is returned only if it matches what the clean room
    * submitted.
    *
    * Reviewers can open a result before they decide on it, whereas recipients must wait until it is approved. The

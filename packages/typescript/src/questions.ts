@@ -11,24 +11,24 @@ const PARTY_MISSING = "PartyMissing";
 const ALREADY_BEGUN = "QuestionBegun";
 
 /**
- * A question as seen by a member.
+ * A query as seen by a member.
  *
  * Its state is `Asked`, `Begun`, `Answered`, `Failed` or `Expired`. A job's run can also be `Cancelled`.
  */
 export interface AskedQuestion {
-  /** The question's ID, which is also the ID of the result that answers it. */
+  /** The query's ID, which is also the ID of the result that answers it. */
   readonly id: string;
   readonly contract: string;
   readonly state: string;
   /** The ID of the analysis document. */
   readonly analysis: string;
   readonly parameters: Readonly<Record<string, string | number>>;
-  /** The SHA-256 digest of the analysis document at the time the question was asked. */
+  /** The SHA-256 digest of the analysis document at the time the query was submitted. */
   readonly digest: string;
-  /** The name of the member that asked the question. */
+  /** The name of the member that submitted the query. */
   readonly askedBy: string;
   readonly time: string;
-  /** The time at which a clean room started on the question and charged the budgets. */
+  /** The time at which a clean room started on the query and charged the budgets. */
   readonly begun: string | undefined;
   /** An error code, such as `DataMissing`, if the clean room could not start. In that case, nothing was charged. */
   readonly failure: string | undefined;
@@ -56,17 +56,17 @@ function parametersIn(found: unknown): AskedQuestion["parameters"] {
   return (member(found, "parameters") ?? {}) as AskedQuestion["parameters"];
 }
 
-/** A question as seen by the workload: an approved analysis and the parameter values that a party chose. */
+/** A query as seen by the workload: an approved analysis and the parameter values that a party chose. */
 export class Question {
-  /** The question's ID, which is also the ID of the result that answers it. */
+  /** The query's ID, which is also the ID of the result that answers it. */
   readonly id: string;
   readonly contract: string;
   /** The ID of the analysis document. */
   readonly analysis: string;
-  /** The SHA-256 digest of the analysis document at the time the question was asked. */
+  /** The SHA-256 digest of the analysis document at the time the query was submitted. */
   readonly digest: string;
   readonly parameters: Readonly<Record<string, string | number>>;
-  /** The ID of the member that asked the question. */
+  /** The ID of the member that submitted the query. */
   readonly askedBy: string;
   readonly time: string;
   readonly #sidecar: Endpoint;
@@ -93,7 +93,7 @@ export class Question {
   /**
    * Charges the budgets and returns the analysis to run. Call this method before you read any rows.
    *
-   * A question is charged only once and has only one answer, so a workload that was interrupted can safely call `begin`
+   * A query is charged only once and has only one answer, so a workload that was interrupted can safely call `begin`
    * again and repeat the computation.
    */
   async begin(): Promise<Analysis> {
@@ -116,7 +116,7 @@ export class Question {
   }
 
   /**
-   * Reports that the question cannot be answered.
+   * Reports that the query cannot be answered.
    *
    * If you have not called `begin`, the `why` argument must be an error code such as `DataMissing`. In that case, no
    * budget is charged. The error code is visible to everyone. After you call `begin`, the `why` argument can be any

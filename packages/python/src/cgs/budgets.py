@@ -86,7 +86,7 @@ class Spending:
     purpose: str | None
     seqno: int
     question: str | None = None
-    """The ID of the question that the analysis was run for."""
+    """The ID of the query that the analysis was run for."""
 
 
 def budget_of(found: Any) -> Budget:

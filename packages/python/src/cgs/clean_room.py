@@ -318,18 +318,18 @@ class CleanRoom:
         interval: float | None = None,
         runner: str | None = None,
     ) -> Iterator[Question]:
-        """Yields the parties' questions as they arrive.
+        """Yields the parties' queries as they arrive.
 
-        For each question, call `question.begin()` to get the analysis to run, and then `question.answer(...)` to
-        complete it. An unanswered question is delivered again, even if another workload process has already started on
+        For each query, call `question.begin()` to get the analysis to run, and then `question.answer(...)` to
+        complete it. An unanswered query is delivered again, even if another workload process has already started on
         it. The first redelivery happens after ten seconds.
 
-        The iterator polls every two seconds and resumes after an outage. On SIGTERM, it stops once the current question
-        has been handled. If `wait` is set, the iterator also stops when no question has arrived for that many seconds.
+        The iterator polls every two seconds and resumes after an outage. On SIGTERM, it stops once the current query
+        has been handled. If `wait` is set, the iterator also stops when no query has arrived for that many seconds.
         In Python, `interval` sets another number of seconds between polls.
 
-        If you list the analysis `languages` that the workload understands, it receives only questions in those
-        languages. Otherwise, it receives all questions except those in `people_2` or `people_3` and the runs of jobs.
+        If you list the analysis `languages` that the workload understands, it receives only queries in those
+        languages. Otherwise, it receives all queries except those in `people_2` or `people_3` and the runs of jobs.
 
         In Python, a job runner passes 32 random hexadecimal digits as `runner`, and calls `question.claim()` first.
         It then receives no run that another runner holds.

@@ -325,12 +325,12 @@ class Member:
         *,
         id: str | None = None,
     ) -> AskedQuestion:
-        """Asks a question, which is a request to run an approved analysis with the given parameter values.
+        """Submits a query, which is a request to run an approved analysis with the given parameter values.
 
         `analysis` is the ID of the analysis document. The answer is delivered as a result with the same ID as the
-        question. The reviewers must approve that result.
+        query. The reviewers must approve that result.
 
-        If the response to this call is lost, you can retry within ten minutes without creating a second question. If
+        If the response to this call is lost, you can retry within ten minutes without creating a second query. If
         you supply your own `id`, you can safely retry at any time.
         """
         body = {"analysis": analysis, "parameters": dict(parameters or {})}
@@ -344,12 +344,12 @@ class Member:
         return asked_question_of(contract, self._agent.ask("PUT", target, body).value)
 
     def questions(self, contract: str) -> list[AskedQuestion]:
-        """Returns the questions asked under a contract, oldest first."""
+        """Returns the queries submitted under a contract, oldest first."""
         found = self._agent.ask("GET", path("contracts", contract, "questions")).list("value")
         return sorted((asked_question_of(contract, one) for one in found), key=lambda question: question.time)
 
     def read_answer(self, result: CleanRoomResult) -> Any:
-        """Decrypts the answer to a question and returns it as parsed JSON.
+        """Decrypts the answer to a query and returns it as parsed JSON.
 
         The same access rules apply as for `open_result`.
         """
@@ -380,7 +380,7 @@ class Member:
         """Decrypts a result into memory.
 
         Pass the encrypted file as a path or as bytes. You can omit the file if the service stores it (`has_content` is
-        true), as it does for the answer to a question. The content is returned only if it matches what the clean room
+        true), as it does for the answer to a query. The content is returned only if it matches what the clean room
         submitted.
 
         Reviewers can open a result before they decide on it, whereas recipients must wait until it is approved. The

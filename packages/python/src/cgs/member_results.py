@@ -54,7 +54,7 @@ class CleanRoomResult:
     location: str | None = None
     """The location of the encrypted file."""
     has_content: bool = False
-    """Whether the service stores the encrypted file, as it does for the answer to a question."""
+    """Whether the service stores the encrypted file, as it does for the answer to a query."""
 
 
 def result_of(contract: str, found: Any) -> CleanRoomResult:

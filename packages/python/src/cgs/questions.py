@@ -38,25 +38,25 @@ NO_LEASES = frozenset({"ResourceNotFound", "UpgradeIncomplete"})
 
 @dataclass(frozen=True)
 class AskedQuestion:
-    """A question as seen by a member.
+    """A query as seen by a member.
 
     Its state is `Asked`, `Begun`, `Answered`, `Failed` or `Expired`. A job's run can also be `Cancelled`.
     """
 
     id: str
-    """The question's ID, which is also the ID of the result that answers it."""
+    """The query's ID, which is also the ID of the result that answers it."""
     contract: str
     state: str
     analysis: str
     """The ID of the analysis document."""
     parameters: dict[str, Any]
     digest: str
-    """The SHA-256 digest of the analysis document at the time the question was asked."""
+    """The SHA-256 digest of the analysis document at the time the query was submitted."""
     asked_by: str
-    """The name of the member that asked the question."""
+    """The name of the member that submitted the query."""
     time: str
     begun: str | None = None
-    """The time at which a clean room started on the question and charged the budgets."""
+    """The time at which a clean room started on the query and charged the budgets."""
     failure: str | None = None
     """An error code, such as `DataMissing`, if the clean room could not start. In that case, nothing was charged."""
 
@@ -88,18 +88,18 @@ class Lease:
 
 
 class Question:
-    """A question as seen by the workload: an approved analysis and the parameter values that a party chose."""
+    """A query as seen by the workload: an approved analysis and the parameter values that a party chose."""
 
     id: str
-    """The question's ID, which is also the ID of the result that answers it."""
+    """The query's ID, which is also the ID of the result that answers it."""
     contract: str
     analysis: str
     """The ID of the analysis document."""
     digest: str
-    """The SHA-256 digest of the analysis document at the time the question was asked."""
+    """The SHA-256 digest of the analysis document at the time the query was submitted."""
     parameters: dict[str, Any]
     asked_by: str
-    """The ID of the member that asked the question."""
+    """The ID of the member that submitted the query."""
     time: str
     is_begun: bool
     """Whether the budgets have been charged, either by this process or by another that stopped before answering."""
@@ -184,7 +184,7 @@ class Question:
     def begin(self) -> Analysis:
         """Charges the budgets and returns the analysis to run. Call this method before you read any rows.
 
-        A question is charged only once and has only one answer, so a workload that was interrupted can safely call
+        A query is charged only once and has only one answer, so a workload that was interrupted can safely call
         `begin` again and repeat the computation.
         """
         found = self._tell("begin", {})
@@ -200,7 +200,7 @@ class Question:
         self._tell("answer", {"answer": content})
 
     def fail(self, why: str) -> None:
-        """Reports that the question cannot be answered.
+        """Reports that the query cannot be answered.
 
         If you have not called `begin`, the `why` argument must be an error code such as `DataMissing`. In that case, no
         budget is charged. The error code is visible to everyone. After you call `begin`, the `why` argument can be any

@@ -131,9 +131,9 @@ export class FakeCleanRoom {
   }
 
   /**
-   * Asks a question as the first party and returns its ID.
+   * Submits a query as the first party and returns its ID.
    *
-   * Invalid parameter values are refused, as they are by `Member.ask`. To process the pending questions and then stop,
+   * Invalid parameter values are refused, as they are by `Member.ask`. To process the pending queries and then stop,
    * iterate over `CleanRoom.questions({ wait: 0 })`.
    */
   async ask(analysis: string, parameters: Readonly<Record<string, string | number>> = {}, id?: string): Promise<string> {
@@ -141,13 +141,13 @@ export class FakeCleanRoom {
     return (await this.member(party).ask(this.#contract.name, analysis, parameters, id)).id;
   }
 
-  /** The answers that workloads have submitted, keyed by question ID. */
+  /** The answers that workloads have submitted, keyed by query ID. */
   get answers(): Readonly<Record<string, unknown>> {
     const answered = [...this.#questions.values()].filter(({ content }) => content !== undefined);
     return Object.fromEntries(answered.map(({ id, content }) => [id, JSON.parse(content ?? "")]));
   }
 
-  /** The error codes of questions that workloads could not start, keyed by question ID. */
+  /** The error codes of queries that workloads could not start, keyed by query ID. */
   get failures(): Readonly<Record<string, string>> {
     const failed = [...this.#questions.values()].flatMap(({ id, failure }) => (failure === undefined ? [] : [[id, failure]]));
     return Object.fromEntries(failed);

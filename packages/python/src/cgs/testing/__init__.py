@@ -145,9 +145,9 @@ class FakeCleanRoom:
         return [event.about["data"] for event in self._contract.events]
 
     def ask(self, analysis: str, parameters: Mapping[str, Any] | None = None, *, id: str | None = None) -> str:
-        """Asks a question as the first party and returns its ID.
+        """Submits a query as the first party and returns its ID.
 
-        Invalid parameter values are refused, as they are by `Member.ask`. To process the pending questions and then
+        Invalid parameter values are refused, as they are by `Member.ask`. To process the pending queries and then
         stop, iterate over `CleanRoom.questions(wait=0)`.
         """
         party = next(iter(self._contract.parties))
@@ -174,10 +174,10 @@ class FakeCleanRoom:
 
     @property
     def answers(self) -> dict[str, Any]:
-        """The answers that workloads have submitted, keyed by question ID."""
+        """The answers that workloads have submitted, keyed by query ID."""
         return {id: asked.content for id, asked in self._questions.asked.items() if asked.state == "Answered"}
 
     @property
     def failures(self) -> dict[str, str]:
-        """The error codes of questions that workloads could not start, keyed by question ID."""
+        """The error codes of queries that workloads could not start, keyed by query ID."""
         return {id: asked.failure for id, asked in self._questions.asked.items() if asked.failure is not None}
