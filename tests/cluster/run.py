@@ -94,9 +94,13 @@ class Trial:
             time.sleep(CALM)
             self.suffer(next(faults))
             workload.check()
+        return self.finish(workload)
+
+    def finish(self, workload: Workload) -> list[str]:
+        """Stops the clients, spends the rest of the budget, and returns all that is wrong."""
         workload.stop()
-        race(service, self.seed, RACERS)
-        self.say(f"{len(service.history.events)} requests")
+        race(self.service, self.seed, RACERS)
+        self.say(f"{len(self.service.history.events)} requests")
         return self.verdict()
 
     def keep(self) -> None:
@@ -161,6 +165,11 @@ class Trial:
         """Whether a write has been sent and answered since then."""
         recent = self.service.history.events[-500:]
         return any(event.kind == "write" and event.is_done and event.began > since for event in recent)
+
+    def wait_for_write(self, what: str) -> None:
+        """Waits for the response to a write that is sent from now on."""
+        since = time.monotonic()
+        wait_until(what, lambda: self.has_written(since), HEAL_LIMIT)
 
     def verdict(self) -> list[str]:
         """Returns all that is wrong."""

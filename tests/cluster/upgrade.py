@@ -2,7 +2,7 @@
 
 Without options, the disks in `tests/data/released` start at the same time, as after a power cut: all that was answered
 is there, and each node keeps its id. `--earlier BINARY` creates a service with the program of a release, and upgrades
-its nodes one after the other. `--store FILE` keeps its disks for the first form instead.
+its nodes one after the other under load. `--store FILE` keeps its disks for the first form instead.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import signal
 import subprocess
 import sys
 import tarfile
+import time
 from pathlib import Path
 from typing import Any
 
@@ -21,11 +22,15 @@ import checks
 from network import Network, enter_namespaces, obstacle
 from node import START_LIMIT, Node
 from places import REPOSITORY, scratch
+from run import Trial
 from service import Service, wait_until
+from workload import Workload
 
 RELEASED = REPOSITORY / "tests/data/released"
 MACHINES = 3
 DRAFTS = 12
+# How long clients use each combination of versions.
+STEP_SECONDS = 10
 # Of many faults, the first ones say enough.
 SHOWN = 20
 # Longest validity of certificates: a stored service can be started as long
@@ -36,14 +41,16 @@ def write(service: Service, kind: str) -> None:
     """Writes drafts, each at any node."""
     client = service.client("writer", "ada")
     for number in range(DRAFTS):
-        path = f"/app/contracts/{kind}-{number}"
+        key = f"{kind}-{number}"
         node = service.running[number % len(service.running)]
 
-        def is_written(node: Node = node, path: str = path) -> bool:
-            written = client.ask(node.machine, node.address, "PUT", path, {"data": path}, kind="write", key=path)
+        def is_written(node: Node = node, key: str = key) -> bool:
+            path = f"/app/contracts/{key}"
+            content = {"data": path}
+            written = client.ask(node.machine, node.address, "PUT", path, content, kind="write", key=key, wrote=path)
             return written.is_done or written.status == 409
 
-        wait_until(f"{path} at {node.directory.name}", is_written, START_LIMIT)
+        wait_until(f"{key} at {node.directory.name}", is_written, START_LIMIT)
     client.close()
 
 
@@ -83,19 +90,43 @@ def create(service: Service, earlier: Path) -> None:
     write(service, "before")
 
 
-def upgrade(service: Service) -> list[str]:
-    """Replaces the program of one node after the other, the primary first, while the others serve."""
-    service.program = None
-    first = service.leader()
-    for node in [first, *(node for node in service.running if node is not first)]:
+def format_level(service: Service) -> int:
+    """Returns the format level in use, or 0 for a release that does not report it."""
+    version = service.ask(service.leader(), "/app/version")
+    assert version.is_done, version
+    return int(version.answer.get("formatLevel", 0))
+
+
+def upgrade_under_load(earlier: Path) -> list[str]:
+    """Upgrades one node after another, the primary first, while clients use the service. Returns what is wrong."""
+    trial = Trial(0, MACHINES, scratch("cluster-upgrade"))
+    service = trial.service
+    create(service, earlier)
+    earlier_level = format_level(service)
+    workload = Workload(service, trial.seed)
+    primary = service.leader()
+    for node in [primary, *(node for node in service.running if node is not primary)]:
+        time.sleep(STEP_SECONDS)
+        began = time.monotonic()
         node.stop()
-        write(service, f"without-{node.directory.name}")
+        trial.wait_for_write(f"a write without {node.directory.name}")
         node.program = None
         node.start()
         service.wait_until_back([node])
-    write(service, "after")
-    kinds = ["before", "after", *(f"without-{node.directory.name}" for node in service.nodes)]
-    return [wrong for kind in kinds for wrong in lost(service, kind)]
+        trial.wait_for_write(f"a write with the upgraded {node.directory.name}")
+        workload.check()
+        silence = checks.silence(service.history.events, began, time.monotonic())
+        trial.say(f"upgraded {node.directory.name}: {silence:.1f} s without a write")
+    wait_until("a higher format level", lambda: format_level(service) > earlier_level, START_LIMIT)
+    trial.say(f"format level {format_level(service)}")
+    # Members keep their old clients for a while.
+    time.sleep(STEP_SECONDS)
+    service.program = None
+    time.sleep(STEP_SECONDS)
+    wrong = trial.finish(workload)
+    if wrong:
+        trial.keep()
+    return wrong
 
 
 def store(service: Service, file: Path) -> None:
@@ -151,13 +182,12 @@ def main() -> None:
         sys.exit(f"cannot simulate machines: {why}")
     enter_namespaces()
     wrong: list[str] = []
-    if arguments.earlier:
+    if arguments.earlier and arguments.store:
         service = Service(Network(MACHINES + 1), scratch("cluster-upgrade"))
         create(service, arguments.earlier.resolve())
-        if arguments.store:
-            store(service, arguments.store)
-            return
-        wrong = [*upgrade(service), *verdict(service)]
+        store(service, arguments.store)
+    elif arguments.earlier:
+        wrong = upgrade_under_load(arguments.earlier.resolve())
     else:
         archives = sorted(RELEASED.glob("*.tar.xz"))
         assert archives, f"{RELEASED} contains no archives"
