@@ -50,6 +50,18 @@ step "a start without a configuration is refused, and leaves nothing"
 systemctl start cgs@absent && fail "it started"
 [ ! -e /var/lib/cgs/absent ] || fail "it left a directory"
 
+step "the demo"
+cgs demo --fast
+
+step "a service moves to systemd as the installation guide describes"
+cgs service create --name helio --address 127.0.0.1:8070 --accept virtual-platform
+pid=$(cat service/node.pid)
+kill "$pid"
+soon test ! -e "/proc/$pid" || fail "its node does not stop"
+mkdir -p /var/lib/cgs && mv service /var/lib/cgs/my-service
+systemctl enable --now cgs@my-service
+echo '"a draft"' | cgs --profile helio contract create moved --file - || fail "it accepts no write"
+
 step "two services"
 echo "correct horse" >passphrase
 export CGS_PASSPHRASE_FILE="$PWD/passphrase"
