@@ -318,6 +318,7 @@ mod tests {
         let contract = ContractSummary {
             id: "trial".into(),
             state: "Accepted".into(),
+            suspended_by: Vec::new(),
             text: "Ada & Bob agree.".into(),
             digest: "cd".repeat(32),
             terms: None,

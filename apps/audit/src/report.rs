@@ -98,6 +98,9 @@ pub struct ContractSummary {
     pub id: String,
     /// `Accepted`, or `Draft` if the contract was never accepted.
     pub state: String,
+    /// The names of the members whose withdrawal of consent is in force at the end of the ledger.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub suspended_by: Vec<String>,
     /// The accepted contract text, or the last draft if none was accepted.
     pub text: String,
     /// Hex SHA-256 digest of the recorded contract text.
@@ -113,6 +116,19 @@ pub struct ContractSummary {
     pub time: Option<String>,
     /// Each member's vote on the contract.
     pub votes: Vec<ContractVote>,
+}
+
+impl ContractSummary {
+    /// Says who has suspended the contract, or returns `None` if nobody has.
+    #[must_use]
+    pub fn describe_suspension(&self) -> Option<String> {
+        (!self.suspended_by.is_empty()).then(|| {
+            format!(
+                "withdrawn by {}, so the contract is suspended",
+                self.suspended_by.join(", ")
+            )
+        })
+    }
 }
 
 /// A member's final vote on a contract.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use application::{ACCEPTED_CONTRACTS, CONTRACTS, terms::CONTRACT_TERMS};
 use client::protection::ServiceProtection;
-use kv::{State, TxId};
+use kv::{State, Tx, TxId};
 use ledger::verify::VerifyError;
 use serde_json::Value;
 
@@ -171,6 +171,21 @@ impl ReportBuilder {
             .retain(|signature| covering.contains(signature.transaction.as_str()));
     }
 
+    /// Returns the names of the members whose withdrawal of consent is in force at the end of the ledger.
+    fn suspended_by(&mut self, contract: &str, state: &State, members: &Members) -> Vec<String> {
+        match application::suspended_by(&mut Tx::new(state.clone()), contract) {
+            Ok(ids) => ids.iter().map(|id| members.display_name(id)).collect(),
+            Err(error) => {
+                let reason = error.message;
+                self.remark(
+                    None,
+                    format!("It is unknown whether the contract is suspended: {reason}"),
+                );
+                Vec::new()
+            }
+        }
+    }
+
     pub(crate) fn into_report(
         mut self,
         input: &AuditInput<'_>,
@@ -190,9 +205,10 @@ impl ReportBuilder {
         let mut timeline = std::mem::take(&mut self.timeline).into_entries();
         self.add_verification_error(&timeline);
         self.link_contradictions(&mut timeline);
-        let contract = input
-            .contract
-            .and_then(|id| contract_summary(id, state, &members, &timeline));
+        let contract = input.contract.and_then(|id| {
+            let suspended_by = self.suspended_by(id, state, &members);
+            contract_summary(id, state, &members, &timeline, suspended_by)
+        });
         let ledger = self.ledger_coverage(state.tx_id());
         self.add_final_remarks(&ledger, incomplete_tail);
         let service = Service {
@@ -318,7 +334,13 @@ fn terms_in_force(id: &str, state: &State) -> Option<Value> {
 }
 
 /// Summarises a contract as of the end of the ledger.
-fn contract_summary(id: &str, state: &State, members: &Members, timeline: &[TimelineEntry]) -> Option<ContractSummary> {
+fn contract_summary(
+    id: &str,
+    state: &State,
+    members: &Members,
+    timeline: &[TimelineEntry],
+    suspended_by: Vec<String>,
+) -> Option<ContractSummary> {
     let accepted = state.get(ACCEPTED_CONTRACTS, id.as_bytes());
     let stored = accepted.or_else(|| state.get(CONTRACTS, id.as_bytes()))?;
     let record = json(&stored.value);
@@ -338,6 +360,7 @@ fn contract_summary(id: &str, state: &State, members: &Members, timeline: &[Time
     Some(ContractSummary {
         id: id.to_owned(),
         state: if accepted.is_some() { "Accepted" } else { "Draft" }.to_owned(),
+        suspended_by,
         text: readable(&data),
         digest: digest(&data),
         terms: terms_in_force(id, state)

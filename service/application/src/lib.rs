@@ -120,7 +120,7 @@ pub use attested::{
     ResolvedDependency, VerifiedEvidence,
 };
 pub use authorisation::{authorise, authorise_write, require_active_member};
-pub use option_status::{OptionStatus, replay_execution_consent};
+pub use option_status::{OptionStatus, replay_execution_consent, suspended_by};
 pub use records::{
     ACCEPTED_CONTRACTS, Application, CHARGES, CONTRACTS, DELETED_SECRETS, GROUPS, LEASES, QUESTIONS, RELEASES,
     RESULT_STEPS, RESULTS, SEATS, USER_IDENTITIES, app_version,

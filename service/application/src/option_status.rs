@@ -357,6 +357,15 @@ pub fn replay_execution_consent(tx: &mut Tx, contract: &str, member: &str, enabl
     set_execution_consent(tx, contract, Principal::member(member), enabled)
 }
 
+/// Returns the IDs of the members whose withdrawal of consent suspends a contract, for an audit.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub fn suspended_by(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
+    let lineage = Lineage::read(tx, contract)?;
+    Ok(execution_status(tx, &lineage)?.disabled_by.unwrap_or_default())
+}
+
 /// Computes a contract's execution status. Only principals with a vote can disable execution (D14), and their withdrawal
 /// outlasts that vote (D65). Granted or withdrawn consent carries over to a replacement contract, and to a party's new ID.
 fn execution_status(tx: &mut Tx, lineage: &Lineage) -> Result<OptionStatus> {

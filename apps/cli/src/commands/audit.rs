@@ -292,6 +292,13 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
         Some(contract) => table.pair("contract", format!("{}, {}", contract.id, contract.state)),
         None => table.pair("contract", "all (whole consortium)"),
     }
+    if let Some(suspension) = report
+        .contract
+        .as_ref()
+        .and_then(|contract| contract.describe_suspension())
+    {
+        table.pair("consent", suspension);
+    }
     let covered = report.ledger.covered.as_deref().unwrap_or("none");
     table.pair(
         "ledger",

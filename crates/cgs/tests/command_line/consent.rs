@@ -133,6 +133,41 @@ fn strict_deposit_follows_its_owners_votes() {
     assert_eq!(study.release("next"), 200);
 }
 
+#[test]
+fn audit_report_says_who_has_suspended_the_contract() {
+    let study = Study::new();
+    let Study { founder, birch, .. } = &study;
+    let audit = |contract: &str| {
+        let report = format!("audit report --contract {contract} -o report.json -o report.html");
+        let printed = founder.run_line(&report).expect_exit(0);
+        let read = |name: &str| fs::read_to_string(founder.directory.join(name)).unwrap();
+        let report: serde_json::Value = serde_json::from_str(&read("report.json")).unwrap();
+        let names = report["contract"]["suspendedBy"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
+        for text in [printed, read("report.html")] {
+            assert_eq!(text.contains("the contract is suspended"), !names.is_empty(), "{text}");
+        }
+        names
+    };
+    founder.run_json("contract create study --file study.json");
+    study.agree("contract propose study");
+    birch.run_line("consent withdraw study").expect_exit(0);
+    let names = audit("study");
+    assert!(
+        names.len() == 1 && names[0].as_str().unwrap().contains("birch"),
+        "{names:?}"
+    );
+
+    // A replacement contract inherits the withdrawal.
+    founder.run_json("contract create next --file study.json --replaces study");
+    study.agree("contract propose next");
+    assert_eq!(audit("next"), names);
+    birch.run_line("consent give next").expect_exit(0);
+    assert!(audit("next").is_empty());
+}
+
 /// The founder's key in a mock device, which calls `on_consent` before it signs a consent message.
 struct Device<F> {
     key: SigningKey,
