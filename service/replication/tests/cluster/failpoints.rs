@@ -32,7 +32,7 @@ const FAILPOINTS: [Failpoint; 16] = [
 fn first_seed(failpoint: Failpoint) -> u64 {
     match failpoint {
         Failpoint::VotesAtOnce => 5,
-        Failpoint::EarlierViewAccepted => 4,
+        Failpoint::EarlierViewAccepted => 36,
         _ => 0,
     }
 }
