@@ -401,8 +401,7 @@ pub(super) fn visible_clauses(is_changed: &[bool]) -> Vec<bool> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
+    use nix::time::ClockId;
     use serde_json::json;
 
     use super::*;
@@ -523,8 +522,10 @@ mod tests {
         };
         let one = text(7);
         let other = text(8_611);
-        let started = Instant::now();
+        let cpu_time = || ClockId::CLOCK_THREAD_CPUTIME_ID.now().unwrap();
+        let started = cpu_time();
         assert!(difference(&one, &other).changes > 10_000);
-        assert!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
+        let spent = Duration::from(cpu_time() - started);
+        assert!(spent < Duration::from_secs(20), "{spent:?}");
     }
 }

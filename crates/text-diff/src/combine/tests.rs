@@ -1,3 +1,6 @@
+use std::time::Duration;
+
+use nix::time::ClockId;
 use serde_json::json;
 
 use super::*;
@@ -235,6 +238,14 @@ fn conflict_can_be_resolved_with_custom_text() {
     assert_eq!(merged(Decision::Text(String::new())), "one");
 }
 
+/// Returns the result of `work` and its CPU time. The elapsed time would include the turns of other tests.
+fn with_cpu_time<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let now = || ClockId::CLOCK_THREAD_CPUTIME_ID.now().unwrap();
+    let started = now();
+    let result = work();
+    (result, (now() - started).into())
+}
+
 #[test]
 fn long_unrelated_texts_are_merged_in_bounded_time() {
     let text = |step: usize| {
@@ -244,13 +255,8 @@ fn long_unrelated_texts_are_merged_in_bounded_time() {
                 .collect::<String>(),
         )
     };
-    let started = std::time::Instant::now();
-    let (merged, _) = combine_preferring_theirs(&text(7), &text(11), &text(4861));
-    assert!(
-        merged.is_string() && started.elapsed().as_secs() < 30,
-        "{:?}",
-        started.elapsed()
-    );
+    let ((merged, _), spent) = with_cpu_time(|| combine_preferring_theirs(&text(7), &text(11), &text(4861)));
+    assert!(merged.is_string() && spent.as_secs() < 30, "{spent:?}");
 }
 
 /// Generates `count` clauses of `words` words each, with a word order that depends on `seed`.
@@ -267,9 +273,8 @@ fn long_clauses_rewritten_by_both_sides_merge_quickly() {
     let base = long_clauses(19, 4000, 7);
     let mine = long_clauses(20, 4000, 11);
     let theirs = long_clauses(18, 4000, 4861);
-    let started = std::time::Instant::now();
-    let (merged, conflicts) = combine_preferring_theirs(&base, &mine, &theirs);
-    assert!(started.elapsed().as_secs() < 5, "{:?}", started.elapsed());
+    let ((merged, conflicts), spent) = with_cpu_time(|| combine_preferring_theirs(&base, &mine, &theirs));
+    assert!(spent.as_secs() < 5, "{spent:?}");
     assert!(merged.is_string() && !conflicts.is_empty());
     assert_eq!(combine_preferring_theirs(&base, &mine, &theirs), (merged, conflicts));
 }
