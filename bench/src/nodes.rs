@@ -98,9 +98,11 @@ async fn create_cluster(directory: &Path, keys: &KeyFolder) -> Result<Group> {
 /// Measures the cluster's write throughput, failover time and join time.
 pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<ClusterResults> {
     let single = Group::create(&directory.join("nodes-1"), keys).await?;
-    let mut group = create_cluster(&directory.join("nodes-3"), keys).await?;
+    let group = create_cluster(&directory.join("nodes-3"), keys).await?;
     let writes = measure_writes(options, &single, &group).await?;
-    drop(single);
+    drop((single, group));
+    // A new cluster keeps the ledger short, because every replacement node stores its own copy.
+    let mut group = create_cluster(&directory.join("nodes-failover"), keys).await?;
     let mut failovers = Vec::new();
     for kill in 1..=(options.transactions / TRANSACTIONS_PER_KILL).max(1) {
         failovers.push(failover(&mut group).await?);

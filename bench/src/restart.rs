@@ -10,8 +10,10 @@ use crate::load::{LoadCase, Request, Target, median};
 
 /// Number of consecutive restarts. The median is reported.
 const RESTARTS: usize = 3;
-/// One in this many writes creates a contract. The other writes overwrite a single secret.
+/// One in this many writes creates a contract. The other writes store secrets.
 const WRITES_PER_CONTRACT: u32 = 10;
+/// Number of secrets that are overwritten in turn. Writes to one secret conflict, so each would need its own batch.
+const SECRETS: u32 = 10_000;
 /// Number of connections used to fill the ledger before the measurement.
 const CONNECTIONS: u32 = 128;
 /// Maximum time to wait for a snapshot file to be renamed as committed.
@@ -66,10 +68,13 @@ pub async fn fill(node: &Node, member: &Member, transactions: u32) -> Result<u32
     let value = json!({"value": "x".repeat(crate::CONTRACT_TEXT_LENGTH)}).to_string();
     let request = Request {
         method: "PUT",
-        path: "/app/contracts/bench/secrets/key",
+        path: "/app/contracts/bench/secrets/key-{n}",
         body: &value,
     };
-    target.send_many(LoadCase::fill(CONNECTIONS), transactions - contracts, &request)?;
+    for written in (contracts..transactions).step_by(SECRETS as usize) {
+        let count = SECRETS.min(transactions - written);
+        target.send_many(LoadCase::fill(CONNECTIONS), count, &request)?;
+    }
     Ok(contracts)
 }
 
