@@ -22,7 +22,7 @@ mod storage;
 mod table;
 mod turns;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use machine::MachineConditions;
 use options::Options;
@@ -40,59 +40,67 @@ async fn main() -> Result<()> {
     let before = MachineConditions::now(&directory)?;
     println!("before: {}", before.describe());
     let mut figures = BenchmarkResults::default();
+    let outcome = measure(&options, &directory, &keys, &mut figures).await;
+    let conditions = table::conditions(&options, &before, &MachineConditions::now(&directory)?);
+    let text = format!("{conditions}{}", figures.render());
+    // A full run is long, so a failed step must not discard the results of the earlier steps.
+    println!("\n{text}");
+    outcome?;
+    if options.write {
+        table::write(&text)?;
+    }
+    Ok(())
+}
+
+/// Runs the selected steps until one fails, and adds their results to `figures`.
+async fn measure(options: &Options, directory: &Path, keys: &KeyFolder, figures: &mut BenchmarkResults) -> Result<()> {
     if options.wants("load") {
-        figures.load = turns::measure(&options, &directory, &keys).await?;
+        figures.load = turns::measure(options, directory, keys).await?;
     }
     if options.wants("rooms") {
-        figures.load.extend(rooms::measure(&options, &directory, &keys).await?);
+        figures.load.extend(rooms::measure(options, directory, keys).await?);
     }
     if options.wants("lives") {
-        figures.lives = Some(lives::measure(&directory, &keys).await?);
+        figures.lives = Some(lives::measure(directory, keys).await?);
     }
     if options.wants("memory") {
-        figures.memory = Some(memory::measure(&directory, &keys).await?);
+        figures.memory = Some(memory::measure(directory, keys).await?);
     }
     if options.wants("restart") {
-        figures.restart = Some(restart::measure(&directory, &keys, options.transactions).await?);
+        figures.restart = Some(restart::measure(directory, keys, options.transactions).await?);
     }
     if options.wants("recovery") {
-        figures.recoveries = recovery::measure(&directory, &keys, options.transactions).await?;
+        figures.recoveries = recovery::measure(directory, keys, options.transactions).await?;
     }
     if options.wants("custody") {
-        figures.custody = Some(custody::measure(&options, &directory, &keys).await?);
+        figures.custody = Some(custody::measure(options, directory, keys).await?);
     }
     if options.wants("nodes") {
-        figures.nodes = Some(nodes::measure(&options, &directory, &keys).await?);
+        figures.nodes = Some(nodes::measure(options, directory, keys).await?);
     }
     if options.wants("cuts") {
-        figures.power_cuts = Some(nodes::power_cuts(&options, &directory, &keys).await?);
+        figures.power_cuts = Some(nodes::power_cuts(options, directory, keys).await?);
     }
     if options.wants(options::STEADY) {
-        figures.steady = Some(steady::measure(options.minutes, &directory, &keys).await?);
+        figures.steady = Some(steady::measure(options.minutes, directory, keys).await?);
     }
     if options.wants("decisions") {
-        figures.decisions = Some(decisions::measure(&directory, &keys).await?);
+        figures.decisions = Some(decisions::measure(directory, keys).await?);
     }
     if options.wants("pages") {
         figures.pages = pages::measure(options.transactions)?;
     }
     if options.wants("questions") {
-        figures.questions = Some(questions::measure(&options, &directory, &keys).await?);
+        figures.questions = Some(questions::measure(options, directory, keys).await?);
     }
     if options.wants("storage") {
-        figures.storage = Some(storage::measure(&options, &directory, &keys).await?);
+        figures.storage = Some(storage::measure(options, directory, keys).await?);
     }
     if options.wants("proofs") {
-        figures.proofs = proofs::measure(&directory, &keys).await?;
+        figures.proofs = proofs::measure(directory, keys).await?;
     }
     if options.wants("evidence") {
         figures.evidence = evidence::measure()?;
-    }
-    let conditions = table::conditions(&options, &before, &MachineConditions::now(&directory)?);
-    let text = format!("{conditions}{}", figures.render());
-    println!("\n{text}");
-    if options.write {
-        table::write(&text)?;
     }
     Ok(())
 }
