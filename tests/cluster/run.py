@@ -130,7 +130,7 @@ class Trial:
             is_lost = fault.kind == LOSS and node in victims
             assert node.is_running or is_lost, f"{fault}: {node.directory.name} has ended:\n{node.log_end()}"
         self.clean_up(victims, fault)
-        wait_until(f"a write after {fault}", lambda: self.has_written(healed), HEAL_LIMIT)
+        self.wait_for_write(f"a write after {fault}", healed)
         silence = checks.silence(self.service.history.events, began, time.monotonic())
         whole = f", whole after {time.monotonic() - healed:.1f} s" if fault.kind in (LOSS, *RETURNS) else ""
         self.say(f"{fault}: {silence:.1f} s without a write{whole}")
@@ -159,16 +159,15 @@ class Trial:
                 why = self.service.refusal(node)
                 assert not why, f"{fault}: {node.directory.name} is refused: {why}"
             time.sleep(CALM)
-        wait_until(f"a write during {fault}", lambda: self.has_written(began + 1), HEAL_LIMIT)
+        self.wait_for_write(f"a write during {fault}", began + 1)
 
     def has_written(self, since: float) -> bool:
         """Whether a write has been sent and answered since then."""
         recent = self.service.history.events[-500:]
         return any(event.kind == "write" and event.is_done and event.began > since for event in recent)
 
-    def wait_for_write(self, what: str) -> None:
-        """Waits for the response to a write that is sent from now on."""
-        since = time.monotonic()
+    def wait_for_write(self, what: str, since: float) -> None:
+        """Waits for the response to a write that was sent after `since`."""
         wait_until(what, lambda: self.has_written(since), HEAL_LIMIT)
 
     def verdict(self) -> list[str]:

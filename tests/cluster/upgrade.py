@@ -97,9 +97,8 @@ def format_level(service: Service) -> int:
     return int(version.answer.get("formatLevel", 0))
 
 
-def upgrade_under_load(earlier: Path) -> list[str]:
+def upgrade_under_load(trial: Trial, earlier: Path) -> list[str]:
     """Upgrades one node after another, the primary first, while clients use the service. Returns what is wrong."""
-    trial = Trial(0, MACHINES, scratch("cluster-upgrade"))
     service = trial.service
     create(service, earlier)
     earlier_level = format_level(service)
@@ -109,11 +108,11 @@ def upgrade_under_load(earlier: Path) -> list[str]:
         time.sleep(STEP_SECONDS)
         began = time.monotonic()
         node.stop()
-        trial.wait_for_write(f"a write without {node.directory.name}")
+        trial.wait_for_write(f"a write without {node.directory.name}", time.monotonic())
         node.program = None
         node.start()
         service.wait_until_back([node])
-        trial.wait_for_write(f"a write with the upgraded {node.directory.name}")
+        trial.wait_for_write(f"a write with the upgraded {node.directory.name}", time.monotonic())
         workload.check()
         silence = checks.silence(service.history.events, began, time.monotonic())
         trial.say(f"upgraded {node.directory.name}: {silence:.1f} s without a write")
@@ -123,10 +122,7 @@ def upgrade_under_load(earlier: Path) -> list[str]:
     time.sleep(STEP_SECONDS)
     service.program = None
     time.sleep(STEP_SECONDS)
-    wrong = trial.finish(workload)
-    if wrong:
-        trial.keep()
-    return wrong
+    return trial.finish(workload)
 
 
 def store(service: Service, file: Path) -> None:
@@ -187,7 +183,11 @@ def main() -> None:
         create(service, arguments.earlier.resolve())
         store(service, arguments.store)
     elif arguments.earlier:
-        wrong = upgrade_under_load(arguments.earlier.resolve())
+        trial = Trial(0, MACHINES, scratch("cluster-upgrade"))
+        try:
+            wrong = upgrade_under_load(trial, arguments.earlier.resolve())
+        finally:
+            trial.keep()
     else:
         archives = sorted(RELEASED.glob("*.tar.xz"))
         assert archives, f"{RELEASED} contains no archives"
