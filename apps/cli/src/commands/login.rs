@@ -23,7 +23,7 @@ use crate::{
     context::Context,
     support::expected_programs::{ExpectedPrograms, ProgramArgs},
 };
-use node_policy::{fetch_initial_node_policy, updated_node_policy};
+use node_policy::{fetch_initial_node_policy, policy_before_replacement, replacement_node_policy, updated_node_policy};
 use warnings::{warn_if_anonymous, warn_if_secrets_readable};
 
 /// Save a service's URL and your identity as a profile
@@ -106,7 +106,7 @@ pub(crate) struct LoginArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["member_cert", "member_key"])]
     token_file: Option<PathBuf>,
     /// Replace an existing profile even if it is for a different service. This discards the profile's node attestation
-    /// requirements, except that a strict profile keeps its minimum firmware with --image or --expect-*
+    /// requirements, except that a strict profile keeps its minimum firmware
     #[arg(long)]
     replace: bool,
     /// Make the profile strict. It stays strict at later logins
@@ -246,6 +246,7 @@ async fn create_profile(
     let mut earlier_programs = TrustedPrograms::default();
     let before = existing_profile(args, context, &profile)?;
     let is_new = before.is_none();
+    let replaced_policy = policy_before_replacement(args, context)?;
     if let Some(before) = before {
         earlier_programs = context.profiles()?.trusted_programs(&args.name)?;
         profile.nodes = updated_node_policy(args, profile.nodes, before.nodes, context)?;
@@ -254,11 +255,6 @@ async fn create_profile(
             profile.member_key_file = before.member_key_file;
             profile.token_file = before.token_file;
         }
-    } else if profile.nodes.is_some()
-        && let Ok(replaced) = context.profiles()?.load(&args.name)
-    {
-        // A host can make `--replace` necessary, for example by recovering from an old backup.
-        profile.nodes = updated_node_policy(args, profile.nodes, replaced.nodes, context)?;
     }
     warn_if_secrets_readable(&profile, context);
     // Do not save a profile for a service that is currently unusable. Every later command would fail, and the currently
@@ -280,8 +276,11 @@ async fn create_profile(
         CliError::from(error)
     };
     let nodes = match &profile.nodes {
-        None => fetch_initial_node_policy(&profile, context).await.map_err(refused)?,
-        known => known.clone(),
+        None => {
+            let fetched = fetch_initial_node_policy(&profile, context).await.map_err(refused)?;
+            replacement_node_policy(args, fetched, replaced_policy, context)?
+        }
+        known => updated_node_policy(args, known.clone(), replaced_policy, context)?,
     };
     let profile = Profile {
         nodes,

@@ -267,8 +267,12 @@ fn d110_strict_profile_keeps_minimum_firmware(fixture: &Fixture, image: &Image) 
     log_in(&[&image.options(), &["--strict"]])?.expect_success("a login after a move to another model")?;
     assert!(fs::read_to_string(&file)?.contains("ff18000000000004"));
     require(this_model)?;
-    for more in [&pinned[..], &[], &["--replace"]] {
-        let refused = log_in(&[&image.options(), more])?;
+    for refused in [
+        log_in(&[&image.options()])?,
+        log_in(&[&image.options(), &pinned])?,
+        log_in(&[&image.options(), &["--replace"]])?,
+        log_in(&[&pinned, &["--replace"]])?,
+    ] {
         assert!(
             refused.code == NOT_AS_EXPECTED && refused.stderr.contains("ff18000000000004"),
             "{refused:?}"

@@ -2,7 +2,10 @@
 
 use client::{ClientError, NodePolicy, Profile};
 use protocol::custody::meets_tcb;
-use toolkit::{error::Result, output::one_line};
+use toolkit::{
+    error::{CliError, Result},
+    output::one_line,
+};
 
 use super::{LoginArgs, is_unusable};
 use crate::context::Context;
@@ -23,7 +26,7 @@ pub(super) fn updated_node_policy(
         warn_of_lower_firmware(&given, &earlier, context);
         return Ok(Some(given));
     }
-    if args.strict || context.profiles()?.is_strict(&args.name)? {
+    if is_strict(args, context)? {
         return Ok(Some(given.with_firmware_of(&earlier)));
     }
     context.note(
@@ -33,8 +36,51 @@ pub(super) fn updated_node_policy(
     Ok(Some(given))
 }
 
+/// Returns the policy of the profile that `--replace` discards. A host can make this option necessary, for example by
+/// recovering from an old backup.
+pub(super) fn policy_before_replacement(args: &LoginArgs, context: &Context) -> Result<Option<NodePolicy>> {
+    match context.profiles()?.load(&args.name) {
+        Ok(profile) => Ok(profile.nodes.filter(|_| args.replace)),
+        Err(ClientError::NoProfile { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the policy of a profile that has replaced another and was given no policy. `fetched` is only the service's
+/// word, so it can raise a strict profile's minimum firmware versions, but not lower or remove them (D110).
+pub(super) fn replacement_node_policy(
+    args: &LoginArgs,
+    fetched: Option<NodePolicy>,
+    replaced: Option<NodePolicy>,
+    context: &Context,
+) -> Result<Option<NodePolicy>> {
+    let replaced = match replaced {
+        Some(replaced) if !replaced.minimum_tcb.is_empty() && is_strict(args, context)? => replaced,
+        _ => return Ok(fetched),
+    };
+    let Some(fetched) = fetched else {
+        return Err(CliError::Argument(format!(
+            "profile {} is strict and requires a minimum firmware, but this service provided no attestation policy for \
+             its nodes. Pass the nodes' --image, or use a new profile name for a service without a TEE",
+            args.name
+        )));
+    };
+    let mut policy = fetched.clone().with_firmware_of(&replaced);
+    for (model, kept) in &mut policy.minimum_tcb {
+        if let Some(higher) = fetched.minimum_tcb.get(model).filter(|voted| meets_tcb(voted, kept)) {
+            kept.clone_from(higher);
+        }
+    }
+    Ok(Some(policy))
+}
+
+fn is_strict(args: &LoginArgs, context: &Context) -> Result<bool> {
+    Ok(args.strict || context.profiles()?.is_strict(&args.name)?)
+}
+
 fn warn_of_lower_firmware(invited: &NodePolicy, earlier: &NodePolicy, context: &Context) {
-    for (model, before) in &earlier.minimum_tcb {
+    // This compares a model that the invitation adds with the built-in minimum.
+    for (model, before) in &invited.clone().with_firmware_of(earlier).minimum_tcb {
         if let Some(after) = invited.minimum_tcb.get(model).filter(|after| !meets_tcb(after, before)) {
             context.note(one_line(&format!(
                 "warning: the invitation lowers the minimum firmware of processor model {model} from {before} to \
