@@ -40,6 +40,8 @@ const DIGESTS_FILE: &str = "SHA256SUMS";
 
 const IMAGE_SUFFIX: &str = ".oci.tar";
 
+const STRICT: &str = "--strict";
+
 /// What to build.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Selection {
@@ -78,8 +80,8 @@ impl Selection {
             Self::Everything => pack(full, directory, release)?,
             Self::Guests(roles) => write_guests(roles)?,
             Self::Kubernetes => {
-                let mut images = Vec::from_iter(JOB_RUNNER.image(&JOB_RUNNER.requirements())?);
-                images.extend(SPARK_RUNNER.image(&SPARK_RUNNER.requirements())?);
+                let mut images = Vec::from_iter(JOB_RUNNER.image(&JOB_RUNNER.requirements(), release)?);
+                images.extend(SPARK_RUNNER.image(&SPARK_RUNNER.requirements(), release)?);
                 for binary in self.binaries() {
                     let mut image = image::service::image(binary, &binaries.join(binary.name()))?;
                     image.add_notices(&notices::notices(binary)?);
@@ -145,14 +147,17 @@ impl Options {
 /// Builds the packages. With `--check`, builds them twice in different directories and compares the results. Returns
 /// `true` if the build succeeds and any comparison matches.
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
-    let options = match words {
-        ["--only", "answers"] => return build_workload_image(&QUERY_ENGINE, &QUERY_ENGINE.requirements()),
-        ["--only", "jobs"] => return build_workload_image(&JOB_RUNNER, &JOB_RUNNER.requirements()),
-        ["--only", "jobs", "--requirements", file] => return build_workload_image(&JOB_RUNNER, Path::new(file)),
-        ["--only", "spark"] => return build_workload_image(&SPARK_RUNNER, &SPARK_RUNNER.requirements()),
-        ["--only", "spark", "--requirements", file] => return build_workload_image(&SPARK_RUNNER, Path::new(file)),
+    let is_strict = words.contains(&STRICT);
+    let words: Vec<&str> = words.iter().copied().filter(|word| *word != STRICT).collect();
+    let build_image = |workload, requirements: &Path| build_workload_image(workload, requirements, is_strict);
+    let options = match words.as_slice() {
+        ["--only", "answers"] => return build_image(&QUERY_ENGINE, &QUERY_ENGINE.requirements()),
+        ["--only", "jobs"] => return build_image(&JOB_RUNNER, &JOB_RUNNER.requirements()),
+        ["--only", "jobs", "--requirements", file] => return build_image(&JOB_RUNNER, Path::new(file)),
+        ["--only", "spark"] => return build_image(&SPARK_RUNNER, &SPARK_RUNNER.requirements()),
+        ["--only", "spark", "--requirements", file] => return build_image(&SPARK_RUNNER, Path::new(file)),
         ["--update-pins"] => return pins::update(),
-        _ => Options::parse(words).ok_or(crate::USAGE)?,
+        words => Options::parse(words).ok_or(crate::USAGE)?,
     };
     if options.selection != Selection::Everything && std::env::consts::ARCH != "x86_64" {
         return Err(format!(
@@ -168,13 +173,13 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     }
     if options.check {
         let directory = options.check_directory.unwrap_or_else(|| target().join("dist-check"));
-        check_reproducible(options.selection, &lock, &directory)
+        check_reproducible(options.selection, &lock, &directory, is_strict)
     } else {
-        package_once(options, &lock)
+        package_once(options, &lock, is_strict)
     }
 }
 
-fn package_once(options: Options, lock: &Path) -> Result<bool> {
+fn package_once(options: Options, lock: &Path, is_strict: bool) -> Result<bool> {
     let binary = &match options.binary {
         Some(binary) => binary,
         None => build_binaries(options.selection, &repository(), &target().join("dist"))?,
@@ -186,7 +191,7 @@ fn package_once(options: Options, lock: &Path) -> Result<bool> {
         (None, Selection::Guests(_)) => cleared(target().join("dist/guests"))?,
         (None, Selection::Kubernetes) => cleared(target().join("dist/kubernetes"))?,
     };
-    let release = Release::from_working_tree()?;
+    let release = Release::from_working_tree()?.strict(is_strict);
     let packages = options.selection.pack(binary, lock, &directory, &release)?;
     println!("{}:", directory.display());
     print!("{}", std::fs::read_to_string(directory.join(DIGESTS_FILE))?);
@@ -219,9 +224,9 @@ fn cleared(directory: PathBuf) -> Result<PathBuf> {
 }
 
 /// Builds only a Python workload's image, which contains no binary from this repository.
-fn build_workload_image(workload: &'static PythonWorkload, requirements: &Path) -> Result<bool> {
-    let release = Release::from_working_tree()?;
-    let Some(image) = workload.image(requirements)? else {
+fn build_workload_image(workload: &'static PythonWorkload, requirements: &Path, is_strict: bool) -> Result<bool> {
+    let release = Release::from_working_tree()?.strict(is_strict);
+    let Some(image) = workload.image(requirements, &release)? else {
         return Ok(false);
     };
     let directory = target().join("dist").join(workload.name());
@@ -234,8 +239,8 @@ fn build_workload_image(workload: &'static PythonWorkload, requirements: &Path) 
 
 /// Builds the packages from the last commit in two directories whose paths differ in length and depth, and compares
 /// their digests.
-fn check_reproducible(selection: Selection, lock: &Path, directory: &Path) -> Result<bool> {
-    let release = Release::from_last_commit()?;
+fn check_reproducible(selection: Selection, lock: &Path, directory: &Path, is_strict: bool) -> Result<bool> {
+    let release = Release::from_last_commit()?.strict(is_strict);
     let mut results = Vec::new();
     for place in ["first", "second/one-that-lies-deeper"] {
         let place = cleared(directory.join(place))?;
@@ -280,7 +285,7 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
         let mut described = vec![image];
         if binary == Binary::Full && release.is_for_clean_rooms() {
             for workload in [&QUERY_ENGINE, &JOB_RUNNER, &SPARK_RUNNER] {
-                described.extend(workload.image(&workload.requirements())?);
+                described.extend(workload.image(&workload.requirements(), release)?);
             }
         }
         sbom::write(binary, &plain, &described, &materials, release)?;
@@ -302,7 +307,9 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
     packages.push(debian);
     packages.extend(files);
     packages.extend(measured);
-    packages.extend(packages::build(directory, &release.version)?);
+    packages.extend(packages::build(directory, &release.version, |why| {
+        release.deviate(why)
+    })?);
     Ok(packages)
 }
 
@@ -358,6 +365,8 @@ struct Release {
     epoch: i64,
     /// The commit author's name and email address.
     maintainer: String,
+    /// Whether the build fails if its files would differ from those of other builds of the commit.
+    is_strict: bool,
 }
 
 impl Release {
@@ -379,7 +388,21 @@ impl Release {
             architecture: architecture(std::env::consts::ARCH)?,
             epoch: git(&["log", "-1", "--format=%ct"])?.parse()?,
             maintainer: git(&["log", "-1", "--format=%an <%ae>"])?,
+            is_strict: false,
         })
+    }
+
+    fn strict(self, is_strict: bool) -> Self {
+        Self { is_strict, ..self }
+    }
+
+    /// Reports that this build omits a package, or includes a local change. A strict build fails instead.
+    fn deviate(&self, notice: &str) -> Result<()> {
+        if self.is_strict {
+            return Err(format!("{notice}\nThe build stops, because {STRICT} requires reproducible files").into());
+        }
+        println!("{notice}");
+        Ok(())
     }
 
     /// Returns whether clean rooms can run images for this architecture. Clean rooms require AMD CPUs.
@@ -472,6 +495,14 @@ mod tests {
     }
 
     #[test]
+    fn only_a_strict_build_fails_without_the_libraries_of_an_image() {
+        let missing = Path::new("/nowhere/requirements.txt");
+        let release = Release::from_last_commit().unwrap();
+        assert!(JOB_RUNNER.image(missing, &release).unwrap().is_none());
+        assert!(JOB_RUNNER.image(missing, &release.strict(true)).is_err());
+    }
+
+    #[test]
     fn package_names_include_version_and_architecture() {
         let version = "0.1.0+202601020304.abcdef012".to_owned();
         let release = Release {
@@ -479,6 +510,7 @@ mod tests {
             architecture: "arm64",
             epoch: 0,
             maintainer: String::new(),
+            is_strict: false,
         };
         assert_eq!(
             release.file("cgs", ".oci.tar"),

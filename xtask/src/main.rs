@@ -47,7 +47,7 @@ const USAGE: &str = "usage: cargo xtask check [PACKAGE|PATH]...
        cargo xtask bench [--quick] [--only STEP,...] [--rounds N] [--seconds S] [--transactions N]
                          [--jemalloc | --dist] [--write]
        cargo xtask dist [--only kubernetes|guests|node-guest|clean-room-guest|jobs-guest [--requirements FILE]]
-                        [--check [--in DIR] | [--binary FILE] [--to DIR]]
+                        [--check [--in DIR] | [--binary FILE] [--to DIR]] [--strict]
        cargo xtask dist --only answers | --only jobs|spark [--requirements FILE] | --update-pins
        cargo xtask install-test
 
@@ -73,7 +73,8 @@ dist          Build reproducible binaries and their packages in target/dist/pack
               twice and compares the results, and --binary packages an existing cgs with the cgs-node, cgs-sidecar and
               cgs-init beside it. --only builds only the guest images (in target/dist/guests), the images of the
               Kubernetes manifests (in target/dist/kubernetes) or a workload's image. --requirements replaces the lock
-              file of the job runner's libraries.
+              file of the job runner's libraries. --strict fails instead of skipping a package or including locally
+              edited settings.
               --update-pins pins the current versions of the guest images' Debian packages
 install-test  Install the Debian package in a fresh system and run nodes under systemd. Needs root, and downloads
               100 MB once";

@@ -80,15 +80,15 @@ fn version_in(release: &str) -> Result<String> {
     Ok(format!("{}+{build}", number.trim_matches('"')))
 }
 
-/// Builds the packages for a release, and returns their paths. If a registry is unreachable, prints a notice and
-/// returns no paths.
-pub(crate) fn build(directory: &Path, release: &str) -> Result<Vec<PathBuf>> {
+/// Builds the packages for a release, and returns their paths. If a registry is unreachable, passes a notice to
+/// `skip` and returns no paths.
+pub(crate) fn build(directory: &Path, release: &str, skip: impl FnOnce(&str) -> Result<()>) -> Result<Vec<PathBuf>> {
     let built = run(&[], directory, &version_in(release)?)?;
     if built.status.code() == Some(NOT_FETCHED) {
-        println!(
+        skip(&format!(
             "skipped: the packages for Python and Node.js, whose tools could not be fetched: {}",
             String::from_utf8_lossy(&built.stderr).trim()
-        );
+        ))?;
         return Ok(Vec::new());
     }
     if !built.status.success() {

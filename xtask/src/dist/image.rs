@@ -169,6 +169,16 @@ impl Image {
     }
 
     pub(super) fn write(&self, to: &Path, release: &Release) -> Result<()> {
+        for package in &self.packages {
+            for file in &package.edited_settings {
+                release.deviate(&format!(
+                    "the image {} contains this machine's changes to {}: build it with the original file of {}",
+                    self.name,
+                    file.display(),
+                    package.name
+                ))?;
+            }
+        }
         let parts = to.with_extension("parts");
         remove_directory(&parts)?;
         std::fs::create_dir_all(&parts)?;

@@ -22,6 +22,8 @@ pub(super) struct Package {
     pub(super) distribution: (String, String),
     /// The files that are required from this package.
     pub(super) files: Vec<PathBuf>,
+    /// The locally edited files, typically in `/etc`, to which links among `files` lead.
+    pub(super) edited_settings: Vec<PathBuf>,
 }
 
 /// Returns the packages that provide the shared libraries of `binaries`, sorted by name.
@@ -93,8 +95,7 @@ fn package(name: &str, files: Vec<PathBuf>) -> Result<Package> {
     // fail in that case.
     let changed = Command::new("dpkg").args(["--verify", name]).output()?.stdout;
     let changed = String::from_utf8_lossy(&changed);
-    let is_changed = |file: &&PathBuf| changed.lines().any(|line| line.split(' ').next_back() == file.to_str());
-    if let Some(file) = files.iter().find(is_changed) {
+    if let Some(file) = files.iter().find(|file| is_listed(&changed, file)) {
         return Err(format!(
             "{} is not the file of the package {name}: install the package again",
             file.display()
@@ -115,8 +116,19 @@ fn package(name: &str, files: Vec<PathBuf>) -> Result<Package> {
         architecture: next()?,
         source: (next()?, next()?),
         distribution: distribution()?,
+        edited_settings: listed_link_targets(&changed, &files),
         files,
     })
+}
+
+/// Returns whether the output of `dpkg --verify` lists a file.
+fn is_listed(changed: &str, file: &Path) -> bool {
+    changed.lines().any(|line| line.split(' ').next_back() == file.to_str())
+}
+
+fn listed_link_targets(changed: &str, files: &[PathBuf]) -> Vec<PathBuf> {
+    let targets = files.iter().filter_map(|file| file.canonicalize().ok());
+    targets.filter(|target| is_listed(changed, target)).collect()
 }
 
 /// Returns the name and release of the build machine's distribution.
@@ -140,6 +152,16 @@ fn dpkg_query() -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn edited_setting_is_found_behind_a_link() {
+        let link = std::env::temp_dir().join(format!("xtask-setting-{}", std::process::id()));
+        std::os::unix::fs::symlink("/etc/passwd", &link).unwrap();
+        let changed = "??5?????? c /etc/passwd\n??5?????? c /etc/hosts\n";
+        let found = listed_link_targets(changed, &[link.clone(), "/etc/group".into()]);
+        std::fs::remove_file(link).unwrap();
+        assert_eq!(found, [Path::new("/etc/passwd")]);
+    }
 
     #[test]
     fn shared_libraries_resolve_to_debian_packages() {

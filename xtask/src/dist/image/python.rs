@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Result,
-    dist::{command_output, digest, git, libraries::Package, system::System},
+    dist::{Release, command_output, digest, git, libraries::Package, system::System},
     places::{install_once, remove_directory, repository, succeed, target},
 };
 
@@ -130,22 +130,22 @@ impl PythonWorkload {
     }
 
     /// Builds the image with the dependencies in `requirements`. If they cannot be downloaded, or the image needs Java
-    /// and it is not installed, prints a notice and returns `None`.
-    pub(in crate::dist) fn image(&'static self, requirements: &Path) -> Result<Option<Image>> {
+    /// and it is not installed, a build that is not strict gets `None`.
+    pub(in crate::dist) fn image(&'static self, requirements: &Path, release: &Release) -> Result<Option<Image>> {
         if self.has_spark
             && let Err(why) = Java::find()
         {
-            println!("skipped: the image {}, which needs Java: {why}", self.image);
+            release.deviate(&format!("skipped: the image {}, which needs Java: {why}", self.image))?;
             return Ok(None);
         }
         let python = System::Installed.python_version()?;
         match self.download_wheels(&python, requirements, &format!("{}-packages", self.name())) {
             Ok(folder) => self.files(python, &folder, requirements)?.image().map(Some),
             Err(why) => {
-                println!(
+                release.deviate(&format!(
                     "skipped: the image {}, whose packages could not be fetched: {why}",
                     self.image
-                );
+                ))?;
                 Ok(None)
             }
         }
