@@ -74,7 +74,7 @@ dist          Build reproducible binaries and their packages in target/dist/pack
               cgs-init beside it. --only builds only the guest images (in target/dist/guests), the images of the
               Kubernetes manifests (in target/dist/kubernetes) or a workload's image. --requirements replaces the lock
               file of the job runner's libraries. --strict fails instead of skipping a package or including locally
-              edited settings.
+              modified system files.
               --update-pins pins the current versions of the guest images' Debian packages
 install-test  Install the Debian package in a fresh system and run nodes under systemd. Needs root, and downloads
               100 MB once";

@@ -170,7 +170,7 @@ impl Image {
 
     pub(super) fn write(&self, to: &Path, release: &Release) -> Result<()> {
         for package in &self.packages {
-            for file in &package.edited_settings {
+            for file in &package.modified_targets {
                 release.deviate(&format!(
                     "the image {} contains this machine's changes to {}: build it with the original file of {}",
                     self.name,

@@ -22,8 +22,8 @@ pub(super) struct Package {
     pub(super) distribution: (String, String),
     /// The files that are required from this package.
     pub(super) files: Vec<PathBuf>,
-    /// The locally edited files, typically in `/etc`, to which links among `files` lead.
-    pub(super) edited_settings: Vec<PathBuf>,
+    /// The locally modified files to which `files` lead through a link, such as `/lib` or a link into `/etc`.
+    pub(super) modified_targets: Vec<PathBuf>,
 }
 
 /// Returns the packages that provide the shared libraries of `binaries`, sorted by name.
@@ -116,7 +116,7 @@ fn package(name: &str, files: Vec<PathBuf>) -> Result<Package> {
         architecture: next()?,
         source: (next()?, next()?),
         distribution: distribution()?,
-        edited_settings: listed_link_targets(&changed, &files),
+        modified_targets: listed_link_targets(&changed, &files),
         files,
     })
 }

@@ -219,7 +219,7 @@ fn describe(pin: &Pin, files: Vec<PathBuf>) -> Result<Package> {
         source: pin.source.clone(),
         distribution: ("debian".to_owned(), pin.release()?.to_owned()),
         files,
-        edited_settings: Vec::new(),
+        modified_targets: Vec::new(),
     })
 }
 
