@@ -205,11 +205,13 @@ impl NodePolicy {
     }
 
     /// Returns this policy with the minimum firmware versions of `earlier`. A service can move to other machines, so
-    /// processor models that `earlier` does not list get the minimum of this cgs version.
+    /// processor models that `earlier` does not list get the minimum of this cgs version. Milan is not added, unless
+    /// `earlier` lists a Milan model.
     #[must_use]
     pub fn with_firmware_of(self, earlier: &Self) -> Self {
         let built_in = key_origin::MINIMUM_TCB.map(|(model, version)| (model.to_owned(), version.to_owned()));
         let mut minimum_tcb = BTreeMap::from(built_in);
+        minimum_tcb.retain(|model, _| !key_origin::introduces_milan(model, earlier.minimum_tcb.keys()));
         minimum_tcb.extend(earlier.minimum_tcb.clone());
         Self { minimum_tcb, ..self }
     }

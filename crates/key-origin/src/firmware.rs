@@ -13,6 +13,15 @@ pub const MINIMUM_TCB: [(&str, &str); 7] = [
     ("00b00f21", "4700000000000000"), // Turin
 ];
 
+/// The start of the CPUID of every Milan processor, whose evidence a published attack can forge under any firmware.
+const MILAN: &str = "00a00f1";
+
+/// Returns whether admitting `model` would expose a service that only admitted the `earlier` models to forged Milan
+/// evidence (D111).
+pub fn introduces_milan<'a>(model: &str, earlier: impl IntoIterator<Item = &'a String>) -> bool {
+    model.starts_with(MILAN) && !earlier.into_iter().any(|known| known.starts_with(MILAN))
+}
+
 /// Checks a processor model's TCB version against the minimum of this cgs version.
 ///
 /// # Errors

@@ -10,5 +10,5 @@ mod firmware;
 mod history;
 
 pub use evidence::{check_node, describe_node, verify};
-pub use firmware::{MINIMUM_TCB, check_firmware};
+pub use firmware::{MINIMUM_TCB, check_firmware, introduces_milan};
 pub use history::{BrokenChain, ServiceKey, trace};

@@ -78,6 +78,9 @@ fn check_no_downgrade(pinned: &Binding, new: &Binding) -> Result<(), String> {
         .try_for_each(|(model, version)| match pinned.minimum_tcb.get(model) {
             Some(before) if meets_tcb(version, before) => Ok(()),
             Some(before) => Err(format!("TCB version {version}, but the previous key required {before}")),
+            None if key_origin::introduces_milan(model, pinned.minimum_tcb.keys()) => Err(format!(
+                "Milan processors (model {model}), whose evidence can be forged, but the previous key could not"
+            )),
             None => key_origin::check_firmware(model, version),
         })
 }
@@ -151,5 +154,40 @@ impl Service {
         let message = identity.sign_request(APPROVAL_TYPE, None, payload.as_bytes()).await?;
         let path = format!("/gov/recovery/members/{}:approve?{API_VERSION}", identity.id());
         self.connection().post(&path, Body::Cose(message)).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn binding(models: &[&str]) -> Binding {
+        let minimums = key_origin::MINIMUM_TCB
+            .iter()
+            .filter(|(model, _)| models.contains(model));
+        Binding {
+            program: Program::Image {
+                measurement: "00".repeat(48),
+                host_data: "00".repeat(32),
+            },
+            minimum_tcb: minimums
+                .map(|&(model, version)| (model.into(), version.into()))
+                .collect(),
+        }
+    }
+
+    #[test]
+    fn d111_new_key_reaches_milan_only_if_the_previous_key_did() {
+        let [milan, milan_x, genoa, turin] = ["00a00f11", "00a00f12", "00a10f11", "00b00f21"];
+        for (previous, new, is_accepted) in [
+            (&[genoa][..], &[milan][..], false),
+            (&[genoa], &[genoa, milan_x], false),
+            (&[genoa], &[turin], true),
+            (&[milan], &[genoa], true),
+            (&[milan, genoa], &[milan_x], true),
+        ] {
+            let checked = check_no_downgrade(&binding(previous), &binding(new));
+            assert_eq!(checked.is_ok(), is_accepted, "{previous:?} to {new:?}: {checked:?}");
+        }
     }
 }

@@ -258,12 +258,15 @@ fn d110_strict_profile_keeps_minimum_firmware(fixture: &Fixture, image: &Image) 
         profile["nodes"]["minimum_tcb"] = json!({ model: "ff18000000000004" });
         Ok(fs::write(&file, profile.to_string())?)
     };
-    let (this_model, other_model) = ("00a00f11", "00a10f11");
+    let [this_model, other_milan, genoa] = ["00a00f11", "00a00f12", "00a10f11"];
 
     log_in(&[&pinned])?.expect_success("cgs login")?;
     let warned = log_in(&[&image.options()])?;
     assert!(warned.code == 0 && warned.stderr.contains("firmware"), "{warned:?}");
-    require(other_model)?;
+    require(this_model)?;
+    let warned = log_in(&[&pinned, &["--replace"]])?;
+    assert!(warned.code == 0 && warned.stderr.contains("firmware"), "{warned:?}");
+    require(other_milan)?;
     log_in(&[&image.options(), &["--strict"]])?.expect_success("a login after a move to another model")?;
     assert!(fs::read_to_string(&file)?.contains("ff18000000000004"));
     require(this_model)?;
@@ -292,6 +295,17 @@ fn d110_strict_profile_keeps_minimum_firmware(fixture: &Fixture, image: &Image) 
         lowered.code == 0 && lowered.stderr.contains("ff18000000000004"),
         "{lowered:?}"
     );
+
+    // Only an invitation admits Milan to a profile that excluded it (D111).
+    require(genoa)?;
+    for refused in [log_in(&[&image.options()])?, log_in(&[&pinned, &["--replace"]])?] {
+        assert!(
+            refused.code == NOT_AS_EXPECTED && refused.stderr.contains(this_model),
+            "{refused:?}"
+        );
+    }
+    let added = cgs(&profiles, &["login", "ada", "--invitation", &invitation])?;
+    assert!(added.code == 0 && added.stderr.contains(this_model), "{added:?}");
     Ok(())
 }
 

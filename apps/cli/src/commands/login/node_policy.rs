@@ -10,6 +10,9 @@ use toolkit::{
 use super::{LoginArgs, is_unusable};
 use crate::context::Context;
 
+const FIRMWARE_DROPPED: &str = "warning: this profile is not strict, so this login drops its minimum firmware versions \
+    for the nodes. To restore them, log in with --strict and a current invitation";
+
 /// Returns an existing profile's policy after a login. It keeps what `given` omits, because a host could otherwise make
 /// the client require less than the member was promised (D110).
 pub(super) fn updated_node_policy(
@@ -29,10 +32,7 @@ pub(super) fn updated_node_policy(
     if is_strict(args, context)? {
         return Ok(Some(given.with_firmware_of(&earlier)));
     }
-    context.note(
-        "warning: this profile is not strict, so this login drops its minimum firmware versions for the nodes. To \
-         restore them, log in with --strict and a current invitation",
-    );
+    context.note(FIRMWARE_DROPPED);
     Ok(Some(given))
 }
 
@@ -54,10 +54,13 @@ pub(super) fn replacement_node_policy(
     replaced: Option<NodePolicy>,
     context: &Context,
 ) -> Result<Option<NodePolicy>> {
-    let replaced = match replaced {
-        Some(replaced) if !replaced.minimum_tcb.is_empty() && is_strict(args, context)? => replaced,
-        _ => return Ok(fetched),
+    let Some(replaced) = replaced.filter(|replaced| !replaced.minimum_tcb.is_empty()) else {
+        return Ok(fetched);
     };
+    if !is_strict(args, context)? {
+        context.note(FIRMWARE_DROPPED);
+        return Ok(fetched);
+    }
     let Some(fetched) = fetched else {
         return Err(CliError::Argument(format!(
             "profile {} is strict and requires a minimum firmware, but this service provided no attestation policy for \
@@ -80,13 +83,17 @@ fn is_strict(args: &LoginArgs, context: &Context) -> Result<bool> {
 
 fn warn_of_lower_firmware(invited: &NodePolicy, earlier: &NodePolicy, context: &Context) {
     // This compares a model that the invitation adds with the built-in minimum.
-    for (model, before) in &invited.clone().with_firmware_of(earlier).minimum_tcb {
-        if let Some(after) = invited.minimum_tcb.get(model).filter(|after| !meets_tcb(after, before)) {
-            context.note(one_line(&format!(
-                "warning: the invitation lowers the minimum firmware of processor model {model} from {before} to \
-                 {after}. Unless the members voted for this, log in again with an invitation from another member"
-            )));
-        }
+    let accepted = invited.clone().with_firmware_of(earlier).minimum_tcb;
+    for (model, after) in &invited.minimum_tcb {
+        let change = match accepted.get(model) {
+            Some(before) if meets_tcb(after, before) => continue,
+            Some(before) => format!("lowers the minimum firmware of processor model {model} from {before} to {after}"),
+            None => format!("adds processor model {model}, which this profile did not accept"),
+        };
+        context.note(one_line(&format!(
+            "warning: the invitation {change}. Unless the members voted for this, log in again with an invitation from \
+             another member"
+        )));
     }
 }
 
