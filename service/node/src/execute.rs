@@ -14,3 +14,4 @@ mod rates;
 pub(crate) mod service;
 pub(crate) mod signed;
 pub(crate) mod statements;
+mod withdrawals;

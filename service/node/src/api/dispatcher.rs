@@ -397,7 +397,13 @@ impl Dispatcher {
             admission::check_public(&input.body)?;
             handler(tx, &caller, input)
         };
-        let answer = self.context.service.write(run).await?;
+        let service = &self.context.service;
+        let answer = if route.withdraws {
+            let caller = authn::authenticate(route.policies, credentials, &mut &service.state())?;
+            service.withdraw(&caller.id, run).await?
+        } else {
+            service.write(run).await?
+        };
         Ok(answer.into())
     }
 

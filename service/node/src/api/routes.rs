@@ -276,6 +276,8 @@ pub struct ApiRoute {
     pub json: bool,
     /// Whether the handler must read the primary's state instead of the state of the node that received the request.
     pub on_primary: bool,
+    /// Whether the route's write handler withdraws access, so that other writes must not crowd it out.
+    pub withdraws: bool,
     pub guarantee: Guarantee,
     /// A one-sentence summary of the route for the OpenAPI documents.
     pub summary: &'static str,
@@ -298,6 +300,7 @@ impl ApiRoute {
             served_while_closed: false,
             json: false,
             on_primary: false,
+            withdraws: false,
             guarantee: handler.guarantee(),
             summary: "",
             operation: Operation::EMPTY,
@@ -481,6 +484,12 @@ impl ApiRoute {
     /// Requires the route to be served from the primary's state.
     const fn on_primary(mut self) -> Self {
         self.on_primary = true;
+        self
+    }
+
+    /// Declares that the route withdraws access that the caller has granted.
+    const fn withdraws(mut self) -> Self {
+        self.withdraws = true;
         self
     }
 

@@ -154,7 +154,15 @@ impl Executor {
     where
         F: FnMut(&mut Tx) -> Result<Output> + Send,
     {
-        let (output, tx_id) = self.execute(Retries::HANDLER, HandlerDecision(handler)).await?;
+        self.write_with(Retries::HANDLER, handler).await
+    }
+
+    /// Like [`Self::write`], but with the given retry policy.
+    pub(crate) async fn write_with<F>(&self, retries: Retries, handler: F) -> Result<TransactionOutput>
+    where
+        F: FnMut(&mut Tx) -> Result<Output> + Send,
+    {
+        let (output, tx_id) = self.execute(retries, HandlerDecision(handler)).await?;
         Ok(TransactionOutput { output, tx_id })
     }
 

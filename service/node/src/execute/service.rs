@@ -23,6 +23,7 @@ use crate::{
         offers::Offers,
         rates::CallerRateLimiter,
         signed::{self, Governance, ReadProgress},
+        withdrawals::Withdrawals,
     },
     info::NodeInfo,
     keys::keystore::Identity,
@@ -63,6 +64,7 @@ struct Inner {
     endorsements: Endorsements,
     publishers: CallerRateLimiter,
     offers: Offers,
+    withdrawals: Withdrawals,
 }
 
 impl NodeService {
@@ -70,6 +72,7 @@ impl NodeService {
         let (resolved_again, jwt_refresh, wanted_keys, ledger_queries) = Default::default();
         let endorsements = Endorsements::new(governance.identity().clone());
         let inner = Inner {
+            withdrawals: Withdrawals::new(executor.clone()),
             executor,
             node,
             governance,
@@ -146,6 +149,14 @@ impl NodeService {
         F: FnMut(&mut Tx) -> Result<Output> + Send,
     {
         self.inner.executor.write(run).await
+    }
+
+    /// Like [`Self::write`], but for a withdrawal by `caller`, which other callers' writes cannot crowd out.
+    pub(crate) async fn withdraw<F>(&self, caller: &str, run: F) -> Result<TransactionOutput>
+    where
+        F: FnMut(&mut Tx) -> Result<Output> + Send,
+    {
+        self.inner.withdrawals.write(caller, run).await
     }
 
     /// Runs the handler for an attested request. On return, the handler's writes are durable, committed and signed, and

@@ -182,6 +182,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             runtime_options::disable_contract,
         )
         .auth(MEMBERS)
+        .withdraws()
         .summary("Withdraws the caller's consent to execute a contract."),
         read_post("/runtimeoptions/{option}/status", runtime_options::get_service_option)
             .summary("Returns the status of a service-wide runtime option."),
@@ -298,6 +299,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             "/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/disable",
             runtime_options::disable_document,
         )
+        .withdraws()
         .summary("Withdraws the caller's consent to use a user document."),
         attested(
             Post,

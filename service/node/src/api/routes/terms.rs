@@ -187,6 +187,7 @@ pub(super) static TEXT_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             "/contracts/{contractId}/secrets/{secretName}/delete",
             secrets::delete_secret,
         )
+        .withdraws()
         .summary("Deletes a secret that the caller has stored."),
         attested(
             Post,

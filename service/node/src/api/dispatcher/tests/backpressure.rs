@@ -1,13 +1,18 @@
 //! Backpressure tests. Under overload, excess requests fail immediately and can be retried, the remaining requests are
 //! served, and reads are unaffected.
 
-use std::{future::poll_fn, task::Poll, time::Instant};
+use std::{
+    future::poll_fn,
+    pin::{Pin, pin},
+    task::Poll,
+    time::Instant,
+};
 
-use replication::PENDING;
+use replication::{PENDING, Replica, SubmitError};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::*;
-use crate::run::metrics::Metrics;
+use crate::{execute::attested::tests::accept_contract, run::metrics::Metrics};
 
 const MAX_WAITING: usize = PENDING.slots;
 
@@ -36,24 +41,31 @@ fn refused_count(world: &World, reason: &str) -> String {
         .to_owned()
 }
 
+/// Polls a future once, which puts the transaction of a write in the commit queue.
+async fn is_waiting(mut write: Pin<&mut impl Future>) -> bool {
+    poll_fn(|context| Poll::Ready(write.as_mut().poll(context).is_pending())).await
+}
+
+async fn queue_writes(replica: &Replica, count: usize) -> JoinSet<Result<TxId, SubmitError>> {
+    let mut writes = JoinSet::new();
+    for number in 0..count {
+        let mut tx = Tx::new(replica.state());
+        tx.put("public:app.other", number.to_string(), "v");
+        let replica = replica.clone();
+        let mut submitted = Box::pin(async move { replica.submit(PendingTransaction::new(tx, [0; 32])).await });
+        assert!(is_waiting(submitted.as_mut()).await);
+        writes.spawn(submitted);
+    }
+    writes
+}
+
 /// Holds an exclusive slot to block the commit path, so that writes queue up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
     let world = open_world().await;
     let replica = world.dispatcher.context.service.replica().clone();
-    let state = replica.state();
     let hold = replica.exclusive_slot(Duration::from_secs(10)).await.unwrap();
-    let mut others = JoinSet::new();
-    for number in 0..MAX_WAITING - REQUESTS {
-        let mut tx = Tx::new(state.clone());
-        tx.put("public:app.other", number.to_string(), "v");
-        let replica = replica.clone();
-        let mut submitted = Box::pin(async move { replica.submit(PendingTransaction::new(tx, [0; 32])).await });
-        // Polling the `submit` future once puts its transaction in the commit queue.
-        let is_waiting = poll_fn(|context| Poll::Ready(submitted.as_mut().poll(context).is_pending()));
-        assert!(is_waiting.await);
-        others.spawn(submitted);
-    }
+    let mut others = queue_writes(&replica, MAX_WAITING - REQUESTS).await;
     let mut writers = JoinSet::new();
     for number in 0..REQUESTS + SURPLUS {
         let world = world.clone();
@@ -257,6 +269,55 @@ async fn always_conflicting_write_fails_after_limited_retries() {
     let state = service.state();
     assert_eq!(state.get("public:app.other", b"k").unwrap().value, "30");
     assert!(state.get("public:app.other", b"mine").is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn d112_full_queue_admits_one_withdrawal_for_each_caller() {
+    let world = open_world().await;
+    let service = &world.dispatcher.context.service;
+    accept_contract(&Executor::new(service.replica().clone(), Arc::default()), 9).await;
+    let execution = "/app/contracts/c/runtimeoptions/execution";
+    let send = async |action: &str| {
+        world
+            .request_as_member("POST", &format!("{execution}/{action}"), "")
+            .await
+    };
+    let hold = service.replica().exclusive_slot(Duration::from_secs(10)).await.unwrap();
+    let _others = queue_writes(service.replica(), MAX_WAITING).await;
+    // Renew Tokio's polling budget, so that one poll takes the withdrawal all the way to the queue.
+    tokio::task::yield_now().await;
+
+    let mut withdrawal = pin!(send("disable"));
+    assert!(is_waiting(withdrawal.as_mut()).await);
+    for action in ["enable", "disable"] {
+        assert_eq!(send(action).await.code(), "TooManyPendingTransactions", "{action}");
+    }
+    drop(hold);
+    assert_eq!(withdrawal.await.status, 200);
+    assert_eq!(send("status").await.body["status"], "disabled");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn d112_always_conflicting_withdrawal_commits() {
+    let world = open_world().await;
+    let service = &world.dispatcher.context.service;
+    let runtime = tokio::runtime::Handle::current();
+    let mut rivals = JoinSet::new();
+    let contested = |tx: &mut Tx| {
+        tx.get("public:app.other", b"k");
+        tx.put("public:app.other", "mine", "v");
+        let mut rival = Tx::new(service.state());
+        rival.put("public:app.other", "k", "v");
+        let replica = service.replica().clone();
+        let mut rival = Box::pin(async move { replica.submit(PendingTransaction::new(rival, [0; 32])).await });
+        // The rival is ahead of this attempt in the queue, so it wins unless the attempt holds an exclusive slot.
+        if tokio::task::block_in_place(|| runtime.block_on(is_waiting(rival.as_mut()))) {
+            rivals.spawn(rival);
+        }
+        Ok(Output::empty())
+    };
+    service.withdraw("member", contested).await.unwrap();
+    assert!(service.state().get("public:app.other", b"mine").is_some());
 }
 
 const STREAM: &str = "/app/contracts/c1/events/stream";
