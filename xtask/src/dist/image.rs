@@ -143,7 +143,10 @@ impl Image {
     /// Adds the metadata and licences that vulnerability scanners and licence reviews need for a package whose files
     /// are in the image.
     pub(super) fn record(&mut self, package: Package) -> Result<()> {
-        if self.packages.iter().any(|recorded| recorded.name == package.name) {
+        if let Some(recorded) = self.packages.iter_mut().find(|recorded| recorded.name == package.name) {
+            recorded.modified_targets.extend(package.modified_targets);
+            recorded.modified_targets.sort();
+            recorded.modified_targets.dedup();
             return Ok(());
         }
         describe_package(&package, &self.system, &mut self.files)?;

@@ -123,12 +123,23 @@ fn package(name: &str, files: Vec<PathBuf>) -> Result<Package> {
 
 /// Returns whether the output of `dpkg --verify` lists a file.
 fn is_listed(changed: &str, file: &Path) -> bool {
-    changed.lines().any(|line| line.split(' ').next_back() == file.to_str())
+    listed_files(changed).any(|listed| listed == file)
 }
 
+fn listed_files(changed: &str) -> impl Iterator<Item = &Path> {
+    changed
+        .lines()
+        .filter_map(|line| line.split(' ').next_back())
+        .map(Path::new)
+}
+
+/// Resolves the links on both sides, because dpkg can list a file below `/lib`, which is itself a link to `/usr/lib`.
 fn listed_link_targets(changed: &str, files: &[PathBuf]) -> Vec<PathBuf> {
+    let listed: Vec<PathBuf> = listed_files(changed)
+        .filter_map(|file| file.canonicalize().ok())
+        .collect();
     let targets = files.iter().filter_map(|file| file.canonicalize().ok());
-    targets.filter(|target| is_listed(changed, target)).collect()
+    targets.filter(|target| listed.contains(target)).collect()
 }
 
 /// Returns the name and release of the build machine's distribution.
@@ -159,6 +170,16 @@ mod tests {
         std::os::unix::fs::symlink("/etc/passwd", &link).unwrap();
         let changed = "??5?????? c /etc/passwd\n??5?????? c /etc/hosts\n";
         let found = listed_link_targets(changed, &[link.clone(), "/etc/group".into()]);
+        std::fs::remove_file(link).unwrap();
+        assert_eq!(found, [Path::new("/etc/passwd")]);
+    }
+
+    #[test]
+    fn modified_file_is_found_when_dpkg_lists_it_below_a_link() {
+        let link = std::env::temp_dir().join(format!("xtask-directory-{}", std::process::id()));
+        std::os::unix::fs::symlink("/etc", &link).unwrap();
+        let changed = format!("??5??????   {}/passwd\n", link.display());
+        let found = listed_link_targets(&changed, &["/etc/passwd".into(), "/etc/group".into()]);
         std::fs::remove_file(link).unwrap();
         assert_eq!(found, [Path::new("/etc/passwd")]);
     }
