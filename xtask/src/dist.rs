@@ -171,6 +171,10 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     if !lock.is_file() {
         return Err(format!("--requirements: {} is not a file", lock.display()).into());
     }
+    // The images are built last, so report a missing program before the long compilation.
+    if !matches!(options.selection, Selection::Guests(_)) && std::env::consts::ARCH == "x86_64" {
+        JOB_RUNNER.program_packages(&system::System::Installed)?;
+    }
     if options.check {
         let directory = options.check_directory.unwrap_or_else(|| target().join("dist-check"));
         check_reproducible(options.selection, &lock, &directory, is_strict)

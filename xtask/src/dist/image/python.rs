@@ -129,6 +129,15 @@ impl PythonWorkload {
         repository().join("packages").join(self.package).join(self.lock)
     }
 
+    /// Returns the Debian packages of the programs that the workload needs besides Python.
+    pub(in crate::dist) fn program_packages(&self, system: &System) -> Result<Vec<Package>> {
+        let find = |(package, path): &(&str, &str)| {
+            let found = system.package_with(package, |file| file == *path);
+            found.map_err(|why| format!("the image {} needs the Debian package {package}: {why}", self.image).into())
+        };
+        self.programs.iter().map(find).collect()
+    }
+
     /// Builds the image with the dependencies in `requirements`. If they cannot be downloaded, or the image needs Java
     /// and it is not installed, a build that is not strict gets `None`.
     pub(in crate::dist) fn image(&'static self, requirements: &Path, release: &Release) -> Result<Option<Image>> {
@@ -231,11 +240,9 @@ impl WorkloadFiles {
             .into();
         let mut packages = self.interpreter(&image.system, &program)?;
         image.workload_programs.push(program.clone());
-        for (package, path) in self.workload.programs {
-            image.workload_programs.push((*path).to_owned());
-            let found = image.system.package_with(package, |file| file == *path);
-            packages.push(found.map_err(|why| format!("the image needs the Debian package {package}: {why}"))?);
-        }
+        let programs = self.workload.programs.iter().map(|(_, path)| (*path).to_owned());
+        image.workload_programs.extend(programs);
+        packages.extend(self.workload.program_packages(&image.system)?);
         // Each file's path in the image, paired with its path on the build machine.
         let mut files: Vec<(String, PathBuf)> = Vec::new();
         for file in packages.iter().flat_map(|package| &package.files) {
