@@ -49,7 +49,8 @@ async fn main() -> Result<()> {
     if options.write {
         table::write(&text)?;
     }
-    Ok(())
+    // The ledgers of a full run take tens of gigabytes.
+    Ok(std::fs::remove_dir_all(directory)?)
 }
 
 /// Runs the selected steps until one fails, and adds their results to `figures`.
