@@ -31,5 +31,9 @@ pub fn ask_decision(subject: &str, yes: &str, no: &str) -> io::Result<Option<boo
         "{subject}: type {yes} or {no}, or press Enter to decide later:"
     ))?;
     let answer = answer.unwrap_or_default().to_lowercase();
-    Ok((answer == yes || answer == no).then_some(answer == yes))
+    let is_decided = answer == yes || answer == no;
+    if !is_decided && !answer.is_empty() {
+        writeln!(io::stderr(), "your answer is neither {yes} nor {no}")?;
+    }
+    Ok(is_decided.then_some(answer == yes))
 }

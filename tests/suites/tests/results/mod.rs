@@ -179,6 +179,7 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
     let approve = ["result", "approve", CONTRACT, &id];
     stage.expect_refusal("owner", &open, "0 of 2 approvals")?;
     stage.expect_refusal("owner", &review, "0 of 2 required approvals")?;
+    stage.expect_refusal("owner", &review, "once its own approval is the only one missing")?;
     stage.expect_refusal("bank", &review, "neither a recipient nor a reviewer")?;
     stage.expect_refusal("hospital", &approve, "you have not reviewed")?;
     stage.run("hospital", &review)?;

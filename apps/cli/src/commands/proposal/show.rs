@@ -396,9 +396,10 @@ fn describe_missing_approvals(effect: &Effect, people: &MemberDirectory, me: Opt
             "The proposal needs more approvals, but the service cannot list the members who must give them.".into()
         }
         ("Rejected", _) => "With the current votes, the constitution rejects the proposal.".into(),
-        _ => "The remaining members' votes are not enough yet. The proposal may be waiting for an invited member to join \
-             (a contract between all members waits up to 7 days for this). If it is blocked by a vote against it, \
-             create a new proposal, because votes cannot be changed.".into(),
+        _ => "Even if every active member approves, the votes are not enough yet. The proposal may be waiting for an \
+              invited member to join (a contract between all members waits up to 7 days for this). If a member has \
+              already voted against it, create a new proposal, because votes cannot be changed."
+            .into(),
     }
 }
 

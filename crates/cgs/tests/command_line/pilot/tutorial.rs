@@ -174,7 +174,8 @@ fn inline_result_is_withheld_until_approved_and_can_be_rejected() {
     ada.expect("result open pilot count.txt", 1, "still pending");
     ada.expect("result approve pilot count.txt", 1, "you have not reviewed");
     let review = "cgs result review pilot count.txt";
-    ada.answer(review, &["no"]).expect_exit(0);
+    let postponed = ada.answer(review, &["no"]).expect_exit(0);
+    assert!(postponed.contains("neither approve nor reject"), "{postponed}");
     ada.answer(review, &["reject", ""]).expect_exit(1);
     ada.expect("result show pilot count.txt", 0, "Pending, 0 of 2");
     let approved = ada.run_json("result review pilot count.txt --approve --to copy.txt");
