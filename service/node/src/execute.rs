@@ -14,4 +14,4 @@ mod rates;
 pub(crate) mod service;
 pub(crate) mod signed;
 pub(crate) mod statements;
-mod withdrawals;
+pub(crate) mod withdrawals;

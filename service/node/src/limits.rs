@@ -6,14 +6,17 @@ use replication::{PENDING, PENDING_GOVERNANCE};
 use crate::{
     api::{history::STREAM_LIMIT, node::DOWNLOAD_LIMIT},
     cluster::links::{FORWARDED_MEMORY, MESSAGE_MEMORY},
-    execute::{attested::ATTESTED_STEPS, endorsements::LEDGER_QUERIES, signed::GOVERNANCE_REQUESTS},
+    execute::{
+        attested::ATTESTED_STEPS, endorsements::LEDGER_QUERIES, signed::GOVERNANCE_REQUESTS,
+        withdrawals::URGENT_WITHDRAWALS,
+    },
     run::admin::ADMIN_CONNECTIONS,
     server::http::{REQUEST_MEMORY, REQUESTS, RESPONSE_MEMORY},
 };
 
 /// All of a node's concurrency limits. A request that exceeds a limit immediately receives 503
 /// `TooManyPendingTransactions`.
-pub const ALL: [Limit; 15] = [
+pub const ALL: [Limit; 16] = [
     REQUESTS,
     REQUEST_MEMORY,
     RESPONSE_MEMORY,
@@ -21,6 +24,7 @@ pub const ALL: [Limit; 15] = [
     PENDING_GOVERNANCE,
     GOVERNANCE_REQUESTS,
     ATTESTED_STEPS,
+    URGENT_WITHDRAWALS,
     LEDGER_QUERIES,
     STREAM_LIMIT,
     DOWNLOAD_LIMIT,

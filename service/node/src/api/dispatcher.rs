@@ -398,8 +398,10 @@ impl Dispatcher {
             handler(tx, &caller, input)
         };
         let service = &self.context.service;
-        let answer = if route.withdraws {
-            let caller = authn::authenticate(route.policies, credentials, &mut &service.state())?;
+        // Only the transaction refuses an unknown caller, because this node's state may be out of date.
+        let answer = if route.withdraws
+            && let Ok(caller) = authn::authenticate(route.policies, credentials, &mut &service.state())
+        {
             service.withdraw(&caller.id, run).await?
         } else {
             service.write(run).await?

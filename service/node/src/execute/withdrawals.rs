@@ -15,7 +15,8 @@ use super::executor::{Executor, Retries, TransactionOutput};
 
 /// Limit on the withdrawals that hold or wait for an exclusive slot. They wait in the queue capacity that is reserved
 /// for governance, so they must not be able to fill it.
-const EXCLUSIVE: Limit = Limit::slots("urgent withdrawals", PENDING_GOVERNANCE.slots / 2).per_caller(1);
+pub(crate) const URGENT_WITHDRAWALS: Limit =
+    Limit::slots("urgent withdrawals", PENDING_GOVERNANCE.slots / 2).per_caller(1);
 
 const RETRIES: Retries = Retries::then_exclusive(0, Duration::from_secs(2));
 
@@ -28,7 +29,7 @@ impl Withdrawals {
     pub(super) fn new(executor: Executor) -> Self {
         Self {
             executor,
-            exclusive: Limiter::new(EXCLUSIVE),
+            exclusive: Limiter::new(URGENT_WITHDRAWALS),
         }
     }
 
