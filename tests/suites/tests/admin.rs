@@ -289,9 +289,10 @@ fn now() -> i64 {
 }
 
 fn actions(node_id: &str) -> [Value; 2] {
-    // Start the certificates' validity on a date in the past, so that clock skew does not matter. The date is in a
-    // format that Azure CGS accepts.
-    let from = "2026-01-01 00:00:00";
+    // The certificates are in the last third of their validity, so a restart renews the node's certificate. The date is
+    // in a format that Azure CGS accepts.
+    let day = time::OffsetDateTime::now_utc().date() - time::Duration::days(300);
+    let from = format!("{day} 00:00:00");
     [
         action(
             "set_service_certificate_validity",
