@@ -50,7 +50,7 @@ pub(super) fn not_approved(
             " The result was announced before the terms allowed the caller to see it first. Have the clean room \
              announce it again."
                 .to_owned()
-        } else if terms.is_reviewer(reader) && !terms.looks_early(reader) && approvals as u64 + 1 < terms.needs {
+        } else if terms.is_reviewer(reader) && !terms.looks_early(reader) && !record.awaits_only(terms, reader) {
             " The caller can review it once its own approval is the only one missing.".to_owned()
         } else {
             String::new()
