@@ -1,7 +1,7 @@
 //! Collects all concurrency limits in one list, for the documentation.
 
 use limiter::Limit;
-use replication::{PENDING, PENDING_GOVERNANCE};
+use replication::{PENDING, PENDING_CONTENDED, PENDING_GOVERNANCE};
 
 use crate::{
     api::{history::STREAM_LIMIT, node::DOWNLOAD_LIMIT},
@@ -16,12 +16,13 @@ use crate::{
 
 /// All of a node's concurrency limits. A request that exceeds a limit immediately receives 503
 /// `TooManyPendingTransactions`.
-pub const ALL: [Limit; 16] = [
+pub const ALL: [Limit; 17] = [
     REQUESTS,
     REQUEST_MEMORY,
     RESPONSE_MEMORY,
     PENDING,
     PENDING_GOVERNANCE,
+    PENDING_CONTENDED,
     GOVERNANCE_REQUESTS,
     ATTESTED_STEPS,
     URGENT_WITHDRAWALS,

@@ -27,14 +27,14 @@ use crate::{
     snapshots::{SnapshotSchedule, SnapshotSetup},
     state_machine::StateMachine,
     store::{EntryReader, LedgerStore},
-    transaction::{PENDING, PENDING_GOVERNANCE, SequencerRequest},
+    transaction::{PENDING, PENDING_CONTENDED, PENDING_GOVERNANCE, SequencerRequest},
     transfer::FileServer,
     types::{TypeConfig, raft_error},
 };
 
 /// Capacity of the request channel. It covers every request that [`PendingLimits`](crate::transaction::PendingLimits)
-/// admits, plus the stop request and a snapshot evidence request.
-const MAX_REQUESTS: usize = PENDING.slots + PENDING_GOVERNANCE.slots + 8;
+/// counts, plus the stop request and a snapshot evidence request. If withdrawals fill it, senders wait in order.
+const MAX_REQUESTS: usize = PENDING.slots + PENDING_GOVERNANCE.slots + PENDING_CONTENDED.slots + 8;
 
 /// Recovered state and configuration that the commit thread starts from.
 pub(crate) struct Components {

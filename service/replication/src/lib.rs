@@ -148,7 +148,7 @@ pub use sealer::{Signer, SigningCertificate};
 pub use shared::{BATCH_SIZE_BUCKETS, CommitStats};
 pub use snapshots::{SnapshotOptions, SnapshotStatus};
 pub use transaction::{
-    CommittedState, ExclusiveSlot, MAX_SLOT_HOLD, PENDING, PENDING_GOVERNANCE, PendingTransaction, PreparedSecret,
-    Status,
+    CommittedState, ExclusiveSlot, MAX_SLOT_HOLD, PENDING, PENDING_CONTENDED, PENDING_GOVERNANCE, PendingTransaction,
+    PreparedSecret, SlotPurpose, Status,
 };
 pub use transfer::{FetchProgress, fetch_ledger};

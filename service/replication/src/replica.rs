@@ -18,7 +18,7 @@ use crate::{
     recovery,
     sealer::view_of,
     shared::{CommitStats, ReplicaState},
-    transaction::{MAX_SLOT_HOLD, PendingLimits, SequencerRequest, SlotRequest, Submission},
+    transaction::{MAX_SLOT_HOLD, PendingLimits, SequencerRequest, SlotPurpose, SlotRequest, Submission},
     types::TypeConfig,
 };
 
@@ -186,7 +186,7 @@ impl Replica {
     /// See [`GroupError`]. After an error, this node remains the leader unless another node was elected.
     pub async fn hand_over(&self, node_id: &str) -> Result<(), GroupError> {
         // The sequencer grants a slot only after it has written all earlier requests.
-        let drained = async { drop(self.request_slot(Duration::ZERO).await) };
+        let drained = async { drop(self.request_slot(SlotPurpose::Governance, Duration::ZERO).await) };
         self.inner.group.hand_over(node_id, drained).await
     }
 
@@ -219,17 +219,17 @@ impl Replica {
     /// # Errors
     /// Returns [`SubmitError::Busy`] immediately if too many requests are queued, or [`SubmitError::Stopping`] if the
     /// node is shutting down.
-    pub async fn exclusive_slot(&self, limit: Duration) -> Result<ExclusiveSlot, SubmitError> {
+    pub async fn exclusive_slot(&self, purpose: SlotPurpose, limit: Duration) -> Result<ExclusiveSlot, SubmitError> {
         self.inner.group.links().check_accepts()?;
-        self.request_slot(limit).await
+        self.request_slot(purpose, limit).await
     }
 
-    async fn request_slot(&self, limit: Duration) -> Result<ExclusiveSlot, SubmitError> {
+    async fn request_slot(&self, purpose: SlotPurpose, limit: Duration) -> Result<ExclusiveSlot, SubmitError> {
         let (sender, slot) = oneshot::channel();
         self.send(SequencerRequest::ExclusiveSlot(SlotRequest {
             grant: sender,
             limit: limit.min(MAX_SLOT_HOLD),
-            _permit: self.inner.pending.admit_exclusive()?,
+            _permit: self.inner.pending.admit_exclusive(purpose)?,
         }))
         .await?;
         self.unless_stopped(slot).await?

@@ -23,9 +23,25 @@ const OVERHEAD: usize = 1 << 10;
 pub const PENDING: Limit = Limit::slots("pending transactions", 4096).and_bytes(128 << 20);
 
 /// Additional queue capacity reserved for transactions with [precedence](PendingTransaction::with_precedence) and for
-/// exclusive slot requests, so that a flood of ordinary transactions cannot block governance. The byte limit is large
-/// enough for the largest possible transaction.
+/// [`SlotPurpose::Governance`], so that a flood of ordinary transactions cannot block governance. The byte limit is
+/// large enough for the largest possible transaction.
 pub const PENDING_GOVERNANCE: Limit = Limit::slots("pending governance transactions", 256).and_bytes(64 << 20);
+
+/// Limit on the queued requests for [`SlotPurpose::ContendedWrite`]. Each takes a whole commit, so they would delay
+/// other writes for too long if they could fill [`PENDING`].
+pub const PENDING_CONTENDED: Limit = Limit::slots("pending contended writes", 256);
+
+/// What an [`ExclusiveSlot`] is for. Requests for one purpose cannot use up the queue capacity of another (D112).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SlotPurpose {
+    /// A governance decision, or the node's own work.
+    Governance,
+    /// An application write that has lost all its optimistic attempts.
+    ContendedWrite,
+    /// A withdrawal, which waits for its turn however full the queue is. The caller must limit their number. A limit here
+    /// would also count the requests of disconnected clients, so one party could exhaust it.
+    Withdrawal,
+}
 
 /// A ledger secret for the next rekey, which at most one transaction can use. Clones share that limit.
 ///
@@ -172,6 +188,7 @@ pub struct CommittedState {
 pub(crate) struct PendingLimits {
     ordinary: Limiter,
     governance: Limiter,
+    contended: Limiter,
 }
 
 impl PendingLimits {
@@ -179,6 +196,7 @@ impl PendingLimits {
         Self {
             ordinary: Limiter::new(PENDING),
             governance: Limiter::new(PENDING_GOVERNANCE),
+            contended: Limiter::new(PENDING_CONTENDED),
         }
     }
 
@@ -201,8 +219,13 @@ impl PendingLimits {
     ///
     /// # Errors
     /// Returns [`SubmitError::Busy`] if the queue is full.
-    pub(crate) fn admit_exclusive(&self) -> Result<Permit, SubmitError> {
-        self.governance.admit().map_err(|exceeded| self.busy(exceeded))
+    pub(crate) fn admit_exclusive(&self, purpose: SlotPurpose) -> Result<Option<Permit>, SubmitError> {
+        let limiter = match purpose {
+            SlotPurpose::Governance => &self.governance,
+            SlotPurpose::ContendedWrite => &self.contended,
+            SlotPurpose::Withdrawal => return Ok(None),
+        };
+        limiter.admit().map(Some).map_err(|exceeded| self.busy(exceeded))
     }
 
     fn busy(&self, _: LimitExceeded) -> SubmitError {
@@ -286,7 +309,7 @@ pub(crate) struct SlotRequest {
     pub(crate) grant: oneshot::Sender<Result<ExclusiveSlot, SubmitError>>,
     pub(crate) limit: Duration,
     /// The queue capacity reserved for this request.
-    pub(crate) _permit: Permit,
+    pub(crate) _permit: Option<Permit>,
 }
 
 /// The exclusive right to submit the next transaction. While the slot is held, no other transaction is ordered or in
@@ -368,9 +391,9 @@ mod tests {
         let urgent = transaction(10).with_precedence();
         permits.extend((0..PENDING_GOVERNANCE.slots).map(|number| match number % 2 {
             0 => limits.admit(&urgent).unwrap(),
-            _ => limits.admit_exclusive().unwrap(),
+            _ => limits.admit_exclusive(SlotPurpose::Governance).unwrap().unwrap(),
         }));
-        assert!(limits.admit(&urgent).is_err() && limits.admit_exclusive().is_err());
+        assert!(limits.admit(&urgent).is_err() && limits.admit_exclusive(SlotPurpose::Governance).is_err());
         permits.clear();
         assert!(limits.admit(&transaction(10)).is_ok());
     }

@@ -20,7 +20,7 @@ use handler::{ApiError, Output, Result};
 use kv::Tx;
 use limiter::{Limit, Limiter};
 use protocol::codes;
-use replication::PendingTransaction;
+use replication::{PendingTransaction, SlotPurpose};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{
@@ -42,7 +42,7 @@ const MAX_DEPENDENCIES: usize = 5;
 /// Retry policy for attested requests. Concurrent key releases against the same budget conflict with each other. A
 /// request that has used up the usual number of attempts is therefore retried in an exclusive slot, where no other
 /// transaction can conflict with it.
-const RETRIES: Retries = Retries::then_exclusive(30, Duration::from_secs(2));
+const RETRIES: Retries = Retries::then_exclusive(30, SlotPurpose::ContendedWrite, Duration::from_secs(2));
 
 pub(crate) struct AttestedExecutor {
     executor: Executor,

@@ -12,7 +12,7 @@ use std::{
 use handler::{ApiError, Output, Result};
 use kv::{State, Tx, TxId};
 use protocol::codes;
-use replication::{CommittedState, ExclusiveSlot, PendingTransaction, Replica, SubmitError};
+use replication::{CommittedState, ExclusiveSlot, PendingTransaction, Replica, SlotPurpose, SubmitError};
 
 use crate::execute::counters::{RefusalReason, RequestCounters};
 
@@ -80,7 +80,8 @@ pub(crate) struct Retries {
     /// Number of attempts that run concurrently with other transactions. Later attempts hold an exclusive slot, in
     /// which no conflict is possible.
     optimistic: usize,
-    slot: Duration,
+    /// The purpose and maximum duration of that slot.
+    slot: Option<(SlotPurpose, Duration)>,
 }
 
 impl Retries {
@@ -92,17 +93,17 @@ impl Retries {
         Self {
             attempts,
             optimistic: attempts,
-            slot: Duration::ZERO,
+            slot: None,
         }
     }
 
     /// Creates a policy with `optimistic` optimistic attempts, followed by three attempts in an exclusive slot. Each
     /// slot expires after the duration `slot`.
-    pub(crate) const fn then_exclusive(optimistic: usize, slot: Duration) -> Self {
+    pub(crate) const fn then_exclusive(optimistic: usize, purpose: SlotPurpose, slot: Duration) -> Self {
         Self {
             attempts: optimistic + 3,
             optimistic,
-            slot,
+            slot: Some((purpose, slot)),
         }
     }
 }
@@ -180,10 +181,9 @@ impl Executor {
         let mut view = self.replica.view();
         let mut base = DecisionBase::from(self.committed());
         for attempt in 0..retries.attempts {
-            let slot = if attempt < retries.optimistic {
-                None
-            } else {
-                Some(self.exclusive_slot(retries.slot).await?)
+            let slot = match retries.slot.filter(|_| attempt >= retries.optimistic) {
+                Some((purpose, limit)) => Some(self.exclusive_slot(purpose, limit).await?),
+                None => None,
             };
             if let Some(slot) = &slot {
                 base = slot.committed().clone().into();
@@ -253,8 +253,10 @@ impl Executor {
         placed
     }
 
-    async fn exclusive_slot(&self, limit: Duration) -> Result<ExclusiveSlot> {
-        Ok(self.with_commit_timeout(self.replica.exclusive_slot(limit)).await?)
+    async fn exclusive_slot(&self, purpose: SlotPurpose, limit: Duration) -> Result<ExclusiveSlot> {
+        Ok(self
+            .with_commit_timeout(self.replica.exclusive_slot(purpose, limit))
+            .await?)
     }
 
     async fn with_commit_timeout<T>(

@@ -40,6 +40,7 @@ use handler::{ApiError, Input, Result};
 use kv::{State, Tx};
 use limiter::{Limit, LimitExceeded, Limiter, Permit};
 use protocol::codes;
+use replication::SlotPurpose;
 use serde_json::Value;
 use supervisor::Mutex;
 use time::{Duration, OffsetDateTime, format_description::well_known::Rfc3339};
@@ -130,7 +131,7 @@ impl Governance {
             request,
             valid,
         };
-        let retries = Retries::then_exclusive(OPTIMISTIC_ATTEMPTS, slot);
+        let retries = Retries::then_exclusive(OPTIMISTIC_ATTEMPTS, SlotPurpose::Governance, slot);
         let ((output, follow_up), tx_id) = self.executor.execute(retries, decision).await?;
         let ledger_secret = match follow_up {
             Some(FollowUp::ReadPrivateTables(ledger_secret)) => Some(ledger_secret),

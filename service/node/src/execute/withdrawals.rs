@@ -9,16 +9,14 @@ use handler::{ApiError, Output, Result};
 use kv::Tx;
 use limiter::{Limit, Limiter};
 use protocol::codes;
-use replication::PENDING_GOVERNANCE;
+use replication::SlotPurpose;
 
 use super::executor::{Executor, Retries, TransactionOutput};
 
-/// Limit on the withdrawals that hold or wait for an exclusive slot. They wait in the queue capacity that is reserved
-/// for governance, so they must not be able to fill it.
-pub(crate) const URGENT_WITHDRAWALS: Limit =
-    Limit::slots("urgent withdrawals", PENDING_GOVERNANCE.slots / 2).per_caller(1);
+/// Limit on the withdrawals that hold or wait for an exclusive slot.
+pub(crate) const URGENT_WITHDRAWALS: Limit = Limit::slots("urgent withdrawals", 128).per_caller(1);
 
-const RETRIES: Retries = Retries::then_exclusive(0, Duration::from_secs(2));
+const RETRIES: Retries = Retries::then_exclusive(0, SlotPurpose::Withdrawal, Duration::from_secs(2));
 
 pub(super) struct Withdrawals {
     executor: Executor,

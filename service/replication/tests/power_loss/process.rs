@@ -12,7 +12,7 @@ use std::{
 use disk::{Disk, SimDisk};
 use fastrand::Rng;
 use kv::TxId;
-use replication::{PendingTransaction, Replica, SubmitError};
+use replication::{PendingTransaction, Replica, SlotPurpose, SubmitError};
 use tokio::time::timeout;
 
 use crate::{
@@ -210,7 +210,7 @@ pub(crate) fn has_failed(disk: &SimDisk) -> bool {
 
 /// Submits all transactions in one batch, by queueing them while holding an exclusive slot.
 async fn batch(replica: &Replica, transactions: Vec<PendingTransaction>) -> Result<Vec<SubmitResult>, String> {
-    let slot = with_timeout(replica.exclusive_slot(TIMEOUT)).await?;
+    let slot = with_timeout(replica.exclusive_slot(SlotPurpose::Governance, TIMEOUT)).await?;
     let mut waiting: Vec<Pin<Box<dyn Future<Output = SubmitResult>>>> = Vec::new();
     let mut answers = Vec::new();
     for transaction in transactions {
@@ -235,7 +235,7 @@ async fn settle(replica: &Replica, disk: &SimDisk) -> Result<(), String> {
     let mut quiet = 0;
     let mut operations = disk.operations();
     while quiet < 3 {
-        drop(with_timeout(replica.exclusive_slot(TIMEOUT)).await?);
+        drop(with_timeout(replica.exclusive_slot(SlotPurpose::Governance, TIMEOUT)).await?);
         let now = disk.operations();
         quiet = if now == operations { quiet + 1 } else { 0 };
         operations = now;

@@ -9,7 +9,7 @@ use std::{
 
 use disk::{Disk, DiskFile, Lock, Result, SimDisk};
 use kv::{Tx, TxId};
-use replication::{Background, PENDING, PendingTransaction, Replica, SubmitError};
+use replication::{Background, PENDING, PendingTransaction, Replica, SlotPurpose, SubmitError};
 use tokio::{task::JoinSet, time::timeout};
 
 use crate::common::{Keys, has, write};
@@ -202,7 +202,7 @@ async fn requests_over_queue_limit_fail_immediately_and_others_commit() {
     let urgent = submit(&replica, small_write(&replica, "urgent").with_precedence());
     let holding = {
         let replica = replica.clone();
-        tokio::spawn(async move { replica.exclusive_slot(TIMEOUT).await.map(drop) })
+        tokio::spawn(async move { replica.exclusive_slot(SlotPurpose::Governance, TIMEOUT).await.map(drop) })
     };
     assert!(!has(&replica.committed().state, "first", &FIRST_VALUE, TxId::default()));
     assert!(!first.is_finished() && !urgent.is_finished() && !holding.is_finished());

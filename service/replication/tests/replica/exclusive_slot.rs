@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use disk::{Disk, SimDisk};
-use replication::{PendingTransaction, Replica, SubmitError};
+use replication::{PendingTransaction, Replica, SlotPurpose, SubmitError};
 use tokio::time::{sleep, timeout};
 
 use crate::common::{Keys, write};
@@ -22,7 +22,10 @@ fn small_write(replica: &Replica, key: &str) -> PendingTransaction {
 async fn slot_lasts_for_requested_time() {
     let replica = service().await;
     // Request a longer slot than the production default.
-    let slot = replica.exclusive_slot(Duration::from_secs(30)).await.unwrap();
+    let slot = replica
+        .exclusive_slot(SlotPurpose::Governance, Duration::from_secs(30))
+        .await
+        .unwrap();
     let mine = small_write(&replica, "a");
     let other = tokio::spawn({
         let replica = replica.clone();
@@ -42,7 +45,10 @@ async fn slot_lasts_for_requested_time() {
 #[tokio::test]
 async fn expired_slot_is_released() {
     let replica = service().await;
-    let slot = replica.exclusive_slot(Duration::from_millis(50)).await.unwrap();
+    let slot = replica
+        .exclusive_slot(SlotPurpose::Governance, Duration::from_millis(50))
+        .await
+        .unwrap();
     let late = small_write(&replica, "a");
     timeout(Duration::from_secs(5), replica.submit(small_write(&replica, "b")))
         .await

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use disk::{Disk, SimDisk};
 use kv::Tx;
-use replication::{Background, PendingTransaction, Replica, SubmitError};
+use replication::{Background, PendingTransaction, Replica, SlotPurpose, SubmitError};
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -54,7 +54,7 @@ async fn pending_requests_fail_when_the_disk_fails() {
             .unwrap()
     ));
     assert!(is_stopping(
-        timeout(TIMEOUT, replica.exclusive_slot(TIMEOUT))
+        timeout(TIMEOUT, replica.exclusive_slot(SlotPurpose::Governance, TIMEOUT))
             .await
             .unwrap()
             .map(|_| ())
@@ -93,7 +93,7 @@ async fn size_limit_applies_in_exclusive_slot() {
         tx.put("public:test.values", "large", vec![0; 70 << 20]);
         PendingTransaction::new(tx, [0; 32])
     };
-    let slot = replica.exclusive_slot(TIMEOUT).await.unwrap();
+    let slot = replica.exclusive_slot(SlotPurpose::Governance, TIMEOUT).await.unwrap();
     let state = slot.committed().state.clone();
     let refused = slot.submit(large(state)).await;
     assert!(matches!(refused, Err(SubmitError::TooLarge { .. })), "{refused:?}");

@@ -17,7 +17,7 @@ use ledger::{
     secrets::{HistoricalSecret, decrypt_chain},
     tables,
 };
-use replication::{ExclusiveSlot, PendingTransaction, Replica, ReplicationError, SubmitError};
+use replication::{ExclusiveSlot, PendingTransaction, Replica, ReplicationError, SlotPurpose, SubmitError};
 
 use crate::common::{Keys, all_writes, has, put_record, write};
 
@@ -91,7 +91,10 @@ async fn rekey_takes_effect_within_batch() {
     let disk = new_disk();
     let mut keys = Keys::new();
     let replica = start(&mut keys, &disk).await;
-    let slot = replica.exclusive_slot(std::time::Duration::from_secs(5)).await.unwrap();
+    let slot = replica
+        .exclusive_slot(SlotPurpose::Governance, std::time::Duration::from_secs(5))
+        .await
+        .unwrap();
     let state = replica.committed().state.clone();
     let rekey = keys.rekey(&replica);
     let all = vec![write(state.clone(), "a", b"1"), rekey, write(state.clone(), "b", b"2")];

@@ -8,7 +8,7 @@ use std::{
     time::Instant,
 };
 
-use replication::{PENDING, Replica, SubmitError};
+use replication::{PENDING, PENDING_CONTENDED, PENDING_GOVERNANCE, Replica, SlotPurpose, SubmitError};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::*;
@@ -64,7 +64,10 @@ async fn queue_writes(replica: &Replica, count: usize) -> JoinSet<Result<TxId, S
 async fn writes_beyond_queue_limit_fail_immediately_without_data_loss() {
     let world = open_world().await;
     let replica = world.dispatcher.context.service.replica().clone();
-    let hold = replica.exclusive_slot(Duration::from_secs(10)).await.unwrap();
+    let hold = replica
+        .exclusive_slot(SlotPurpose::Governance, Duration::from_secs(10))
+        .await
+        .unwrap();
     let mut others = queue_writes(&replica, MAX_WAITING - REQUESTS).await;
     let mut writers = JoinSet::new();
     for number in 0..REQUESTS + SURPLUS {
@@ -137,7 +140,7 @@ async fn write_timeout_reports_unknown_outcome() {
         .context
         .service
         .replica()
-        .exclusive_slot(Duration::from_secs(10))
+        .exclusive_slot(SlotPurpose::Governance, Duration::from_secs(10))
         .await
         .unwrap();
     let service = &world.dispatcher.context.service;
@@ -282,8 +285,24 @@ async fn d112_full_queue_admits_one_withdrawal_for_each_caller() {
             .request_as_member("POST", &format!("{execution}/{action}"), "")
             .await
     };
-    let hold = service.replica().exclusive_slot(Duration::from_secs(10)).await.unwrap();
+    let hold = service
+        .replica()
+        .exclusive_slot(SlotPurpose::Governance, Duration::from_secs(10))
+        .await
+        .unwrap();
     let _others = queue_writes(service.replica(), MAX_WAITING).await;
+    // Each purpose has its own capacity, which a request keeps using after its client has disconnected.
+    for (purpose, limit) in [
+        (SlotPurpose::ContendedWrite, PENDING_CONTENDED),
+        (SlotPurpose::Governance, PENDING_GOVERNANCE),
+    ] {
+        let request = || tokio::task::unconstrained(service.replica().exclusive_slot(purpose, WAIT_TIMEOUT));
+        let held = usize::from(purpose == SlotPurpose::Governance);
+        for _ in held..limit.slots {
+            assert!(is_waiting(pin!(request())).await, "{purpose:?}");
+        }
+        assert!(matches!(request().await, Err(SubmitError::Busy { .. })));
+    }
     // Renew Tokio's polling budget, so that one poll takes the withdrawal all the way to the queue.
     tokio::task::yield_now().await;
 
