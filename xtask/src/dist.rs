@@ -142,6 +142,11 @@ impl Options {
         let takes_requirements = matches!(options.selection, Selection::Guests(roles) if roles.contains(&Role::Jobs));
         (is_consistent && (takes_requirements || options.requirements.is_none())).then_some(options)
     }
+
+    /// Returns the directory that `--check` builds in and then deletes. The user's directory may contain other files.
+    fn scratch_directory(&self) -> PathBuf {
+        self.check_directory.clone().unwrap_or_else(target).join("dist-check")
+    }
 }
 
 /// Builds the packages. With `--check`, builds them twice in different directories and compares the results. Returns
@@ -176,8 +181,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         JOB_RUNNER.program_packages(&system::System::Installed)?;
     }
     if options.check {
-        let directory = options.check_directory.unwrap_or_else(|| target().join("dist-check"));
-        check_reproducible(options.selection, &lock, &directory, is_strict)
+        check_reproducible(options.selection, &lock, &options.scratch_directory(), is_strict)
     } else {
         package_once(options, &lock, is_strict)
     }
@@ -496,6 +500,12 @@ mod tests {
                 "{invalid}"
             );
         }
+    }
+
+    #[test]
+    fn check_deletes_only_its_own_subdirectory() {
+        let options = Options::parse(&["--check", "--in", "/data"]).unwrap();
+        assert_eq!(options.scratch_directory(), Path::new("/data/dist-check"));
     }
 
     #[test]
