@@ -239,7 +239,11 @@ fn check_build(judged: &Judged, expected: Option<&str>) -> Finding {
     let application = &judged.application;
     let what = "application";
     match expected {
-        Some(expected) => Finding::from_comparison(what, expected, &application.build),
+        Some(expected) => {
+            let mut finding = Finding::from_comparison(what, expected, &application.build);
+            finding.text.push_str(" (the node reports this digest itself)");
+            finding
+        }
         None => {
             let text = format!(
                 "{} {}, build {}, as reported by the node",
