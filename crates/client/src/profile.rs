@@ -206,6 +206,7 @@ impl Profiles {
         let before: Option<Profile> = files::read_optional_json(&directory.join(PROFILE_FILE), "a profile")?;
         match before {
             Some(before) if !before.has_service_of(profile).unwrap_or(false) => {
+                self.retain_binding(name, &before)?;
                 // The profile now refers to a different service, which may be a recovered copy that lacks the pinned
                 // transaction. Record a possible rollback before discarding the pinned receipt.
                 self.rollback_file(name)?.record(false)?;

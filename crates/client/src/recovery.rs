@@ -21,6 +21,7 @@
 //! A member that accepts the loss of transactions [reports the rollback](crate::Service::report_rollback) to the
 //! service, which withholds the member's data until the member confirms its [`Permission`]s.
 
+mod earlier_keys;
 mod handover;
 mod member_history;
 mod new_key;

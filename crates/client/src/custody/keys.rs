@@ -91,7 +91,7 @@ impl KeyHistory {
     }
 
     /// Returns the gate's findings. `nodes` is the concern about the current nodes, whose consequences are not repeated.
-    pub(super) fn findings(&self, nodes: Option<Concern>) -> Vec<RiskFinding> {
+    pub(crate) fn findings(&self, nodes: Option<Concern>) -> Vec<RiskFinding> {
         let current = self.0.last().and_then(|key| key.binding.as_ref());
         let runs_current = |key: &KeyRecord| {
             key.binding

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use protocol::custody::{CustodyChain, Program, Risk};
+use text_diff::one_line;
 
 use super::{
     acceptance::Acceptance,
-    finding::{Concern, Refusal, RiskFinding},
-    keys::KeyHistory,
+    finding::{Concern, RiskFinding},
 };
-use crate::{ClientError, Profiles, Result};
+use crate::{Profiles, Result};
 
 /// What a profile requires of the programs that hold a service's keys. Later variants include the earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,24 +40,30 @@ impl Profiles {
     }
 }
 
-/// Refuses a service that has had a key outside the trusted programs. Its ledger may be a forgery that contains the
-/// member's encrypted share from the real service.
-pub(crate) fn require_bound_history(keys: &KeyHistory) -> Result<()> {
-    refuse(&keys.findings(None))
-}
-
-/// Refuses a recovery onto a program that the members have replaced according to `chain`, because they may have replaced
-/// it for a vulnerability.
-pub(crate) fn refuse_retired_program(chain: &CustodyChain, new: &Program, accepted: &[Risk]) -> Result<()> {
-    let origins = chain.origins().map(|(_, origin)| origin);
-    let programs = origins.filter_map(|origin| Some((&origin.binding.as_ref()?.program, origin.is_handover())));
-    if !retired_programs(programs).iter().any(|retired| retired.admits(new)) {
-        return Ok(());
-    }
-    let text = format!("the recovering node runs {new}, which the members have since replaced");
-    let mut findings = [RiskFinding::new(Concern::UnprovenKey, text)];
+/// Reports the `downgrade` of a recovery's firmware, and a return to a program that the members have replaced according
+/// to one of the `chains`, because they may have replaced it for a vulnerability.
+pub(crate) fn regressions(
+    chains: [&CustodyChain; 2],
+    new: &Program,
+    downgrade: Option<String>,
+    accepted: &[Risk],
+) -> Vec<RiskFinding> {
+    let is_retired = chains.iter().any(|chain| {
+        let origins = chain.origins().map(|(_, origin)| origin);
+        let programs = origins.filter_map(|origin| Some((&origin.binding.as_ref()?.program, origin.is_handover())));
+        retired_programs(programs).iter().any(|retired| retired.admits(new))
+    });
+    let texts = [
+        is_retired.then(|| format!("the recovering node runs {new}, which the members have since replaced")),
+        downgrade.map(|reach| format!("the recovering node's key can reach {}", one_line(&reach))),
+    ];
+    let mut findings: Vec<_> = texts
+        .into_iter()
+        .flatten()
+        .map(|text| RiskFinding::new(Concern::UnprovenKey, text))
+        .collect();
     Acceptance::from_risks(accepted).mark(&mut findings, &BTreeSet::new());
-    refuse(&findings)
+    findings
 }
 
 /// Takes each key's program, and whether a handover introduced the key. Only a handover reinstates a retired program,
@@ -74,10 +80,6 @@ fn retired_programs<'a>(keys: impl Iterator<Item = (&'a Program, bool)>) -> Vec<
         }
     }
     retired
-}
-
-fn refuse(findings: &[RiskFinding]) -> Result<()> {
-    Refusal::from_findings(findings).map_or(Ok(()), |refusal| Err(ClientError::Blocked { refusal }))
 }
 
 #[cfg(test)]

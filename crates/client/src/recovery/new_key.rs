@@ -62,7 +62,7 @@ impl KeyRequirements<'_> {
 }
 
 /// Keeps a host from moving the ledger to firmware that it can attack.
-fn check_no_downgrade(pinned: &Binding, new: &Binding) -> Result<(), String> {
+pub(super) fn check_no_downgrade(pinned: &Binding, new: &Binding) -> Result<(), String> {
     if let (
         Program::Container {
             minimum_svn: before, ..

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     API_VERSION, Body, ClientError, PinPolicy, Profile, Profiles, Result, Service,
-    custody::{KeyHistory, RequiredProof, refuse_retired_program, require_bound_history},
+    custody::{KeyHistory, Refusal, RequiredProof, regressions},
     endpoint::base_url,
     error::NodeFailures,
     pin::{Fork, Pin, PinFile},
@@ -224,16 +224,9 @@ impl Recovering {
         };
         let profile = self.profiles.load(&self.name)?;
         let known = self.profiles.known_service(&self.name, &profile)?;
-        let chain = self.profiles.verified_chain(&self.name)?;
-        let verified = chain
-            .origins()
-            .find(|(_, origin)| origin.service_key == known.service_key);
-        let pinned = known
-            .witnesses
-            .as_ref()
-            .and_then(|witnesses| witnesses.binding.as_ref());
+        let pinned = self.profiles.pinned_binding(&self.name, &known)?;
         let requirements = KeyRequirements {
-            pinned: pinned.or(verified.and_then(|(_, origin)| origin.binding.as_ref())),
+            pinned: pinned.as_ref(),
             trusted: &self.profiles.trusted_programs(&self.name)?,
             policy: profile.nodes.as_ref(),
             proof: self.profiles.required_proof(&self.name, &self.accepted)?,
@@ -264,29 +257,38 @@ impl Recovering {
     }
 
     /// Runs every check of the programs that would receive the member's share: [`Self::check_key`], that the service has
-    /// not returned to a program that it replaced and, in a strict profile, that all its keys were bound (D96).
+    /// not returned to a program that it replaced and, in a strict profile, that all its keys were bound (D96) and that
+    /// its firmware is no weaker than that of the keys which the profile has used (D113).
     ///
     /// # Errors
     /// [`ClientError::NotProven`], or [`ClientError::Blocked`] for a risk that can be [accepted](Self::accepting).
     pub async fn check_recipient(&self) -> Result<()> {
         let binding = self.check_key().await?.and_then(|origin| origin.binding);
-        let needs_history = self.profiles.required_proof(&self.name, &self.accepted)? == RequiredProof::WholeHistory;
+        let proof = self.profiles.required_proof(&self.name, &self.accepted)?;
+        let needs_history = proof == RequiredProof::WholeHistory;
         if binding.is_none() && !needs_history {
             return Ok(());
         }
         let chain = self.service.custody().await?.chain;
+        let current = key_id(self.service.connection().service())?;
+        let mut findings = Vec::new();
         if let Some(binding) = &binding {
+            let downgrade = match proof {
+                RequiredProof::Pinned => None,
+                _ => self.profiles.find_downgrade(&self.name, &current, binding)?,
+            };
             // A profile that is new or has accepted a rollback has no chain of its own.
-            for known in [&chain, &self.profiles.verified_chain(&self.name)?] {
-                refuse_retired_program(known, &binding.program, &self.accepted)?;
-            }
+            let chains = [&chain, &self.profiles.verified_chain(&self.name)?];
+            findings = regressions(chains, &binding.program, downgrade, &self.accepted);
         }
         if needs_history {
-            let current = key_id(self.service.connection().service())?;
+            // The ledger of a service that has had a key outside the trusted programs may be a forgery that contains
+            // the member's encrypted share from the real service.
             let trusted = self.profiles.trusted_programs(&self.name)?;
-            require_bound_history(&KeyHistory::verify(&chain, &current, &trusted))?;
+            findings.extend(KeyHistory::verify(&chain, &current, &trusted).findings(None));
         }
-        Ok(())
+        // One acceptance covers all these findings, so the member must see them together.
+        Refusal::from_findings(&findings).map_or(Ok(()), |refusal| Err(ClientError::Blocked { refusal }))
     }
 
     /// Approves the recovered service's key, if it has an origin and the caller is a voting member. Clients follow the

@@ -108,6 +108,7 @@ fn d96_strict_profile_without_a_pinned_key_sends_no_share() -> Result<()> {
         let mut earlier = std::mem::replace(&mut strict.service.node, genuine);
         strict.log_in_only("attesting", 0, &[OLD])?;
         assert_refused(&strict, "attesting", 12, "--accept unproven-custody").await?;
+        assert_refused(&strict, "attesting", 12, "transferable").await?;
         strict.service.node.kill()?;
 
         std::mem::swap(&mut strict.service.node, &mut earlier);
@@ -136,6 +137,39 @@ fn d96_recovery_with_a_replaced_program_needs_acceptance() -> Result<()> {
         strict.everyone(&["member", "recover", "--accept", "unproven-custody"])?;
         suites::wait_until_recovered(&strict.service.node).await?;
         strict.assert_keys(&[OLD, NEW], &["bound", "bound", "bound"])
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d113_new_or_replaced_profile_sends_no_share_to_weaker_processors() -> Result<()> {
+    isolated(async |host| {
+        let mut strict = StrictService::found(&host).await?;
+        for profile in ["milan", "genoa"] {
+            strict.log_in(profile, 0, &[OLD])?;
+        }
+        // The simulated processor is a Milan, so make one profile remember a key that reached only Genoa.
+        let file = strict.profiles("genoa").join("genoa/service.json");
+        std::fs::write(&file, std::fs::read_to_string(&file)?.replace("00a00f11", "00a10f11"))?;
+        strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
+        strict.service.node.start().await?;
+
+        let Founded { node, consortium, .. } = &strict.service;
+        let options = [strict.options(&[OLD]), vec!["--strict", "--replace"]].concat();
+        for profile in ["milan", "genoa", "new"] {
+            node.log_in(&strict.profiles(profile), profile, &consortium.members[0], &options)?
+                .expect_success("cgs login")?;
+        }
+        for (profile, reason) in [("genoa", "previous key could not"), ("new", "does not know whether")] {
+            assert_refused(&strict, profile, 12, reason).await?;
+            // Whatever the profile learns from the recovering node must not change the outcome.
+            strict.cgs(profile, &["service", "verify"])?;
+            assert_refused(&strict, profile, 12, reason).await?;
+        }
+        strict
+            .cgs("milan", &["member", "recover", "--accept-rollback"])?
+            .expect_success("cgs member recover")?;
+        suites::wait_until_recovered(node).await
     })
 }
 

@@ -196,7 +196,7 @@ impl<'a> StrictService<'a> {
         Ok(())
     }
 
-    fn options(&self, images: &[usize]) -> Vec<&str> {
+    pub fn options(&self, images: &[usize]) -> Vec<&str> {
         images.iter().flat_map(|image| self.images[*image].options()).collect()
     }
 }
