@@ -45,7 +45,10 @@ impl Simulation {
             let words = ["pytest", "-q", "-p", "no:cacheprovider", "-k", self.test];
             return Ok(python::tool(&python, &folder, &words));
         }
-        let mut command = test_build::package_tests(&[self.package], &[]);
+        let mut command = match self.package {
+            "replication" => test_build::optimised_tests(self.package),
+            package => test_build::package_tests(&[package], &[]),
+        };
         command.envs(binaries.iter().cloned());
         if self.suite == "lib" {
             command.arg("--lib");

@@ -32,8 +32,12 @@ static RUNS_CLIPPY: LazyLock<bool> = LazyLock::new(compiler::has_release_clippy)
 
 /// Returns the command `cargo TASK` with the settings of the test build. The caller selects the packages.
 fn cargo(task: &str) -> Command {
+    cargo_with_profile(task, PROFILE)
+}
+
+fn cargo_with_profile(task: &str, profile: &str) -> Command {
     let mut command = places::cargo();
-    command.args([task, "--profile", PROFILE]);
+    command.args([task, "--profile", profile]);
     // Each of the thousands of test processes would first measure the processor's jitter for 0.1 s, as one more source
     // of randomness.
     command.env("AWS_LC_SYS_NO_JITTER_ENTROPY", "1");
@@ -59,6 +63,13 @@ pub(crate) fn package_tests(packages: &[impl AsRef<str>], arguments: &[&str]) ->
     command.args(FEATURE_PACKAGES);
     command.args(packages.iter().map(|package| format!("--package={}", package.as_ref())));
     command.args(arguments);
+    command
+}
+
+/// Returns `cargo test` for one package, in a separate, optimised build.
+pub(crate) fn optimised_tests(package: &str) -> Command {
+    let mut command = cargo_with_profile("test", "simulation");
+    command.args(["--package", package]);
     command
 }
 
