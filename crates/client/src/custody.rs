@@ -43,6 +43,6 @@ pub use keys::{KeyCustody, KeyHistory, KeyRecord};
 pub use protocol::custody::Risk;
 pub use recovery_key::{RecoveryKey, RecoveryKeyStatus};
 pub use report::{ConstitutionRecord, CustodyReport, CustodySummary, DepositReaders, Quorum, Quorums};
-pub(crate) use share_recipient::{RequiredProof, regressions};
+pub(crate) use share_recipient::{RequiredProof, find_retirement, regression_findings};
 pub(crate) use state::Verification;
 pub(crate) use votes::{changes_membership, replay_risk, rule_risks};

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use protocol::custody::{CustodyChain, Program, Risk};
-use text_diff::one_line;
 
 use super::{
     acceptance::Acceptance,
@@ -40,28 +39,20 @@ impl Profiles {
     }
 }
 
-/// Reports the `downgrade` of a recovery's firmware, and a return to a program that the members have replaced according
-/// to one of the `chains`, because they may have replaced it for a vulnerability.
-pub(crate) fn regressions(
-    chains: [&CustodyChain; 2],
-    new: &Program,
-    downgrade: Option<String>,
-    accepted: &[Risk],
-) -> Vec<RiskFinding> {
-    let is_retired = chains.iter().any(|chain| {
-        let origins = chain.origins().map(|(_, origin)| origin);
-        let programs = origins.filter_map(|origin| Some((&origin.binding.as_ref()?.program, origin.is_handover())));
-        retired_programs(programs).iter().any(|retired| retired.admits(new))
-    });
-    let texts = [
-        is_retired.then(|| format!("the recovering node runs {new}, which the members have since replaced")),
-        downgrade.map(|reach| format!("the recovering node's key can reach {}", one_line(&reach))),
-    ];
-    let mut findings: Vec<_> = texts
-        .into_iter()
-        .flatten()
-        .map(|text| RiskFinding::new(Concern::UnprovenKey, text))
-        .collect();
+/// Describes a recovery onto a program that the members have replaced according to `chain`, because they may have
+/// replaced it for a vulnerability.
+pub(crate) fn find_retirement(chain: &CustodyChain, new: &Program) -> Option<String> {
+    let origins = chain.origins().map(|(_, origin)| origin);
+    let programs = origins.filter_map(|origin| Some((&origin.binding.as_ref()?.program, origin.is_handover())));
+    let is_retired = retired_programs(programs).iter().any(|retired| retired.admits(new));
+    is_retired.then(|| format!("the recovering node runs {new}, which the members have since replaced"))
+}
+
+/// Returns a finding for each way in which a recovery weakens the service. Only the risks that are `accepted` for this
+/// recovery cover them.
+pub(crate) fn regression_findings(texts: Vec<String>, accepted: &[Risk]) -> Vec<RiskFinding> {
+    let finding = |text| RiskFinding::new(Concern::UnprovenKey, text);
+    let mut findings: Vec<_> = texts.into_iter().map(finding).collect();
     Acceptance::from_risks(accepted).mark(&mut findings, &BTreeSet::new());
     findings
 }

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{PIN_FILE, PROFILE_FILE, Profile, Profiles};
-use crate::{Result, known_service::KnownService};
+use crate::{Result, known_service::KnownService, witnesses::key_id};
 
 /// Name of the file that lists a profile's pre-recovery service identities.
 const PREVIOUS_SERVICES_FILE: &str = "earlier.json";
@@ -60,7 +60,11 @@ impl Profiles {
             service_certificate,
             ..profile.clone()
         };
+        let copy = self.load(name).and_then(|copy| key_id(&copy.service()?));
         self.save(name, &profile)?;
+        if let Ok(key) = copy {
+            self.forget_binding(name, &key)?;
+        }
         if let Some(pin) = &earlier.pin {
             self.remember(name, PIN_FILE, pin)?;
             self.rollback_file(name)?.remove()?;

@@ -32,37 +32,75 @@ impl Profiles {
         let Ok(Some((key, binding))) = self.pinned_key(name, profile) else {
             return Ok(());
         };
-        let mut bindings: Bindings = self.recall(name, FILE)?.unwrap_or_default();
-        bindings.insert(key, binding);
+        self.update_bindings(name, |bindings| drop(bindings.insert(key, binding)))
+    }
+
+    /// Forgets the key of a copy that the profile has left to return to the original, such as a drill on newer firmware.
+    pub(crate) fn forget_binding(&self, name: &str, key: &str) -> Result<()> {
+        self.update_bindings(name, |bindings| drop(bindings.remove(key)))
+    }
+
+    fn update_bindings(&self, name: &str, change: impl FnOnce(&mut Bindings)) -> Result<()> {
+        // An unreadable file stays in place, so that `find_downgrade` reports it when it matters.
+        let Ok(mut bindings) = self.recall(name, FILE).map(Option::unwrap_or_default) else {
+            return Ok(());
+        };
+        change(&mut bindings);
         self.remember(name, FILE, &bindings)
     }
 
     /// Describes what the new key with the ID `key` can reach that the profile's earlier keys could not.
-    pub(super) fn find_downgrade(&self, name: &str, key: &str, new: &Binding) -> Result<Option<String>> {
+    pub(super) fn find_downgrade(&self, name: &str, key: &str, new: Option<&Binding>) -> Result<Option<String>> {
         let mut earlier: Bindings = self.recall(name, FILE)?.unwrap_or_default();
         earlier.extend(self.pinned_key(name, &self.load(name)?)?);
         // A profile that logged in during the recovery may have pinned the new key, which cannot vouch for itself.
         earlier.remove(key);
-        if earlier.is_empty() {
-            let milan = new
-                .minimum_tcb
-                .keys()
-                .find(|model| key_origin::introduces_milan(model, []));
-            return Ok(milan.map(|model| {
-                format!(
-                    "Milan processors (model {model}), whose evidence can be forged, and this profile does not know \
-                     whether the previous key could"
-                )
-            }));
-        }
-        Ok(earlier
-            .values()
-            .find_map(|before| check_no_downgrade(before, new).err()))
+        Ok(downgrade(&earlier, new))
     }
 
     fn pinned_key(&self, name: &str, profile: &Profile) -> Result<Option<(String, Binding)>> {
         let known = self.known_service(name, profile)?;
         let binding = self.pinned_binding(name, &known)?;
         Ok(binding.map(|binding| (known.service_key, binding)))
+    }
+}
+
+fn downgrade(earlier: &Bindings, new: Option<&Binding>) -> Option<String> {
+    let Some(new) = new else {
+        return (!earlier.is_empty()).then(|| "any program, but the previous key was bound to one".into());
+    };
+    if !earlier.is_empty() {
+        return earlier
+            .values()
+            .find_map(|before| check_no_downgrade(before, new).err());
+    }
+    let mut models = new.minimum_tcb.keys();
+    let milan = models.find(|model| key_origin::introduces_milan(model, []))?;
+    Some(format!(
+        "Milan processors (model {milan}), whose evidence can be forged, and this profile does not know whether the \
+         previous key could"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::recovery::new_key::tests::binding;
+
+    #[test]
+    fn d113_new_key_is_compared_with_every_earlier_key() {
+        let [milan, genoa] = ["00a00f11", "00a10f11"];
+        for (earlier, new, is_downgrade) in [
+            (&[][..], None, false),
+            (&[], Some(genoa), false),
+            (&[], Some(milan), true),
+            (&[milan], Some(milan), false),
+            (&[milan, genoa], Some(milan), true),
+            (&[genoa], None, true),
+        ] {
+            let bindings = earlier.iter().map(|&model| (model.into(), binding(&[model]))).collect();
+            let found = downgrade(&bindings, new.map(|model| binding(&[model])).as_ref());
+            assert_eq!(found.is_some(), is_downgrade, "{earlier:?} to {new:?}: {found:?}");
+        }
     }
 }

@@ -158,10 +158,10 @@ impl Service {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn binding(models: &[&str]) -> Binding {
+    pub(crate) fn binding(models: &[&str]) -> Binding {
         let minimums = key_origin::MINIMUM_TCB
             .iter()
             .filter(|(model, _)| models.contains(model));

@@ -7,6 +7,7 @@ use protocol::{
     handover::KeyApproval,
 };
 use serde::{Deserialize, Serialize};
+use text_diff::one_line;
 
 use super::{
     Predecessor, Recoveries, RollbackReport,
@@ -15,7 +16,7 @@ use super::{
 };
 use crate::{
     API_VERSION, Body, ClientError, PinPolicy, Profile, Profiles, Result, Service,
-    custody::{KeyHistory, Refusal, RequiredProof, regressions},
+    custody::{KeyHistory, Refusal, RequiredProof, find_retirement, regression_findings},
     endpoint::base_url,
     error::NodeFailures,
     pin::{Fork, Pin, PinFile},
@@ -263,30 +264,33 @@ impl Recovering {
     /// # Errors
     /// [`ClientError::NotProven`], or [`ClientError::Blocked`] for a risk that can be [accepted](Self::accepting).
     pub async fn check_recipient(&self) -> Result<()> {
-        let binding = self.check_key().await?.and_then(|origin| origin.binding);
+        let mut binding = self.check_key().await?.and_then(|origin| origin.binding);
         let proof = self.profiles.required_proof(&self.name, &self.accepted)?;
         let needs_history = proof == RequiredProof::WholeHistory;
-        if binding.is_none() && !needs_history {
-            return Ok(());
-        }
-        let chain = self.service.custody().await?.chain;
         let current = key_id(self.service.connection().service())?;
         let mut findings = Vec::new();
-        if let Some(binding) = &binding {
-            let downgrade = match proof {
-                RequiredProof::Pinned => None,
-                _ => self.profiles.find_downgrade(&self.name, &current, binding)?,
-            };
-            // A profile that is new or has accepted a rollback has no chain of its own.
-            let chains = [&chain, &self.profiles.verified_chain(&self.name)?];
-            findings = regressions(chains, &binding.program, downgrade, &self.accepted);
+        let mut regressions = Vec::new();
+        if binding.is_some() || needs_history {
+            let chain = self.service.custody().await?.chain;
+            if needs_history {
+                // The ledger of a service that has had a key outside the trusted programs may be a forgery that
+                // contains the member's encrypted share from the real service.
+                let history = KeyHistory::verify(&chain, &current, &self.profiles.trusted_programs(&self.name)?);
+                findings = history.findings(None);
+                // The node can omit the key from its list of recoveries, but not from a history without findings.
+                binding = history.keys().last().and_then(|key| key.binding.clone()).or(binding);
+            }
+            if let Some(binding) = &binding {
+                // A profile that is new or has accepted a rollback has no chain of its own.
+                let chains = [chain, self.profiles.verified_chain(&self.name)?];
+                regressions.extend(chains.iter().find_map(|known| find_retirement(known, &binding.program)));
+            }
         }
-        if needs_history {
-            // The ledger of a service that has had a key outside the trusted programs may be a forgery that contains
-            // the member's encrypted share from the real service.
-            let trusted = self.profiles.trusted_programs(&self.name)?;
-            findings.extend(KeyHistory::verify(&chain, &current, &trusted).findings(None));
+        if proof != RequiredProof::Pinned {
+            let reach = self.profiles.find_downgrade(&self.name, &current, binding.as_ref())?;
+            regressions.extend(reach.map(|reach| format!("the recovering node's key can reach {}", one_line(&reach))));
         }
+        findings.extend(regression_findings(regressions, &self.accepted));
         // One acceptance covers all these findings, so the member must see them together.
         Refusal::from_findings(&findings).map_or(Ok(()), |refusal| Err(ClientError::Blocked { refusal }))
     }

@@ -162,7 +162,7 @@ fn d113_new_or_replaced_profile_sends_no_share_to_weaker_processors() -> Result<
         }
         for (profile, reason) in [("genoa", "previous key could not"), ("new", "does not know whether")] {
             assert_refused(&strict, profile, 12, reason).await?;
-            // Whatever the profile learns from the recovering node must not change the outcome.
+            // Pinning the new key must not change the outcome.
             strict.cgs(profile, &["service", "verify"])?;
             assert_refused(&strict, profile, 12, reason).await?;
         }
