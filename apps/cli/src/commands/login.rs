@@ -105,8 +105,8 @@ pub(crate) struct LoginArgs {
     /// File containing a user's JSON Web Token
     #[arg(long, value_name = "FILE", conflicts_with_all = ["member_cert", "member_key"])]
     token_file: Option<PathBuf>,
-    /// Replace an existing profile even if it is for a different service. This discards the profile's node attestation
-    /// requirements, except that a strict profile keeps its minimum firmware
+    /// Replace an existing profile even if it is for a different service. This discards the profile's credentials
+    /// and node attestation requirements, except that a strict profile keeps its minimum firmware
     #[arg(long)]
     replace: bool,
     /// Make the profile strict. It stays strict at later logins
