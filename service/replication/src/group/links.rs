@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
+    pin::pin,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -447,11 +448,16 @@ impl GroupLinks {
     async fn send_with_retries(&self, to: &Peer, message: Bytes) -> Result<Response, Unreachable> {
         let first = self.0.timing.heartbeat * 2;
         let mut limit = first;
+        // This outlives each attempt, because an outage can end before a new attempt has noticed it.
+        let mut reconnect = pin!(self.wait_for_reconnect(to.id));
         loop {
             tokio::select! {
                 biased;
                 done = self.send_encoded(to, message.clone()) => return done,
-                () = self.wait_for_reconnect(to.id) => limit = first,
+                () = &mut reconnect => {
+                    reconnect.set(self.wait_for_reconnect(to.id));
+                    limit = first;
+                }
                 () = sleep(limit) => limit = (limit * 2).min(MAX_WAIT),
             }
         }

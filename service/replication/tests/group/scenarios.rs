@@ -278,3 +278,20 @@ async fn voter_change_discarded_by_next_leader_fails_when_term_ends() {
     assert_eq!(changing.await.unwrap(), Err(GroupError::Unconfirmed));
     assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
 }
+
+/// The leader resends a lost append after 0.4, 1.2 and 2.8 s. An outage that ends just after one of these attempts must
+/// not leave the follower waiting for the next one.
+#[tokio::test(start_paused = true)]
+async fn follower_catches_up_promptly_whenever_its_outage_ends() {
+    let service = Service::create(&["a", "b", "c"], Rng::with_seed(0)).await;
+    for outage in (2_750..3_050).step_by(20) {
+        service.board.isolate("c");
+        let written = put(&service.node("a"), "missed").await.unwrap();
+        sleep(Duration::from_millis(outage)).await;
+        service.board.heal();
+        let begin = Instant::now();
+        service.node("c").wait_for_commit(written.seqno).await.unwrap();
+        let waited = begin.elapsed();
+        assert!(waited < Duration::from_secs(1), "outage of {outage} ms: {waited:?}");
+    }
+}
