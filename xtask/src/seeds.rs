@@ -128,6 +128,14 @@ const fn evidence(test: &'static str) -> Simulation {
     }
 }
 
+/// Marks a simulation that has a fixed list of cases, and runs all of them whatever the number of seeds.
+const fn all_cases(simulation: Simulation) -> Simulation {
+    Simulation {
+        length: Length::Whole("SEEDS", "1"),
+        ..simulation
+    }
+}
+
 const SIMULATIONS: &[Simulation] = &[
     power_loss("random_crashes_lose_no_acknowledged_transaction"),
     power_loss("a_crash_at_any_operation_loses_no_acknowledged_transaction"),
@@ -141,18 +149,18 @@ const SIMULATIONS: &[Simulation] = &[
         ..power_loss("d109_overlapping_batches_lose_no_acknowledged_write")
     },
     power_loss("renames_seen_by_a_restart_are_durable"),
-    power_loss("enabled_failpoints_are_detected"),
-    power_loss("every_sync_is_necessary_and_in_order"),
+    all_cases(power_loss("enabled_failpoints_are_detected")),
+    all_cases(power_loss("every_sync_is_necessary_and_in_order")),
     cluster("network_faults_lose_no_acknowledged_write"),
-    cluster("enabled_failpoints_are_detected"),
+    all_cases(cluster("enabled_failpoints_are_detected")),
     Simulation {
         length: Length::Seeds(100),
         ..cluster("simulations_are_reproducible_by_seed")
     },
-    cluster("group_restarts_while_most_voters_are_being_removed"),
+    all_cases(cluster("group_restarts_while_most_voters_are_being_removed")),
     group("there_is_a_leader_soon_and_a_healthy_one_stays"),
-    group("enabled_failpoints_are_detected"),
-    group("leadership_can_be_handed_back_and_forth"),
+    all_cases(group("enabled_failpoints_are_detected")),
+    all_cases(group("leadership_can_be_handed_back_and_forth")),
     start("startup_survives_power_loss_at_every_disk_operation"),
     start("startup_detects_every_modified_byte_unless_listed_as_harmless"),
     start("acknowledged_rekeys_survive_power_loss"),
@@ -359,7 +367,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
             Length::Whole(variable, value) => {
                 command.env(variable, value);
                 (
-                    format!("{package} {test}: {variable}={value}"),
+                    format!("{package} {suite} {test}: {variable}={value}"),
                     format!("cargo xtask seeds --only {test}"),
                 )
             }
