@@ -7,10 +7,12 @@ mod spark;
 
 use std::process::Command;
 
-use crate::places::repository;
+use crate::places::{repository, succeed};
 use crate::report::Report;
 use crate::test_build::{self, Settings};
-use crate::{Result, bubblewrap, python, test, test_run};
+use crate::test_plan::TestPlan;
+use crate::test_tools::{self, Installation};
+use crate::{Result, python, test, test_run};
 
 /// `--only long` runs just these long end-to-end tests, which `cargo xtask test` also runs.
 const LONG: &str = "long";
@@ -35,7 +37,9 @@ struct Simulation {
 }
 
 impl Simulation {
-    fn command(&self, binaries: &Settings) -> Result<Command> {
+    /// Installs the declared prerequisites, and reports the tests that lack one as skipped. Returns the command that runs
+    /// the other tests, if there are any.
+    fn prepare(&self, binaries: &Settings, report: &mut Report) -> Result<Option<Command>> {
         if self.suite == PYTHON {
             let folder = repository().join("packages").join(self.package);
             // Every Python simulation runs the query engine.
@@ -43,24 +47,37 @@ impl Simulation {
             let lists = [&engine, &folder].map(|package| package.join("requirements.txt"));
             let python = python::with_requirements(&lists, self.package)?;
             let words = ["pytest", "-q", "-p", "no:cacheprovider", "-k", self.test];
-            return Ok(python::tool(&python, &folder, &words));
+            return Ok(Some(python::tool(&python, &folder, &words)));
         }
+        // Listing the tests would compile them without showing progress.
+        succeed(self.cargo_test().arg("--no-run"))?;
+        let plan = TestPlan::from_command(self.cargo_test())?;
+        // The suites use Python without declaring it.
+        let is_needed = |name: &str| plan.needs(name) || (name == test_tools::PYTHON && self.suite == "suites");
+        let (settings, mut availability) = Installation::start(is_needed).finish(report)?;
+        let (runnable, skipped) = plan.partition(&mut availability);
+        let mut command = self.cargo_test();
+        command.envs(settings.iter().chain(binaries).cloned());
+        command.args(["--", "--nocapture", "--include-ignored"]);
+        for (test, reason) in &skipped {
+            report.skip(test, reason);
+            command.args(["--skip", test]);
+        }
+        Ok((skipped.is_empty() || !runnable.is_empty()).then_some(command))
+    }
+
+    fn cargo_test(&self) -> Command {
         let mut command = match self.package {
             "replication" => test_build::optimised_tests(self.package),
             package => test_build::package_tests(&[package], &[]),
         };
-        command.envs(binaries.iter().cloned());
         if self.suite == "lib" {
             command.arg("--lib");
         } else {
             command.args(["--test", self.suite]);
         }
-        if self.suite == "suites" {
-            command.env("CGS_PYTHON", python::environment()?);
-            command.env(bubblewrap::VARIABLE, bubblewrap::program()?);
-        }
-        command.args([self.test, "--", "--nocapture", "--include-ignored"]);
-        Ok(command)
+        command.arg(self.test);
+        command
     }
 }
 
@@ -351,7 +368,9 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
             test,
             length,
         } = simulation;
-        let mut command = simulation.command(&binaries)?;
+        let Some(mut command) = simulation.prepare(&binaries, &mut report)? else {
+            continue;
+        };
         let (title, again) = match length {
             Length::Seeds(usual) => {
                 let count = options.count.unwrap_or(*usual);
