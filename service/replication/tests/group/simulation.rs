@@ -20,6 +20,8 @@ const NODES: [&str; 5] = ["a", "b", "c", "d", "e"];
 const MAX_LEADERLESS_TIME: Duration = Duration::from_secs(5);
 /// Maximum time for a reconnected node to catch up, which includes the backoff after a lost message.
 const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(3);
+/// Maximum time for a pre-vote on the healed network, which takes one round trip.
+const MAX_POLL_TIME: Duration = Duration::from_millis(30);
 /// Maximum duration of a simulation, in simulated time.
 const SIMULATION_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -115,14 +117,14 @@ impl Simulation {
         self.service.board.heal();
         let settled = async {
             loop {
-                let leaders = NODES.map(|name| self.service.node(name).group().leader);
-                if let Some(leader) = self
-                    .service
-                    .leader()
-                    .filter(|leader| leaders.iter().all(|known_leader| known_leader.as_ref() == Some(leader)))
+                if let Some(leader) = self.agreed_leader()
                     && put(&self.service.node(&leader), "settled").await.is_ok()
                 {
-                    return leader;
+                    // A node can rightly win its pre-vote just as the previous leader resumes after an outage.
+                    sleep(MAX_POLL_TIME).await;
+                    if self.agreed_leader().as_ref() == Some(&leader) {
+                        return leader;
+                    }
                 }
                 sleep(Duration::from_millis(10)).await;
             }
@@ -130,6 +132,16 @@ impl Simulation {
         timeout(MAX_LEADERLESS_TIME, settled)
             .await
             .map_err(|_| "the nodes do not agree on a leader".to_owned())
+    }
+
+    /// Returns the leader, if all nodes follow it in its current term.
+    fn agreed_leader(&self) -> Option<String> {
+        let leader = self.service.leader()?;
+        let term = self.service.node(&leader).group().term;
+        let mut views = NODES.iter().map(|name| self.service.node(name).group());
+        views
+            .all(|view| view.term == term && view.leader.as_ref() == Some(&leader))
+            .then_some(leader)
     }
 
     async fn pause(&mut self, milliseconds: u64) {
