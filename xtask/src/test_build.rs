@@ -1,5 +1,6 @@
 //! Builds the code under test. Every task that runs tests gets its Cargo commands here, so they all share one set of
-//! artefacts: a different profile, variable or set of features would recompile most of the dependencies.
+//! artefacts: a different profile, variable or set of features would recompile most of the dependencies. Only
+//! the longest simulations have a build of their own.
 
 use std::path::PathBuf;
 use std::process::Command;
