@@ -7,7 +7,7 @@ mod spark;
 
 use std::process::Command;
 
-use crate::places::{repository, succeed};
+use crate::places::repository;
 use crate::report::Report;
 use crate::test_build::{self, Settings};
 use crate::test_plan::TestPlan;
@@ -38,7 +38,7 @@ struct Simulation {
 
 impl Simulation {
     /// Installs the declared prerequisites, and reports the tests that lack one as skipped. Returns the command that runs
-    /// the other tests, if there are any.
+    /// the other tests, if they compile and there are any.
     fn prepare(&self, binaries: &Settings, report: &mut Report) -> Result<Option<Command>> {
         if self.suite == PYTHON {
             let folder = repository().join("packages").join(self.package);
@@ -50,7 +50,11 @@ impl Simulation {
             return Ok(Some(python::tool(&python, &folder, &words)));
         }
         // Listing the tests would compile them without showing progress.
-        succeed(self.cargo_test().arg("--no-run"))?;
+        let title = format!("Build {} {}", self.package, self.suite);
+        let again = format!("cargo xtask seeds --only {}", self.test);
+        if !report.build(&title, &again, self.cargo_test().arg("--no-run"))? {
+            return Ok(None);
+        }
         let plan = TestPlan::from_command(self.cargo_test())?;
         // The suites use Python without declaring it.
         let is_needed = |name: &str| plan.needs(name) || (name == test_tools::PYTHON && self.suite == "suites");
