@@ -22,6 +22,7 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     # The emulator's `python3` must be this interpreter, which has sev-snp-measure.
     os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     chip = tmp_path_factory.mktemp("chip")
+    (chip / "family").write_text("Genoa\n")
     simulator = BINARIES / "simulated-guest"
     os.environ |= {"EMULATOR_CHIP": str(chip), "EMULATOR_SIMULATOR": str(simulator)}
     with subprocess.Popen([simulator, "kds", "--chip", chip, "--port", str(KDS_PORT)], stdout=subprocess.PIPE) as kds:

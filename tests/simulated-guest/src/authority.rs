@@ -1,6 +1,6 @@
 //! The simulated hardware vendor's certificate authority. Its chains are like AMD's, except that all keys use P-384.
 
-use attestation::snp::ChipKey;
+use attestation::snp::{ChipKey, Family};
 use base64::prelude::*;
 use crypto::{Certificate, Hash, SigningKey};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
@@ -18,23 +18,31 @@ pub(crate) struct Authority {
 }
 
 impl Authority {
-    /// Returns the root (ARK) that test builds trust.
-    pub(crate) fn root() -> Result<Self> {
-        let certificate = crypto::certificates_from_pem(RECORDED_CHAIN)?.pop();
+    /// Returns the root (ARK) that test builds trust. Every family's root has the same key.
+    pub(crate) fn root(family: Family) -> Result<Self> {
+        let params = ca_params(&format!("ARK-{family}"));
+        let key = to_key_pair(&SigningKey::from_pem(ROOT_KEY)?)?;
+        // The utility VM's issuer is identified by this certificate's digest, which a new signature would change.
+        let certificate = if family == Family::Milan {
+            let recorded = crypto::certificates_from_pem(RECORDED_CHAIN)?.pop();
+            recorded.ok_or("the recorded chain of the simulated processor is empty")?
+        } else {
+            Certificate::from_der(params.self_signed(&key)?.der())?
+        };
         Ok(Self {
-            certificate: certificate.ok_or("the recorded chain of the simulated processor is empty")?,
-            issuer: Issuer::new(ca_params("ARK-Milan"), to_key_pair(&SigningKey::from_pem(ROOT_KEY)?)?),
+            certificate,
+            issuer: Issuer::new(params, key),
         })
     }
 
     /// Returns the intermediate that certifies keys of this kind. As with AMD's, its key is the same for all chips.
-    pub(crate) fn intermediate(&self, kind: ChipKey) -> Result<Self> {
+    pub(crate) fn intermediate(&self, family: Family, kind: ChipKey) -> Result<Self> {
         let name = match kind {
-            ChipKey::Vcek => "SEV-Milan",
-            ChipKey::Vlek => "SEV-VLEK-Milan",
+            ChipKey::Vcek => format!("SEV-{family}"),
+            ChipKey::Vlek => format!("SEV-VLEK-{family}"),
         };
         let key = key_from_seed(name.as_bytes())?;
-        let params = ca_params(name);
+        let params = ca_params(&name);
         Ok(Self {
             certificate: self.issue(&params, &key)?,
             issuer: Issuer::new(params, to_key_pair(&key)?),

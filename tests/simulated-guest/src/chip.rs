@@ -1,4 +1,4 @@
-//! The firmware of a simulated Milan processor, which signs reports and derives keys (AMD 56860, "Guest Messages").
+//! The firmware of a simulated processor, which signs reports and derives keys (AMD 56860, "Guest Messages").
 
 use attestation::snp::{self, ChipKey, Family, Tcb};
 use crypto::{Certificate, Hash, SigningKey};
@@ -14,6 +14,7 @@ const PROVIDER_SECRET: &[u8] = b"simulated cloud provider";
 
 /// A processor with one firmware version, and its endorsement key for that version.
 pub struct Chip {
+    family: Family,
     secret: [u8; 32],
     tcb: [u8; 8],
     kind: ChipKey,
@@ -80,21 +81,22 @@ impl Chip {
     /// The boot loader, TEE, SNP firmware and microcode versions, as a `TCB_VERSION`.
     pub const DEFAULT_TCB: [u8; 8] = [4, 0, 0, 0, 0, 0, 0x18, 0xdb];
 
-    /// Creates a new chip that signs with its VCEK.
+    /// Creates a new Milan chip that signs with its VCEK.
     ///
     /// # Errors
     /// If a key or certificate cannot be created.
     pub fn new() -> Result<Self> {
-        Self::from_secret(crypto::random_bytes()?, Self::DEFAULT_TCB, ChipKey::Vcek)
+        Self::from_secret(crypto::random_bytes()?, Family::Milan, Self::DEFAULT_TCB, ChipKey::Vcek)
     }
 
     /// Returns the chip with this secret and firmware. The same arguments always give the same keys.
-    pub(crate) fn from_secret(secret: [u8; 32], tcb: [u8; 8], kind: ChipKey) -> Result<Self> {
+    pub(crate) fn from_secret(secret: [u8; 32], family: Family, tcb: [u8; 8], kind: ChipKey) -> Result<Self> {
         let key = key_from_seed(&[root_secret(&secret, kind), &tcb].concat())?;
-        let root = Authority::root()?;
-        let intermediate = root.intermediate(kind)?;
-        let certificate = intermediate.issue(&certificate_params(&secret, tcb, kind), &key)?;
+        let root = Authority::root(family)?;
+        let intermediate = root.intermediate(family, kind)?;
+        let certificate = intermediate.issue(&certificate_params(&secret, family, tcb, kind), &key)?;
         Ok(Self {
+            family,
             secret,
             tcb,
             kind,
@@ -112,7 +114,7 @@ impl Chip {
     /// Returns the firmware versions that the chip runs.
     #[must_use]
     pub fn tcb(&self) -> Tcb {
-        Tcb::new(Family::Milan, self.tcb)
+        Tcb::new(self.family, self.tcb)
     }
 
     #[must_use]
@@ -150,7 +152,8 @@ impl Chip {
         put(0x140, &crypto::random_bytes::<32>()?);
         put(0x160, &[0xff; 32]);
         put(0x180, &self.tcb);
-        put(0x188, &[0x19, 0x01, 0x01]);
+        let model = if self.family == Family::Milan { 0x01 } else { 0x11 };
+        put(0x188, &[0x19, model, 0x01]);
         put(0x1e0, &claims.committed);
         put(0x1f0, &claims.committed);
         match self.kind {
@@ -230,7 +233,7 @@ fn chip_id(secret: &[u8; 32]) -> Vec<u8> {
 }
 
 /// Returns the name and the AMD-specific extensions of an endorsement key's certificate (AMD 57230, section 3).
-fn certificate_params(secret: &[u8; 32], tcb: [u8; 8], kind: ChipKey) -> CertificateParams {
+fn certificate_params(secret: &[u8; 32], family: Family, tcb: [u8; 8], kind: ChipKey) -> CertificateParams {
     let extension = |arc: &[u64], value: Vec<u8>| {
         CustomExtension::from_oid_content(&[&[1, 3, 6, 1, 4, 1, 3704, 1][..], arc].concat(), value)
     };
@@ -242,10 +245,10 @@ fn certificate_params(secret: &[u8; 32], tcb: [u8; 8], kind: ChipKey) -> Certifi
             vec![2, 2, 0, value]
         }
     };
-    let tcb = Tcb::new(Family::Milan, tcb);
+    let tcb = Tcb::new(family, tcb);
     let mut params = params_with_common_name(&format!("SEV-{}", kind.name()));
     params.custom_extensions = vec![
-        extension(&[2], ia5_string("Milan-Simulated")),
+        extension(&[2], ia5_string(&format!("{family}-Simulated"))),
         extension(&[3, 1], integer(tcb.boot_loader())),
         extension(&[3, 2], integer(tcb.tee())),
         extension(&[3, 3], integer(tcb.snp())),

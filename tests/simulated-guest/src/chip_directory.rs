@@ -12,13 +12,17 @@ use crate::chip::Chip;
 const SECRET: &str = "secret";
 /// The file with the firmware versions, as 16 hexadecimal digits such as `db18000000000004`.
 const FIRMWARE: &str = "firmware";
+/// The file with the name of the processor's family.
+const FAMILY: &str = "family";
+/// The families that can be simulated. Their firmware versions have the same layout.
+const FAMILIES: [Family; 2] = [Family::Milan, Family::Genoa];
 
-/// A directory that holds a chip's secret and firmware version.
+/// A directory that holds a chip's secret, family and firmware version.
 #[derive(Debug, Clone)]
 pub struct ChipDirectory(PathBuf);
 
 impl ChipDirectory {
-    /// Opens the directory, and creates a new chip in it on first use.
+    /// Opens the directory, and creates a new Milan chip in it on first use.
     ///
     /// # Errors
     /// If the files cannot be created.
@@ -28,9 +32,25 @@ impl ChipDirectory {
         let secret = crypto::random_bytes::<32>()?;
         fs::create_dir_all(path)
             .and_then(|()| directory.create_once(SECRET, &secret))
+            .and_then(|()| directory.create_once(FAMILY, b"Milan\n"))
             .and_then(|()| directory.create_once(FIRMWARE, firmware.as_bytes()))
             .map_err(|why| format!("cannot create a chip in {}: {why}", path.display()))?;
         Ok(directory)
+    }
+
+    pub(crate) fn family(&self) -> Result<Family> {
+        let text = String::from_utf8(self.read(FAMILY)?)?;
+        let family = FAMILIES.into_iter().find(|family| family.name() == text.trim());
+        let file = self.0.join(FAMILY);
+        Ok(family.ok_or_else(|| format!("{}: expected one of {FAMILIES:?}, but found {text:?}", file.display()))?)
+    }
+
+    /// Changes the processor's family, which takes effect at the next boot.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn set_family(&self, family: Family) -> Result {
+        Ok(fs::write(self.0.join(FAMILY), format!("{family}\n"))?)
     }
 
     /// Returns the installed firmware versions.
@@ -60,11 +80,11 @@ impl ChipDirectory {
     /// Returns the chip as it would be with the firmware `tcb`.
     ///
     /// # Errors
-    /// If the secret is missing or malformed.
+    /// If the secret or family is missing or malformed.
     pub fn chip(&self, tcb: [u8; 8], kind: ChipKey) -> Result<Chip> {
         let secret = self.read(SECRET)?.try_into();
         let secret = secret.map_err(|_| format!("{} must contain 32 bytes", self.0.join(SECRET).display()))?;
-        Chip::from_secret(secret, tcb, kind)
+        Chip::from_secret(secret, self.family()?, tcb, kind)
     }
 
     fn read(&self, name: &str) -> Result<Vec<u8>> {

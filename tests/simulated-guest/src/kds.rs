@@ -133,10 +133,11 @@ impl Shared {
             Ok(Some((intermediate.to_pem() + &root.to_pem()).into_bytes()))
         };
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        match (path, path.strip_prefix("/vcek/v1/Milan/"), requested_tcb(query)) {
-            ("/vcek/v1/Milan/cert_chain", ..) => authorities(ChipKey::Vcek),
-            ("/vlek/v1/Milan/cert_chain", ..) => authorities(ChipKey::Vlek),
-            (_, Some(id), Some(tcb)) => {
+        let family = format!("/v1/{}/", self.chip.family()?);
+        match (path.split_once(&family), requested_tcb(query)) {
+            (Some(("/vcek", "cert_chain")), _) => authorities(ChipKey::Vcek),
+            (Some(("/vlek", "cert_chain")), _) => authorities(ChipKey::Vlek),
+            (Some(("/vcek", id)), Some(tcb)) => {
                 let chip = self.chip.chip(tcb, ChipKey::Vcek)?;
                 let is_known = id.eq_ignore_ascii_case(&hex::encode(chip.id()));
                 Ok(is_known.then(|| chip.certificates()[0].der().to_vec()))

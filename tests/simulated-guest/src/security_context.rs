@@ -1,5 +1,6 @@
 //! The files that Azure's utility VM gives each confidential container in `$UVM_SECURITY_CONTEXT_DIR`.
 
+use attestation::snp::Family;
 use attestation::uvm::AZURE_FEED;
 use base64::prelude::*;
 use coset::{CoseSign1Builder, HeaderBuilder, TaggedCborSerializable as _, cbor::value::Value, iana};
@@ -23,7 +24,7 @@ const SVN: &str = "103";
 /// # Errors
 /// If the simulated root cannot be loaded.
 pub fn uvm_issuer() -> Result<String> {
-    let fingerprint = BASE64_URL_SAFE_NO_PAD.encode(crypto::sha256(Authority::root()?.certificate.der()));
+    let fingerprint = BASE64_URL_SAFE_NO_PAD.encode(crypto::sha256(Authority::root(Family::Milan)?.certificate.der()));
     let usage = ENDORSER_USAGE.map(|arc| arc.to_string()).join(".");
     Ok(format!("did:x509:0:sha256:{fingerprint}::eku:{usage}"))
 }
@@ -55,7 +56,7 @@ fn endorsement(measurement: &[u8; 48]) -> Result<Vec<u8>> {
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::Other(ENDORSER_USAGE.to_vec())];
-    let root = Authority::root()?;
+    let root = Authority::root(Family::Milan)?;
     let chain = [root.issue(&params, &key)?, root.certificate].map(|certificate| Value::from(certificate.der()));
     let header = HeaderBuilder::new()
         .algorithm(iana::Algorithm::ES384)

@@ -49,7 +49,7 @@ fn request_report(driver: &mut Driver, command: u32, vmpl: u32, buffer: u32) -> 
 }
 
 fn chip(secret: u8, kind: ChipKey) -> Chip {
-    Chip::from_secret([secret; 32], Chip::DEFAULT_TCB, kind).unwrap()
+    Chip::from_secret([secret; 32], snp::Family::Milan, Chip::DEFAULT_TCB, kind).unwrap()
 }
 
 fn driver(vmpl: u32, certificates: HostCertificates) -> Driver {

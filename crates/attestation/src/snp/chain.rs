@@ -217,7 +217,7 @@ fn family_of_pinned_root(root: &Certificate) -> Result<Family> {
     let family = Family::ALL
         .into_iter()
         .find(|family| family.root() == digest)
-        .or_else(|| simulated_family(&digest));
+        .or_else(|| simulated_family(&digest, root.subject()));
     family.ok_or_else(|| Rejection::new(Check::ChainRoot, "one of AMD's root keys", digest))
 }
 

@@ -126,7 +126,9 @@ pub const ACCEPTS_SIMULATED_PROCESSOR: bool = cfg!(any(test, all(feature = "simu
 /// `tests/data/attestation/simulated/root_privk.pem`.
 const SIMULATED_ROOT: &str = "3f5140c972bc2fca2ff1be122c8f8df4e28041ef5a623abd0ac700fd536e3082";
 
-/// Returns the family that the simulated CPU claims, if `root` is the simulated root and this build accepts it.
-pub(super) fn simulated_family(root: &str) -> Option<Family> {
-    (ACCEPTS_SIMULATED_PROCESSOR && root == SIMULATED_ROOT).then_some(Family::Milan)
+/// Returns the family that a root certificate's `subject` claims, if `root` is the simulated root and this build accepts
+/// it.
+pub(super) fn simulated_family(root: &str, subject: &str) -> Option<Family> {
+    let claimed = Family::ALL.into_iter().find(|family| subject.ends_with(family.name()));
+    claimed.filter(|_| ACCEPTS_SIMULATED_PROCESSOR && root == SIMULATED_ROOT)
 }
