@@ -26,8 +26,10 @@ pub struct EarlierService {
 impl Profiles {
     /// Switches a profile to the certificate of the service's recovered successor. The pinned receipt is retained.
     pub(crate) fn switch_to_successor(&self, name: &str, profile: &Profile, known: &KnownService) -> Result<()> {
+        let previous = self.load(name)?;
+        self.retain_binding(name, &previous)?;
         let before = EarlierService {
-            service_certificate: self.load(name)?.service_certificate,
+            service_certificate: previous.service_certificate,
             pin: self.recall(name, PIN_FILE)?,
         };
         let mut earlier: Vec<EarlierService> = self.earlier_services(name)?;

@@ -258,7 +258,6 @@ async fn follow_recovery(
     } else {
         profiles.rollback_file(name)?.record(true)?;
     }
-    profiles.retain_binding(name, profile)?;
     profiles.switch_to_successor(name, &moved, &known)?;
     if policy == PinPolicy::Forget {
         profiles.pin_file(name)?.forget()?;
