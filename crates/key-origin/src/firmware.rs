@@ -1,6 +1,7 @@
-//! The oldest firmware under which a key counts as protected.
+//! The processors and the oldest firmware under which a key counts as protected.
 
-use protocol::custody::meets_tcb;
+use attestation::{Check, Proven, Rejection, snp::Family};
+use protocol::custody::{Binding, meets_tcb};
 
 /// The TCB versions that fix AMD-SB-3019, by processor model. Under earlier versions, a host can load its own microcode.
 pub const MINIMUM_TCB: [(&str, &str); 7] = [
@@ -20,6 +21,29 @@ const MILAN: &str = "00a00f1";
 /// evidence (D111).
 pub fn introduces_milan<'a>(model: &str, earlier: impl IntoIterator<Item = &'a String>) -> bool {
     model.starts_with(MILAN) && !earlier.into_iter().any(|known| known.starts_with(MILAN))
+}
+
+/// Returns whether a key with this binding can reach a Milan processor.
+#[must_use]
+pub fn admits_milan(binding: &Binding) -> bool {
+    binding.minimum_tcb.keys().any(|model| model.starts_with(MILAN))
+}
+
+/// Checks a clean room's processor against the binding of the service key (D114). An attestation policy cannot do this,
+/// because forged evidence can contain any claims.
+///
+/// # Errors
+/// The evidence is from Milan, which the binding excludes.
+pub fn check_clean_room(binding: &Binding, proven: &Proven) -> Result<(), Rejection> {
+    let family = proven.snp.as_ref().map(|snp| snp.chain.family());
+    if family != Some(Family::Milan) || admits_milan(binding) {
+        return Ok(());
+    }
+    Err(Rejection {
+        check: Check::ChainFamily,
+        expected: "Genoa or later (this service excludes Milan processors, whose evidence can be forged)".into(),
+        found: Family::Milan.to_string(),
+    })
 }
 
 /// Checks a processor model's TCB version against the minimum of this cgs version.

@@ -46,7 +46,11 @@ impl Refusal {
     pub fn verdict(&self) -> Verdict {
         match self.findings.first().map(|finding| finding.concern) {
             Some(
-                Concern::VirtualPlatform | Concern::UnattestedProgram | Concern::TransferableKey | Concern::UnprovenKey,
+                Concern::VirtualPlatform
+                | Concern::UnattestedProgram
+                | Concern::TransferableKey
+                | Concern::UnprovenKey
+                | Concern::ForgeableEvidence,
             ) => Verdict::NotVerifiable,
             _ => Verdict::NotAsExpected,
         }

@@ -34,6 +34,8 @@ pub enum Concern {
     TransferableKey,
     /// A key may have reached a program or firmware that the owner does not trust.
     UnprovenKey,
+    /// A key may have reached processors whose evidence can be forged.
+    ForgeableEvidence,
     /// One other member can decrypt a deposit.
     SoleDecryptor,
     /// A group that is no longer a quorum could read a key that the service still uses.
@@ -60,6 +62,7 @@ impl Concern {
             Self::VirtualPlatform => Some(Risk::VirtualPlatform),
             Self::UnattestedProgram => Some(Risk::UnattestedProgram),
             Self::TransferableKey | Self::UnprovenKey => Some(Risk::UnprovenCustody),
+            Self::ForgeableEvidence => Some(Risk::ForgeableEvidence),
             Self::SoleDecryptor | Self::StaleKey => Some(Risk::SoleDecryptor),
             Self::CustomConstitution | Self::AutomaticApproval | Self::UnwitnessedRestarts => Some(Risk::CustomRules),
             Self::ExistingContract => Some(Risk::ExistingContract),
@@ -79,11 +82,14 @@ impl Concern {
     /// Returns whether accepting `risk` covers this kind of finding.
     #[must_use]
     pub fn is_covered_by(self, risk: Risk) -> bool {
-        let follows_from_virtual = matches!(
-            self,
-            Self::UnattestedProgram | Self::TransferableKey | Self::UnprovenKey | Self::UnwitnessedRestarts
-        );
-        self.risk() == Some(risk) || (risk == Risk::VirtualPlatform && follows_from_virtual)
+        let is_implied = match self {
+            Self::UnattestedProgram | Self::TransferableKey | Self::UnprovenKey | Self::UnwitnessedRestarts => {
+                risk == Risk::VirtualPlatform
+            }
+            Self::ForgeableEvidence => matches!(risk, Risk::VirtualPlatform | Risk::UnprovenCustody),
+            _ => false,
+        };
+        is_implied || self.risk() == Some(risk)
     }
 }
 

@@ -12,6 +12,9 @@ const TRANSFERABLE: &str = "transferable: a founder that kept an old disk could 
      could then impersonate the service. An audit does not cover this, because it would have happened in another copy \
      of the ledger";
 
+const FORGEABLE: &str = "the service admits or has admitted AMD Milan processors, whose evidence a published attack can \
+     forge, so anyone who owns one could pose as a node or a clean room";
+
 /// Which programs can have received a service's keys. Later variants are worse.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -113,7 +116,13 @@ impl KeyHistory {
                 [format!("unproven-key:{}", key.entry)],
             )),
         };
-        self.0.iter().filter_map(describe).collect()
+        let mut findings: Vec<_> = self.0.iter().filter_map(describe).collect();
+        // An earlier key counts too, because whoever held it can have forged the ledger that the later keys inherited.
+        let mut bound = self.0.iter().filter(|key| key.custody == KeyCustody::Bound);
+        if bound.any(|key| key.binding.as_ref().is_some_and(key_origin::admits_milan)) {
+            findings.push(RiskFinding::new(Concern::ForgeableEvidence, FORGEABLE));
+        }
+        findings
     }
 }
 

@@ -7,6 +7,7 @@ use protocol::custody::{CustodyChain, Program, Risk};
 use super::{
     acceptance::Acceptance,
     finding::{Concern, RiskFinding},
+    keys::KeyHistory,
 };
 use crate::{Profiles, Result};
 
@@ -36,6 +37,14 @@ impl Profiles {
         } else {
             RequiredProof::WholeHistory
         })
+    }
+
+    /// Returns the findings about a recovering service's keys, marking those that are accepted in the profile or `now`.
+    pub(crate) fn history_findings(&self, name: &str, history: &KeyHistory, now: &[Risk]) -> Result<Vec<RiskFinding>> {
+        let earlier = self.gate_state(name)?.accepted.unwrap_or_default().causes;
+        let mut findings = history.findings(None);
+        Acceptance::from_risks(now).mark(&mut findings, &earlier);
+        Ok(findings)
     }
 }
 

@@ -69,17 +69,9 @@ fn downgrade(earlier: &Bindings, new: Option<&Binding>) -> Option<String> {
     let Some(new) = new else {
         return (!earlier.is_empty()).then(|| "any program, but the previous key was bound to one".into());
     };
-    if !earlier.is_empty() {
-        return earlier
-            .values()
-            .find_map(|before| check_no_downgrade(before, new).err());
-    }
-    let mut models = new.minimum_tcb.keys();
-    let milan = models.find(|model| key_origin::introduces_milan(model, []))?;
-    Some(format!(
-        "Milan processors (model {milan}), whose evidence can be forged, and this profile does not know whether the \
-         previous key could"
-    ))
+    earlier
+        .values()
+        .find_map(|before| check_no_downgrade(before, new).err())
 }
 
 #[cfg(test)]
@@ -93,7 +85,6 @@ mod tests {
         for (earlier, new, is_downgrade) in [
             (&[][..], None, false),
             (&[], Some(genoa), false),
-            (&[], Some(milan), true),
             (&[milan], Some(milan), false),
             (&[milan, genoa], Some(milan), true),
             (&[genoa], None, true),

@@ -258,8 +258,8 @@ impl Recovering {
     }
 
     /// Runs every check of the programs that would receive the member's share: [`Self::check_key`], that the service has
-    /// not returned to a program that it replaced and, in a strict profile, that all its keys were bound (D96) and that
-    /// its firmware is no weaker than that of the keys which the profile has used (D113).
+    /// not returned to a program that it replaced and, in a strict profile, that all its keys were bound (D96) and
+    /// excluded Milan (D114), and that its firmware is no weaker than that of the profile's earlier keys (D113).
     ///
     /// # Errors
     /// [`ClientError::NotProven`], or [`ClientError::Blocked`] for a risk that can be [accepted](Self::accepting).
@@ -276,8 +276,8 @@ impl Recovering {
                 // The ledger of a service that has had a key outside the trusted programs may be a forgery that
                 // contains the member's encrypted share from the real service.
                 let history = KeyHistory::verify(&chain, &current, &self.profiles.trusted_programs(&self.name)?);
-                findings = history.findings(None);
-                // The node can omit the key from its list of recoveries, but not from a history without findings.
+                findings = self.profiles.history_findings(&self.name, &history, &self.accepted)?;
+                // The node can omit the key from its list of recoveries, but not from a history of bound keys.
                 binding = history.keys().last().and_then(|key| key.binding.clone()).or(binding);
             }
             if let Some(binding) = &binding {

@@ -66,6 +66,8 @@ pub enum Risk {
     UnattestedProgram,
     /// The service key may have reached other programs.
     UnprovenCustody,
+    /// The service admits, or has admitted, processors whose evidence can be forged (D114).
+    ForgeableEvidence,
     /// One other member can decrypt the deposit, or has been able to read a key that protects it.
     SoleDecryptor,
     /// The service has had rules other than those that ship with cgs.
@@ -76,10 +78,11 @@ pub enum Risk {
 
 impl Risk {
     /// Every risk.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::VirtualPlatform,
         Self::UnattestedProgram,
         Self::UnprovenCustody,
+        Self::ForgeableEvidence,
         Self::SoleDecryptor,
         Self::CustomRules,
         Self::ExistingContract,
@@ -92,6 +95,7 @@ impl Risk {
             Self::VirtualPlatform => "virtual-platform",
             Self::UnattestedProgram => "unattested-program",
             Self::UnprovenCustody => "unproven-custody",
+            Self::ForgeableEvidence => "forgeable-evidence",
             Self::SoleDecryptor => "sole-decryptor",
             Self::CustomRules => "custom-rules",
             Self::ExistingContract => "existing-contract",

@@ -19,7 +19,7 @@ use evidence::{Certificates, IntelService};
 use handler::{ApiError, Output, Result};
 use kv::Tx;
 use limiter::{Limit, Limiter};
-use protocol::codes;
+use protocol::{codes, custody::Binding};
 use replication::{PendingTransaction, SlotPurpose};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -55,6 +55,8 @@ pub(crate) struct AttestedExecutor {
     steps: Limiter,
     threads: Semaphore,
     caches: Arc<Caches>,
+    /// The service key's binding, which also restricts the processors of clean rooms.
+    binding: Option<Binding>,
     /// Source of VCEK certificate chains for evidence that arrives without one, as it does from most pod hosts.
     certificates: Option<Certificates>,
     /// Source of Intel TDX collateral, which pods do not send.
@@ -90,10 +92,16 @@ impl AttestedExecutor {
             steps: Limiter::new(ATTESTED_STEPS),
             threads: Semaphore::new(threads),
             caches: Arc::default(),
+            binding: None,
             certificates: None,
             collateral: None,
             lookups: Semaphore::new(MAX_LOOKUPS),
         })
+    }
+
+    pub(super) fn with_binding(mut self, binding: Option<Binding>) -> Self {
+        self.binding = binding;
+        self
     }
 
     /// Enables fetching the VCEK certificate chain for SEV-SNP reports that arrive without one.
@@ -192,7 +200,13 @@ impl AttestedExecutor {
             Dependency::Evidence(mut evidence, nonce) => {
                 self.add_vendor_endorsements(&mut *evidence).await;
                 let verifiers = self.verifiers.clone();
-                let outcome = self.step(move || verifiers.verify(&*evidence)).await?.map(Arc::new);
+                let outcome = self.step(move || verifiers.verify(&*evidence)).await?;
+                let outcome = outcome.and_then(|proven| {
+                    if let Some(binding) = &self.binding {
+                        key_origin::check_clean_room(binding, &proven)?;
+                    }
+                    Ok(Arc::new(proven))
+                });
                 let nonce = match (&outcome, nonce) {
                     (Ok(proven), Some(nonce)) => self.nonces.take(&nonce, &proven.bound).map(|()| Some(nonce)),
                     (_, nonce) => Ok(nonce),

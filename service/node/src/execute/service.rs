@@ -71,6 +71,7 @@ impl NodeService {
     pub(crate) fn new(executor: Executor, node: NodeInfo, governance: Governance, attested: AttestedExecutor) -> Self {
         let (resolved_again, jwt_refresh, wanted_keys, ledger_queries) = Default::default();
         let endorsements = Endorsements::new(governance.identity().clone());
+        let attested = attested.with_binding(governance.identity().binding().cloned());
         let inner = Inner {
             withdrawals: Withdrawals::new(executor.clone()),
             executor,

@@ -2,11 +2,11 @@
 
 use std::{fs, path::Path, process::Command};
 
+use attestation::snp::Family;
 use serde_json::{Value, json};
 use suites::{Node, Processor, Result, copy_directory, repository, run};
 
-/// Digests of the public keys of AMD's root for Milan, and of the simulated processor's root.
-const MILAN_ROOT: &str = "9f056bee44377e29308cb5ffa895bdfb62d18881fa6bed8d6f075b0204089cb9";
+/// Digest of the public key of the simulated processor's root.
 const SIMULATED_ROOT: &str = "3f5140c972bc2fca2ff1be122c8f8df4e28041ef5a623abd0ac700fd536e3082";
 
 /// A node image with a tiny firmware, launched with four vCPUs.
@@ -65,12 +65,12 @@ impl Image {
     }
 }
 
-/// Copies the independent audit into `copy`, and makes it trust the simulated processor.
-pub(crate) fn copy_independent_audit(copy: &Path) -> Result<()> {
+/// Copies the independent audit into `copy`, and makes it trust a simulated processor of this family.
+pub(crate) fn copy_independent_audit(copy: &Path, family: Family) -> Result<()> {
     copy_directory(&repository().join("tools/audit"), copy)?;
     let roots = copy.join("evidence-report.mjs");
     Ok(fs::write(
         &roots,
-        fs::read_to_string(&roots)?.replace(MILAN_ROOT, SIMULATED_ROOT),
+        fs::read_to_string(&roots)?.replace(family.root(), SIMULATED_ROOT),
     )?)
 }

@@ -7,6 +7,7 @@ use std::{
     process::Command,
 };
 
+use attestation::snp::Family;
 use serde_json::{Value, json};
 use suites::{
     Consortium, KeyFolder, Node, ProgramOutput, Result, Settings, action, audit_report, cgs, cgs_binary, recompute,
@@ -122,7 +123,7 @@ async fn program_is_attested_only_by_images_that_member_supplies() -> Result<()>
     };
     fixture.node.start().await?;
     fixture.consortium.activate_and_open(&fixture.node).await?;
-    copy_independent_audit(&fixture.directory.join("audit"))?;
+    copy_independent_audit(&fixture.directory.join("audit"), Family::Milan)?;
     old.list_binary_of(&fixture.node).await?;
 
     wrong_images_are_explained(&fixture, &old, &new)?;

@@ -281,7 +281,7 @@ fn headline(assessment: &Assessment, concerns: &[Concern], has_passed: bool) -> 
 /// Describes the most serious of the concerns that are not about the nodes' protection. Accepting a risk does not remove
 /// it, so accepted concerns count too.
 fn weakest_custody(concerns: &[Concern]) -> Option<&'static str> {
-    const BY_SEVERITY: [(Concern, &str); 11] = [
+    const BY_SEVERITY: [(Concern, &str); 12] = [
         (Concern::InvalidOrigin, "the origin of a service key is invalid"),
         (
             Concern::WrongRecoveryKey,
@@ -307,6 +307,10 @@ fn weakest_custody(concerns: &[Concern]) -> Option<&'static str> {
         (
             Concern::UnprovenKey,
             "a service key may have reached software that you do not trust",
+        ),
+        (
+            Concern::ForgeableEvidence,
+            "the evidence of Milan processors can be forged",
         ),
     ];
     let weakest = BY_SEVERITY.iter().find(|(concern, _)| concerns.contains(concern));

@@ -1,5 +1,6 @@
 //! A founder that decides alone tries to give a bound key to another program.
 
+use attestation::snp::Family;
 use serde_json::{Value, json};
 use suites::{Consortium, KeyFolder, Member, Result, Settings, action};
 
@@ -133,7 +134,7 @@ fn d80_constitution_cannot_redirect_a_key_certificate_or_ledger_secret() -> Resu
 fn d80_older_firmware_neither_joins_nor_takes_over() -> Result<()> {
     isolated(async |host| {
         let mut strict = StrictService::found(&host).await?;
-        let any = json!({"cpuid": "00a00f11", "tcb_version": "0000000000000000"});
+        let any = json!({"cpuid": "00a10f11", "tcb_version": "0000000000000000"});
         strict
             .service
             .pass(&[action("set_snp_minimum_tcb_version_hex", &any)])
@@ -170,7 +171,8 @@ fn d80_no_history_admits_another_program_or_quorum() -> Result<()> {
 #[ignore = "needs user namespaces, /dev/fuse"]
 fn d83_evidence_without_a_nonce_receives_no_bound_key() -> Result<()> {
     isolated(async |host| {
-        let strict = StrictService::found(&host).await?;
+        // The simulated attestation agent runs on Milan.
+        let strict = StrictService::found_on(&host, Family::Milan).await?;
         let settings = Settings {
             attestation: Some(strict.images[OLD].boot()?),
             ..Settings::on_free_port()?

@@ -40,6 +40,11 @@ pub async fn deposit_key(strict: &StrictService<'_>) -> Result<String> {
 
 /// Starts a clean room that requires the nodes to run one of the trusted images.
 pub fn start_clean_room(host: &Host, strict: &StrictService<'_>) -> Result<Sidecar> {
+    spawn_clean_room(host, strict)?.ready()
+}
+
+/// Like [`start_clean_room`], but does not wait for the clean room.
+pub fn spawn_clean_room(host: &Host, strict: &StrictService<'_>) -> Result<Sidecar> {
     let measurements = [OLD, NEW]
         .map(|image| strict.images[image].measurement.as_str())
         .join(",");
@@ -50,8 +55,7 @@ pub fn start_clean_room(host: &Host, strict: &StrictService<'_>) -> Result<Sidec
         "sidecar",
         &options,
         &[],
-    )?
-    .ready()
+    )
 }
 
 pub async fn add_node(strict: &mut StrictService<'_>, image: usize) -> Result<Node> {

@@ -5,5 +5,6 @@ mod failover;
 mod forgeries;
 mod handover;
 mod interruption;
+mod processors;
 mod recovery;
 mod strict_service;

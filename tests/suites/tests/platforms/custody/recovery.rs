@@ -75,7 +75,7 @@ fn d82_members_follow_and_give_shares_only_to_a_program_that_they_trust() -> Res
 }
 
 /// Requires `cgs member recover` to exit with `code`, before it has voted or sent a share.
-async fn assert_refused(strict: &StrictService<'_>, profile: &str, code: i32, reason: &str) -> Result<()> {
+pub async fn assert_refused(strict: &StrictService<'_>, profile: &str, code: i32, reason: &str) -> Result<()> {
     let refused = strict.cgs(profile, &["member", "recover", "--accept-rollback"])?;
     assert!(refused.code == code && refused.stderr.contains(reason), "{refused:?}");
     assert_eq!(strict.service.node.status().await?, "Recovering");
@@ -137,39 +137,6 @@ fn d96_recovery_with_a_replaced_program_needs_acceptance() -> Result<()> {
         strict.everyone(&["member", "recover", "--accept", "unproven-custody"])?;
         suites::wait_until_recovered(&strict.service.node).await?;
         strict.assert_keys(&[OLD, NEW], &["bound", "bound", "bound"])
-    })
-}
-
-#[test]
-#[ignore = "needs user namespaces, /dev/fuse"]
-fn d113_new_or_replaced_profile_sends_no_share_to_weaker_processors() -> Result<()> {
-    isolated(async |host| {
-        let mut strict = StrictService::found(&host).await?;
-        for profile in ["milan", "genoa"] {
-            strict.log_in(profile, 0, &[OLD])?;
-        }
-        // The simulated processor is a Milan, so make one profile remember a key that reached only Genoa.
-        let file = strict.profiles("genoa").join("genoa/service.json");
-        std::fs::write(&file, std::fs::read_to_string(&file)?.replace("00a00f11", "00a10f11"))?;
-        strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
-        strict.service.node.start().await?;
-
-        let Founded { node, consortium, .. } = &strict.service;
-        let options = [strict.options(&[OLD]), vec!["--strict", "--replace"]].concat();
-        for profile in ["milan", "genoa", "new"] {
-            node.log_in(&strict.profiles(profile), profile, &consortium.members[0], &options)?
-                .expect_success("cgs login")?;
-        }
-        for (profile, reason) in [("genoa", "previous key could not"), ("new", "does not know whether")] {
-            assert_refused(&strict, profile, 12, reason).await?;
-            // Pinning the new key must not change the outcome.
-            strict.cgs(profile, &["service", "verify"])?;
-            assert_refused(&strict, profile, 12, reason).await?;
-        }
-        strict
-            .cgs("milan", &["member", "recover", "--accept-rollback"])?
-            .expect_success("cgs member recover")?;
-        suites::wait_until_recovered(node).await
     })
 }
 

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use attestation::snp::Family;
 use serde_json::{Value, json};
 use suites::{Node, ProgramOutput, Result, Settings, action, audit_report, cgs, run};
 
@@ -26,6 +27,11 @@ pub struct StrictService<'a> {
 impl<'a> StrictService<'a> {
     /// Founds and opens a service on the image [`OLD`], with the founder as its only member.
     pub async fn found(host: &'a Host) -> Result<Self> {
+        Self::found_on(host, Family::Genoa).await
+    }
+
+    pub async fn found_on(host: &'a Host, family: Family) -> Result<Self> {
+        host.chip.set_family(family)?;
         let create = |version| Image::create(&host.directory, version);
         let mut images = ["1.0.0", "2.0.0", "6.6.6"]
             .into_iter()
@@ -38,7 +44,7 @@ impl<'a> StrictService<'a> {
         for image in &mut images {
             image.list_binary_of(&service.node).await?;
         }
-        copy_independent_audit(&host.directory.join("audit"))?;
+        copy_independent_audit(&host.directory.join("audit"), family)?;
         let strict = Self { host, service, images };
         strict.set_up_last_member(&key)?;
         Ok(strict)

@@ -1,0 +1,119 @@
+//! Services, recoveries and clean rooms on weaker processors. The simulated Milan stands for forged evidence.
+
+use attestation::snp::Family;
+use suites::Result;
+
+use super::handover::{deposit_key, spawn_clean_room, start_clean_room};
+use super::recovery::assert_refused;
+use super::strict_service::{OLD, StrictService};
+use crate::platforms::host::isolated;
+
+const DEPOSIT: [&str; 6] = ["secret", "put", "c", "other", "--value", "secret"];
+const ADVICE: &str = "--accept forgeable-evidence";
+
+async fn start_recovery(strict: &mut StrictService<'_>) -> Result<()> {
+    strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
+    strict.service.node.start().await
+}
+
+async fn recover_accepting(strict: &StrictService<'_>, profile: &str, risk: &str) -> Result<()> {
+    let recover = ["member", "recover", "--accept-rollback", "--accept", risk];
+    strict.cgs(profile, &recover)?.expect_success("cgs member recover")?;
+    suites::wait_until_recovered(&strict.service.node).await
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d113_replaced_profile_sends_no_share_to_older_firmware() -> Result<()> {
+    isolated(async |host| {
+        let mut strict = StrictService::found(&host).await?;
+        let mut firmware = host.chip.firmware()?;
+        firmware[7] -= 1;
+        host.chip.install_firmware(firmware)?;
+        start_recovery(&mut strict).await?;
+
+        let options = [strict.options(&[OLD]), vec!["--replace"]].concat();
+        let founder = strict.service.consortium.first();
+        let login = strict
+            .service
+            .node
+            .log_in(&strict.profiles("founder"), "founder", founder, &options)?;
+        login.expect_success("cgs login")?;
+        assert_refused(&strict, "founder", 12, "previous key required").await?;
+        // Pinning the new key must not change the outcome.
+        strict.cgs("founder", &["service", "verify"])?;
+        assert_refused(&strict, "founder", 12, "previous key required").await?;
+        recover_accepting(&strict, "founder", "unproven-custody").await
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d114_service_without_milan_refuses_a_clean_room_on_milan() -> Result<()> {
+    isolated(async |host| {
+        let strict = StrictService::found(&host).await?;
+        let key = deposit_key(&strict).await?;
+        strict.everyone(&DEPOSIT)?;
+        assert_eq!(
+            start_clean_room(&host, &strict)?.post(&key)?.json(200)?["value"],
+            "the key"
+        );
+
+        host.chip.set_family(Family::Milan)?;
+        let sidecar = spawn_clean_room(&host, &strict)?.listening()?;
+        let refusal = sidecar.post(&key)?.json(400)?;
+        assert_eq!(refusal["error"]["code"], "VerifySnpAttestationFailed");
+        assert!(refusal.to_string().contains("excludes Milan"), "{refusal}");
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d114_service_on_milan_needs_one_acceptance() -> Result<()> {
+    isolated(async |host| {
+        let mut strict = StrictService::found_on(&host, Family::Milan).await?;
+        let key = deposit_key(&strict).await?;
+        let verified = strict.cgs("founder", &["service", "verify"])?;
+        assert!(
+            verified.stdout.contains("verdict: verified, but the evidence of Milan"),
+            "{verified:?}"
+        );
+        let refused = strict.cgs("founder", &DEPOSIT)?;
+        assert!(refused.code == 12 && refused.stderr.contains(ADVICE), "{refused:?}");
+
+        strict.everyone(&["service", "verify", "--accept", "forgeable-evidence"])?;
+        strict.everyone(&DEPOSIT)?;
+        assert_eq!(
+            start_clean_room(&host, &strict)?.post(&key)?.json(200)?["value"],
+            "the key"
+        );
+        start_recovery(&mut strict).await?;
+        strict.everyone(&["member", "recover"])?;
+        strict.everyone(&DEPOSIT)
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d114_no_share_goes_to_a_service_that_has_been_on_milan() -> Result<()> {
+    isolated(async |host| {
+        let mut strict = StrictService::found(&host).await?;
+        host.chip.set_family(Family::Milan)?;
+        start_recovery(&mut strict).await?;
+        assert_refused(&strict, "founder", 13, "Milan").await?;
+        strict.log_in_only("careless", 0, &[OLD])?;
+        assert_refused(&strict, "careless", 12, ADVICE).await?;
+        recover_accepting(&strict, "careless", "forgeable-evidence").await?;
+
+        // The first key that this profile pins is already on Milan, so neither recovery is a downgrade.
+        strict.log_in("new", 0, &[OLD])?;
+        for family in [Family::Milan, Family::Genoa] {
+            host.chip.set_family(family)?;
+            start_recovery(&mut strict).await?;
+            assert_refused(&strict, "new", 12, ADVICE).await?;
+            recover_accepting(&strict, "new", "forgeable-evidence").await?;
+        }
+        Ok(())
+    })
+}
