@@ -34,6 +34,14 @@ export function assessKeys(history, protection) {
   return { serviceKey: WORST_FIRST.find((custody) => keys.some((key) => key.custody === custody)), keys };
 }
 
+/**
+ * Returns whether a binding lists a Milan processor, whose evidence can be forged.
+ * @param {{minimumTcb: Record<string, string>}} binding
+ */
+export function admitsMilan({ minimumTcb }) {
+  return Object.keys(minimumTcb).some((model) => model.startsWith("00a00f"));
+}
+
 function assessKey(key, protection) {
   const binding = key.origin?.binding ?? null;
   const [custody, reason] = binding === null ? ["transferable", `was ${TRANSFERABLE}`] : assessBinding(binding, protection);

@@ -1,5 +1,6 @@
 // The report, as text and as JSON.
 
+import { admitsMilan } from "./key-custody.mjs";
 import { LABELS } from "./protection.mjs";
 
 const SCOPE =
@@ -8,6 +9,9 @@ const SCOPE =
 const BOUND_SCOPE =
   "This audit covers only this copy of the ledger. However, the service's keys have never left the programs that you trust, in " +
   "any copy.";
+const MILAN_SCOPE =
+  "This audit covers only this copy of the ledger. The service's keys are bound to programs that you trust, but it has admitted " +
+  "AMD Milan processors, whose evidence can be forged.";
 
 export class Report {
   transactions = 0;
@@ -135,7 +139,7 @@ export class Report {
       ...describeProtection(this.protection, this.caveats),
       ...describeCustody(this.custody),
       ...describeKeys(this.custody.keys),
-      this.custody.serviceKey === "bound" ? BOUND_SCOPE : SCOPE,
+      describeScope(this.custody),
       ...this.trustedHosts.map(describeTrustedHost),
       ...describeDocumentBallots(this.documentBallots),
       ...describeConsentChanges(this.consentChanges),
@@ -176,6 +180,14 @@ function describeCustody({ complete, rekeyDue, epochs, constitutions }) {
     ...unreleased.map(({ transaction, digest }) =>
       `WARNING: the constitution ${digest} took effect at ${transaction}, and is not one that this or an earlier cgs version shipped`),
   ];
+}
+
+/** @param {ReturnType<typeof import("./key-custody.mjs").assessKeys>} custody */
+function describeScope({ serviceKey, keys }) {
+  if (serviceKey !== "bound") {
+    return SCOPE;
+  }
+  return keys.some((key) => admitsMilan(key.binding)) ? MILAN_SCOPE : BOUND_SCOPE;
 }
 
 // If no key was ever bound, the statement of the audit's scope already explains the risk.

@@ -70,7 +70,11 @@ impl CustodySummary {
     /// Returns the limit of the audit, which each form of the report states.
     #[must_use]
     pub fn scope(&self) -> &'static str {
-        if self.service_key == KeyCustody::Bound {
+        let is_bound = self.service_key == KeyCustody::Bound;
+        if is_bound && self.keys.has_admitted_milan() {
+            "This audit covers only this copy of the ledger. The service's keys are bound to programs that you trust, \
+             but it has admitted AMD Milan processors, whose evidence can be forged."
+        } else if is_bound {
             "This audit covers only this copy of the ledger. However, the service's keys have never left the programs \
              that you trust, in any copy."
         } else {

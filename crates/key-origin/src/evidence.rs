@@ -5,7 +5,7 @@ use base64::prelude::*;
 use protocol::custody::{AttestedOrigin, Binding, Program, SnpEvidence};
 
 /// Stands for the processor model in reports before version 3, which do not state it.
-const UNKNOWN_MODEL: u32 = 0;
+pub(crate) const UNKNOWN_MODEL: &str = "00000000";
 
 /// Returns the binding that describes the node in verified evidence, or `None` without an SEV-SNP report.
 #[must_use]
@@ -22,7 +22,8 @@ pub fn describe_node(proven: &Proven) -> Option<Binding> {
             host_data,
         },
     };
-    let model = format!("{:08x}", snp.report.cpuid_eax().unwrap_or(UNKNOWN_MODEL));
+    let cpuid = snp.report.cpuid_eax();
+    let model = cpuid.map_or_else(|| UNKNOWN_MODEL.into(), |cpuid| format!("{cpuid:08x}"));
     Some(Binding {
         program,
         minimum_tcb: [(

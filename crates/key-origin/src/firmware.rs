@@ -3,6 +3,8 @@
 use attestation::{Check, Proven, Rejection, snp::Family};
 use protocol::custody::{Binding, meets_tcb};
 
+use crate::evidence::UNKNOWN_MODEL;
+
 /// The TCB versions that fix AMD-SB-3019, by processor model. Under earlier versions, a host can load its own microcode.
 pub const MINIMUM_TCB: [(&str, &str); 7] = [
     ("00a00f10", "db18000000000000"), // Milan's first stepping, which is held to the same versions
@@ -15,7 +17,7 @@ pub const MINIMUM_TCB: [(&str, &str); 7] = [
 ];
 
 /// The start of the CPUID of every Milan processor, whose evidence a published attack can forge under any firmware.
-const MILAN: &str = "00a00f1";
+const MILAN: &str = "00a00f";
 
 /// Returns whether admitting `model` would expose a service that only admitted the `earlier` models to forged Milan
 /// evidence (D111).
@@ -23,10 +25,11 @@ pub fn introduces_milan<'a>(model: &str, earlier: impl IntoIterator<Item = &'a S
     model.starts_with(MILAN) && !earlier.into_iter().any(|known| known.starts_with(MILAN))
 }
 
-/// Returns whether a key with this binding can reach a Milan processor.
+/// Returns whether a key with this binding can reach a Milan processor. A report that states no model may be from one.
 #[must_use]
 pub fn admits_milan(binding: &Binding) -> bool {
-    binding.minimum_tcb.keys().any(|model| model.starts_with(MILAN))
+    let mut models = binding.minimum_tcb.keys();
+    models.any(|model| model.starts_with(MILAN) || model == UNKNOWN_MODEL)
 }
 
 /// Checks a clean room's processor against the binding of the service key (D114). An attestation policy cannot do this,
@@ -40,7 +43,7 @@ pub fn check_clean_room(binding: &Binding, proven: &Proven) -> Result<(), Reject
         return Ok(());
     }
     Err(Rejection {
-        check: Check::ChainFamily,
+        check: Check::MinimumTcb,
         expected: "Genoa or later (this service excludes Milan processors, whose evidence can be forged)".into(),
         found: Family::Milan.to_string(),
     })

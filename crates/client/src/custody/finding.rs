@@ -86,7 +86,11 @@ impl Concern {
             Self::UnattestedProgram | Self::TransferableKey | Self::UnprovenKey | Self::UnwitnessedRestarts => {
                 risk == Risk::VirtualPlatform
             }
-            Self::ForgeableEvidence => matches!(risk, Risk::VirtualPlatform | Risk::UnprovenCustody),
+            // Each of these risks already gives up the proof of who holds the service key.
+            Self::ForgeableEvidence => matches!(
+                risk,
+                Risk::VirtualPlatform | Risk::UnattestedProgram | Risk::UnprovenCustody
+            ),
             _ => false,
         };
         is_implied || self.risk() == Some(risk)

@@ -12,9 +12,6 @@ const TRANSFERABLE: &str = "transferable: a founder that kept an old disk could 
      could then impersonate the service. An audit does not cover this, because it would have happened in another copy \
      of the ledger";
 
-const FORGEABLE: &str = "the service admits or has admitted AMD Milan processors, whose evidence a published attack can \
-     forge, so anyone who owns one could pose as a node or a clean room";
-
 /// Which programs can have received a service's keys. Later variants are worse.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -44,6 +41,12 @@ pub struct KeyRecord {
     pub binding: Option<Binding>,
     /// The reason for `custody`, without a final full stop.
     pub text: String,
+}
+
+impl KeyRecord {
+    fn admits_milan(&self) -> bool {
+        self.binding.as_ref().is_some_and(key_origin::admits_milan)
+    }
 }
 
 /// The custody of every key that a service has had.
@@ -116,13 +119,25 @@ impl KeyHistory {
                 [format!("unproven-key:{}", key.entry)],
             )),
         };
-        let mut findings: Vec<_> = self.0.iter().filter_map(describe).collect();
-        // An earlier key counts too, because whoever held it can have forged the ledger that the later keys inherited.
-        let mut bound = self.0.iter().filter(|key| key.custody == KeyCustody::Bound);
-        if bound.any(|key| key.binding.as_ref().is_some_and(key_origin::admits_milan)) {
-            findings.push(RiskFinding::new(Concern::ForgeableEvidence, FORGEABLE));
-        }
-        findings
+        self.0.iter().filter_map(describe).chain(self.milan_finding()).collect()
+    }
+
+    /// Returns whether any of the keys could reach Milan processors, whose evidence can be forged (D114).
+    #[must_use]
+    pub fn has_admitted_milan(&self) -> bool {
+        self.0.iter().any(KeyRecord::admits_milan)
+    }
+
+    fn milan_finding(&self) -> Option<RiskFinding> {
+        let text = if self.0.last()?.admits_milan() {
+            "the service admits AMD Milan processors, whose evidence a published attack can forge, so anyone who owns \
+             one could pose as a node or a clean room"
+        } else {
+            "an earlier service key admitted AMD Milan processors, whose evidence a published attack can forge, so \
+             anyone who owns one could have forged the ledger"
+        };
+        self.has_admitted_milan()
+            .then(|| RiskFinding::new(Concern::ForgeableEvidence, text))
     }
 }
 

@@ -62,6 +62,9 @@ impl NewKey {
                 }
             }
             tracing::info!(program = %binding.program, "binding the new service key to this program");
+            if !key_origin::admits_milan(&binding) {
+                tracing::info!("the new service key permanently excludes nodes and clean rooms on Milan processors");
+            }
             attested.origin.binding = Some(binding);
             attested.evidence = Some(guest.attest_origin(&attested.origin, node).await?);
             key_origin::verify(&attested)

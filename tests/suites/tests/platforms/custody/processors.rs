@@ -1,12 +1,14 @@
 //! Services, recoveries and clean rooms on weaker processors. The simulated Milan stands for forged evidence.
 
 use attestation::snp::Family;
-use suites::Result;
+use serde_json::json;
+use suites::{Result, Settings, action, audit_report};
 
 use super::handover::{deposit_key, spawn_clean_room, start_clean_room};
 use super::recovery::assert_refused;
 use super::strict_service::{OLD, StrictService};
 use crate::platforms::host::isolated;
+use crate::rekey::founded::Founded;
 
 const DEPOSIT: [&str; 6] = ["secret", "put", "c", "other", "--value", "secret"];
 const ADVICE: &str = "--accept forgeable-evidence";
@@ -14,6 +16,13 @@ const ADVICE: &str = "--accept forgeable-evidence";
 async fn start_recovery(strict: &mut StrictService<'_>) -> Result<()> {
     strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
     strict.service.node.start().await
+}
+
+fn replace_profile(strict: &StrictService<'_>, profile: &str) -> Result<()> {
+    let Founded { node, consortium, .. } = &strict.service;
+    let options = [strict.options(&[OLD]), vec!["--replace"]].concat();
+    let login = node.log_in(&strict.profiles(profile), profile, consortium.first(), &options)?;
+    login.expect_success("cgs login").map(drop)
 }
 
 async fn recover_accepting(strict: &StrictService<'_>, profile: &str, risk: &str) -> Result<()> {
@@ -31,14 +40,7 @@ fn d113_replaced_profile_sends_no_share_to_older_firmware() -> Result<()> {
         firmware[7] -= 1;
         host.chip.install_firmware(firmware)?;
         start_recovery(&mut strict).await?;
-
-        let options = [strict.options(&[OLD]), vec!["--replace"]].concat();
-        let founder = strict.service.consortium.first();
-        let login = strict
-            .service
-            .node
-            .log_in(&strict.profiles("founder"), "founder", founder, &options)?;
-        login.expect_success("cgs login")?;
+        replace_profile(&strict, "founder")?;
         assert_refused(&strict, "founder", 12, "previous key required").await?;
         // Pinning the new key must not change the outcome.
         strict.cgs("founder", &["service", "verify"])?;
@@ -81,6 +83,18 @@ fn d114_service_on_milan_needs_one_acceptance() -> Result<()> {
         );
         let refused = strict.cgs("founder", &DEPOSIT)?;
         assert!(refused.code == 12 && refused.stderr.contains(ADVICE), "{refused:?}");
+        let node = &strict.service.node;
+        let options = strict.options(&[OLD]);
+        let audits = node.run_while_suspended(|| {
+            let own = audit_report(&node.ledger(), &node.service_certificate(), &options)?;
+            Ok([own, strict.recompute(&node.ledger(), &options)?])
+        })?;
+        for audit in audits {
+            assert!(
+                audit.code == 0 && audit.stdout.contains("Milan processors"),
+                "{audit:?}"
+            );
+        }
 
         strict.everyone(&["service", "verify", "--accept", "forgeable-evidence"])?;
         strict.everyone(&DEPOSIT)?;
@@ -102,18 +116,59 @@ fn d114_no_share_goes_to_a_service_that_has_been_on_milan() -> Result<()> {
         host.chip.set_family(Family::Milan)?;
         start_recovery(&mut strict).await?;
         assert_refused(&strict, "founder", 13, "Milan").await?;
+        replace_profile(&strict, "founder")?;
+        assert_refused(&strict, "founder", 12, "previous key could not").await?;
         strict.log_in_only("careless", 0, &[OLD])?;
         assert_refused(&strict, "careless", 12, ADVICE).await?;
         recover_accepting(&strict, "careless", "forgeable-evidence").await?;
 
         // The first key that this profile pins is already on Milan, so neither recovery is a downgrade.
         strict.log_in("new", 0, &[OLD])?;
-        for family in [Family::Milan, Family::Genoa] {
+        for (family, reason) in [
+            (Family::Milan, "the service admits"),
+            (Family::Genoa, "an earlier service key"),
+        ] {
             host.chip.set_family(family)?;
             start_recovery(&mut strict).await?;
-            assert_refused(&strict, "new", 12, ADVICE).await?;
+            assert_refused(&strict, "new", 12, reason).await?;
             recover_accepting(&strict, "new", "forgeable-evidence").await?;
         }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d114_node_on_genoa_can_keep_admitting_milan() -> Result<()> {
+    isolated(async |host| {
+        let mut strict = StrictService::found_on(&host, Family::Milan).await?;
+        let key = deposit_key(&strict).await?;
+        let genoa = json!({"cpuid": "00a10f11", "tcb_version": "5417000000000000"});
+        strict
+            .service
+            .pass(&[action("set_snp_minimum_tcb_version_hex", &genoa)])
+            .await?;
+        host.chip.set_family(Family::Genoa)?;
+        let settings = Settings {
+            attestation: Some(json!({"snp_other_processors": {"00a00f11": "db18000000000004"}})),
+            ..Settings::on_free_port()?
+        };
+        let mut successor = strict
+            .service
+            .node
+            .prepare_newcomer(&host.directory.join("genoa"), settings)?;
+        successor.set_launcher(strict.launcher(OLD));
+        successor.spawn()?;
+        successor.wait_for_log("waits as a successor")?;
+        strict.everyone(&["member", "rehearse"])?;
+        strict.everyone(&["node", "replace", &strict.address()])?;
+        strict.service.node = successor;
+
+        host.chip.set_family(Family::Milan)?;
+        assert_eq!(
+            start_clean_room(&host, &strict)?.post(&key)?.json(200)?["value"],
+            "the key"
+        );
         Ok(())
     })
 }

@@ -176,13 +176,14 @@ impl<'a> StrictService<'a> {
     pub fn audit(&self, ledger: &Path, certificate: &Path, images: &[usize]) -> Result<[(i32, Value); 2]> {
         let options = self.options(images);
         let own = audit_report(ledger, certificate, &[&options[..], &["--output", "json"]].concat())?;
-        let program = self.host.directory.join("audit/recompute.mjs");
-        let independent = run(Command::new("node")
-            .arg(program)
-            .arg(ledger)
-            .arg("--json")
-            .args(options))?;
+        let independent = self.recompute(ledger, &[&options[..], &["--json"]].concat())?;
         Ok([report(&own)?, report(&independent)?])
+    }
+
+    /// Runs the independent audit.
+    pub fn recompute(&self, ledger: &Path, options: &[&str]) -> Result<ProgramOutput> {
+        let program = self.host.directory.join("audit/recompute.mjs");
+        run(Command::new("node").arg(program).arg(ledger).args(options))
     }
 
     /// Asserts that a new profile and both audits, all of which trust `images`, report this custody for each key.
