@@ -67,7 +67,9 @@ pub fn check_firmware(model: &str, version: &str) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::check_firmware;
+    use protocol::custody::{Binding, Program};
+
+    use super::{UNKNOWN_MODEL, admits_milan, check_firmware};
 
     #[test]
     fn every_component_must_meet_the_minimum_of_a_known_model() {
@@ -80,6 +82,25 @@ mod tests {
             ("00c00f00", "ffffffffffffffff", false),
         ] {
             assert_eq!(check_firmware(model, version).is_ok(), is_accepted, "{model} {version}");
+        }
+    }
+
+    #[test]
+    fn d114_every_model_that_milan_can_report_counts_as_milan() {
+        for (model, is_milan) in [
+            ("00a00f11", true),
+            ("00a00ff0", true),
+            (UNKNOWN_MODEL, true),
+            ("00aa0f02", false),
+        ] {
+            let binding = Binding {
+                program: Program::Container {
+                    host_data: String::new(),
+                    minimum_svn: 0,
+                },
+                minimum_tcb: ["00a10f11", model].map(|model| (model.into(), String::new())).into(),
+            };
+            assert_eq!(admits_milan(&binding), is_milan, "{model}");
         }
     }
 }
