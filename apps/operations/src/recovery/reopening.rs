@@ -104,13 +104,21 @@ impl<'a> Recovery<'a> {
                 );
             }
         })?;
-        pin.map(Some).ok_or_else(|| {
-            CliError::usage(
-                "cannot check for missing transactions, because this profile has never connected to the service or \
-                 has already accepted a rollback. Use a different profile, or compare the last transaction with \
-                 another member and then pass --accept-rollback",
-            )
-        })
+        // A profile that logged in during the recovery has pinned a receipt of the very ledger that is in question.
+        let is_circular = self.recovering.earlier().spki_der() == self.service().connection().service().spki_der();
+        let unchecked = "cannot check for missing transactions, because this profile had never connected to the service \
+                         before the recovery, or has already accepted a rollback";
+        match pin {
+            Some(_) if !is_circular => Ok(pin),
+            Some(_) if !self.profile.profiles.is_strict(&self.profile.name)? => {
+                self.profile.reporter.note(format!("warning: {unchecked}"));
+                Ok(None)
+            }
+            _ => Err(CliError::usage(format!(
+                "{unchecked}. Use a different profile, or compare the last transaction with another member and then \
+                 pass --accept-rollback"
+            ))),
+        }
     }
 
     /// If the caller passed `--accept-rollback`, switches the profile to the recovered service, so that later commands

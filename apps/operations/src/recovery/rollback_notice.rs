@@ -8,8 +8,8 @@ use crate::ActiveProfile;
 /// File in the profile that stores the permissions that `cgs member review` last showed.
 pub const REVIEWED_FILE: &str = "reviewed.json";
 
-const DATA_WITHHELD_NOTICE: &str = "you have accepted a rollback, so none of your data will be released until you confirm your \
-                    consents. Once the service is open, run `cgs member review`";
+const DATA_WITHHELD_NOTICE: &str = "transactions may have been rolled back, so none of your data will be released until you \
+     confirm your consents. Once the service is open, run `cgs member review`";
 
 /// Reports whether the service is withholding the member's data after a rollback.
 pub fn print_report(report: RollbackReport, profile: &ActiveProfile<'_>) {

@@ -163,3 +163,23 @@ fn clean_room_with_fresh_evidence_learns_that_a_member_has_not_confirmed() -> Re
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn receipt_from_the_recovering_node_does_not_vouch_for_its_ledger() -> Result<()> {
+    isolated(async |host| {
+        let mut strict = StrictService::found(&host).await?;
+        strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
+        strict.service.node.start().await?;
+        strict.log_in_only("new", 0, &[OLD])?;
+        strict.cgs("new", &["service", "verify"])?;
+        assert!(strict.profiles("new").join("new/pin.json").exists());
+        let refused = strict.cgs("new", &["member", "recover"])?;
+        assert!(
+            refused.code == 1 && refused.stderr.contains("--accept-rollback"),
+            "{refused:?}"
+        );
+        assert_eq!(strict.service.node.status().await?, "Recovering");
+        Ok(())
+    })
+}
