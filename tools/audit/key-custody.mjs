@@ -70,7 +70,8 @@ function assessBinding({ program, minimumTcb }, protection) {
   }
   const name = image === undefined ? describeProgram(program) : describeImage(image);
   const firmware = versions.map(([model, version]) => `${version} on ${model}`).join(", ");
-  return ["bound", `has never left ${name}, with a TCB version of at least ${firmware}`];
+  const proviso = admitsMilan({ minimumTcb }) ? ", unless Milan's evidence was forged" : "";
+  return ["bound", `has never left ${name}, with a TCB version of at least ${firmware}${proviso}`];
 }
 
 function describeImage({ version, processors }) {

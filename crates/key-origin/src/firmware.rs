@@ -28,8 +28,12 @@ pub fn introduces_milan<'a>(model: &str, earlier: impl IntoIterator<Item = &'a S
 /// Returns whether a key with this binding can reach a Milan processor. A report that states no model may be from one.
 #[must_use]
 pub fn admits_milan(binding: &Binding) -> bool {
-    let mut models = binding.minimum_tcb.keys();
-    models.any(|model| model.starts_with(MILAN) || model == UNKNOWN_MODEL)
+    milan_models(binding).next().is_some() || binding.minimum_tcb.contains_key(UNKNOWN_MODEL)
+}
+
+/// Returns the Milan models that a binding lists, with their minimum TCB versions.
+pub fn milan_models(binding: &Binding) -> impl Iterator<Item = (&String, &String)> {
+    binding.minimum_tcb.iter().filter(|(model, _)| model.starts_with(MILAN))
 }
 
 /// Checks a clean room's processor against the binding of the service key (D114). An attestation policy cannot do this,

@@ -10,5 +10,5 @@ mod firmware;
 mod history;
 
 pub use evidence::{check_node, describe_node, verify};
-pub use firmware::{MINIMUM_TCB, admits_milan, check_clean_room, check_firmware, introduces_milan};
+pub use firmware::{MINIMUM_TCB, admits_milan, check_clean_room, check_firmware, introduces_milan, milan_models};
 pub use history::{BrokenChain, ServiceKey, trace};

@@ -175,7 +175,8 @@ fn assess(key: &ServiceKey, trusted: &TrustedPrograms) -> KeyRecord {
     }
 }
 
-fn assess_binding(Binding { program, minimum_tcb }: &Binding, trusted: &TrustedPrograms) -> (KeyCustody, String) {
+fn assess_binding(binding: &Binding, trusted: &TrustedPrograms) -> (KeyCustody, String) {
+    let Binding { program, minimum_tcb } = binding;
     if !is_trusted(program, trusted) {
         let text = format!("is bound to {program}, which you did not supply with --image or --expect-host-data");
         return (KeyCustody::Unproven, text);
@@ -196,8 +197,13 @@ fn assess_binding(Binding { program, minimum_tcb }: &Binding, trusted: &TrustedP
         .map(|(model, version)| format!("{version} on {model}"))
         .collect();
     let firmware = firmware.join(", ");
+    let proviso = if key_origin::admits_milan(binding) {
+        ", unless Milan's evidence was forged"
+    } else {
+        ""
+    };
     (
         KeyCustody::Bound,
-        format!("has never left {name}, with a TCB version of at least {firmware}"),
+        format!("has never left {name}, with a TCB version of at least {firmware}{proviso}"),
     )
 }

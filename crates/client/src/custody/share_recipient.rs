@@ -43,6 +43,12 @@ impl Profiles {
     pub(crate) fn history_findings(&self, name: &str, history: &KeyHistory, now: &[Risk]) -> Result<Vec<RiskFinding>> {
         let earlier = self.gate_state(name)?.accepted.unwrap_or_default().causes;
         let mut findings = history.findings(None);
+        if let Some(milan) = findings
+            .iter_mut()
+            .find(|found| found.concern == Concern::ForgeableEvidence)
+        {
+            milan.text += ". If your service never admitted Milan, treat this recovery as a forgery";
+        }
         Acceptance::from_risks(now).mark(&mut findings, &earlier);
         Ok(findings)
     }

@@ -2,7 +2,7 @@
 //! attests one for a key that it has received.
 
 use crypto::{Curve, PublicKey, SigningKey};
-use protocol::custody::{AttestedOrigin, Origin};
+use protocol::custody::{AttestedOrigin, Binding, Origin};
 
 use super::attestation::{AttestedNodeKey, Guest};
 use crate::{NodeError, Result, config::Config};
@@ -26,6 +26,8 @@ pub(super) struct Predecessor {
     pub(super) key: String,
     /// The last signed Merkle root, which a successor does not know yet.
     pub(super) root: Option<String>,
+    /// The binding of a recovered key. A successor inherits nothing, so that a handover can exclude Milan.
+    pub(super) binding: Option<Binding>,
 }
 
 impl NewKey {
@@ -44,6 +46,7 @@ impl NewKey {
         node: &PublicKey,
         previous: Option<Predecessor>,
     ) -> Result<Self> {
+        let inherited = previous.as_ref().and_then(|previous| previous.binding.clone());
         let mut attested = AttestedOrigin {
             origin: self.describe(node, previous),
             evidence: None,
@@ -56,6 +59,13 @@ impl NewKey {
             binding
                 .minimum_tcb
                 .extend(config.attestation.snp_other_processors.iter().cloned());
+            // A recovery must not lock the service's clean rooms out, because Milan cannot be admitted again (D114).
+            if !key_origin::admits_milan(&binding) {
+                let models = inherited.iter().flat_map(key_origin::milan_models);
+                binding
+                    .minimum_tcb
+                    .extend(models.map(|(model, version)| (model.clone(), version.clone())));
+            }
             for (model, version) in &binding.minimum_tcb {
                 if let Err(why) = key_origin::check_firmware(model, version) {
                     tracing::warn!("members cannot prove the custody of a service key that is bound to {why}");

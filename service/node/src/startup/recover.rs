@@ -166,9 +166,11 @@ impl NewKeys {
 
 /// Describes a ledger whose last signature has been verified.
 fn predecessor(state: &State) -> Result<Predecessor> {
+    let mut tx = Tx::new(state.clone());
     Ok(Predecessor {
         key: service_certificate(state)?.public_key()?.id(),
-        root: Some(recovery::last_signed_root(&mut Tx::new(state.clone()))?),
+        root: Some(recovery::last_signed_root(&mut tx)?),
+        binding: governance::binding::origin(&mut tx)?.and_then(|attested| attested.origin.binding),
     })
 }
 

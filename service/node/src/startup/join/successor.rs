@@ -68,6 +68,7 @@ pub(super) async fn start(
     let previous = Predecessor {
         key: applicant.service.public_key()?.id(),
         root: None,
+        binding: None,
     };
     let service_key = NewKey::generate()?
         .with_origin(plan.attester(), key.public(), Some(previous))

@@ -1,13 +1,13 @@
 //! Services, recoveries and clean rooms on weaker processors. The simulated Milan stands for forged evidence.
 
 use attestation::snp::Family;
-use serde_json::json;
+use serde_json::{Value, json};
 use suites::{Result, Settings, action, audit_report};
 
 use super::handover::{deposit_key, spawn_clean_room, start_clean_room};
 use super::recovery::assert_refused;
 use super::strict_service::{OLD, StrictService};
-use crate::platforms::host::isolated;
+use crate::platforms::host::{Host, isolated};
 use crate::rekey::founded::Founded;
 
 const DEPOSIT: [&str; 6] = ["secret", "put", "c", "other", "--value", "secret"];
@@ -16,6 +16,27 @@ const ADVICE: &str = "--accept forgeable-evidence";
 async fn start_recovery(strict: &mut StrictService<'_>) -> Result<()> {
     strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
     strict.service.node.start().await
+}
+
+async fn hand_over_to_genoa(host: &Host, strict: &mut StrictService<'_>, other_processors: Value) -> Result<()> {
+    let genoa = json!({"cpuid": "00a10f11", "tcb_version": "5417000000000000"});
+    let service = &strict.service;
+    service
+        .pass(&[action("set_snp_minimum_tcb_version_hex", &genoa)])
+        .await?;
+    host.chip.set_family(Family::Genoa)?;
+    let settings = Settings {
+        attestation: Some(json!({"snp_other_processors": other_processors})),
+        ..Settings::on_free_port()?
+    };
+    let mut successor = service.node.prepare_newcomer(&host.directory.join("genoa"), settings)?;
+    successor.set_launcher(strict.launcher(OLD));
+    successor.spawn()?;
+    successor.wait_for_log("waits as a successor")?;
+    strict.everyone(&["member", "rehearse"])?;
+    strict.everyone(&["node", "replace", &strict.address()])?;
+    strict.service.node = successor;
+    Ok(())
 }
 
 fn replace_profile(strict: &StrictService<'_>, profile: &str) -> Result<()> {
@@ -122,47 +143,23 @@ fn d114_no_share_goes_to_a_service_that_has_been_on_milan() -> Result<()> {
         assert_refused(&strict, "careless", 12, ADVICE).await?;
         recover_accepting(&strict, "careless", "forgeable-evidence").await?;
 
-        // The first key that this profile pins is already on Milan, so neither recovery is a downgrade.
+        // The first key that this profile pins is already on Milan, so the next recovery is no downgrade.
         strict.log_in("new", 0, &[OLD])?;
-        for (family, reason) in [
-            (Family::Milan, "the service admits"),
-            (Family::Genoa, "an earlier service key"),
-        ] {
-            host.chip.set_family(family)?;
-            start_recovery(&mut strict).await?;
-            assert_refused(&strict, "new", 12, reason).await?;
-            recover_accepting(&strict, "new", "forgeable-evidence").await?;
-        }
-        Ok(())
+        start_recovery(&mut strict).await?;
+        assert_refused(&strict, "new", 12, "treat this recovery as a forgery").await
     })
 }
 
 #[test]
 #[ignore = "needs user namespaces, /dev/fuse"]
-fn d114_node_on_genoa_can_keep_admitting_milan() -> Result<()> {
+fn d114_milan_stays_admitted_by_setting_and_through_a_recovery() -> Result<()> {
     isolated(async |host| {
         let mut strict = StrictService::found_on(&host, Family::Milan).await?;
         let key = deposit_key(&strict).await?;
-        let genoa = json!({"cpuid": "00a10f11", "tcb_version": "5417000000000000"});
-        strict
-            .service
-            .pass(&[action("set_snp_minimum_tcb_version_hex", &genoa)])
-            .await?;
-        host.chip.set_family(Family::Genoa)?;
-        let settings = Settings {
-            attestation: Some(json!({"snp_other_processors": {"00a00f11": "db18000000000004"}})),
-            ..Settings::on_free_port()?
-        };
-        let mut successor = strict
-            .service
-            .node
-            .prepare_newcomer(&host.directory.join("genoa"), settings)?;
-        successor.set_launcher(strict.launcher(OLD));
-        successor.spawn()?;
-        successor.wait_for_log("waits as a successor")?;
-        strict.everyone(&["member", "rehearse"])?;
-        strict.everyone(&["node", "replace", &strict.address()])?;
-        strict.service.node = successor;
+        strict.everyone(&["service", "verify", "--accept", "forgeable-evidence"])?;
+        hand_over_to_genoa(&host, &mut strict, json!({"00a00f11": "db18000000000004"})).await?;
+        start_recovery(&mut strict).await?;
+        strict.everyone(&["member", "recover"])?;
 
         host.chip.set_family(Family::Milan)?;
         assert_eq!(
@@ -170,5 +167,16 @@ fn d114_node_on_genoa_can_keep_admitting_milan() -> Result<()> {
             "the key"
         );
         Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d114_earlier_key_on_milan_still_needs_acceptance() -> Result<()> {
+    isolated(async |host| {
+        let mut strict = StrictService::found_on(&host, Family::Milan).await?;
+        hand_over_to_genoa(&host, &mut strict, json!({})).await?;
+        start_recovery(&mut strict).await?;
+        assert_refused(&strict, "founder", 12, "an earlier service key admitted").await
     })
 }
