@@ -501,6 +501,11 @@ fn d57_members_confirm_consents_separately_after_rollback() {
 
 #[test]
 fn d88_new_strict_profile_cannot_confirm_a_recovery_without_review() {
+    assert_new_profile_needs_review("login --strict");
+    assert_new_profile_needs_review("login");
+}
+
+fn assert_new_profile_needs_review(login: &str) {
     let (scratch, mut node, me) = open_service();
     let ada = me.with_member("ada");
     crate::resume::add_third_member("bob", &me, &ada);
@@ -522,8 +527,9 @@ fn d88_new_strict_profile_cannot_confirm_a_recovery_without_review() {
     for (name, holds) in [("ada", false), ("bob", true)] {
         let laptop = TestUser::new(&me.directory, &format!("laptop-{name}"));
         let keys = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
-        let login = format!("login {name} --strict --url {url} --service-cert recovered.pem {keys}");
+        let login = format!("{login} {name} --url {url} --service-cert recovered.pem {keys}");
         laptop.run_line(&login).expect_exit(0);
+        laptop.run_line("profile strict").expect_exit(0);
         let is_held = laptop.online(name, async |service| {
             service.acknowledge(&service.update_state_digest().await?).await?;
             service.awaits_consent_review().await

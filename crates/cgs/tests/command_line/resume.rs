@@ -360,6 +360,29 @@ fn d88_strict_profile_holds_data_although_another_profile_confirmed() {
 }
 
 #[test]
+fn d88_second_restart_does_not_let_a_new_strict_profile_vouch_for_the_first() {
+    let (_scratch, mut node, me) =
+        open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
+    let laptop = TestUser::new(&me.directory, "laptop");
+    let profile = client::Profiles::in_directory(me.profiles.clone()).load("me").unwrap();
+    client::Profiles::in_directory(laptop.profiles.clone())
+        .save_strict("me", &profile)
+        .unwrap();
+    node.kill();
+    node.start();
+    laptop.online("me", async |service| service.members().await);
+    node.kill();
+    node.start();
+    laptop.run_line("member confirm-restart").expect_exit(0);
+
+    let is_held = || me.online("me", async |service| service.awaits_consent_review().await);
+    assert!(is_held());
+    laptop.run_line("member review").expect_exit(0);
+    laptop.run_line("member confirm").expect_exit(0);
+    assert!(!is_held());
+}
+
+#[test]
 fn d31_web_ui_signs_the_restart_it_displayed() {
     let (_scratch, mut node, me, _ada) = witnessed_service();
     node.kill();

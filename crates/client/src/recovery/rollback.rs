@@ -21,6 +21,9 @@ use crate::{
 /// the same member before the signature arrives.
 const MAX_ATTEMPTS: usize = 3;
 
+/// A rarely needed future, which is boxed because every signed request would otherwise embed it.
+type Boxed<'a, T> = std::pin::Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
+
 /// The result of [`Service::report_rollback`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -67,6 +70,26 @@ impl Service {
         }
     }
 
+    /// Records a rollback if a strict profile without a pinned receipt finds that the service awaits its member's
+    /// confirmation (D88). Its first receipt would otherwise vouch for this unchecked ledger at the next restart.
+    pub(crate) async fn record_unchecked_ledger(&self) -> Result<()> {
+        let (Some((profiles, name)), Some(me)) = (self.gate_profile(), self.calling_member()) else {
+            return Ok(());
+        };
+        let file = profiles.rollback_file(name)?;
+        if profiles.pin_file(name)?.read()?.is_some() || !self.is_strict()? || file.read()?.is_some() {
+            return Ok(());
+        }
+        let is_awaited: Boxed<'_, bool> = Box::pin(async {
+            let restart = self.resume_status().await?;
+            Ok(restart.is_some_and(|status| status.awaits(me)) || self.awaits_recovery_confirmation().await?)
+        });
+        if is_awaited.await? {
+            file.record(true)?;
+        }
+        Ok(())
+    }
+
     /// Reports a rollback that the profile has accepted, if the service was recovered or is waiting for the member's
     /// confirmation. This runs automatically before proposals, ballots, acknowledgements, restart confirmations and
     /// recovery shares. Sends nothing if there was no rollback.
@@ -77,13 +100,11 @@ impl Service {
         let (Some(file), Ok(identity)) = (self.rollback_file(), self.connection().identity()) else {
             return Ok(RollbackReport::Nothing);
         };
+        self.record_unchecked_ledger().await?;
         let Some(note) = file.read()? else {
             return Ok(RollbackReport::Nothing);
         };
-        // Box the future that sends the report. Every signed request embeds the future of `report_rollback`, and few
-        // requests have a rollback to report.
-        let report: std::pin::Pin<Box<dyn Future<Output = Result<RollbackReport>> + Send + '_>> =
-            Box::pin(self.report_note(file, note, identity.id()));
+        let report: Boxed<'_, _> = Box::pin(self.report_note(file, note, identity.id()));
         report.await
     }
 

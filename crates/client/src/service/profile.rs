@@ -161,7 +161,11 @@ impl Service {
         let Some(tx_id) = self.connection.highest_seen() else {
             return Ok(());
         };
-        let is_newer = stored.pin.read()?.and_then(|kept| kept.tx_id()) < Some(tx_id);
+        let kept = stored.pin.read()?;
+        if kept.is_none() {
+            self.record_unchecked_ledger().await?;
+        }
+        let is_newer = kept.and_then(|kept| kept.tx_id()) < Some(tx_id);
         if !is_newer && stored.known.witnesses.is_some() {
             let preferred = self.connection.preferred();
             if stored.known.preferred.as_deref() != preferred {
