@@ -72,7 +72,9 @@ impl NewKey {
                 }
             }
             tracing::info!(program = %binding.program, "binding the new service key to this program");
-            if !key_origin::admits_milan(&binding) {
+            if key_origin::admits_milan(&binding) {
+                tracing::warn!("the new service key admits Milan processors, whose evidence can be forged");
+            } else {
                 tracing::info!("the new service key permanently excludes nodes and clean rooms on Milan processors");
             }
             attested.origin.binding = Some(binding);

@@ -37,7 +37,7 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 /// groups that can decrypt each of your deposits, earlier constitutions and stale keys. It also checks
 /// the origin of every key that the service has had. If each is bound to a program that you trust, no
 /// other program has held a key in any copy of the service, and `custody.serviceKey` is `bound` in the
-/// JSON output.
+/// JSON output. For a key that admits Milan processors, this assumes that no evidence was forged.
 ///
 /// The verified state is saved to your profile, and `cgs member activate` acknowledges exactly that
 /// state. A strict profile refuses deposits after a mismatch, and while the report lists a risk that you
