@@ -73,7 +73,7 @@ impl Service {
     /// Records a rollback if a strict profile without a pinned receipt finds that the service awaits its member's
     /// confirmation (D88). Its first receipt would otherwise vouch for this unchecked ledger at the next restart.
     pub(crate) async fn record_unchecked_ledger(&self) -> Result<()> {
-        let (Some((profiles, name)), Some(me)) = (self.gate_profile(), self.calling_member()) else {
+        let (Some((profiles, name)), Some(me)) = (self.profile(), self.calling_member()) else {
             return Ok(());
         };
         let file = profiles.rollback_file(name)?;
