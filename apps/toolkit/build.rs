@@ -17,8 +17,8 @@ fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
     let variable = |name| env::var(name).map(PathBuf::from).map_err(io::Error::other);
     let project = variable("CARGO_MANIFEST_DIR")?.join("../..").canonicalize()?;
-    for (root, module) in MODULES {
-        let root = project.join(root);
+    for (directory, module) in MODULES {
+        let root = project.join(directory);
         println!("cargo::rerun-if-changed={}", root.join(module).display());
         let mut files = Vec::new();
         find_sources(&root.join(module), &mut files)?;
@@ -26,7 +26,9 @@ fn main() -> io::Result<()> {
         let mut list = "&[\n".to_owned();
         for file in &files {
             let path = file.strip_prefix(&root).unwrap_or(file);
-            list += &format!("({path:?}, include_str!({file:?})),\n");
+            // The list's digest affects the binary's build ID, so it must not contain the checkout's location.
+            let suffix = format!("/../../{directory}/{}", path.display());
+            list += &format!("({path:?}, include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {suffix:?}))),\n");
         }
         fs::write(variable("OUT_DIR")?.join(format!("{module}.rs")), list + "]\n")?;
     }

@@ -127,3 +127,14 @@ impl PythonWorkload {
         ]
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn generated_list_does_not_depend_on_the_location_of_the_checkout() {
+        let list = include_str!(concat!(env!("OUT_DIR"), "/cgs.rs"));
+        let mut paths = list.split('"').filter(|text| text.contains("packages/")).peekable();
+        assert!(paths.peek().is_some());
+        assert!(paths.all(|path| path.starts_with("/../../packages/")), "{list}");
+    }
+}
