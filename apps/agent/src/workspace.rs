@@ -87,7 +87,7 @@ impl Workspace {
     /// Returns the link to the service specified in request headers, creating it on first use.
     ///
     /// # Errors
-    /// Returns 400 if the URL is invalid or the certificate is missing.
+    /// Returns 400 if the URL is invalid, the certificate is missing, or a strict profile would have to discover it.
     pub(crate) async fn link_to(&self, services: &Profiles, target: Target) -> Result<Arc<ServiceLink>, Failure> {
         let is_configured =
             |link: &&Arc<ServiceLink>| link.url().trim_end_matches('/') == target.url.trim_end_matches('/');
@@ -97,6 +97,12 @@ impl Workspace {
         {
             return Ok(link.clone());
         }
+        let is_strict = self.service.as_ref().map_or(Ok(false), |link| link.is_strict())?;
+        if is_strict && target.discovery.is_some() {
+            let message = "This agent's profile is strict, so it refuses certificate discovery, with which a host \
+                           could substitute its own service. Replace x-ms-service-cert-discovery with x-ms-service-cert.";
+            return Err(Failure::invalid("DiscoveryRefused", message));
+        }
         let name = target.name()?;
         let known = self.others.lock().get(&name).cloned();
         if known.is_none() {
@@ -104,10 +110,7 @@ impl Workspace {
             set_identity(services, &name, self.caller.as_deref())?;
         }
         // Request headers must not be a way around the gate.
-        if let Some(configured) = &self.service
-            && configured.is_strict()?
-            && !services.is_strict(&name)?
-        {
+        if is_strict && !services.is_strict(&name)? {
             services.make_strict(&name)?;
         }
         if let Some(link) = known {

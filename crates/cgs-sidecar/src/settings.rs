@@ -39,6 +39,9 @@ pub(super) struct Settings {
     /// Service certificate, as base64-encoded PEM
     #[arg(long, env = "serviceCert", value_name = "BASE64", hide_env_values = true)]
     service_cert_base64: Option<String>,
+    /// Require exactly one service certificate, and refuse certificate discovery, which a host can redirect
+    #[arg(long, env = "ccrgovStrict", value_parser = BoolishValueParser::new())]
+    strict: bool,
     #[command(flatten)]
     discovery: DiscoverySettings,
     /// Require nodes to attest to this launch measurement, as in `cgs login`. Separate alternatives with commas
@@ -145,6 +148,9 @@ impl Settings {
     }
 
     fn trust(&self) -> Result<Trust> {
+        if self.strict {
+            self.check_strict()?;
+        }
         let certificate = match (&self.service_cert, &self.service_cert_base64) {
             (Some(file), None) => Some(key_files::of_service(file)?),
             (file, Some(text)) => {
@@ -167,6 +173,23 @@ impl Settings {
                 "a service certificate cannot be used together with certificate discovery",
             )),
         }
+    }
+
+    /// Refuses the settings that leave open which service the sidecar trusts (D115).
+    fn check_strict(&self) -> Result<()> {
+        if self.discovery.discovery_endpoint.is_some() {
+            return Err(argument!(
+                "--strict refuses certificate discovery, because a host could substitute its own service. Replace \
+                 --discovery-endpoint (serviceCertDiscoveryEndpoint) with --service-cert"
+            ));
+        }
+        if self.service_cert.is_some() == self.service_cert_base64.is_some() {
+            return Err(argument!(
+                "--strict requires exactly one of --service-cert (serviceCertPath) and --service-cert-base64 \
+                 (serviceCert)"
+            ));
+        }
+        Ok(())
     }
 
     fn pin(&self) -> Result<Option<PinHandover>> {
@@ -277,6 +300,40 @@ mod tests {
     };
 
     use super::*;
+
+    #[test]
+    fn d115_strict_sidecar_needs_exactly_one_certificate() {
+        #[derive(clap::Parser)]
+        struct Arguments {
+            #[command(flatten)]
+            settings: Settings,
+        }
+        let trust = |line: &str| {
+            <Arguments as clap::Parser>::parse_from(line.split(' '))
+                .settings
+                .trust()
+        };
+        let key = SigningKey::generate(Curve::P384).unwrap();
+        let service = self_signed(&key, "service", &[], Validity { from: 0, days: 1 }).unwrap();
+        let given = format!("sidecar --service-cert-base64 {}", STANDARD.encode(service.to_pem()));
+        assert_eq!(
+            trust(&format!("{given} --strict")).unwrap(),
+            Trust::Certificate(service)
+        );
+
+        let discovery = format!(
+            "sidecar --discovery-endpoint https://node.example --discovery-skip-digests --discovery-host-data {}",
+            "0".repeat(64)
+        );
+        for (line, reason) in [
+            (discovery, "refuses certificate discovery"),
+            (format!("{given} --service-cert other.pem"), "exactly one"),
+        ] {
+            trust(&line).unwrap();
+            let refusal = trust(&format!("{line} --strict")).unwrap_err().to_string();
+            assert!(refusal.contains(reason), "{refusal}");
+        }
+    }
 
     #[test]
     fn certificate_is_accepted_in_common_encodings() {

@@ -22,6 +22,9 @@ const ALLOW_ALL: [&str; 2] = [
 
 /// Settings for discovering the service certificate: the endpoint that returns it, and what the node's evidence must
 /// show.
+///
+/// The evidence identifies software rather than a consortium, so the endpoint's host can substitute its own service.
+/// Prefer [`Trust::Certificate`](crate::Trust::Certificate).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Discovery {
     /// URL of the discovery endpoint. Any query string is removed before the request is sent.
@@ -101,7 +104,12 @@ impl Discovery {
                 .into(),
                 why => failed(why.to_string()),
             })?;
-        self.check(&answer, host_data).map_err(failed)
+        let certificate = self.check(&answer, host_data).map_err(failed)?;
+        tracing::warn!(
+            "certificate discovery cannot tell your service from another one that runs the same software, and accepts \
+             AMD Milan evidence, which can be forged. Configure the service certificate instead"
+        );
+        Ok(certificate)
     }
 
     fn check(&self, answer: &[u8], host_data: &[String]) -> Result<Certificate, String> {

@@ -502,6 +502,37 @@ async fn agent_discovers_service_certificate() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn d115_strict_agent_refuses_discovery() -> Result<()> {
+    let stage = AgentFixture::start("agent-strict-discovery").await?;
+    let certificate = std::fs::read_to_string(stage.node.service_certificate())?;
+    let payload = STANDARD.encode(json!({"serviceCert": certificate}).to_string());
+    let node = MockJsonServer::responding_with(&json!({"reportDataPayload": payload})).await?;
+    let url = format!("http://127.0.0.1:{}/report", node.port);
+    let discovery = json!({"CertificateDiscoveryEndpoint": url, "HostData": [ALLOW_ALL]});
+    let discovery = format!(
+        "x-ms-service-cert-discovery: {}",
+        STANDARD.encode(discovery.to_string())
+    );
+
+    let profiles = stage.directory.join("agent/profiles");
+    let log_in = |options: &[&str]| {
+        let login = stage.node.log_in(&profiles, "ada", stage.consortium.first(), options)?;
+        login.expect_success("cgs login")
+    };
+    log_in(&[])?;
+    let agent = stage.agent(&["--profile", "ada"], &[])?;
+    let endpoint = format!("x-ms-ccf-endpoint: {}", stage.node.url());
+    let ask = |header: &str| agent.curl("/network/show", &["--header", &endpoint, "--header", header]);
+    ask(&discovery)?.expect_status(200)?;
+
+    // The refusal also covers a service that the agent has already discovered.
+    log_in(&["--strict"])?;
+    assert_eq!(error_code(ask(&discovery)?, 400)?, "DiscoveryRefused");
+    ask(&format!("x-ms-service-cert: {}", STANDARD.encode(certificate)))?.expect_status(200)?;
+    Ok(())
+}
+
 #[tokio::test]
 async fn agent_uses_identity_from_profile() -> Result<()> {
     let stage = AgentFixture::start("agent-profile").await?;

@@ -340,6 +340,7 @@ async fn sidecar_discovers_service_certificate() -> Result<()> {
     assert_eq!(sidecar.post("/consentcheck/execution")?.json(200)?["status"], "enabled");
     let shown = sidecar.curl(&["/show"])?.json(200)?;
     assert_eq!(shown["serviceCertDiscovery"]["hostData"], json!([world.room.host_data]));
+    sidecar.wait_for_log("Configure the service certificate instead")?;
     sidecar.wait_for_log("accepting a node without evidence")
 }
 
