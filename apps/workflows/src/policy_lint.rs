@@ -8,7 +8,10 @@ use std::sync::LazyLock;
 
 use attestation::{ClaimForm, EvidenceKind, TrustedOperator, policy::Kind};
 use base64::prelude::*;
-use client::{Action, protection::ALLOW_ALL_HOST_DATA};
+use client::{
+    Action,
+    protection::{ALLOW_ALL_HOST_DATA, external_verifier_warnings},
+};
 use serde_json::{Map, Value};
 use text_diff::one_line;
 
@@ -55,6 +58,7 @@ const MAX_SHOWN: usize = 80;
 #[must_use]
 pub fn check_policy(claims: &Map<String, Value>) -> Vec<String> {
     let mut all = permissiveness_warnings(claims);
+    all.extend(external_verifier_warnings(claims));
     all.extend(mistakes_in(claims));
     all
 }

@@ -8,6 +8,7 @@
 //! level of the weakest node that held the keys or could obtain them.
 
 mod admitted;
+mod external_verifiers;
 mod first_contact;
 mod level;
 mod node;
@@ -22,6 +23,8 @@ use serde::Serialize;
 
 pub use crate::installed::InstalledImages;
 pub use admitted::AdmittedNodes;
+pub use external_verifiers::external_verifier_warnings;
+pub(crate) use external_verifiers::token_warning;
 pub use first_contact::{ReportedSoftware, attested_service_certificate, reported_software};
 pub use level::{Protection, ProtectionLimit};
 pub use node::{ALLOW_ALL_HOST_DATA, NodeProtection};

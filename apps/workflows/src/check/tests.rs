@@ -81,6 +81,14 @@ fn d87_strict_profile_refuses_token_policy_without_firmware() {
 }
 
 #[test]
+fn d116_voters_are_warned_about_unrestricted_verifiers() {
+    for (kind, claim) in [("verifier-token", "verifier"), ("dstack-app", "dstack-app-id")] {
+        let found = warnings(&ServiceState::default(), &[policy("add", kind, json!({claim: ["a"]}))]);
+        assert!(found.contains("Milan"), "{found}");
+    }
+}
+
+#[test]
 fn unsound_policy_is_error_only_when_claims_are_added() {
     let errors = |state: &ServiceState, action| messages(state, &[action], Severity::Error);
     let registers = json!({"pcr4": ["a", "b"]});

@@ -158,6 +158,7 @@ fn weaknesses(part: &Map<String, Value>, accepts_simulated: bool) -> Vec<String>
         policy_lint::unproven_token_claims(part),
     ];
     let mut weaknesses = policy_lint::permissiveness_warnings(part);
+    weaknesses.extend(client::protection::external_verifier_warnings(part));
     weaknesses.extend(reasons.into_iter().flatten().map(str::to_owned));
     weaknesses
 }

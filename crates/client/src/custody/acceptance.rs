@@ -56,7 +56,9 @@ impl Acceptance {
     }
 
     fn may_concern_contracts(&self) -> bool {
-        self.risks.contains(&Risk::ExistingContract) || !self.causes.is_empty()
+        self.risks.contains(&Risk::ExistingContract)
+            || self.risks.contains(&Risk::ForgeableEvidence)
+            || !self.causes.is_empty()
     }
 }
 

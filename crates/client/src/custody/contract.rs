@@ -1,4 +1,4 @@
-//! Checks that an owner has voted for, or been shown, the contract and the policy under which it deposits.
+//! Checks the contract and the policy under which an owner deposits.
 
 use protocol::consent::{DelegatedClaims, ReleasePolicy, claims_digest};
 use serde_json::{Map, Value, json};
@@ -8,7 +8,7 @@ use super::{
     finding::{Concern, RiskFinding},
     survey::Survey,
 };
-use crate::{Member, PolicyStatus, Proposal, Result, Service};
+use crate::{Member, PolicyStatus, Proposal, Result, Service, protection::token_warning};
 
 /// A contract's state at the time of the check.
 #[derive(Debug, Default)]
@@ -80,6 +80,12 @@ impl Service {
                  show {id}`{delegates}"
             );
             findings.push(RiskFinding::caused_by(Concern::ExistingContract, text, [cause]));
+        }
+        // Delegates inherit the hardware claims, and dstack receives no deposits.
+        if let Some(warning) = std::iter::once(&policy.claims).chain(next).find_map(token_warning) {
+            let text = format!("in contract {id}, {warning}");
+            let cause = format!("external-verifier:{}", policy_cause(id, &policy.claims, next, &[]));
+            findings.push(RiskFinding::caused_by(Concern::ForgeableEvidence, text, [cause]));
         }
         let is_party = |member: &Member| parties.as_ref().is_none_or(|parties| parties.contains(&member.id));
         let has_say = survey

@@ -180,3 +180,29 @@ fn d114_earlier_key_on_milan_still_needs_acceptance() -> Result<()> {
         assert_refused(&strict, "founder", 12, "an earlier service key admitted").await
     })
 }
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d116_deposit_under_an_unrestricted_verifier_needs_acceptance() -> Result<()> {
+    isolated(async |host| {
+        let strict = StrictService::found(&host).await?;
+        deposit_key(&strict).await?;
+        let admit = async |hardware: &str| {
+            let claims =
+                json!({"verifier": "google-confidential-space", "dbgstat": "disabled-since-boot", "hwmodel": hardware});
+            let policy = json!({"contractId": "c", "type": "add", "policyType": "verifier-token", "claims": claims});
+            strict.service.pass(&[action("set_clean_room_policy", &policy)]).await
+        };
+        admit("GCP_INTEL_TDX").await?;
+        strict.everyone(&DEPOSIT)?;
+        // An acceptance does not extend to a later, wider policy.
+        for hardware in ["GCP_AMD_SEV", "GCP_SHIELDED_VM"] {
+            admit(hardware).await?;
+            let refused = strict.cgs("founder", &DEPOSIT)?;
+            assert!(refused.code == 12 && refused.stderr.contains(ADVICE), "{refused:?}");
+            strict.everyone(&["service", "verify", "--accept", "forgeable-evidence"])?;
+            strict.everyone(&DEPOSIT)?;
+        }
+        Ok(())
+    })
+}
