@@ -194,8 +194,15 @@ impl Inner {
                  agent without --profile instead."
             )));
         }
-        let form = form.ok_or_else(|| Failure::text("The request must be a form (multipart/form-data)."))?;
         let _one = self.configuring.lock().await;
+        // A new configuration has no strict profile, so it would remove the deposit gate.
+        if self.workspace().is_strict()? {
+            return Err(Failure::text(
+                "This agent's profile is strict, so it cannot be configured with another identity or service. Start \
+                 another agent with its own --directory instead.",
+            ));
+        }
+        let form = form.ok_or_else(|| Failure::text("The request must be a form (multipart/form-data)."))?;
         let mut fields = ConfigureFields::read(form).await?;
         let identity = fields.identity()?;
         let target = fields.target()?;

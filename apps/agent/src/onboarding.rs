@@ -474,6 +474,31 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn d115_agent_that_has_joined_cannot_be_reconfigured() {
+        let base = tempfile::tempdir().unwrap();
+        let agent = agent(base.path()).await;
+        agent.make_key("Ada", Zeroizing::default()).await.unwrap();
+        let workspace = agent.0.workspace();
+        let member = workspace.member().unwrap();
+        let joined = Profile {
+            url: "https://service.example".into(),
+            service_certificate: fs::read_to_string(&member.certificate_file).unwrap(),
+            member_certificate_file: Some(member.certificate_file.clone()),
+            member_key_file: Some(member.key_file.clone()),
+            nodes: None,
+            token_file: None,
+        };
+        let profiles = Profiles::in_directory(base.path().join("profiles"));
+        profiles.save_strict("ada", &joined).unwrap();
+        agent
+            .0
+            .replace(Workspace::from_profile(&profiles, "ada").await.unwrap());
+
+        let refusal = agent.0.configure(None).await.unwrap_err().message();
+        assert!(refusal.contains("profile is strict"), "{refusal}");
+    }
+
+    #[tokio::test]
     async fn existing_key_is_imported_with_certificate() {
         let base = tempfile::tempdir().unwrap();
         let agent = agent(base.path()).await;

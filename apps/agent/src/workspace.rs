@@ -78,6 +78,11 @@ impl Workspace {
         self.caller.as_deref()?.member()
     }
 
+    /// Returns whether the configured service has a strict profile.
+    pub(crate) fn is_strict(&self) -> client::Result<bool> {
+        self.service.as_ref().map_or(Ok(false), |link| link.is_strict())
+    }
+
     /// Returns the configured service and every other service that requests have used.
     pub(crate) fn links(&self) -> Vec<Arc<ServiceLink>> {
         let others = self.others.lock();
@@ -97,7 +102,7 @@ impl Workspace {
         {
             return Ok(link.clone());
         }
-        let is_strict = self.service.as_ref().map_or(Ok(false), |link| link.is_strict())?;
+        let is_strict = self.is_strict()?;
         if is_strict && target.discovery.is_some() {
             let message = "This agent's profile is strict, so it refuses certificate discovery, with which a host \
                            could substitute its own service. Replace x-ms-service-cert-discovery with x-ms-service-cert.";

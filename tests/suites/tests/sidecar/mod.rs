@@ -452,7 +452,8 @@ async fn kata_guest_evidence_is_fetched_from_separate_port() -> Result<()> {
 /// Container templates set every ccr-governance environment variable, mostly to empty values.
 #[test]
 fn empty_environment_variables_are_ignored() -> Result<()> {
-    const ALL: [&str; 23] = [
+    const ALL: [&str; 24] = [
+        "ccrgovStrict",
         "ccrgovEndpoint",
         "ccrgovApiPathPrefix",
         "ccrgovAuthMode",
