@@ -370,7 +370,14 @@ fn d88_second_restart_does_not_let_a_new_strict_profile_vouch_for_the_first() {
         .unwrap();
     node.kill();
     node.start();
-    laptop.online("me", async |service| service.members().await);
+    laptop.online("me", async |service| {
+        // A session without the member's key must not pin the unchecked ledger either.
+        let profiles = client::Profiles::in_directory(laptop.profiles.clone());
+        let anonymous = client::Service::open_without_identity(&profiles, "me", client::PinPolicy::Enforce).await?;
+        anonymous.members().await?;
+        anonymous.keep_pin().await?;
+        service.members().await
+    });
     node.kill();
     node.start();
     laptop.run_line("member confirm-restart").expect_exit(0);

@@ -163,6 +163,13 @@ impl Service {
         };
         let kept = stored.pin.read()?;
         if kept.is_none() {
+            // Only the member can find out whether it has yet to confirm this ledger, so leave the first pin to it (D88).
+            if self.calling_member().is_none() && self.is_strict()? {
+                let profile = stored.profiles.load(&stored.name)?;
+                if profile.member_key_file.is_some() && profile.token_file.is_none() {
+                    return Ok(());
+                }
+            }
             self.record_unchecked_ledger().await?;
         }
         let is_newer = kept.and_then(|kept| kept.tx_id()) < Some(tx_id);
