@@ -60,7 +60,7 @@ fn label(finding: &RiskFinding) -> &'static str {
         Concern::VirtualPlatform => "No TEE",
         Concern::UnattestedProgram => "Unverified program",
         Concern::TransferableKey | Concern::UnprovenKey | Concern::InvalidOrigin => "Service key",
-        Concern::ForgeableEvidence => "Processors",
+        Concern::ForgeableEvidence | Concern::UnrestrictedVerifier => "Processors",
         Concern::SoleDecryptor => "One member alone",
         Concern::StaleKey => "Stale key",
         Concern::CustomConstitution | Concern::AutomaticApproval => "Rules",

@@ -24,7 +24,7 @@ use serde::Serialize;
 pub use crate::installed::InstalledImages;
 pub use admitted::AdmittedNodes;
 pub use external_verifiers::external_verifier_warnings;
-pub(crate) use external_verifiers::token_warning;
+pub(crate) use external_verifiers::{may_unrestrict_tokens, token_warning};
 pub use first_contact::{ReportedSoftware, attested_service_certificate, reported_software};
 pub use level::{Protection, ProtectionLimit};
 pub use node::{ALLOW_ALL_HOST_DATA, NodeProtection};

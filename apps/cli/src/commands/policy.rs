@@ -23,6 +23,7 @@ use crate::{
     commands::attestation::{self, SignedSoftware, SupportingFiles, VerifyArgs, policy},
     context::{Context, Session},
     support::{
+        gate::AcceptArgs,
         terms,
         voting::{self, ProposeOptions},
     },
@@ -91,6 +92,8 @@ pub(crate) struct ReplaceArgs {
     from: Option<String>,
     #[command(flatten)]
     proposing: ProposeOptions,
+    #[command(flatten)]
+    accept: AcceptArgs,
 }
 
 /// Explain, claim by claim, whether evidence meets a contract's attestation policies
@@ -258,7 +261,9 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
             args.contract
         ));
     }
-    voting::propose(session, context, &[action], args.proposing).await
+    args.accept
+        .deposit(context, voting::propose(session, context, &[action], args.proposing))
+        .await
 }
 
 /// Reads a complete attestation policy. If only host data was given, fills in the remaining claims.

@@ -57,7 +57,7 @@ impl Acceptance {
 
     fn may_concern_contracts(&self) -> bool {
         self.risks.contains(&Risk::ExistingContract)
-            || self.risks.contains(&Risk::ForgeableEvidence)
+            || self.risks.contains(&Risk::UnrestrictedVerifier)
             || !self.causes.is_empty()
     }
 }
@@ -207,6 +207,7 @@ mod tests {
             (Concern::CustomConstitution, false),
             (Concern::AutomaticApproval, false),
             (Concern::ExistingContract, false),
+            (Concern::UnrestrictedVerifier, false),
         ] {
             let finding = RiskFinding::new(concern, "");
             assert_eq!(acceptance.covers(&finding, &BTreeSet::new()), is_covered, "{concern:?}");

@@ -85,7 +85,7 @@ impl Service {
         if let Some(warning) = std::iter::once(&policy.claims).chain(next).find_map(token_warning) {
             let text = format!("in contract {id}, {warning}");
             let cause = format!("external-verifier:{}", policy_cause(id, &policy.claims, next, &[]));
-            findings.push(RiskFinding::caused_by(Concern::ForgeableEvidence, text, [cause]));
+            findings.push(RiskFinding::caused_by(Concern::UnrestrictedVerifier, text, [cause]));
         }
         let is_party = |member: &Member| parties.as_ref().is_none_or(|parties| parties.contains(&member.id));
         let has_say = survey

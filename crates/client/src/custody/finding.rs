@@ -34,7 +34,7 @@ pub enum Concern {
     TransferableKey,
     /// A key may have reached a program or firmware that the owner does not trust.
     UnprovenKey,
-    /// A key may have reached, or a policy admits, processors whose evidence can be forged.
+    /// A key may have reached processors whose evidence can be forged.
     ForgeableEvidence,
     /// One other member can decrypt a deposit.
     SoleDecryptor,
@@ -48,6 +48,8 @@ pub enum Concern {
     UnwitnessedRestarts,
     /// The contract or its policy was decided without the owner, who has not been shown it.
     ExistingContract,
+    /// A policy lets an external verifier admit machines that may not protect the deposit.
+    UnrestrictedVerifier,
     /// The owner has no vote on the contract. This is only a warning.
     NoSay,
     /// The member has not confirmed its recovery key. This is only a warning, but can cause [`Self::SoleDecryptor`].
@@ -66,6 +68,7 @@ impl Concern {
             Self::SoleDecryptor | Self::StaleKey => Some(Risk::SoleDecryptor),
             Self::CustomConstitution | Self::AutomaticApproval | Self::UnwitnessedRestarts => Some(Risk::CustomRules),
             Self::ExistingContract => Some(Risk::ExistingContract),
+            Self::UnrestrictedVerifier => Some(Risk::UnrestrictedVerifier),
             Self::FailedVerification
             | Self::WrongRecoveryKey
             | Self::SharedRecoveryKey

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     Action, Ballot, Member, Names, Proposal, REMOVAL_DAYS, Result, Service, concurrent::join_all,
-    profile::abbreviate_id,
+    profile::abbreviate_id, protection::may_unrestrict_tokens,
 };
 
 /// The option under which an operator replaces the constitution without a vote.
@@ -65,6 +65,17 @@ pub(crate) fn rule_risks(subject: &str, actions: &[Action]) -> Vec<RiskFinding> 
             );
             let causes = [AUTOMATIC_CONSTITUTION.to_owned()];
             Some(RiskFinding::caused_by(Concern::AutomaticApproval, text, causes))
+        }
+        "set_clean_room_policy" => {
+            let claims = action.arguments.get("claims")?.as_object()?;
+            let text = format!(
+                "{subject} can let an external verifier admit machines without Intel TDX, which may have no TEE or \
+                 forgeable evidence, to your deposits. Ask for a `cgs policy replace` that restricts hwmodel to \
+                 GCP_INTEL_TDX, or attester_type to TDX"
+            );
+            let causes = [format!("external-verifier:{}", digest(&action.arguments.to_string()))];
+            may_unrestrict_tokens(action.text("type") == Some("remove"), claims)
+                .then(|| RiskFinding::caused_by(Concern::UnrestrictedVerifier, text, causes))
         }
         _ => None,
     };

@@ -74,11 +74,13 @@ pub enum Risk {
     CustomRules,
     /// The contract or its policy was decided without the owner.
     ExistingContract,
+    /// A policy accepts verifier tokens without requiring Intel TDX (D116).
+    UnrestrictedVerifier,
 }
 
 impl Risk {
     /// Every risk.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::VirtualPlatform,
         Self::UnattestedProgram,
         Self::UnprovenCustody,
@@ -86,6 +88,7 @@ impl Risk {
         Self::SoleDecryptor,
         Self::CustomRules,
         Self::ExistingContract,
+        Self::UnrestrictedVerifier,
     ];
 
     /// Returns the name that `--accept` takes.
@@ -99,6 +102,7 @@ impl Risk {
             Self::SoleDecryptor => "sole-decryptor",
             Self::CustomRules => "custom-rules",
             Self::ExistingContract => "existing-contract",
+            Self::UnrestrictedVerifier => "unrestricted-verifier",
         }
     }
 

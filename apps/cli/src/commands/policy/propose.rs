@@ -18,7 +18,10 @@ use super::claim_args::{Claims, evidence_kind_parser};
 use crate::{
     commands::attestation::{self, SupportingFiles},
     context::{Context, Session},
-    support::voting::{self, ProposeOptions},
+    support::{
+        gate::AcceptArgs,
+        voting::{self, ProposeOptions},
+    },
 };
 
 /// Propose changes to a contract's attestation policy
@@ -80,6 +83,8 @@ pub(crate) struct ProposeArgs {
     kind: String,
     #[command(flatten)]
     proposing: ProposeOptions,
+    #[command(flatten)]
+    accept: AcceptArgs,
 }
 
 pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
@@ -102,7 +107,9 @@ pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context
         _ => changes.into_iter().map(secure).collect::<Result<_>>()?,
     };
     let actions = actions(&args.contract, &voted, changes, context);
-    voting::propose(session, context, &actions, args.proposing).await
+    args.accept
+        .deposit(context, voting::propose(session, context, &actions, args.proposing))
+        .await
 }
 
 /// Returns the actions that extend the current attestation policy to also admit containers with this host data.

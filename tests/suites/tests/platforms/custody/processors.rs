@@ -195,12 +195,35 @@ fn d116_deposit_under_an_unrestricted_verifier_needs_acceptance() -> Result<()> 
         };
         admit("GCP_INTEL_TDX").await?;
         strict.everyone(&DEPOSIT)?;
+        let accept = ["--accept", "unrestricted-verifier"];
+        let assert_blocked = |command: &[&str]| -> Result<()> {
+            let refused = strict.cgs("founder", &[command, &["--accept", "forgeable-evidence"]].concat())?;
+            assert!(
+                refused.code == 12 && refused.stderr.contains(&accept.join(" ")),
+                "{refused:?}"
+            );
+            Ok(())
+        };
+        // A vote would extend the existing deposit to the new policy.
+        let file = host.directory.join("wider.json");
+        std::fs::write(&file, json!({"hwmodel": ["GCP_AMD_SEV"]}).to_string())?;
+        let file = file.display().to_string();
+        assert_blocked(&[
+            "policy",
+            "propose",
+            "c",
+            "--kind",
+            "verifier-token",
+            "--file",
+            &file,
+            "--vote",
+        ])?;
+
         // An acceptance does not extend to a later, wider policy.
         for hardware in ["GCP_AMD_SEV", "GCP_SHIELDED_VM"] {
             admit(hardware).await?;
-            let refused = strict.cgs("founder", &DEPOSIT)?;
-            assert!(refused.code == 12 && refused.stderr.contains(ADVICE), "{refused:?}");
-            strict.everyone(&["service", "verify", "--accept", "forgeable-evidence"])?;
+            assert_blocked(&DEPOSIT)?;
+            strict.everyone(&[["service", "verify"], accept].concat())?;
             strict.everyone(&DEPOSIT)?;
         }
         Ok(())
