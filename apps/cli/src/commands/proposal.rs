@@ -123,7 +123,7 @@ pub(crate) struct CreateArgs {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
 struct Vote {
-    /// Vote yes. With the value sole-decryptor or custom-rules, also accept that risk to your secrets
+    /// Vote yes. With sole-decryptor, custom-rules or unrestricted-verifier, also accept that risk to your secrets
     #[arg(long, value_name = "RISK", num_args = 0..=1, default_missing_value = "")]
     accept: Vec<String>,
     /// Vote no
@@ -152,7 +152,7 @@ impl VoteArgs {
                 None if target.id.is_none() => target.id = Some(value.clone()),
                 None => {
                     return Err(argument!(
-                        "--accept {value:?}: expected sole-decryptor, custom-rules or no value"
+                        "--accept {value:?}: expected sole-decryptor, custom-rules, unrestricted-verifier or no value"
                     ));
                 }
             }

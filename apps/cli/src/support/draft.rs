@@ -8,7 +8,7 @@ mod output_file;
 mod version_lookup;
 mod versions;
 
-use client::{Action, ContractState, TxId};
+use client::{Action, ClientError, ContractState, TxId};
 use protocol::terms::key;
 use serde_json::{Value, json};
 use toolkit::{
@@ -299,7 +299,14 @@ impl<'a> TextTarget<'a> {
                 None => review::check(proposal, &actions, session, context)?,
             }
         }
-        voting::cast(proposal, &actions, &choice.ballot(), &choice.reason, session, context).await
+        let outcome = voting::cast(proposal, &actions, &choice.ballot(), &choice.reason, session, context).await;
+        if matches!(outcome, Err(CliError::Client(ClientError::Blocked { .. }))) {
+            context.note(format!(
+                "note: to accept a risk, vote with: cgs proposal vote {} --accept RISK",
+                short(proposal)
+            ));
+        }
+        outcome
     }
 
     /// Returns the text that a proposal asks the members to accept, or `None` if the proposal also contains other

@@ -68,13 +68,18 @@ pub(crate) fn rule_risks(subject: &str, actions: &[Action]) -> Vec<RiskFinding> 
         }
         "set_clean_room_policy" => {
             let claims = action.arguments.get("claims")?.as_object()?;
+            let is_removal = action.text("type") == Some("remove");
+            let change = if is_removal {
+                "removes a value that may be the policy's last requirement of Intel TDX"
+            } else {
+                "accepts verifier tokens without requiring Intel TDX"
+            };
             let text = format!(
-                "{subject} can let an external verifier admit machines without Intel TDX, which may have no TEE or \
-                 forgeable evidence, to your deposits. Ask for a `cgs policy replace` that restricts hwmodel to \
-                 GCP_INTEL_TDX, or attester_type to TDX"
+                "{subject} {change}, so your deposits could reach a machine that has no TEE or forgeable evidence. \
+                 Ask for a complete policy (`cgs policy replace`) with hwmodel GCP_INTEL_TDX or attester_type TDX"
             );
             let causes = [format!("external-verifier:{}", digest(&action.arguments.to_string()))];
-            may_unrestrict_tokens(action.text("type") == Some("remove"), claims)
+            may_unrestrict_tokens(is_removal, claims)
                 .then(|| RiskFinding::caused_by(Concern::UnrestrictedVerifier, text, causes))
         }
         _ => None,

@@ -31,7 +31,9 @@ pub(crate) fn token_warning(policy: &Map<String, Value>) -> Option<String> {
             .any(|&(claim, tdx)| lists_only(policy, claim, |value| value == tdx));
     let text = "the policy lets the verifier admit machines without Intel TDX, which may have no TEE or an AMD Milan \
                 processor, whose evidence can be forged. Restrict hwmodel to GCP_INTEL_TDX, or attester_type to TDX";
-    (policy.contains_key("verifier") && !requires_tdx).then(|| text.to_owned())
+    // Hardware values count even without a verifier, because they take effect as soon as one is added.
+    let has_hardware = TDX_HARDWARE.iter().any(|(claim, _)| policy.contains_key(*claim));
+    ((policy.contains_key("verifier") || has_hardware) && !requires_tdx).then(|| text.to_owned())
 }
 
 /// Returns whether a policy change can cause a [`token_warning`]. The current policy is ignored, because other proposals
@@ -96,6 +98,7 @@ mod tests {
         for (policy, warnings) in [
             (json!({"x-ms-sevsnpvm-hostdata": ["a"]}), 0),
             (json!({"verifier": ["v"]}), 1),
+            (json!({"hwmodel": ["GCP_SHIELDED_VM"]}), 1),
             (json!({"verifier": ["v"], "hwmodel": "GCP_INTEL_TDX"}), 0),
             (
                 json!({"verifier": ["v"], "hwmodel": ["GCP_INTEL_TDX", "GCP_AMD_SEV"]}),

@@ -26,6 +26,7 @@ use crate::{
     support::{
         deployment_check,
         draft::{AtVersion, TextTarget},
+        gate::AcceptArgs,
         voting::{self, ProposeOptions},
     },
 };
@@ -65,6 +66,8 @@ pub(crate) struct ProposeArgs {
     operator: Option<String>,
     #[command(flatten)]
     proposing: ProposeOptions,
+    #[command(flatten)]
+    accept: AcceptArgs,
 }
 
 pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
@@ -87,7 +90,9 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
         );
     }
     let actions: Vec<Action> = contract.action().into_iter().chain(policy).collect();
-    voting::propose(session, context, &actions, args.proposing).await
+    args.accept
+        .deposit(context, voting::propose(session, context, &actions, args.proposing))
+        .await
 }
 
 /// Propose extending an accepted contract
