@@ -300,7 +300,9 @@ impl<'a> TextTarget<'a> {
             }
         }
         let outcome = voting::cast(proposal, &actions, &choice.ballot(), &choice.reason, session, context).await;
-        if matches!(outcome, Err(CliError::Client(ClientError::Blocked { .. }))) {
+        if let Err(CliError::About { source, .. }) = &outcome
+            && matches!(**source, ClientError::Blocked { .. })
+        {
             context.note(format!(
                 "note: to accept a risk, vote with: cgs proposal vote {} --accept RISK",
                 short(proposal)
