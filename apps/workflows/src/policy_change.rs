@@ -303,14 +303,14 @@ impl PolicyChange {
     }
 }
 
-/// Returns the claim with which a policy requires fresh evidence of this kind. A trusted host always needs a nonce, so
-/// its policy needs no claim.
+/// Returns the claim with which a policy requires fresh evidence of this kind, if the kind has one. A trusted host
+/// always needs a nonce, so its policy needs no claim.
 fn nonce_claim(kind: &EvidenceKind) -> Option<String> {
     let fresh = kind.with_nonce(&attestation::Claims::new());
     let claim = fresh
         .keys()
         .next()
-        .filter(|_| kind.name != Platform::TrustedHost.name());
+        .filter(|claim| kind.has(claim) && kind.name != Platform::TrustedHost.name());
     claim.cloned()
 }
 
@@ -390,6 +390,18 @@ mod tests {
 
         let machine = read(json!({"pcr4": ["a"]})).unwrap().requiring_nonce(&azure.claims);
         assert_eq!(machine.claims["machine-nonce-bound"], json!([true]));
+    }
+
+    #[test]
+    fn kind_without_a_nonce_claim_is_not_asked_for_one() {
+        for (kind, claim) in [
+            ("dstack-app", "dstack-app-id"),
+            ("dstack-kms", "dstack-kms-mr-aggregated"),
+        ] {
+            let change = PolicyChange::read(claims(json!({claim: ["a"]})), kind).unwrap();
+            assert_eq!(change.nonce_warning(&Map::new()), None);
+            assert_eq!(change.clone().requiring_nonce(&Map::new()), change);
+        }
     }
 
     #[test]
