@@ -39,7 +39,7 @@ pub(super) struct Settings {
     /// Service certificate, as base64-encoded PEM
     #[arg(long, env = "serviceCert", value_name = "BASE64", hide_env_values = true)]
     service_cert_base64: Option<String>,
-    /// Require exactly one service certificate, and refuse certificate discovery, which a host can redirect
+    /// Refuse certificate discovery, which a host can redirect, and a service certificate that is set twice
     #[arg(long, env = "ccrgovStrict", value_parser = BoolishValueParser::new())]
     strict: bool,
     #[command(flatten)]

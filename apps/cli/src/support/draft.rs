@@ -301,11 +301,13 @@ impl<'a> TextTarget<'a> {
         }
         let outcome = voting::cast(proposal, &actions, &choice.ballot(), &choice.reason, session, context).await;
         if let Err(CliError::About { source, .. }) = &outcome
-            && matches!(**source, ClientError::Blocked { .. })
+            && let ClientError::Blocked { refusal } = &**source
         {
-            context.note(format!(
-                "note: to accept a risk, vote with: cgs proposal vote {} --accept RISK",
-                short(proposal)
+            let risks: Vec<&str> = refusal.risks().into_iter().map(|risk| risk.name()).collect();
+            context.remark(&format!(
+                "note: this command cannot accept a risk. To do so, run: cgs proposal vote {} --accept {}",
+                short(proposal),
+                risks.join(" --accept ")
             ));
         }
         outcome

@@ -76,7 +76,7 @@ pub(crate) fn rule_risks(subject: &str, actions: &[Action]) -> Vec<RiskFinding> 
             };
             let text = format!(
                 "{subject} {change}, so your deposits could reach a machine that has no TEE or forgeable evidence. \
-                 Ask for a complete policy (`cgs policy replace`) with hwmodel GCP_INTEL_TDX or attester_type TDX"
+                 A safe proposal sets the whole policy, with hwmodel GCP_INTEL_TDX or attester_type TDX"
             );
             let causes = [format!("external-verifier:{}", digest(&action.arguments.to_string()))];
             may_unrestrict_tokens(is_removal, claims)
