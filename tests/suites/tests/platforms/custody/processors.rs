@@ -199,7 +199,7 @@ fn d116_deposit_under_an_unrestricted_verifier_needs_acceptance() -> Result<()> 
         let assert_blocked = |command: &[&str]| -> Result<()> {
             let refused = strict.cgs("founder", &[command, &["--accept", "forgeable-evidence"]].concat())?;
             assert!(
-                refused.code == 12 && refused.stderr.contains(&accept.join(" ")),
+                refused.code == 13 && refused.stderr.contains(&accept.join(" ")),
                 "{refused:?}"
             );
             Ok(())
