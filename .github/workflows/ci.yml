@@ -40,4 +40,14 @@ jobs:
           apt-get install --yes curl iproute2 jq openssl python3-venv
           rustup toolchain install 1.95.0 --no-self-update --component clippy,rustfmt
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - id: cache
+        uses: actions/cache/restore@v4
+        with:
+          path: ~/.cache/cgs-ci
+          key: dependencies-${{ hashFiles('**/Cargo.toml', 'Cargo.lock', '.cargo/config.toml', 'xtask/src/test_build.rs') }}
       - run: .ci/run
+      - if: always() && steps.cache.outputs.cache-hit != 'true'
+        uses: actions/cache/save@v4
+        with:
+          path: ~/.cache/cgs-ci
+          key: ${{ steps.cache.outputs.cache-primary-key }}

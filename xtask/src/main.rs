@@ -37,6 +37,7 @@ use std::process::ExitCode;
 
 const USAGE: &str = "usage: cargo xtask check [PACKAGE|PATH]...
        cargo xtask test [--only STEP]... [NAME]...
+       cargo xtask test --no-run
        cargo xtask seeds [--count N] [--from SEED] [--only TEST]
        cargo xtask cluster [--for TIME] [--seed SEED] [--nodes N] [--each TIME] [--once FAULTS]
        cargo xtask lint [--no-build]
@@ -55,7 +56,8 @@ check         Compile all crates with clippy, and run rustfmt, the project's rul
               the given packages and paths. The default is the files that differ from the upstream branch (from HEAD
               if there is none)
 test          Build the binaries and run all tests: unit and property tests, and the end-to-end suites. NAME selects
-              the tests whose names contain it. --only selects one step; an unknown step lists them all
+              the tests whose names contain it. --only selects one step; an unknown step lists them all.
+              --no-run only builds the tests and installs their tools
 seeds         Run the full-length simulations of power loss, failing disks and bad networks, boot the guest images,
               run Spark jobs and deploy the manifests on Kubernetes. Prints each failing seed and how to reproduce it
 cluster       Inject machine and network faults into a cluster under load. --for 2h tries seeds for two hours, and

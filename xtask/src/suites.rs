@@ -19,6 +19,10 @@ pub(crate) const COMMAND_LINE: &str = "command_line";
 /// workspace build, which accept simulated evidence.
 pub(crate) const SHIPPED: [&str; 4] = ["cli", "conformance", "nodes", "sidecar"];
 
+/// Suites that run beside the unit tests, before the attested binaries are built. They fill the processors that the unit
+/// tests leave idle, and must not be in [`SHIPPED`].
+pub(crate) const EARLY: [&str; 7] = ["years", "admin", "audit", "drill", "fork", "platforms", "recompute"];
+
 /// Suites that must run on their own. `load` measures timings. `conformance` expects an endless ballot script to use up
 /// its CPU budget, but on a busy machine the node gives up first and responds with 503.
 pub(crate) const EXCLUSIVE: [&str; 2] = ["conformance", "load"];

@@ -1,16 +1,19 @@
 //! `cargo xtask test`: runs all tests, or the steps and tests that its arguments select.
 
+use crate::Result;
 use crate::report::Report;
 use crate::selection::{Filter, Selection};
 use crate::suites::SUITES;
-use crate::{Result, test_run};
-
-const UNIT: &str = "unit";
+use crate::test_run::{self, UNIT};
 
 /// Runs the selected tests. Returns `true` if all pass.
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let mut report = Report::default();
-    test_run::run(&parse(words)?, &mut report)?;
+    if words == ["--no-run"] {
+        test_run::prepare(&Selection::everything(), &mut report)?;
+    } else {
+        test_run::run(&parse(words)?, &mut report)?;
+    }
     Ok(report.finish())
 }
 

@@ -8,14 +8,25 @@ use crate::places::{cargo, low_disk_space_warning, package_directory};
 use crate::prerequisites::Availability;
 use crate::report::Report;
 use crate::selection::{Filter, Selection};
-use crate::suites::{COMMAND_LINE, EXCLUSIVE, SHIPPED, Suite, WAITING};
+use crate::suites::{COMMAND_LINE, EARLY, EXCLUSIVE, SHIPPED, Suite, WAITING};
 use crate::test_build::{self, Settings, package_tests, workspace_tests};
 use crate::test_plan::TestPlan;
 use crate::test_tools::{Installation, PYTHON, PYTHON_PACKAGES};
 
+/// The name of the step that runs the unit tests.
+pub(crate) const UNIT: &str = "unit";
+
 /// Runs the selected tests whose prerequisites are available, and reports the others as skipped. Returns `false` if
 /// a build failed.
 pub(crate) fn run(selection: &Selection, report: &mut Report) -> Result<bool> {
+    match prepare(selection, report)? {
+        Some((plans, (settings, availability))) => plans.run(selection, &settings, availability, report),
+        None => Ok(false),
+    }
+}
+
+/// Builds the selected tests and installs their tools. Returns `None` if a build failed.
+pub(crate) fn prepare(selection: &Selection, report: &mut Report) -> Result<Option<(Plans, (Settings, Availability))>> {
     if let Some(lack) = low_disk_space_warning() {
         println!("{lack}");
     }
@@ -26,20 +37,14 @@ pub(crate) fn run(selection: &Selection, report: &mut Report) -> Result<bool> {
     let installation = installation.or_else(|| Some(plans.as_ref()?.start_installation()));
     // Wait for the installers even after a failed build, because an interrupted installation would start over.
     let tools = installation.map(|pending| pending.finish(report)).transpose()?;
-    let (Some(plans), Some((settings, availability))) = (plans, tools) else {
-        return Ok(false);
-    };
-    plans.run(selection, &settings, availability, report)?;
-    Ok(true)
+    Ok(plans.zip(tools))
 }
 
 /// The selected tests, and the binaries that they run.
-struct Plans {
+pub(crate) struct Plans {
     unit_tests: Option<TestPlan>,
     suites: Vec<(&'static Suite, TestPlan)>,
     binaries: Settings,
-    /// Replaces some of `binaries` in the suites that [`SHIPPED`] lists.
-    shipped_binaries: Settings,
 }
 
 /// Builds and lists the selected tests. Returns `None` if a build failed.
@@ -77,15 +82,10 @@ fn build(selection: &Selection, is_everything: bool, report: &mut Report) -> Res
     if matches!(selection.suite_tests, Filter::Containing(_)) && unit_tests.is_none() && suites.is_empty() {
         return Err("no test has such a name. Give a part of a Rust test's name, such as `help::`".into());
     }
-    let mut shipped_binaries = Some(Settings::new());
-    if suites.iter().any(|(suite, _)| SHIPPED.contains(&suite.name)) {
-        shipped_binaries = test_build::build_shipped_binaries(report)?;
-    }
-    Ok(shipped_binaries.map(|shipped_binaries| Plans {
+    Ok(Some(Plans {
         unit_tests,
         suites,
         binaries,
-        shipped_binaries,
     }))
 }
 
@@ -132,35 +132,47 @@ impl Plans {
         tools: &Settings,
         mut available: Availability,
         report: &mut Report,
-    ) -> Result<()> {
-        let mut busy = Vec::new();
-        let mut waiting = Vec::new();
-        let mut last = Vec::new();
-        let settings = || tools.iter().chain(&self.binaries).cloned();
-        if let Some(plan) = &self.unit_tests
-            && let Some(mut step) = unit_step(selection, plan, &mut available, report)
-        {
-            step.command.envs(settings());
-            busy.push(step);
+    ) -> Result<bool> {
+        let mut steps = Vec::new();
+        if let Some(plan) = &self.unit_tests {
+            steps.extend(unit_step(selection, plan, &mut available, report).map(|step| (UNIT, step)));
         }
         for (suite, plan) in &self.suites {
-            let Some(mut step) = suite_step(suite, plan, &mut available, report)? else {
-                continue;
+            steps.extend(suite_step(suite, plan, &mut available, report)?.map(|step| (suite.name, step)));
+        }
+        for (_, step) in &mut steps {
+            step.command.envs(tools.iter().chain(&self.binaries).cloned());
+        }
+        if steps.iter().any(|(name, _)| SHIPPED.contains(name)) {
+            let early = steps.extract_if(.., |(name, _)| *name == UNIT || EARLY.contains(name));
+            run_steps(early.collect(), report)?;
+            let Some(shipped) = test_build::build_shipped_binaries(report)? else {
+                return Ok(false);
             };
-            step.command.envs(settings());
-            if SHIPPED.contains(&suite.name) {
-                step.command.envs(self.shipped_binaries.iter().cloned());
-            }
-            match suite.name {
-                name if EXCLUSIVE.contains(&name) => last.push(step),
-                name if WAITING.contains(&name) => waiting.push(step),
-                _ => busy.push(step),
+            for (_, step) in steps.iter_mut().filter(|(name, _)| SHIPPED.contains(name)) {
+                step.command.envs(shipped.iter().cloned());
             }
         }
-        lanes::run(busy, waiting, report)?;
-        last.into_iter()
-            .try_for_each(|step| lanes::run(vec![step], Vec::new(), report))
+        run_steps(steps, report)?;
+        Ok(true)
     }
+}
+
+/// Runs named steps in their lanes, followed by the steps that must run alone.
+fn run_steps(steps: Vec<(&str, Step)>, report: &mut Report) -> Result<()> {
+    let mut busy = Vec::new();
+    let mut waiting = Vec::new();
+    let mut last = Vec::new();
+    for (name, step) in steps {
+        match name {
+            name if EXCLUSIVE.contains(&name) => last.push(step),
+            name if WAITING.contains(&name) => waiting.push(step),
+            _ => busy.push(step),
+        }
+    }
+    lanes::run(busy, waiting, report)?;
+    last.into_iter()
+        .try_for_each(|step| lanes::run(vec![step], Vec::new(), report))
 }
 
 fn unit_test_command(selection: &Selection, arguments: &[&str]) -> Command {
