@@ -14,6 +14,9 @@ pub(crate) const RELEASE_FEATURE: &str = "jemalloc";
 /// SEV-SNP, so that the lists are the same on every machine.
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 
+/// The options of `cargo tree` whose output [`Dependency::parse`] reads.
+const LIST_OPTIONS: [&str; 4] = ["--target", TARGET, "--prefix=none", "--format={p}|{f}"];
+
 /// Test-only features, as (crate, feature). They add trust anchors or deliberate faults, so released binaries must not
 /// enable them.
 const TEST_FEATURES: [(&str, &str); 4] = [
@@ -23,8 +26,17 @@ const TEST_FEATURES: [(&str, &str); 4] = [
     ("replication", "failpoints"),
 ];
 
-/// A released binary. Each must be built with only its own package selected, because Cargo unifies the features of all
-/// selected packages.
+/// Selects the attested binaries. They share one build, which must exclude `cgs` and the tests, because Cargo unifies the
+/// features of all selected packages. `cgs-init` allocates little, and uses the system's allocator.
+pub(crate) const ATTESTED_SELECTION: &[&str] = &[
+    "--package=features",
+    "--package=cgs-node",
+    "--package=cgs-sidecar",
+    "--package=cgs-init",
+    "--features=cgs-node/jemalloc,cgs-sidecar/jemalloc",
+];
+
+/// A released binary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Binary {
     Full,
@@ -57,14 +69,24 @@ impl Binary {
         }
     }
 
-    /// Returns the Cargo arguments that select the package and features of a release build.
-    pub(crate) fn selection(self) -> Vec<&'static str> {
-        let mut arguments = vec!["--package", self.name()];
-        // `cgs-init` allocates little, and uses the system's allocator.
-        if self != Self::Init {
-            arguments.extend(["--features", RELEASE_FEATURE]);
+    /// Returns the Cargo arguments that select the packages and features of a release build.
+    pub(crate) fn selection(self) -> &'static [&'static str] {
+        match self {
+            Self::Full => &["--package=cgs", "--features", RELEASE_FEATURE],
+            Self::Node | Self::Sidecar | Self::Init => ATTESTED_SELECTION,
         }
-        arguments
+    }
+
+    /// Returns this binary's part of the output of `cargo tree` for its release build.
+    pub(crate) fn tree(self, options: &[&str]) -> Result<String> {
+        // Cargo would otherwise omit the dependencies that it has printed for another selected package.
+        let repeat: &[&str] = if self == Self::Full { &[] } else { &["--no-dedupe"] };
+        let trees = cargo_tree(&[self.selection(), repeat, options].concat())?;
+        let is_own = |tree: &&str| tree.split_whitespace().take(2).any(|word| word == self.name());
+        let own = trees.split("\n\n").find(is_own);
+        Ok(own
+            .ok_or_else(|| format!("cargo tree did not list {}", self.name()))?
+            .to_owned())
     }
 
     /// Returns the directories whose crates the binary must not link.
@@ -84,7 +106,7 @@ impl Binary {
     }
 
     fn dependencies(self) -> Result<BTreeSet<Dependency>> {
-        resolve(&self.selection())
+        parse_dependencies(&self.tree(&LIST_OPTIONS)?)
     }
 }
 
@@ -175,7 +197,8 @@ fn service_layer_violations() -> Result<Vec<String>> {
             selection.push(format!("--package={}", entry.file_name().display()));
         }
     }
-    let dependencies = resolve(&selection.iter().map(String::as_str).collect::<Vec<_>>())?;
+    let arguments: Vec<&str> = selection.iter().map(String::as_str).chain(LIST_OPTIONS).collect();
+    let dependencies = parse_dependencies(&cargo_tree(&arguments)?)?;
     let outside = dependencies.iter().filter(|dependency| {
         dependency.directory.is_some() && !dependency.is_in("service") && !dependency.is_in("crates")
     });
@@ -239,19 +262,21 @@ fn list_changes(binary: Binary, committed: &str, current: &str) -> Vec<String> {
     added.chain(removed).map(describe).collect()
 }
 
-/// Returns the crates that the selected packages link, with their resolved features.
-fn resolve(selection: &[&str]) -> Result<BTreeSet<Dependency>> {
+/// Lists the crates that the selected packages link.
+fn cargo_tree(arguments: &[&str]) -> Result<String> {
     let output = cargo()
         .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
-        .args(["tree", "--locked", "--color=never", "--target", TARGET])
-        .args(["--edges=normal,no-proc-macro", "--prefix=none", "--format={p}|{f}"])
-        .args(selection)
+        .args(["tree", "--locked", "--color=never", "--edges=normal,no-proc-macro"])
+        .args(arguments)
         .output()?;
     if !output.status.success() {
         return Err(format!("cargo tree failed: {}", String::from_utf8_lossy(&output.stderr)).into());
     }
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+fn parse_dependencies(tree: &str) -> Result<BTreeSet<Dependency>> {
     let root = repository();
-    let tree = String::from_utf8(output.stdout)?;
     let lines = tree.lines().filter(|line| !line.is_empty());
     lines
         .map(|line| {
@@ -300,6 +325,19 @@ mod tests {
         let full = Binary::Full.dependencies().unwrap();
         let expected = "cgs-node must not enable the feature attestation/simulated-roots".to_owned();
         assert!(violations(Binary::Node, &full).contains(&expected));
+    }
+
+    /// If this test fails, find the dependency that enables the feature (`cargo tree -e features -i CRATE`), and add it
+    /// to `xtask/features/Cargo.toml`.
+    #[test]
+    fn d129_attested_binaries_share_third_party_features_with_cgs() {
+        let full = Binary::Full.dependencies().unwrap();
+        for binary in Binary::ATTESTED {
+            let linked = binary.dependencies().unwrap();
+            let separate = linked.difference(&full).filter(|linked| linked.directory.is_none());
+            let names: Vec<&str> = separate.map(|linked| linked.name.as_str()).collect();
+            assert_eq!(names, ["sev"], "{binary:?}");
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::LazyLock;
 
-use crate::binaries::Binary;
+use crate::binaries::{ATTESTED_SELECTION, Binary};
 use crate::places::{self, target};
 use crate::report::Report;
 use crate::{Result, compiler};
@@ -114,16 +114,16 @@ pub(crate) fn build_without_web(report: &mut Report) -> Result<Option<PathBuf>> 
     Ok(is_built.then(|| program("cgs")))
 }
 
-/// Builds each attested binary by itself with the features that `cargo xtask dist` ships, which exclude the test
-/// features of a workspace build. Returns the paths of the node and the sidecar, or `None` if a build failed.
+/// Builds the attested binaries with the features that `cargo xtask dist` ships, which exclude the test
+/// features of a workspace build. Returns the paths of the node and the sidecar, or `None` if the build failed.
 pub(crate) fn build_shipped_binaries(report: &mut Report) -> Result<Option<Settings>> {
+    let title = "Build: the attested binaries with the features that ship";
+    let again = "cargo xtask test --only conformance";
+    if !report.build(title, again, cargo("build").arg("--bins").args(ATTESTED_SELECTION))? {
+        return Ok(None);
+    }
     let mut settings = Settings::new();
     for binary in Binary::ATTESTED {
-        let title = format!("Build: {} with the features that ship", binary.name());
-        let again = "cargo xtask test --only conformance";
-        if !report.build(&title, again, cargo("build").args(binary.selection()))? {
-            return Ok(None);
-        }
         if let Some((variable, name)) = BINARIES.into_iter().find(|(_, name)| *name == binary.name()) {
             settings.push((variable, copy_binary(name, "tested/shipped")?));
         }

@@ -71,8 +71,11 @@ pub(super) fn build(selected: &[Binary], source: &Path, target: &Path) -> Result
     if !complaints.is_empty() {
         return Err(complaints.join("\n").into());
     }
+    for group in selected.chunk_by(|one, other| one.selection() == other.selection()) {
+        compile(group, source, target)?;
+    }
     for &binary in selected {
-        build_binary(binary, source, target)?;
+        strip(binary, target)?;
         let built = target.join(binary.name());
         check_omits_simulated_root(&built)?;
         if binary == Binary::Full {
@@ -82,11 +85,18 @@ pub(super) fn build(selected: &[Binary], source: &Path, target: &Path) -> Result
     Ok(())
 }
 
-fn build_binary(binary: Binary, source: &Path, target: &Path) -> Result<()> {
+/// Compiles binaries that have the same selection of packages.
+fn compile(group: &[Binary], source: &Path, target: &Path) -> Result<()> {
     let names = path_remappings(source, target)?;
     let rust: Vec<String> = names
         .iter()
         .map(|(path, name)| format!("--remap-path-prefix={path}={name}"))
+        // Link the object file compiled from `baseline.c` by name, through `LIBRARY_PATH`. Its full path differs
+        // between build directories, and must not affect the binary.
+        .chain([
+            "-Clink-arg=-Wl,--wrap=hypot".to_owned(),
+            format!("-Clink-arg=-l:{BASELINE}"),
+        ])
         .collect();
     let c: Vec<String> = names
         .iter()
@@ -101,15 +111,11 @@ fn build_binary(binary: Binary, source: &Path, target: &Path) -> Result<()> {
     }
     command
         .current_dir(source)
-        .args(["rustc", "--profile", "dist", "--locked"])
-        .args(binary.selection())
-        .args(["--bin", binary.name()])
+        .args(["build", "--profile", "dist", "--locked"])
+        .args(group.first().ok_or("no binary is selected")?.selection())
+        .args(group.iter().flat_map(|binary| ["--bin", binary.name()]))
         .arg("--target-dir")
         .arg(target)
-        .args(["--", "-C", "link-arg=-Wl,--wrap=hypot", "-C"])
-        // Link the object file compiled from `baseline.c` by name, through `LIBRARY_PATH`. Its full path differs
-        // between build directories, and must not affect the binary.
-        .arg(format!("link-arg=-l:{BASELINE}"))
         .env("LIBRARY_PATH", baseline)
         .env("CARGO_ENCODED_RUSTFLAGS", rust.join("\u{1f}"))
         .env("CFLAGS", c.join(" "))
@@ -122,6 +128,10 @@ fn build_binary(binary: Binary, source: &Path, target: &Path) -> Result<()> {
     if !command.status()?.success() {
         return Err("the build failed".into());
     }
+    Ok(())
+}
+
+fn strip(binary: Binary, target: &Path) -> Result<()> {
     let stripped = target.join(binary.name());
     command_output(
         Command::new("strip")

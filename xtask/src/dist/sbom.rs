@@ -7,16 +7,12 @@ use std::{
 };
 
 use super::{
-    Release, bundled, command_output, digest,
+    Release, bundled, digest,
     image::{Image, Wheel},
     json::{Json, timestamp},
     libraries::Package,
 };
-use crate::{
-    Result,
-    binaries::Binary,
-    places::{cargo, repository},
-};
+use crate::{Result, binaries::Binary, places::repository};
 
 /// The binary's `bom-ref` in the SBOM.
 const BINARY: &str = "cgs";
@@ -166,18 +162,7 @@ fn binary_component(binary: Binary, reference: &str, digest: &str, release: &Rel
 /// Returns `cargo tree` output for the crates linked into the binary. Each line contains the depth, package, licence
 /// and repository.
 pub(super) fn tree(binary: Binary) -> Result<String> {
-    let mut command = cargo();
-    command.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
-    command.args(["tree", "--locked", "--offline"]).args(binary.selection());
-    command.args([
-        "--edges",
-        "normal,no-proc-macro",
-        "--prefix",
-        "depth",
-        "--format",
-        " {p}|{l}|{r}",
-    ]);
-    command_output(&mut command)
+    binary.tree(&["--offline", "--prefix=depth", "--format= {p}|{l}|{r}"])
 }
 
 /// Parses `cargo tree` output into the registry crates, keyed by package URL, and their dependency graph. This
