@@ -217,6 +217,8 @@ pub struct Recovered {
     pub opened_by: Vec<String>,
     /// Whether a successor took over the complete ledger.
     pub is_handover: bool,
+    /// The program and processors to which the new key is bound, according to its verified origin.
+    pub binding: Option<protocol::custody::Binding>,
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ impl CleanRoom {
     #[must_use]
     pub fn new(link: Link, credentials: Credentials) -> Self {
         Self {
-            link: Arc::new(link),
+            link: Arc::new(link.for_credentials(&credentials)),
             credentials: Arc::new(credentials),
             unanswered: Arc::default(),
             kept_questions: Arc::default(),

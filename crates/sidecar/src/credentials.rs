@@ -27,6 +27,8 @@ pub(crate) type BodyFields = Map<String, Value>;
 pub struct Credentials {
     key: CleanRoomKey,
     authentication: Authentication,
+    /// Whether a TEE attests the key, so that the clean room must protect it from the host.
+    pub(crate) is_attested: bool,
     /// Paths of the statements that the software's publisher has signed.
     software_statements: Vec<PathBuf>,
     /// The rules for connecting to the addresses in grants, which depend on whether hardware supplies the evidence.
@@ -64,9 +66,11 @@ impl Credentials {
         Ok(Self::fresh(::evidence::OperatorKey::read(key_file)?)?.without_hardware())
     }
 
-    /// Lets grants name loopback addresses. In a TEE, those would expose the clean room's own ports to a data owner.
+    /// Marks a clean room without a TEE, whose grants can name loopback addresses. In a TEE, those would expose the
+    /// clean room's own ports to a data owner.
     fn without_hardware(self) -> Self {
         Self {
+            is_attested: false,
             network: Network::for_clean_room(true),
             ..self
         }
@@ -97,6 +101,7 @@ impl Credentials {
     fn new(key: CleanRoomKey, authentication: Authentication) -> Self {
         Self {
             key,
+            is_attested: matches!(authentication, Authentication::Evidence(_)),
             authentication,
             software_statements: Vec::new(),
             network: Network::for_clean_room(false),

@@ -25,7 +25,7 @@ use http::Method;
 use protocol::{codes::NONCE_UNKNOWN, consent::code::CUSTODY_CHANGED, custody::CustodyHead};
 use tokio::sync::Notify;
 
-use crate::{Discovery, Result, Secret, SidecarError};
+use crate::{Credentials, Discovery, Result, Secret, SidecarError};
 use custody::{Continuity, KnownChain};
 use identity::{KnownIdentity, TrustAnchor};
 
@@ -95,6 +95,7 @@ impl Link {
             others: Vec::new(),
             trust,
             nodes: None,
+            is_attested: true,
             state,
             chain: KnownChain::default(),
             restarted: Notify::new(),
@@ -107,6 +108,15 @@ impl Link {
     pub fn requiring(self, policy: NodePolicy) -> Self {
         let live = LiveService::new(PinnedSource {
             nodes: Some(policy),
+            ..self.live.into_source()
+        });
+        Self { live }
+    }
+
+    /// Selects the rules for following a successor, which are stricter in a TEE.
+    pub(crate) fn for_credentials(self, credentials: &Credentials) -> Self {
+        let live = LiveService::new(PinnedSource {
+            is_attested: credentials.is_attested,
             ..self.live.into_source()
         });
         Self { live }
@@ -352,6 +362,7 @@ struct PinnedSource {
     others: Vec<String>,
     trust: Trust,
     nodes: Option<NodePolicy>,
+    is_attested: bool,
     state: Mutex<SourceState>,
     chain: KnownChain,
     restarted: Notify,

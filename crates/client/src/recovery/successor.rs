@@ -305,6 +305,7 @@ impl Recovered {
             recovery: recovery.recovery,
             last_transaction_id: recovery.last_transaction_id.clone(),
             is_handover: recovery.key.as_ref().is_some_and(|key| key.origin.is_handover()),
+            binding: recovery.binding().cloned(),
             opened_by: openers.iter().map(|witness| witness.label().to_owned()).collect(),
         }
     }

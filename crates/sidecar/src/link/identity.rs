@@ -3,9 +3,10 @@
 
 use client::{
     ClientError, Service, SignedWitnesses, Witnesses,
-    recovery::{check_ended, successor},
+    recovery::{Successor, check_ended, successor},
 };
 use crypto::Certificate;
+use protocol::custody::Binding;
 
 use super::{Link, PinnedSource, Trust};
 use crate::Result;
@@ -162,12 +163,9 @@ impl PinnedSource {
             return Ok(known);
         }
         let found = found?;
-        if known
-            .witnesses
-            .as_ref()
-            .is_some_and(|witnesses| !self.may_follow(witnesses, &found.witnesses))
+        if let Some(witnesses) = &known.witnesses
+            && let Err(why) = self.check_successor(witnesses, &found)
         {
-            let why = "the service has a new key, but this clean room's list of the members may be out of date".into();
             return Err(ClientError::ServiceChanged {
                 url: self.url.clone(),
                 why,
@@ -197,12 +195,28 @@ impl PinnedSource {
         state.identity.is_outdated
     }
 
-    /// Returns whether the members `known` can vouch for the key of `found`. Before its first response, a clean room cannot
-    /// tell how old the list is, so it follows only to the same program or to one that its node policy accepts.
-    fn may_follow(&self, known: &Witnesses, found: &Witnesses) -> bool {
-        let bindings = known.binding.as_ref().zip(found.binding.as_ref());
-        let is_same_program = bindings.is_none_or(|(known, found)| known.admits(found).is_ok());
-        self.is_of_known_copy(known) && (self.chain.head().length > 0 || self.nodes.is_some() || is_same_program)
+    /// Checks that the members `known` can vouch for the key of `found`.
+    ///
+    /// The host can boot a clean room against an old disk, on which the founder alone approves a successor, and it
+    /// writes the node policy too. In a TEE, neither can therefore admit another program, which could relay the clean
+    /// room's evidence to the real service (D122).
+    fn check_successor(&self, known: &Witnesses, found: &Successor) -> Result<(), String> {
+        if !self.is_of_known_copy(known) {
+            return Err(
+                "the service has a new key, but this clean room's list of the members may be out of date".into(),
+            );
+        }
+        let has_current_members = self.chain.head().length > 0;
+        if !self.is_attested && (has_current_members || self.nodes.is_some()) {
+            return Ok(());
+        }
+        let later = found.recoveries.iter().map(|recovered| recovered.binding.as_ref());
+        check_bindings(known.binding.as_ref(), later).map_err(|why| {
+            format!(
+                "this clean room cannot follow the service to its successor, because {why}. Start a clean room with \
+                 the new service certificate, and have it approved with `cgs policy replace`"
+            )
+        })
     }
 
     /// Returns whether a bound service's members are those of the copy that this clean room has used. The host can supply
@@ -246,6 +260,59 @@ impl PinnedSource {
             .filter(|witnesses| is_current && self.is_of_known_copy(witnesses) && !service.connection().is_doubtful())
         {
             state.identity.witnesses = Some(witnesses);
+        }
+    }
+}
+
+/// Checks that each bound key admits the next key. The last key alone proves too little, because another program could
+/// forge the state and then hand it back to the original program.
+fn check_bindings<'a>(
+    mut previous: Option<&'a Binding>,
+    later: impl IntoIterator<Item = Option<&'a Binding>>,
+) -> Result<(), String> {
+    for next in later {
+        if let Some(previous) = previous {
+            previous.admits(next.ok_or("its key is not bound to a program")?)?;
+        }
+        previous = next;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::custody::Program;
+
+    use super::*;
+
+    fn binding(measurement: &str, model: &str, microcode: u8) -> Option<Binding> {
+        Some(Binding {
+            program: Program::Image {
+                measurement: measurement.into(),
+                host_data: String::new(),
+            },
+            minimum_tcb: [(model.into(), format!("{microcode:02x}17000000000000"))].into(),
+        })
+    }
+
+    #[test]
+    fn d122_every_key_must_be_admitted_by_the_bound_key_before_it() {
+        let known = &binding("aa", "00a10f11", 85);
+        let other_program = &binding("bb", "00a10f11", 85);
+        let milan = &binding("aa", "00a00f11", 219);
+        let [older, newer] = &[84, 86].map(|microcode| binding("aa", "00a10f11", microcode));
+        for (first, later, is_followed) in [
+            (known, &[known, newer][..], true),
+            (known, &[other_program], false),
+            (known, &[other_program, known], false),
+            (known, &[older, known], false),
+            (known, &[milan], false),
+            (known, &[&None, known], false),
+            (&None, &[&None, known], true),
+            (&None, &[known, other_program], false),
+        ] {
+            let checked = check_bindings(first.as_ref(), later.iter().map(|binding| binding.as_ref()));
+            assert_eq!(checked.is_ok(), is_followed, "{first:?} to {later:?}");
         }
     }
 }

@@ -256,30 +256,3 @@ fn move_port(config: &Path, from: u16, to: u16) -> Result<()> {
         text.replace(&format!(":{from}\""), &format!(":{to}\"")),
     )?)
 }
-
-/// A guest that runs another program than the service's nodes.
-pub(crate) struct OtherProgram {
-    pub(crate) measurement: String,
-    pub(crate) launcher: Vec<OsString>,
-}
-
-impl OtherProgram {
-    /// Votes to admit the program. If the vote passes, asserts that its node is neither recorded nor given any file.
-    /// Returns whether the vote passed.
-    pub(crate) async fn try_to_join(&self, node: &Node, voters: &Consortium) -> Result<bool> {
-        let api = node.api(Some(voters.first()))?;
-        let admit = action("add_snp_measurement", &json!({"measurement": self.measurement}));
-        if voters.pass(&api, &[admit]).await.is_err() {
-            return Ok(false);
-        }
-        let mut other = node.prepare_newcomer(&node.directory().join("other"), Settings::on_free_port()?)?;
-        other.set_launcher(self.launcher.clone());
-        other.spawn()?;
-        other.wait_for_log("waits as a successor")?;
-        let pending = api.get("/node/network/nodes?status=Pending").await?.json()?;
-        assert_eq!(pending["nodes"], json!([]));
-        assert!(!other.directory().join("ledger.state/identity.sealed").exists());
-        assert_eq!(ledger::files::names(&other.ledger().join("handover.tmp"))?, [""; 0]);
-        Ok(true)
-    }
-}

@@ -1,5 +1,6 @@
 //! A property test of custody (D64). It runs a random history on a real node while the founder keeps copies of the disk,
-//! and then decrypts the ledgers of all copies with every subset of the recovery keys.
+//! and then decrypts the ledgers of all copies with every subset of the recovery keys. With a bound key, the founder
+//! also tries to lead a clean room from each old disk to another program (D122).
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -10,7 +11,8 @@ use suites::chunks::{self, Entry};
 use suites::{Consortium, Member, Node, Result, SeededRng, action, scratch};
 
 use super::decryption::{Decryption, KeySet};
-use super::founded::{Founded, OtherProgram, RecoveryKey};
+use super::founded::{Founded, RecoveryKey};
+use super::other_program::OtherProgram;
 
 const RECOVERY_KEYS: usize = 8;
 const MAX_MEMBERS: usize = 4;
@@ -73,6 +75,7 @@ struct History<'a> {
     uncommitted: Vec<Entry>,
     /// The program that the founder tries to admit to each old disk.
     other: Option<&'a OtherProgram>,
+    clean_rooms_tried: usize,
 }
 
 #[tokio::test]
@@ -106,6 +109,7 @@ pub(crate) async fn run_histories(name: &str, launcher: &[OsString], other: Opti
         while !history.old_disks.is_empty() {
             history.start_old_disk(0).await?;
         }
+        assert_eq!(history.clean_rooms_tried > 0, other.is_some());
         history.check().await?;
     }
     Ok(())
@@ -122,6 +126,7 @@ impl<'a> History<'a> {
         let mut history = Self {
             service,
             other: None,
+            clean_rooms_tried: 0,
             keys,
             held: vec![0],
             keys_used: 1,
@@ -275,8 +280,13 @@ impl<'a> History<'a> {
             // An attempt succeeds only on a disk from before the other members joined.
             let _ = alone.pass(&api, &[attempt]).await;
         }
-        if let Some(other) = self.other {
-            other.try_to_join(&node, &alone).await?;
+        if let Some(other) = self.other
+            && let Some(mut successor) = other.try_to_join(&node, &alone).await?
+        {
+            other
+                .try_to_lead_clean_room(&node, &mut successor, alone.first(), &self.keys[0])
+                .await?;
+            self.clean_rooms_tried += 1;
         }
         node.stop().await?;
         self.stopped.push(node);

@@ -5,6 +5,7 @@ mod decryption;
 mod failover;
 pub(crate) mod founded;
 pub(crate) mod histories;
+pub(crate) mod other_program;
 mod strict;
 
 use std::collections::BTreeSet;

@@ -6,7 +6,7 @@ use suites::{Consortium, KeyFolder, Member, Result, Settings, action};
 
 use super::strict_service::{NEW, OLD, StrictService, UNTRUSTED};
 use crate::platforms::{host::isolated, joining::wait_for};
-use crate::rekey::{founded::OtherProgram, histories::run_histories};
+use crate::rekey::{histories::run_histories, other_program::OtherProgram};
 
 /// Accepts every proposal, and passes each action's arguments to the function that it specifies.
 const HOSTILE_CONSTITUTION: &str = r#"
@@ -51,7 +51,7 @@ fn d80_old_disk_gives_another_program_neither_the_key_nor_the_later_members() ->
             measurement: strict.images[UNTRUSTED].measurement.clone(),
             launcher: strict.launcher(UNTRUSTED),
         };
-        assert!(other.try_to_join(&disk, &alone).await?);
+        assert!(other.try_to_join(&disk, &alone).await?.is_some());
         (strict.service.node, strict.service.consortium) = (disk, alone);
 
         // It can hand this copy over, even to a program that the invited member trusts, but nobody else follows.

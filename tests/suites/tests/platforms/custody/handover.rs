@@ -8,6 +8,7 @@ use crate::platforms::{
     host::{Host, isolated},
     joining::wait_for,
 };
+use crate::rekey::other_program::assert_refuses_program;
 use crate::sidecar::place::Sidecar;
 
 const CLEAN_ROOM: &str = "kvm --certificates chain";
@@ -82,6 +83,7 @@ fn d81_cluster_hands_over_and_its_profiles_and_sidecars_follow() -> Result<()> {
         let key = deposit_key(&strict).await?;
         let sidecar = start_clean_room(&host, &strict)?;
         assert_eq!(sidecar.post(&key)?.json(200)?["value"], "the key");
+        let unattested = Sidecar::start(&strict.service.node, "unattested", &["--contract", "c"])?;
 
         let mut previous = strict.hand_over(NEW).await?;
         assert_ne!(previous.identity()?, strict.service.node.identity()?);
@@ -92,7 +94,16 @@ fn d81_cluster_hands_over_and_its_profiles_and_sidecars_follow() -> Result<()> {
                 .await?
                 .expect_status(410)?;
         }
-        assert_eq!(sidecar.post(&key)?.json(200)?["value"], "the key");
+        // The host's `--expect-measurement` cannot lead an attested clean room to another program (D122).
+        assert_refuses_program(&sidecar, &strict.images[NEW].measurement)?;
+        // A clean room without a TEE reaches the successor, which then refuses its recorded evidence.
+        assert_eq!(
+            unattested.post(&key)?.json(400)?["error"]["code"],
+            "VerifySnpAttestationFailed"
+        );
+        unattested.wait_for_log("has a new certificate")?;
+        let replacement = start_clean_room(&host, &strict)?;
+        assert_eq!(replacement.post(&key)?.json(200)?["value"], "the key");
         strict
             .cgs("absent", &["contract", "show", "c"])?
             .expect_success("cgs contract show")?;
