@@ -3,7 +3,7 @@
 use attestation::{Check, Proven, Rejection, snp::Family};
 use protocol::custody::{Binding, meets_tcb};
 
-use crate::evidence::UNKNOWN_MODEL;
+use crate::evidence::{UNKNOWN_MODEL, describe_node};
 
 /// The TCB versions that fix AMD-SB-3019, by processor model. Under earlier versions, a host can load its own microcode.
 pub const MINIMUM_TCB: [(&str, &str); 7] = [
@@ -36,21 +36,38 @@ pub fn milan_models(binding: &Binding) -> impl Iterator<Item = (&String, &String
     binding.minimum_tcb.iter().filter(|(model, _)| model.starts_with(MILAN))
 }
 
-/// Checks a clean room's processor against the binding of the service key (D114). An attestation policy cannot do this,
-/// because forged evidence can contain any claims.
+/// Checks a clean room's processor and firmware for a service with a bound key (D114, D123). No attestation policy can
+/// omit these checks.
 ///
 /// # Errors
-/// The evidence is from Milan, which the binding excludes.
+/// The evidence is from Milan, which the binding excludes, or from firmware that would not protect a service key.
 pub fn check_clean_room(binding: &Binding, proven: &Proven) -> Result<(), Rejection> {
     let family = proven.snp.as_ref().map(|snp| snp.chain.family());
-    if family != Some(Family::Milan) || admits_milan(binding) {
-        return Ok(());
+    if family == Some(Family::Milan) && !admits_milan(binding) {
+        return Err(Rejection {
+            check: Check::MinimumTcb,
+            expected: "Genoa or later (this service excludes Milan processors, whose evidence can be forged)".into(),
+            found: Family::Milan.to_string(),
+        });
     }
-    Err(Rejection {
-        check: Check::MinimumTcb,
-        expected: "Genoa or later (this service excludes Milan processors, whose evidence can be forged)".into(),
-        found: Family::Milan.to_string(),
-    })
+    let mut versions = describe_node(proven).into_iter().flat_map(|room| room.minimum_tcb);
+    versions
+        .try_for_each(|(model, version)| check_clean_room_firmware(binding, &model, &version))
+        .map_err(|found| Rejection {
+            check: Check::MinimumTcb,
+            expected: "a known processor model with patched firmware (update the host, and restart the clean room)"
+                .into(),
+            found,
+        })
+}
+
+/// Requires the minimum of this cgs version, unless the service key itself can reach this firmware. The custody of such
+/// a key is unproven, so strict profiles have accepted the risk.
+fn check_clean_room_firmware(binding: &Binding, model: &str, version: &str) -> Result<(), String> {
+    match binding.minimum_tcb.get(model) {
+        Some(minimum) if meets_tcb(version, minimum) => Ok(()),
+        _ => check_firmware(model, version),
+    }
 }
 
 /// Checks a processor model's TCB version against the minimum of this cgs version.
@@ -73,7 +90,34 @@ pub fn check_firmware(model: &str, version: &str) -> Result<(), String> {
 mod tests {
     use protocol::custody::{Binding, Program};
 
-    use super::{UNKNOWN_MODEL, admits_milan, check_firmware};
+    use super::{UNKNOWN_MODEL, admits_milan, check_clean_room_firmware, check_firmware};
+
+    fn binding(models: &[&str], version: &str) -> Binding {
+        Binding {
+            program: Program::Container {
+                host_data: String::new(),
+                minimum_svn: 0,
+            },
+            minimum_tcb: models.iter().map(|&model| (model.into(), version.into())).collect(),
+        }
+    }
+
+    #[test]
+    fn d123_clean_room_needs_the_minimum_firmware_unless_the_key_admits_less() {
+        let genoa = "00a10f11";
+        for (of_key, model, version, is_accepted) in [
+            ("db18000000000004", genoa, "5417000000000000", true),
+            ("db18000000000004", genoa, "5317000000000004", false),
+            ("db18000000000004", "00b00f21", "4700000000000000", true),
+            ("db18000000000004", UNKNOWN_MODEL, "db18000000000004", false),
+            ("2108000000000004", genoa, "2108000000000004", true),
+            ("2108000000000004", genoa, "2107000000000004", false),
+            ("2108000000000004", "00a10f12", "2108000000000004", false),
+        ] {
+            let checked = check_clean_room_firmware(&binding(&[genoa], of_key), model, version);
+            assert_eq!(checked.is_ok(), is_accepted, "{of_key} {model} {version}");
+        }
+    }
 
     #[test]
     fn every_component_must_meet_the_minimum_of_a_known_model() {
@@ -97,13 +141,7 @@ mod tests {
             (UNKNOWN_MODEL, true),
             ("00aa0f02", false),
         ] {
-            let binding = Binding {
-                program: Program::Container {
-                    host_data: String::new(),
-                    minimum_svn: 0,
-                },
-                minimum_tcb: ["00a10f11", model].map(|model| (model.into(), String::new())).into(),
-            };
+            let binding = binding(&["00a10f11", model], "");
             assert_eq!(admits_milan(&binding), is_milan, "{model}");
         }
     }

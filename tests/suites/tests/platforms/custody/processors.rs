@@ -72,7 +72,7 @@ fn d113_replaced_profile_sends_no_share_to_older_firmware() -> Result<()> {
 
 #[test]
 #[ignore = "needs user namespaces, /dev/fuse"]
-fn d114_service_without_milan_refuses_a_clean_room_on_milan() -> Result<()> {
+fn d114_d123_bound_service_refuses_clean_rooms_on_milan_or_old_firmware() -> Result<()> {
     isolated(async |host| {
         let strict = StrictService::found(&host).await?;
         let key = deposit_key(&strict).await?;
@@ -82,12 +82,18 @@ fn d114_service_without_milan_refuses_a_clean_room_on_milan() -> Result<()> {
             "the key"
         );
 
+        let assert_rejected = |reason: &str| -> Result<()> {
+            let sidecar = spawn_clean_room(&host, &strict)?.listening()?;
+            let refusal = sidecar.post(&key)?.json(400)?;
+            assert_eq!(refusal["error"]["code"], "VerifySnpAttestationFailed");
+            assert!(refusal.to_string().contains(reason), "{refusal}");
+            Ok(())
+        };
         host.chip.set_family(Family::Milan)?;
-        let sidecar = spawn_clean_room(&host, &strict)?.listening()?;
-        let refusal = sidecar.post(&key)?.json(400)?;
-        assert_eq!(refusal["error"]["code"], "VerifySnpAttestationFailed");
-        assert!(refusal.to_string().contains("excludes Milan"), "{refusal}");
-        Ok(())
+        assert_rejected("excludes Milan")?;
+        host.chip.set_family(Family::Genoa)?;
+        host.chip.install_firmware([4, 0, 0, 0, 0, 0, 8, 33])?;
+        assert_rejected("below the minimum of 5417000000000000")
     })
 }
 
@@ -118,13 +124,13 @@ fn d114_service_on_milan_needs_one_acceptance() -> Result<()> {
         }
 
         strict.everyone(&["service", "verify", "--accept", "forgeable-evidence"])?;
+        let sidecar = start_clean_room(&host, &strict)?;
         strict.everyone(&DEPOSIT)?;
-        assert_eq!(
-            start_clean_room(&host, &strict)?.post(&key)?.json(200)?["value"],
-            "the key"
-        );
+        assert_eq!(sidecar.post(&key)?.json(200)?["value"], "the key");
         start_recovery(&mut strict).await?;
         strict.everyone(&["member", "recover"])?;
+        // An attested clean room follows a recovery with the same program (D122).
+        assert_eq!(sidecar.post(&key)?.json(200)?["value"], "the key");
         strict.everyone(&DEPOSIT)
     })
 }
