@@ -4,7 +4,7 @@ use std::{
     time::Duration,
 };
 
-use client::{Identity, InboxItem, News, NewsReader, Profiles};
+use client::{AccessWithdrawal, Identity, InboxItem, News, NewsReader, Profiles};
 use supervisor::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking};
 
@@ -20,7 +20,7 @@ use crate::{
     reply::Failure,
     result_decryption::Openings,
     resume::Restarts,
-    upstream::{Session, Upstream},
+    upstream::{Session, SigningGuard, Upstream},
     watcher::{
         pending::{EndedSignature, HeldSignatures},
         receivers::Notifier,
@@ -302,6 +302,20 @@ impl Agent {
             service,
             guard: None,
         })
+    }
+
+    /// Sends withdrawals if `guard` allows it. This needs no session, so that they are kept while the service is down.
+    ///
+    /// # Errors
+    /// Returns `WithdrawalPending` if the agent will send a withdrawal again. Otherwise, see [`Session::signed`].
+    pub async fn withdraw(
+        &self,
+        withdrawals: &[AccessWithdrawal],
+        guard: Option<&dyn SigningGuard>,
+    ) -> Result<(), Failure> {
+        let workspace = self.0.workspace();
+        let upstream = Upstream::new(workspace.service.clone(), workspace.caller.clone(), None);
+        upstream.withdraw_access(withdrawals, guard).await
     }
 
     /// Returns the problem that the agent found in its last periodic check of the service, if any.

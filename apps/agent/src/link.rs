@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use client::{
-    Answer, Body, ClientError, LiveService, PinPolicy, Profile, Profiles, Service, ServiceSource, Token, pin::Pin,
-    trust_on_first_use,
+    AccessWithdrawal, Answer, Body, ClientError, LiveService, PinPolicy, Profile, Profiles, Service, ServiceSource,
+    Token, pin::Pin, trust_on_first_use,
 };
 use http::Method;
 use serde_json::Value;
@@ -95,6 +95,21 @@ impl ServiceLink {
     pub(crate) fn is_strict(&self) -> client::Result<bool> {
         let source = self.live.source();
         source.profiles.is_strict(&source.name)
+    }
+
+    /// Keeps a member's withdrawal in the profile. A failure must not stop the withdrawal from being sent.
+    pub(crate) fn keep_withdrawal(&self, member: &str, withdrawal: &AccessWithdrawal) {
+        let source = self.live.source();
+        if let Err(why) = source.profiles.keep_withdrawal(&source.name, Some(member), withdrawal) {
+            tracing::warn!(%why, "the withdrawal could not be kept in the profile");
+        }
+    }
+
+    /// Returns whether the profile will send any of these withdrawals again.
+    pub(crate) fn is_any_pending(&self, withdrawals: &[AccessWithdrawal]) -> bool {
+        let source = self.live.source();
+        let pending = source.profiles.pending_withdrawals(&source.name).unwrap_or_default();
+        withdrawals.iter().any(|withdrawal| pending.contains(withdrawal))
     }
 
     /// Returns the open service. Fails if the service has lost transactions that it previously reported.

@@ -2,7 +2,9 @@
 
 use std::{fmt::Debug, pin::Pin, sync::Arc};
 
-use client::{API_VERSION, Answer, Body, MemberRequest, Precondition, Service, Switch, TxId, with_precondition};
+use client::{
+    API_VERSION, AccessWithdrawal, Answer, Body, MemberRequest, Precondition, Service, Switch, TxId, with_precondition,
+};
 use crypto::Zeroizing;
 use http::Method;
 use serde_json::Value;
@@ -139,9 +141,47 @@ impl Upstream {
         if to == Switch::Enabled {
             return self.grant(contract, request).await;
         }
+        self.keep_withdrawal(&match document {
+            Some(document) => AccessWithdrawal::document(contract, document, option),
+            None => AccessWithdrawal::contract(contract),
+        });
         let token = self.token().await?;
         let token = token.as_ref().map(|token| token.as_str());
         error_for_status(self.link()?.send_with(token, request).await?)
+    }
+
+    /// Keeps a member's withdrawal before any request, because even opening the connection can fail. A user's withdrawal
+    /// is not kept, because a later token could be another user's.
+    pub(crate) fn keep_withdrawal(&self, withdrawal: &AccessWithdrawal) {
+        if let (Some(link), Some(member)) = (&self.link, self.member_id()) {
+            link.keep_withdrawal(member, withdrawal);
+        }
+    }
+
+    /// Keeps and sends withdrawals, if `guard` allows it.
+    ///
+    /// # Errors
+    /// Returns 503 `WithdrawalPending` for any failure after which the profile will send a withdrawal again.
+    pub(crate) async fn withdraw_access(
+        &self,
+        withdrawals: &[AccessWithdrawal],
+        guard: Option<&dyn SigningGuard>,
+    ) -> Result<(), Failure> {
+        let request = async {
+            withdrawals
+                .iter()
+                .for_each(|withdrawal| self.keep_withdrawal(withdrawal));
+            match self
+                .signed(|service| async move { service.withdraw_access(withdrawals).await })
+                .await
+            {
+                Err(why) if self.link()?.is_any_pending(withdrawals) => {
+                    Err(Failure::new(503, "WithdrawalPending", why.message()))
+                }
+                outcome => outcome,
+            }
+        };
+        guarded(guard, request).await
     }
 
     /// Reads from the public governance API. `path` is relative to `/gov/` and may include a query. The API version is
@@ -319,6 +359,19 @@ pub trait SigningGuard: Debug + Send + Sync {
     ) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 }
 
+/// Runs `request` if `guard` allows it, and reports the outcome to the guard.
+async fn guarded<T>(
+    guard: Option<&dyn SigningGuard>,
+    request: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let Some(guard) = guard else { return request.await };
+    guard.before().await?;
+    let (answer, written) = client::with_writes(request).await;
+    let failure = answer.as_ref().err().cloned();
+    guard.after(&written, failure.as_ref()).await;
+    answer
+}
+
 /// A connection to the configured service, using the agent's identity.
 #[derive(Debug)]
 pub struct Session {
@@ -358,14 +411,7 @@ impl Session {
     where
         F: Future<Output = client::Result<T>>,
     {
-        let Some(guard) = &self.guard else {
-            return self.upstream.signed(request).await;
-        };
-        guard.before().await?;
-        let (answer, written) = client::with_writes(self.upstream.signed(request)).await;
-        let failure = answer.as_ref().err().cloned();
-        guard.after(&written, failure.as_ref()).await;
-        answer
+        guarded(self.guard.as_deref(), Box::pin(self.upstream.signed(request))).await
     }
 
     /// Returns the last successful check of the service's history against the pinned receipt.

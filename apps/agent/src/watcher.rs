@@ -162,6 +162,13 @@ async fn inbox(
     link: &ServiceLink,
 ) -> Result<(Arc<Service>, Vec<InboxItem>, Option<String>), Failure> {
     let service = upstream.service().await?;
+    let resending = service.resend_withdrawals(|withdrawal, refusal| {
+        let refusal = refusal.map(|why| why.to_string());
+        tracing::info!(%withdrawal, refusal, "a pending withdrawal is now final");
+    });
+    if let Err(why) = resending.await {
+        tracing::warn!(%why, "a withdrawal is still pending");
+    }
     // An agent that serves only the web UI signs nothing automatically, because its user signs in the web UI.
     let member = workspace.member().filter(|_| !agent.guard.is_for_own_user());
     let problem = match member {

@@ -1,7 +1,10 @@
 use std::{fmt::Display, ops::Deref, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
-use client::{ContractState, LiveService, PinPolicy, ProfileSource, Profiles, Service, SpareKey, recovery::Recovered};
+use client::{
+    AccessWithdrawal, ClientError, ContractState, LiveService, PinPolicy, ProfileSource, Profiles, Service, SpareKey,
+    recovery::Recovered,
+};
 use operations::{ActiveProfile, data::Owner, recovery::rollback_notice};
 use process::environment::{unless_empty, variable};
 use serde::Serialize;
@@ -227,10 +230,80 @@ impl Context {
     }
 
     /// Connects to the profile's service, runs `work`, and saves the pinned receipt whether or not `work` succeeded.
+    /// The profile's pending withdrawals are sent first, and any that remain pending are reported last.
     pub(crate) async fn online<T>(&self, work: impl AsyncFnOnce(&Session) -> Result<T>) -> Result<T> {
         let profile = self.profile()?;
         let source = ProfileSource::new(self.profiles()?, &profile, self.pin);
-        self.run(source, profile, work).await
+        let outcome = self.run(source, profile.clone(), true, work).await;
+        self.warn_of_pending_withdrawals(&profile);
+        outcome
+    }
+
+    /// Like [`Self::online`], for `work` that sends `withdrawals`. The profile keeps them before it connects, so that
+    /// they are sent later if the command fails or is interrupted.
+    pub(crate) async fn withdrawing<T>(
+        &self,
+        withdrawals: &[AccessWithdrawal],
+        work: impl AsyncFnOnce(&Session) -> Result<T>,
+    ) -> Result<T> {
+        let (profiles, profile) = (self.profiles()?, self.profile()?);
+        let earlier = profiles.pending_withdrawals(&profile).unwrap_or_default();
+        for withdrawal in withdrawals {
+            // The command itself reports an invalid ID or a missing profile.
+            if let Err(why @ (ClientError::File { .. } | ClientError::Content { .. })) =
+                profiles.keep_withdrawal(&profile, None, withdrawal)
+            {
+                self.note(format!(
+                    "warning: could not keep the {withdrawal}, so repeat it if it fails: {why}"
+                ));
+            }
+        }
+        let work = async |session: &Session| {
+            let outcome = work(session).await;
+            if let Err(CliError::Usage(_) | CliError::Argument(_)) = outcome {
+                for withdrawal in withdrawals.iter().filter(|withdrawal| !earlier.contains(withdrawal)) {
+                    profiles.discard_withdrawal(&profile, withdrawal)?;
+                }
+            } else if outcome.is_ok() {
+                self.resend_withdrawals(session, withdrawals).await;
+            }
+            outcome
+        };
+        let source = ProfileSource::new(profiles, &profile, self.pin);
+        let outcome = self.run(source, profile.clone(), false, work).await;
+        self.warn_of_pending_withdrawals(&profile);
+        outcome
+    }
+
+    /// Sends the pending withdrawals, and reports those that are now final, except for the command's `own`.
+    async fn resend_withdrawals(&self, service: &Service, own: &[AccessWithdrawal]) {
+        let output = self.output;
+        let resending = service.resend_withdrawals(|withdrawal, refusal| match refusal {
+            _ if own.contains(withdrawal) => {}
+            None => output.remark(format!("note: your earlier {withdrawal} is now in force")),
+            Some(why) => output.remark(format!(
+                "note: your earlier {withdrawal} is no longer pending, because nothing is left to withdraw ({})",
+                why.code().unwrap_or_default()
+            )),
+        });
+        // A failure leaves the withdrawal pending, which is reported when the command ends.
+        let _ = resending.await;
+    }
+
+    fn warn_of_pending_withdrawals(&self, profile: &str) {
+        let Some(profiles) = &self.profiles else { return };
+        match profiles.pending_withdrawals(profile) {
+            Ok(pending) => {
+                for withdrawal in pending {
+                    self.note(format!(
+                        "warning: your {withdrawal} is pending, so do not rely on it yet. This profile sends it again \
+                         with each command, and before it confirms a restart"
+                    ));
+                }
+            }
+            Err(ClientError::Name { .. }) => {}
+            Err(why) => self.note(format!("warning: could not read your pending withdrawals: {why}")),
+        }
     }
 
     /// Like [`Self::online`], but with a spare key instead of the member's key, which may be lost.
@@ -241,13 +314,14 @@ impl Context {
     ) -> Result<T> {
         let profile = self.profile()?;
         let source = ProfileSource::new(self.profiles()?, &profile, self.pin).with_spare_key(spare);
-        self.run(source, profile, work).await
+        self.run(source, profile, false, work).await
     }
 
     async fn run<T>(
         &self,
         source: ProfileSource,
         profile: String,
+        resends_withdrawals: bool,
         work: impl AsyncFnOnce(&Session) -> Result<T>,
     ) -> Result<T> {
         let live = LiveService::new(source);
@@ -263,9 +337,12 @@ impl Context {
                 "warning: could not report the accepted rollback to the service yet: {why}"
             )),
         }
+        if resends_withdrawals {
+            self.resend_withdrawals(&service, &[]).await;
+        }
         let session = Session { service, profile };
         let outcome = work(&session).await;
-        if let Err(CliError::Client(client::ClientError::Unreachable { .. })) = &outcome {
+        if let Err(CliError::Client(ClientError::Unreachable { .. })) = &outcome {
             self.warn_of_partial_change(&session);
         }
         let outcome = match outcome {
@@ -288,7 +365,7 @@ impl Context {
             _ => kept.await,
         };
         match kept {
-            Err(error @ client::ClientError::Forked { .. }) => Err(error.into()),
+            Err(error @ ClientError::Forked { .. }) => Err(error.into()),
             kept => {
                 let value = outcome?;
                 kept.map_err(|why| receipt_not_saved(&why.into()))?;
@@ -302,7 +379,7 @@ impl Context {
     /// Says how to repair a profile if the error is about its missing key or certificate file.
     fn explain_moved_key(&self, error: CliError, name: &str) -> CliError {
         let profile = self.profiles.as_ref().and_then(|profiles| profiles.load(name).ok());
-        let (CliError::Client(client::ClientError::File { path, .. }), Some(profile)) = (&error, profile) else {
+        let (CliError::Client(ClientError::File { path, .. }), Some(profile)) = (&error, profile) else {
             return error;
         };
         if path.exists() || ![profile.member_key_file, profile.member_certificate_file].contains(&Some(path.clone())) {

@@ -219,6 +219,11 @@ impl Refusal {
                      check before you try again.";
                 Some(("The service did not respond in time.", detail))
             }
+            Some("WithdrawalPending") => {
+                let detail = "Do not rely on it yet. It is saved, and will be sent again automatically, also before \
+                     you confirm a restart.";
+                Some(("Your withdrawal is pending.", detail))
+            }
             Some("ServiceUnreachable") => {
                 let detail = "Nothing was saved or signed. Try again in a minute. If the problem continues, contact \
                      the service operator.";

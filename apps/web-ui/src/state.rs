@@ -7,8 +7,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use agent::{Agent, Failure, Session};
-use client::{ClientError, Service, SpareKey, assessment::assess_protection, protection::Protection};
+use agent::{Agent, Failure, Session, SigningGuard};
+use client::{AccessWithdrawal, ClientError, Service, SpareKey, assessment::assess_protection, protection::Protection};
 use crypto::{Zeroizing, random_bytes};
 use supervisor::Mutex;
 use workflows::answers::Answer;
@@ -123,11 +123,26 @@ impl Site {
     /// Opens a session with the service for the current request, restricted by the current user's signing guard.
     pub(crate) async fn session(&self) -> Result<Session, Failure> {
         let session = self.0.agent.session().await?;
-        Ok(match user::current_user() {
-            Some(person) => session.with_guard(person.guard.clone()),
-            None if self.0.is_for_several => session.with_guard(Arc::new(DenyAllGuard)),
+        Ok(match self.signing_guard() {
+            Some(guard) => session.with_guard(guard),
             None => session,
         })
+    }
+
+    /// Sends withdrawals for the current user. They are kept even if the service is unreachable.
+    pub(crate) async fn withdraw(&self, withdrawals: &[AccessWithdrawal]) -> Result<(), Failure> {
+        self.0
+            .agent
+            .withdraw(withdrawals, self.signing_guard().as_deref())
+            .await
+    }
+
+    fn signing_guard(&self) -> Option<Arc<dyn SigningGuard>> {
+        match user::current_user() {
+            Some(person) => Some(person.guard.clone()),
+            None if self.0.is_for_several => Some(Arc::new(DenyAllGuard)),
+            None => None,
+        }
     }
 
     /// Returns the member's name, or `None` until the first page has loaded.

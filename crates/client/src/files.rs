@@ -73,13 +73,18 @@ pub(crate) fn replace(path: &Path, content: &[u8]) -> Result<()> {
 /// Blocks until it acquires an exclusive lock on a file, creating the file if necessary. Dropping the returned file
 /// releases the lock.
 pub(crate) fn lock(path: &Path) -> Result<File> {
-    let file = OpenOptions::new()
+    let file = open_lock(path)?;
+    file.lock().map_err(io_error(path))?;
+    Ok(file)
+}
+
+/// Opens or creates a lock file, without locking it.
+pub(crate) fn open_lock(path: &Path) -> Result<File> {
+    OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(false)
         .mode(0o600)
         .open(path)
-        .map_err(io_error(path))?;
-    file.lock().map_err(io_error(path))?;
-    Ok(file)
+        .map_err(io_error(path))
 }

@@ -69,6 +69,10 @@ impl Service {
     pub async fn sign(&self, request: MemberRequest<'_>) -> Result<(String, Body)> {
         if let MemberRequest::Proposal(_) | MemberRequest::Ballot { .. } = request {
             self.check_predecessor().await?;
+            Box::pin(self.record_withdrawals_lost_in_recovery()).await?;
+        }
+        if let MemberRequest::Acknowledgement(_) = request {
+            self.deliver_withdrawals_before_ack().await?;
         }
         self.report_rollback().await?;
         let digests = || Ok::<_, ClientError>(format!("members/state-digests/{}", self.connection().identity()?.id()));

@@ -46,6 +46,8 @@
 //!   any other profile returns the same findings as warnings (`custody::with_gate`).
 //! - A profile records a rollback before it discards its pinned receipt, and reports the rollback to the service before
 //!   it signs any confirmation (`recovery::rollback`). The record is kept until the member confirms its consents.
+//! - A profile keeps a withdrawal from before it is sent until a pinned receipt covers it, and sends it again before it
+//!   signs any confirmation. If the service cannot accept it yet, the member's data is withheld (`withdrawals`).
 //! - An open connection does not depend on the addresses it started with (`connection::nodes`). `cgs node replace`
 //!   removes the last node that clients know about only after they have had time to discover its replacement
 //!   (`NODES_INTERVAL`).
@@ -100,6 +102,7 @@ mod service;
 mod tls;
 mod token_keys;
 mod types;
+mod withdrawals;
 mod witnesses;
 mod writes;
 
@@ -159,6 +162,7 @@ pub use types::{
     AppVersion, Contract, ContractState, Deployment, HistoricalState, Member, Network, NodeState, Proposal, Quote,
     Resume, ServiceConfiguration, ServiceInfo, Vote,
 };
+pub use withdrawals::AccessWithdrawal;
 pub use witnesses::{SignedWitnesses, Witness, Witnesses};
 pub use writes::with_writes;
 

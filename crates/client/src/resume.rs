@@ -1,8 +1,9 @@
 //! Witnessed restarts, which the members must confirm.
 //!
 //! A service in the `witnessed` resume mode restarts automatically, but releases nothing to clean rooms and accepts no
-//! application writes until every voting member has signed the restart. Because the host could have restored an older
-//! disk or be running two copies, a member signs only if the ledger contains everything that the member saw before:
+//! application writes other than withdrawals until every voting member has signed the restart. Because the host could
+//! have restored an older disk or be running two copies, a member signs only if the ledger contains everything that the
+//! member saw before:
 //!
 //! ```no_run
 //! # async fn example(service: client::Service) -> client::Result<()> {
@@ -228,7 +229,7 @@ impl Service {
         Ok(true)
     }
 
-    /// Signs a restart that has been checked. The call is idempotent.
+    /// Signs a restart that has been checked, after sending it the profile's pending withdrawals. The call is idempotent.
     ///
     /// # Errors
     /// [`ClientError::Refused`] with the code `ResumeMismatch` if the service has restarted again, or
@@ -237,12 +238,17 @@ impl Service {
         if let Some(file) = self.rollback_file().filter(|_| checked.last_seen.is_none()) {
             file.record(false)?;
         }
+        self.deliver_withdrawals_to_restart(&checked.status.statement.nonce)
+            .await?;
         self.report_rollback().await?;
         let path = format!("resume/members/{}:witness", self.connection().identity()?.id());
         let statement = json!(checked.status.statement).to_string();
         let answer = self.sign_and_post(&path, MESSAGE_TYPE, statement.as_bytes()).await?;
         let signatures = answer.json("the restart signatures")?;
         self.forget_earlier_pins()?;
+        if let Err(why) = self.deliver_withdrawals().await {
+            tracing::debug!(%why, "a withdrawal is still pending after the confirmation");
+        }
         Ok(signatures)
     }
 }

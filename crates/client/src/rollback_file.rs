@@ -1,6 +1,6 @@
 //! The file in which a profile records an accepted rollback until it has been reported to the service.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -32,6 +32,11 @@ pub(crate) struct RollbackFile(PathBuf);
 impl RollbackFile {
     pub(crate) fn new(path: PathBuf) -> Self {
         Self(path)
+    }
+
+    /// Returns the profile's directory.
+    pub(crate) fn directory(&self) -> &Path {
+        self.0.parent().unwrap_or(&self.0)
     }
 
     /// Records a rollback that has yet to be reported. Call this before discarding the pinned receipt, since a member

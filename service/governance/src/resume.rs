@@ -3,7 +3,7 @@
 //! The host may have restored an older disk, or may be running two copies of the service. After a restart, a service in
 //! the `witnessed` resume mode therefore releases no keys and accepts no changes until every voting member has signed
 //! that the ledger contains the last transaction that the member saw. [`begin`] records which members must sign,
-//! [`witness`] accepts a signature, and [`check`] blocks requests until then.
+//! [`witness`] accepts a signature, and [`check`] blocks requests other than withdrawals until then.
 //!
 //! A member that has lost its key can never sign, so the service stops waiting for it as soon as all other members have
 //! decided to remove it (D43). The host could have rolled back only that member's last requests, such as a withdrawal
@@ -195,6 +195,17 @@ pub fn check(tx: &mut Tx) -> Result<(), ApiError> {
         signed + awaited
     );
     Err(ApiError::new(503, codes::SERVICE_RESUMING, message).with_header("retry-after", "5"))
+}
+
+/// Returns the last restart's nonce if the service is waiting for confirmations, or if `caller` has yet to confirm.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn unconfirmed_nonce(tx: &mut Tx, caller: &str) -> Result<Option<String>> {
+    if awaited(tx)?.is_empty() && !missing(tx)?.iter().any(|member| member == caller) {
+        return Ok(None);
+    }
+    Ok(confirmation(tx)?.map(|restart| restart.statement.text("nonce").unwrap_or_default().to_owned()))
 }
 
 /// Encrypts the ledger secret introduced by a restart with the previous secret, for the record in [`RESUMES`]. Returns

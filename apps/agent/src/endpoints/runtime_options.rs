@@ -1,6 +1,6 @@
 //! Endpoints for execution consent and for the runtime options that members vote on.
 
-use client::{Body, Switch};
+use client::{AccessWithdrawal, Body, Switch};
 use http::Method;
 use protocol::JsonFields as _;
 use serde_json::json;
@@ -58,10 +58,16 @@ async fn propose_service_option(call: Call) -> EndpointResult {
 /// Sets an option of a user document, or reads it if `to` is `None`. The document is fetched first, because the service's path includes its
 /// contract ID.
 async fn document_option(call: Call, to: Option<Switch>) -> EndpointResult {
-    let document = USER_DOCUMENT.current(&call).await?;
-    let contract = segment(document.text("contractId").unwrap_or_default())?;
     let option = id(&call, "option")?;
     let id = id(&call, "id")?;
+    let document = USER_DOCUMENT.current(&call).await.inspect_err(|why| {
+        if to == Some(Switch::Disabled) && why.code().as_deref() != Some("UserDocumentNotFound") {
+            // The service finds a document under any contract ID.
+            call.upstream
+                .keep_withdrawal(&AccessWithdrawal::document("-", &id, &option));
+        }
+    })?;
+    let contract = segment(document.text("contractId").unwrap_or_default())?;
     if let Some(to) = to {
         return Ok(reply(&call.upstream.consent(&contract, Some(&id), &option, to).await?));
     }

@@ -1,6 +1,6 @@
 //! `cgs consent`, which manages consent to execute a contract.
 
-use client::{Status, Switch};
+use client::{AccessWithdrawal, Status, Switch};
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
@@ -28,6 +28,11 @@ const DOCUMENT_WITHDRAWAL_LIMITS: &str = "note: clean rooms keep the keys and da
     and cloud sessions that were already issued remain valid until they expire; to end that access sooner, revoke it \
     with the cloud provider";
 
+/// What can undo any withdrawal.
+pub(super) const COPY_LIMITS: &str = "note: a host that controls most nodes can keep a hidden copy of the service, which \
+    ignores this withdrawal. If you also use cgs or an agent on another machine, run `cgs status` there now, or that \
+    machine could confirm a restart that undoes the withdrawal";
+
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ConsentCommand {
@@ -37,6 +42,9 @@ pub(crate) enum ConsentCommand {
     /// again. Clean rooms keep the keys and data they have already received. Open reads and cloud
     /// sessions last until they end, and the command prints how long that can take. To end that access
     /// sooner, revoke it with the cloud provider.
+    ///
+    /// If the service is unreachable or its restart is unconfirmed, the command fails, but your profile
+    /// keeps the withdrawal and sends it again. `cgs status` shows it as pending until it is final.
     ///
     ///   cgs consent withdraw trial
     #[command(verbatim_doc_comment)]
@@ -61,25 +69,38 @@ pub(crate) struct ContractArgs {
     /// ID of an accepted contract
     contract: String,
     /// Apply the command to a single user document, such as a table or an analysis. Only the document's approvers can
-    /// give or withdraw consent
+    /// give or withdraw consent. This only pauses a table; `cgs data remove` also deletes its key
     #[arg(long, value_name = "ID")]
     document: Option<String>,
 }
 
 pub(crate) async fn run(verb: &ConsentCommand, context: &Context) -> Result {
-    context
-        .online(async |session| match verb {
-            ConsentCommand::Withdraw(one) => set(one, Switch::Disabled, session, context).await,
-            ConsentCommand::Give(one) => set(one, Switch::Enabled, session, context).await,
-            ConsentCommand::Show(one) => {
-                show(one, false, session, context).await?;
-                if one.document.is_none() && !context.output.is_json() {
-                    show_withdrawn_documents(&one.contract, session, context).await?;
-                }
-                Ok(())
-            }
-        })
-        .await
+    match verb {
+        ConsentCommand::Withdraw(one) => {
+            let withdrawal = match &one.document {
+                Some(document) => AccessWithdrawal::document(&one.contract, document, "execution"),
+                None => AccessWithdrawal::contract(&one.contract),
+            };
+            let work = async |session: &Session| set(one, Switch::Disabled, session, context).await;
+            context.withdrawing(&[withdrawal], work).await
+        }
+        ConsentCommand::Give(one) => {
+            context
+                .online(async |session| set(one, Switch::Enabled, session, context).await)
+                .await
+        }
+        ConsentCommand::Show(one) => {
+            context
+                .online(async |session| {
+                    show(one, false, session, context).await?;
+                    if one.document.is_none() && !context.output.is_json() {
+                        show_withdrawn_documents(&one.contract, session, context).await?;
+                    }
+                    Ok(())
+                })
+                .await
+        }
+    }
 }
 
 async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Context) -> Result {
@@ -96,10 +117,20 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
     }
     show(one, to == Switch::Disabled, session, context).await?;
     if to == Switch::Disabled {
+        if let Some(document) = &one.document {
+            match workflows::tables::withdrawal_note(session, &one.contract, document).await {
+                Ok(Some(note)) => context.remark(&format!("note: {note}")),
+                Ok(None) => {}
+                Err(why) => context.note(format!(
+                    "warning: could not check whether a table's key is still available: {why}"
+                )),
+            }
+        }
         context.note(match one.document {
             Some(_) => DOCUMENT_WITHDRAWAL_LIMITS,
             None => WITHDRAWAL_LIMITS,
         });
+        context.note(COPY_LIMITS);
     }
     Ok(())
 }

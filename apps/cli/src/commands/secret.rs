@@ -10,7 +10,7 @@ use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD},
 };
-use client::{ChangeKind, SecretOptions};
+use client::{AccessWithdrawal, ChangeKind, SecretOptions};
 use crypto::Zeroizing;
 use operations::data::{
     secret::store_with,
@@ -50,8 +50,11 @@ pub(crate) enum SecretCommand {
     },
     /// Delete one of your secrets
     ///
-    /// The secret is no longer released to any clean room, even under a contract that replaces this one.
-    /// The encrypted value remains in the ledger.
+    /// The service stops releasing the secret, even under a contract that replaces this one.
+    /// The encrypted value remains in the ledger, and a hidden copy of the service could still release it.
+    ///
+    /// If the service is unreachable or its restart is unconfirmed, the command fails, but your profile
+    /// keeps the deletion and sends it again. `cgs status` shows it as pending until it is final.
     ///
     ///   cgs secret delete trial key
     #[command(verbatim_doc_comment)]
@@ -138,13 +141,25 @@ impl fmt::Debug for SecretArgument {
 }
 
 pub(crate) async fn run(verb: &SecretCommand, context: &Context) -> Result {
-    context
-        .online(async |session| match verb {
-            SecretCommand::Put(args) => args.risks.deposit(context, put(args, session, context)).await,
-            SecretCommand::List { contract } => list(contract, session, context).await,
-            SecretCommand::Delete { contract, name } => delete(contract, name, session, context).await,
-        })
-        .await
+    match verb {
+        SecretCommand::Put(args) => {
+            context
+                .online(async |session| args.risks.deposit(context, put(args, session, context)).await)
+                .await
+        }
+        SecretCommand::List { contract } => {
+            context
+                .online(async |session| list(contract, session, context).await)
+                .await
+        }
+        SecretCommand::Delete { contract, name } => {
+            let name = own_name(name, context)?;
+            let work = async |session: &Session| delete(contract, name, session, context).await;
+            context
+                .withdrawing(&[AccessWithdrawal::secret(contract, name)], work)
+                .await
+        }
+    }
 }
 
 async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
@@ -239,13 +254,26 @@ fn with_permission(mut secret: Value, allows_trusted_host: bool) -> Value {
     secret
 }
 
-async fn delete(contract: &str, name: &str, session: &Session, context: &Context) -> Result {
-    // Accept a full secret ID as well as a name, by stripping the prefix that holds the owner's member ID.
-    let own = session.me().and_then(|me| name.strip_prefix(me)?.strip_prefix('_'));
-    let id = session.delete_secret(contract, own.unwrap_or(name)).await?;
-    context.show(&json!({ "secretId": id, "deleted": true }), || {
-        format!("deleted the secret {id} from {contract}; it will no longer be released to clean rooms")
+/// Returns the name in one of the caller's secret IDs, without contacting the service. A name is returned unchanged.
+fn own_name<'a>(given: &'a str, context: &Context) -> Result<&'a str> {
+    let Some((owner, name)) = given.split_once('_').filter(|(owner, _)| crypto::is_sha256(owner)) else {
+        return Ok(given);
+    };
+    let me = context.profiles()?.load(&context.profile()?)?.identity()?;
+    Ok(if me.is_some_and(|me| me.id() == owner) {
+        name
+    } else {
+        given
     })
+}
+
+async fn delete(contract: &str, name: &str, session: &Session, context: &Context) -> Result {
+    let id = session.delete_secret(contract, name).await?;
+    context.show(&json!({ "secretId": id, "deleted": true }), || {
+        format!("deleted the secret {id} from {contract}; this service has stopped releasing it to clean rooms")
+    })?;
+    context.note(super::consent::COPY_LIMITS);
+    Ok(())
 }
 
 async fn list(contract: &str, session: &Session, context: &Context) -> Result {

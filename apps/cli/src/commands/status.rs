@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use client::{Inbox, InboxKind, Member, Network, assessment::expiry, resume};
+use client::{AccessWithdrawal, Inbox, InboxKind, Member, Network, assessment::expiry, resume};
 use crypto::Certificate;
 use operations::nodes::health::ClusterStatus;
 use serde_json::{Value, json};
@@ -65,6 +65,7 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                 inbox,
                 resume,
                 is_strict: session.is_strict()?,
+                withdrawals: context.profiles()?.pending_withdrawals(&session.profile)?,
             };
             let reminders = next_steps::reminders(session, context).await;
             let gap = if reminders.is_empty() { "" } else { "\n" };
@@ -93,6 +94,8 @@ struct Status<'a> {
     resume: Option<resume::Status>,
     /// Whether the profile is strict.
     is_strict: bool,
+    /// The profile's pending withdrawals.
+    withdrawals: Vec<AccessWithdrawal>,
 }
 
 impl Status<'_> {
@@ -145,6 +148,7 @@ impl Status<'_> {
                 "status": self.me().map(|me| &me.status),
             },
             "inbox": self.inbox.items.iter().map(|item| inbox::item_json(item, context)).collect::<Vec<_>>(),
+            "pendingWithdrawals": self.withdrawals,
             "warnings": self.warnings(),
         })
     }
@@ -174,6 +178,9 @@ impl Status<'_> {
             "you",
             format!("{} ({profile} {})", self.describe_caller(), self.session.profile),
         );
+        for withdrawal in &self.withdrawals {
+            table.pair("pending", withdrawal.to_string());
+        }
         let awaiting = match self.inbox.items.len() {
             0 => "empty".to_owned(),
             1 => "1 item".to_owned(),

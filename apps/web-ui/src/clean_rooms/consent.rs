@@ -3,7 +3,7 @@
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
-use client::{ClientError, Consent, Policy, Precondition, Switch, TermsStatus, with_precondition};
+use client::{AccessWithdrawal, ClientError, Consent, Policy, Precondition, Switch, TermsStatus, with_precondition};
 use protocol::terms::TermsDocument;
 use serde::Deserialize;
 
@@ -155,24 +155,22 @@ pub(super) async fn switch(
     Path(contract): Path<String>,
     Form(fields): Form<ConsentForm>,
 ) -> Result {
-    let to = if fields.to == SwitchPosition::On {
-        Switch::Enabled
-    } else {
-        Switch::Disabled
-    };
-    let session = site.session().await?;
-    if to == Switch::Enabled {
-        let service = session.service();
-        let (terms, policy) = tokio::join!(service.contract_terms(&contract), service.policy(&contract));
-        let basis = basis(terms_of(terms)?.as_ref(), policy.ok().as_ref());
-        check_seen("The attestation policy or the terms", &fields.seen, &basis)?;
+    let back = format!("/ui/contracts/{}#consent", crate::text::segment(&contract));
+    if fields.to == SwitchPosition::Off {
+        site.withdraw(&[AccessWithdrawal::contract(&contract)]).await?;
+        return Ok(redirect_to(&back));
     }
-    let of = contract.clone();
+    let session = site.session().await?;
+    let service = session.service();
+    let (terms, policy) = tokio::join!(service.contract_terms(&contract), service.policy(&contract));
+    let basis = basis(terms_of(terms)?.as_ref(), policy.ok().as_ref());
+    check_seen("The attestation policy or the terms", &fields.seen, &basis)?;
     let read_at = fields.read_at;
     session
-        .signed(|service| async move { with_precondition(read_at, service.set_consent(&of, to)).await })
+        .signed(
+            |service| async move { with_precondition(read_at, service.set_consent(&contract, Switch::Enabled)).await },
+        )
         .await?;
-    let back = format!("/ui/contracts/{}#consent", crate::text::segment(&contract));
     Ok(redirect_to(&back))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use askama::{Template, filters::Safe};
-use axum::extract::{Path, Query};
+use axum::extract::{Path, Query, State};
 use client::{Precondition, Switch};
 use http::StatusCode;
 use serde::Deserialize;
@@ -21,6 +21,7 @@ use crate::{
     form::{Form, PARAMETER_PREFIX, check_seen, seen, value_of},
     page::{PageLayout, Section, redirect_to},
     rich_text::RichText,
+    state::Site,
     user::{ApprovalPage, FormAction, approval_page},
 };
 
@@ -122,18 +123,19 @@ pub(super) struct ConsentFields {
 
 /// Withdraws or restores the member's consent to one version of a job.
 pub(super) async fn consent(
-    context: PartContext,
+    State(site): State<Site>,
     Path((contract, document)): Path<(String, String)>,
     Form(fields): Form<ConsentFields>,
 ) -> Result {
-    let to = if fields.to == "on" {
-        Switch::Enabled
-    } else {
-        Switch::Disabled
-    };
     let address = urls::start(&contract, &document);
-    let signing = context.session.signed(|service| async move {
-        let switching = service.set_document_option(&contract, &document, "execution", to);
+    if fields.to != "on" {
+        site.withdraw(&[client::AccessWithdrawal::document(&contract, &document, "execution")])
+            .await?;
+        return Ok(redirect_to(&address));
+    }
+    let session = site.session().await?;
+    let signing = session.signed(|service| async move {
+        let switching = service.set_document_option(&contract, &document, "execution", Switch::Enabled);
         client::with_precondition(fields.read_at, switching).await
     });
     signing.await?;

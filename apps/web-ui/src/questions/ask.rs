@@ -349,17 +349,17 @@ pub(super) async fn consent(
     Path((contract, document)): Path<(String, String)>,
     Form(fields): Form<ConsentFields>,
 ) -> Result {
-    let to = if fields.to == "on" {
-        Switch::Enabled
-    } else {
-        Switch::Disabled
-    };
     let address = ask_url(&contract, &document);
+    if fields.to != "on" {
+        site.withdraw(&[client::AccessWithdrawal::document(&contract, &document, "execution")])
+            .await?;
+        return Ok(redirect_to(&address));
+    }
     let read_at = fields.read_at;
     let session = site.session().await?;
     session
         .signed(|service| async move {
-            let switching = service.set_document_option(&contract, &document, "execution", to);
+            let switching = service.set_document_option(&contract, &document, "execution", Switch::Enabled);
             client::with_precondition(read_at, switching).await
         })
         .await?;

@@ -500,6 +500,25 @@ fn d57_members_confirm_consents_separately_after_rollback() {
 }
 
 #[test]
+fn d124_recovery_withholds_data_until_a_pending_withdrawal_arrives() {
+    let (scratch, mut node, me) = open_service();
+    me.write("trial.json", &json!({"text": "§ 1"}));
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
+    me.run_line("contract propose trial --vote").expect_exit(0);
+    me.run_line("node backup copy").expect_exit(0);
+    lose_machine(&mut node);
+    me.run_line("consent withdraw trial").expect_exit(3);
+    let successor = recover(scratch.path(), &me, "copy");
+    let recovered = me
+        .run_line(&format!("member recover --url {}", successor.url))
+        .expect_exit(0);
+    assert!(recovered.contains("still being withheld"), "{recovered}");
+    assert_eq!(me.run_json("member review")["permissions"], json!([]));
+    me.run_line("member confirm").expect_exit(0);
+    assert_eq!(me.run_json("consent show trial")["reason"]["code"], "ContractDisabled");
+}
+
+#[test]
 fn d88_new_strict_profile_cannot_confirm_a_recovery_without_review() {
     assert_new_profile_needs_review("login --strict");
     assert_new_profile_needs_review("login");

@@ -152,6 +152,40 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
         (&json!(false), &json!([])),
         "{again:#}"
     );
+    drop(agent);
+    withdrawals_outlast_a_restart(&mut node, &me, &ada, &secret);
+}
+
+/// Withdraws while the service is down, and while its restart is unconfirmed (D124).
+fn withdrawals_outlast_a_restart(node: &mut Node, me: &TestUser, ada: &TestUser, secret: &str) {
+    with_browser(ada, |browser| {
+        let page = browser.get("/ui/contracts/trial");
+        node.kill();
+        let response = browser.post(&page, "/ui/contracts/trial/consent", "to=off");
+        assert!(response.contains("Your withdrawal is pending"), "{response}");
+    });
+    me.run_line("secret delete trial other").expect_exit(3);
+    let status = me.run_line("status").expect_exit(3);
+    assert!(status.contains("secret other from trial is pending"), "{status}");
+    node.start();
+    me.run_line("consent withdraw misspelt").expect_exit(6);
+    me.run_line("member confirm-restart").expect_exit(0);
+    me.run_line("consent withdraw trial").expect_exit(6);
+    assert_eq!(me.run_json("status")["pendingWithdrawals"].as_array().unwrap().len(), 3);
+    ada.run_line("member confirm-restart").expect_exit(0);
+    let consent = ada.online("ada", async |service| service.contract_consent("trial").await);
+    assert_eq!(consent.disabled_by.len(), 2);
+    assert_ne!(CleanRoom::connect(node).request_status(secret), 200);
+    assert_eq!(ada.run_json("secret list trial").as_array().unwrap().len(), 1);
+
+    for member in [me, ada] {
+        member.run_line("consent give trial").expect_exit(0);
+        assert_eq!(member.run_json("status")["pendingWithdrawals"], json!([]));
+    }
+    assert_eq!(CleanRoom::connect(node).request_status(secret), 200);
+    // A script that retries the failed deletion sees it succeed once.
+    me.run_line("secret delete trial other").expect_exit(0);
+    me.run_line("secret delete trial other").expect_exit(4);
 }
 
 /// Adds a third member, with the votes of the first two.

@@ -38,7 +38,7 @@ impl Service {
     }
 
     /// Returns the body of a withdrawal, which is unsigned if signing fails or takes too long.
-    pub(super) async fn withdrawal_body(&self, contract: &str, item: ConsentItem, action: ConsentAction) -> Body {
+    pub(crate) async fn withdrawal_body(&self, contract: &str, item: ConsentItem, action: ConsentAction) -> Body {
         let read_at = self.connection().highest_seen().unwrap_or_default();
         let signing = self.sign_consent(contract, (item, action), read_at);
         match tokio::time::timeout(WITHDRAWAL_SIGNING_TIMEOUT, signing).await {

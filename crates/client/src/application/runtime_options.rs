@@ -7,7 +7,7 @@ use protocol::consent::{ConsentAction, ConsentItem};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Reason, consent::signed_body, path};
-use crate::{Answer, Result, Service};
+use crate::{AccessWithdrawal, Answer, Body, Result, Service};
 
 /// Reason codes indicating that a party has withdrawn its consent.
 const CONSENT_WITHDRAWN_CODES: [&str; 2] = ["ContractDisabled", "UserDocumentRuntimeOptionDisabled"];
@@ -137,7 +137,8 @@ impl Service {
     }
 
     /// Sets a runtime option of a contract, or of one of its user documents, and returns the response whatever its
-    /// status. A member signs the request, but a withdrawal is sent even if signing fails.
+    /// status. A member signs the request, but a withdrawal is sent even if signing fails. The profile keeps a
+    /// withdrawal that is not final, and [sends it again](Self::resend_withdrawals).
     ///
     /// A request to enable the option carries a precondition, so that the service rejects it if the caller has disabled
     /// the option in the meantime. Disabling is unconditional (D56). A retry after a lost response reuses the same
@@ -164,15 +165,25 @@ impl Service {
             None => (path::stored_contract(contract)?, ConsentItem::Execution),
         };
         let path = option_path(&resource, option, verb(to))?;
-        let (path, body) = match to {
+        let withdrawal = AccessWithdrawal::new(contract, item.clone());
+        match to {
             Switch::Enabled => {
-                let precondition = self.precondition(contract).await?;
-                let signed = self.sign_consent(contract, (item, ConsentAction::Enable), precondition.transaction());
-                (precondition.add_to(&path), signed_body(signed.await?))
+                let grant = async {
+                    let precondition = self.precondition(contract).await?;
+                    let signed = self.sign_consent(contract, (item, ConsentAction::Enable), precondition.transaction());
+                    let (path, body) = (precondition.add_to(&path), signed_body(signed.await?));
+                    self.connection().send_repeatable(Method::POST, &path, body).await
+                };
+                self.superseding(withdrawal, Box::pin(grant)).await
             }
-            Switch::Disabled => (path, self.withdrawal_body(contract, item, ConsentAction::Disable).await),
-        };
-        self.connection().send_repeatable(Method::POST, &path, body).await
+            Switch::Disabled if document.is_some() || option == "execution" => self.send_withdrawal(&withdrawal).await,
+            // A contract's other options need a vote, as the service's refusal explains.
+            Switch::Disabled => {
+                self.connection()
+                    .send_repeatable(Method::POST, &path, Body::Empty)
+                    .await
+            }
+        }
     }
 
     async fn read_option<T: DeserializeOwned>(&self, path: &str) -> Result<T> {

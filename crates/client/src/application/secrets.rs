@@ -7,16 +7,12 @@
 use std::path::Path;
 
 use crypto::{Certificate, ExposedKey, KeyFile, PeerPublicKey};
-use http::Method;
-use protocol::{
-    consent::{ConsentAction, ConsentItem},
-    jobs::GrantedInput,
-};
+use protocol::{consent::ConsentItem, jobs::GrantedInput};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::{deposit_request::DepositRequest, path};
-use crate::{Answer, ClientError, Member, Result, Service, custody::DataKeys};
+use crate::{AccessWithdrawal, Answer, ClientError, Member, Result, Service, custody::DataKeys};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -138,7 +134,10 @@ impl Service {
             read_at: precondition.transaction(),
         };
         // The gate's future is large, and would otherwise be part of every caller's future.
-        let sent = Box::pin(self.send_deposit(deposit)).await;
+        let sending = Box::pin(self.send_deposit(deposit));
+        let sent = self
+            .superseding(AccessWithdrawal::secret(contract, name), sending)
+            .await;
         let is_refusal = |answer: &Answer| (400..500).contains(&answer.status);
         if sent
             .as_ref()
@@ -255,15 +254,13 @@ impl Service {
     }
 
     /// Deletes the caller's secret with this name and returns its ID. Clean rooms can no longer receive the secret.
-    /// A member signs the deletion if it can.
+    /// A member signs the deletion if it can. The profile keeps a deletion that is not final, and
+    /// [sends it again](Self::resend_withdrawals).
     ///
     /// # Errors
     /// See [`Self::application`]. Includes 404 `SecretNotFound`.
     pub async fn delete_secret(&self, contract: &str, name: &str) -> Result<String> {
-        let path = secret_path(contract, name)? + "/delete";
-        let item = ConsentItem::Secret { name: name.to_owned() };
-        let body = self.withdrawal_body(contract, item, ConsentAction::Delete).await;
-        let answer = self.connection().send(Method::POST, &path, body).await?;
+        let answer = self.send_withdrawal(&AccessWithdrawal::secret(contract, name)).await?;
         Ok(answer
             .success()?
             .json::<SecretIdResponse>("the response to the deletion request")?

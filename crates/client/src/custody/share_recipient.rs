@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use protocol::custody::{CustodyChain, Program, Risk};
+use protocol::custody::{Binding, CustodyChain, Program, Risk};
 
 use super::{
     acceptance::Acceptance,
     finding::{Concern, RiskFinding},
-    keys::KeyHistory,
+    keys::{KeyHistory, is_trusted},
 };
 use crate::{Profiles, Result};
 
@@ -23,26 +23,47 @@ pub(crate) enum RequiredProof {
 }
 
 impl Profiles {
-    /// Returns what a profile requires, given the risks in its own acceptances and those that are accepted `now`.
-    pub(crate) fn required_proof(&self, name: &str, now: &[Risk]) -> Result<RequiredProof> {
+    /// Returns what a profile requires, given the binding of its `pinned` key and the risks that are accepted `now`. An
+    /// earlier acceptance of the hosts counts only while its cause remains.
+    pub(crate) fn required_proof(&self, name: &str, pinned: Option<&Binding>, now: &[Risk]) -> Result<RequiredProof> {
         if !self.is_strict(name)? {
             return Ok(RequiredProof::Pinned);
         }
-        let earlier = self.gate_state(name)?.accepted.unwrap_or_default().risks;
-        let accepts = |risk: Risk| now.contains(&risk) || earlier.contains(risk.name());
-        Ok(if accepts(Risk::VirtualPlatform) || accepts(Risk::UnattestedProgram) {
-            RequiredProof::Pinned
-        } else if accepts(Risk::UnprovenCustody) {
-            RequiredProof::CurrentProgram
-        } else {
-            RequiredProof::WholeHistory
-        })
+        let earlier = self.gate_state(name)?.accepted.unwrap_or_default().causes;
+        let has_accepted = |concern: Concern| concern.cause().is_some_and(|cause| earlier.contains(&cause));
+        let trusted = self.trusted_programs(name)?;
+        let has_tee = pinned.is_some() || self.load(name)?.nodes.is_some();
+        let is_attested = pinned.is_some_and(|binding| is_trusted(&binding.program, &trusted));
+        let trusts_hosts = (has_accepted(Concern::VirtualPlatform) && !has_tee)
+            || (has_accepted(Concern::UnattestedProgram) && !is_attested);
+        Ok(
+            if trusts_hosts || now.contains(&Risk::VirtualPlatform) || now.contains(&Risk::UnattestedProgram) {
+                RequiredProof::Pinned
+            } else if now.contains(&Risk::UnprovenCustody) {
+                RequiredProof::CurrentProgram
+            } else {
+                RequiredProof::WholeHistory
+            },
+        )
     }
 
     /// Returns the findings about a recovering service's keys, marking those that are accepted in the profile or `now`.
-    pub(crate) fn history_findings(&self, name: &str, history: &KeyHistory, now: &[Risk]) -> Result<Vec<RiskFinding>> {
-        let earlier = self.gate_state(name)?.accepted.unwrap_or_default().causes;
+    pub(crate) fn history_findings(
+        &self,
+        name: &str,
+        chain: &CustodyChain,
+        history: &KeyHistory,
+        now: &[Risk],
+    ) -> Result<Vec<RiskFinding>> {
+        let accepted = self.gate_state(name)?.accepted.unwrap_or_default();
+        let mut earlier = accepted.causes;
         let mut findings = history.findings(None);
+        if chain.up_to(&accepted.custody).is_none() {
+            // These causes are entry numbers, which can identify other keys in another chain.
+            for finding in findings.iter().filter(|found| found.concern == Concern::UnprovenKey) {
+                earlier.retain(|cause| !finding.causes.contains(cause));
+            }
+        }
         if let Some(milan) = findings
             .iter_mut()
             .find(|found| found.concern == Concern::ForgeableEvidence)
@@ -91,6 +112,7 @@ fn retired_programs<'a>(keys: impl Iterator<Item = (&'a Program, bool)>) -> Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Profile, custody::state::AcceptedRisks};
 
     #[test]
     fn d96_only_a_handover_reinstates_a_retired_program() {
@@ -109,5 +131,47 @@ mod tests {
             std::slice::from_ref(&old)
         );
         assert_eq!(retired(&[(&new, true), (&old, true)]), std::slice::from_ref(&new));
+    }
+
+    #[test]
+    fn d96_stored_acceptance_covers_only_its_cause() {
+        let directory = tempfile::tempdir().unwrap();
+        let profiles = Profiles::in_directory(directory.path().into());
+        let profile = Profile {
+            url: "https://127.0.0.1:1".into(),
+            service_certificate: String::new(),
+            member_certificate_file: None,
+            member_key_file: None,
+            nodes: None,
+            token_file: None,
+        };
+        profiles.save_strict("a", &profile).unwrap();
+        let bound = Binding {
+            program: Program::Image {
+                measurement: "00".repeat(48),
+                host_data: String::new(),
+            },
+            minimum_tcb: Default::default(),
+        };
+        for (concern, pinned, expected) in [
+            (Concern::VirtualPlatform, None, RequiredProof::Pinned),
+            (Concern::VirtualPlatform, Some(&bound), RequiredProof::WholeHistory),
+            (Concern::UnattestedProgram, Some(&bound), RequiredProof::Pinned),
+            (Concern::TransferableKey, Some(&bound), RequiredProof::WholeHistory),
+        ] {
+            let accepted = AcceptedRisks {
+                risks: [concern.risk().unwrap().name().to_owned()].into(),
+                causes: concern.cause().into_iter().collect(),
+                ..AcceptedRisks::default()
+            };
+            profiles
+                .update_gate_state("a", |state| state.accepted = Some(accepted))
+                .unwrap();
+            assert_eq!(
+                profiles.required_proof("a", pinned, &[]).unwrap(),
+                expected,
+                "{concern:?}"
+            );
+        }
     }
 }

@@ -35,11 +35,12 @@ impl Service {
         if policy.is_some() && origin.binding.is_none() {
             return Err(refusal("it runs on a machine without a TEE".into()));
         }
+        self.deliver_withdrawals().await?;
         let custody = self.custody().await?.head();
         let pinned = Witnesses::of(self).await?.binding;
         let proof = self
             .gate_profile()
-            .map(|(profiles, name)| profiles.required_proof(name, &[]));
+            .map(|(profiles, name)| profiles.required_proof(name, pinned.as_ref(), &[]));
         let requirements = KeyRequirements {
             pinned: pinned.as_ref(),
             trusted: &self.gate_programs()?,

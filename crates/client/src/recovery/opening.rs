@@ -31,6 +31,7 @@ impl Service {
     /// See [`Self::inbox`].
     pub async fn confirm_recovery(&self) -> Result<bool> {
         self.report_rollback().await?;
+        self.deliver_withdrawals_before_ack().await?;
         let is_asked = |item: &InboxItem| item.kind == InboxKind::Recovery && item.contract.is_none();
         if !self.inbox().await?.items.iter().any(is_asked) {
             return Ok(false);

@@ -230,7 +230,9 @@ impl Recovering {
             pinned: pinned.as_ref(),
             trusted: &self.profiles.trusted_programs(&self.name)?,
             policy: profile.nodes.as_ref(),
-            proof: self.profiles.required_proof(&self.name, &self.accepted)?,
+            proof: self
+                .profiles
+                .required_proof(&self.name, pinned.as_ref(), &self.accepted)?,
         };
         let recoveries = self.recoveries().await?;
         let last = recoveries.recoveries.last().cloned();
@@ -265,7 +267,13 @@ impl Recovering {
     /// [`ClientError::NotProven`], or [`ClientError::Blocked`] for a risk that can be [accepted](Self::accepting).
     pub async fn check_recipient(&self) -> Result<()> {
         let mut binding = self.check_key().await?.and_then(|origin| origin.binding);
-        let proof = self.profiles.required_proof(&self.name, &self.accepted)?;
+        let known = self
+            .profiles
+            .known_service(&self.name, &self.profiles.load(&self.name)?)?;
+        let pinned = self.profiles.pinned_binding(&self.name, &known)?;
+        let proof = self
+            .profiles
+            .required_proof(&self.name, pinned.as_ref(), &self.accepted)?;
         let needs_history = proof == RequiredProof::WholeHistory;
         let current = key_id(self.service.connection().service())?;
         let mut findings = Vec::new();
@@ -276,7 +284,9 @@ impl Recovering {
                 // The ledger of a service that has had a key outside the trusted programs may be a forgery that
                 // contains the member's encrypted share from the real service.
                 let history = KeyHistory::verify(&chain, &current, &self.profiles.trusted_programs(&self.name)?);
-                findings = self.profiles.history_findings(&self.name, &history, &self.accepted)?;
+                findings = self
+                    .profiles
+                    .history_findings(&self.name, &chain, &history, &self.accepted)?;
                 // The node can omit the key from its list of recoveries, but not from a history of bound keys.
                 binding = history.keys().last().and_then(|key| key.binding.clone()).or(binding);
             }
@@ -372,6 +382,7 @@ impl Recovering {
         self.check_recipient().await?;
         if policy == PinPolicy::Enforce {
             self.check_pin().await?;
+            self.service.record_withdrawals_lost_in_recovery().await?;
             self.service.report_rollback().await?;
         } else {
             self.accept_rollback().await?;

@@ -79,6 +79,7 @@ impl Service {
         reviewed: &BTreeSet<Permission>,
     ) -> Result<Result<BTreeSet<Permission>, Vec<Permission>>> {
         self.report_rollback().await?;
+        self.deliver_withdrawals().await?;
         let current = self.permissions().await?;
         if !current.is_subset(reviewed) {
             return Ok(Err(current.difference(reviewed).cloned().collect()));

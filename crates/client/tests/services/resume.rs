@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use client::{ClientError, Identity, PinPolicy, Profile, Receipt, Service, resume::Checked};
+use client::{
+    AccessWithdrawal, ClientError, Identity, PinPolicy, Profile, Profiles, Receipt, Service, Switch, resume::Checked,
+};
 use crypto::{Curve, SigningKey, issue::self_signed};
 use serde_json::{Value, json};
 
@@ -182,4 +184,153 @@ async fn unwitnessed_restart_needs_no_signature() {
         let service = member.open(&keys, &server.url).await.unwrap();
         assert_eq!(service.check_resume(PinPolicy::Enforce).await.unwrap(), None);
     }
+}
+
+const WITHDRAW: &str = "/app/contracts/c/runtimeoptions/execution/disable";
+
+/// A member that has checked the restart `aa`, and whose profile keeps a withdrawal from the contract `c`.
+struct PendingFixture {
+    member: MemberFixture,
+    server: MockServer,
+    service: Service,
+    checked: Checked,
+}
+
+impl PendingFixture {
+    /// `responses` lists further paths with their status line, headers and body.
+    async fn new(responses: &[(&str, &'static str, &'static str, Value)]) -> Self {
+        let keys = Keys::generate();
+        let (before, after) = (receipt(&keys, 1), receipt(&keys, 2));
+        let member = MemberFixture::with_pins(&[("2.5", &before), ("4.9", &after)]);
+        let mut answers = restarted_responses(&member.me, &[("2.5", &before, "aa"), ("4.9", &after, "aa")]);
+        for (path, status, headers, body) in responses {
+            answers.insert((*path).into(), (status, headers, body.to_string()));
+        }
+        let server = MockServer::start(&keys, answers).await;
+        let (service, checked) = check_restart(&keys, &member, &server).await.unwrap();
+        let profiles = Profiles::in_directory(member.path().into());
+        profiles
+            .keep_withdrawal("me", None, &AccessWithdrawal::contract("c"))
+            .unwrap();
+        Self {
+            member,
+            server,
+            service,
+            checked,
+        }
+    }
+
+    fn pending(&self) -> Vec<AccessWithdrawal> {
+        Profiles::in_directory(self.member.path().into())
+            .pending_withdrawals("me")
+            .unwrap()
+    }
+}
+
+fn error_body(code: &str) -> Value {
+    json!({"error": {"code": code}})
+}
+
+fn provisional(nonce: &str, refusal: Option<&str>) -> Value {
+    json!({"error": {"code": "ServiceResuming", "withdrawal": {"restartNonce": nonce, "refusal": refusal}}})
+}
+
+#[tokio::test]
+async fn d124_only_the_copy_that_processed_a_withdrawal_is_confirmed() {
+    for (status, body, signs) in [
+        ("503 X", provisional("aa", None), true),
+        ("503 X", provisional("aa", Some("ContractNotAccepted")), true),
+        ("503 X", provisional("decoy", None), false),
+        ("200 OK", json!({}), false),
+        ("400 X", error_body("ContractNotAccepted"), false),
+        ("503 X", error_body("PrimaryNotFound"), false),
+    ] {
+        let fixture = PendingFixture::new(&[(WITHDRAW, status, "", body.clone())]).await;
+        let outcome = fixture.service.witness_resume(&fixture.checked).await;
+        let has_signed = fixture
+            .server
+            .take_requested_paths()
+            .iter()
+            .any(|path| path.contains(":witness"));
+        assert_eq!(
+            (outcome.is_ok(), has_signed, fixture.pending().len()),
+            (signs, signs, 1),
+            "{body}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn d124_older_node_must_withhold_data_before_it_is_confirmed() {
+    let fixture = PendingFixture::new(&[(WITHDRAW, "503 X", "", error_body("ServiceResuming"))]).await;
+    // The mock cannot place a hold.
+    fixture.service.witness_resume(&fixture.checked).await.unwrap_err();
+    assert!(fixture.member.path().join("me/rollback.json").exists());
+}
+
+#[tokio::test]
+async fn d124_withdrawal_is_kept_until_the_pinned_copy_settles_it() {
+    const PINNED: &str = "x-ms-ccf-transaction-id: 4.9\r\n";
+    const OTHER_COPY: &str = "x-ms-ccf-transaction-id: 2.8\r\n";
+    for (status, code, header, granted, kept) in [
+        ("200 OK", "", PINNED, "d", 0),
+        ("200 OK", "", OTHER_COPY, "d", 1),
+        ("400 X", "ContractNotAccepted", PINNED, "d", 0),
+        ("400 X", "ContractNotAccepted", PINNED, "c", 1),
+        ("400 X", "ContractNotAccepted", OTHER_COPY, "d", 1),
+        ("403 X", "CallerNotAuthorized", PINNED, "d", 1),
+        ("404 X", "FrontendNotOpen", PINNED, "d", 1),
+    ] {
+        let permissions = json!({"value": [{"contractId": granted, "kind": "contract", "name": granted}]});
+        let fixture = PendingFixture::new(&[
+            (WITHDRAW, status, header, error_body(code)),
+            ("/app/permissions", "200 OK", header, permissions),
+        ])
+        .await;
+        let outcome = fixture.service.set_consent("c", Switch::Disabled).await;
+        assert_eq!(
+            (outcome.is_ok(), fixture.pending().len()),
+            (code.is_empty(), kept),
+            "{code} {header} {granted}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn d124_only_a_successful_grant_supersedes_a_withdrawal() {
+    let give = "/app/contracts/c/runtimeoptions/execution/enable?if_unchanged_since=4.9";
+    for (status, kept) in [("200 OK", 0), ("503 X", 1)] {
+        let fixture = PendingFixture::new(&[(give, status, "", json!({}))]).await;
+        let giving = fixture.service.set_consent("c", Switch::Enabled);
+        let outcome = client::with_precondition("4.9".parse().ok(), giving).await;
+        assert_eq!(fixture.pending().len(), kept, "{outcome:?}");
+    }
+}
+
+#[tokio::test]
+async fn d124_pending_withdrawal_follows_a_replaced_contract() {
+    let terms = json!({"time": "", "live": false, "replacedBy": "d"});
+    let fixture = PendingFixture::new(&[
+        (WITHDRAW, "503 X", "", provisional("aa", Some("ContractEnded"))),
+        ("/app/contracts/c/terms", "200 OK", "", terms),
+        (&WITHDRAW.replace("/c/", "/d/"), "503 X", "", provisional("aa", None)),
+    ])
+    .await;
+    fixture.service.witness_resume(&fixture.checked).await.unwrap();
+    assert!(fixture.pending().contains(&AccessWithdrawal::contract("d")));
+}
+
+#[tokio::test]
+async fn d124_pending_withdrawals_are_bounded() {
+    let fixture = PendingFixture::new(&[]).await;
+    let profiles = Profiles::in_directory(fixture.member.path().into());
+    let keep = |name: u32| profiles.keep_withdrawal("me", None, &AccessWithdrawal::secret("c", &name.to_string()));
+    std::thread::scope(|scope| {
+        for names in [1..128, 128..256] {
+            scope.spawn(|| names.for_each(|name| keep(name).unwrap()));
+        }
+    });
+    keep(256).unwrap_err();
+    keep(1).unwrap();
+    assert_eq!(fixture.pending().len(), 256);
 }

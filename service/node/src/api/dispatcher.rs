@@ -1,5 +1,7 @@
 //! Dispatches requests: finds the route, authenticates the caller and runs the handler.
 
+mod withdrawal;
+
 use std::{
     sync::{Arc, OnceLock},
     time::Instant,
@@ -389,9 +391,12 @@ impl Dispatcher {
         credentials: &RequestCredentials<'_>,
         input: &Input,
     ) -> HandlerResult {
+        let mut unconfirmed_restart = None;
         let run = |tx: &mut Tx| {
             let caller = authn::authenticate(route.policies, credentials, tx)?;
-            if route.requires_restart_confirmation(&caller) {
+            if route.withdraws {
+                unconfirmed_restart = resume::unconfirmed_nonce(tx, &caller.id)?;
+            } else if route.requires_restart_confirmation(&caller) {
                 resume::check(tx)?;
             }
             admission::check_public(&input.body)?;
@@ -399,14 +404,17 @@ impl Dispatcher {
         };
         let service = &self.context.service;
         // Only the transaction refuses an unknown caller, because this node's state may be out of date.
-        let answer = if route.withdraws
+        let outcome = if route.withdraws
             && let Ok(caller) = authn::authenticate(route.policies, credentials, &mut &service.state())
         {
-            service.withdraw(&caller.id, run).await?
+            service.withdraw(&caller.id, run).await
         } else {
-            service.write(run).await?
+            service.write(run).await
         };
-        Ok(answer.into())
+        match unconfirmed_restart {
+            Some(nonce) => withdrawal::pending_reply(outcome, &nonce),
+            None => Ok(outcome?.into()),
+        }
     }
 
     /// Like [`Self::write`], but for handlers that need to verify evidence or generate keys.

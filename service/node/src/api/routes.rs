@@ -276,7 +276,8 @@ pub struct ApiRoute {
     pub json: bool,
     /// Whether the handler must read the primary's state instead of the state of the node that received the request.
     pub on_primary: bool,
-    /// Whether the route's write handler withdraws access, so that other writes must not crowd it out.
+    /// Whether the route's write handler withdraws access, so that neither other writes nor an unconfirmed restart
+    /// may keep it out.
     pub withdraws: bool,
     pub guarantee: Guarantee,
     /// A one-sentence summary of the route for the OpenAPI documents.

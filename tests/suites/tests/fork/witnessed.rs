@@ -92,6 +92,13 @@ async fn d31_rolled_back_service_releases_nothing_to_clean_rooms() -> Result<()>
     assert_eq!(request_secret(&anybody, &room, &secret).await?, "hidden");
     cgs(&profiles, &["consent", "withdraw", "c"])?.expect_success("cgs consent withdraw")?;
     assert_eq!(request_secret(&anybody, &room, &secret).await?, "ContractDisabled");
+    // The audits must also accept a withdrawal that is recorded during an unconfirmed restart (D124).
+    today.stop().await?;
+    today.start().await?;
+    let api = today.api(Some(consortium.first()))?;
+    api.post(&format!("{SECRET_PATH}/delete")).await?.expect_status(503)?;
+    assert_eq!(api.get("/app/contracts/c/secrets").await?.json()?["value"], json!([]));
+    assert_eq!(cgs(&profiles, &["consent", "withdraw", "c"])?.code, 6);
     today.stop().await?;
     assert_both_audits_pass(&today)?;
 

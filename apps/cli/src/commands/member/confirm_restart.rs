@@ -20,7 +20,7 @@ use crate::{
 /// This command signs only if the ledger contains the last transaction that your profile saw before the
 /// restart. Otherwise, it reports the missing transaction and exits with code 11. You can confirm a
 /// restart only with a profile that connected to the service before the restart. If no confirmation is
-/// needed, the command tells you so.
+/// needed, the command tells you so. Your pending withdrawals are sent before the confirmation.
 ///
 /// Use --accept-rollback to sign without this check. None of your data is then released until you run
 /// `cgs member review` and `cgs member confirm`.
