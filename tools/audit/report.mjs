@@ -8,10 +8,12 @@ const SCOPE =
   "disk, on which it may have decided alone and obtained the service key.";
 const BOUND_SCOPE =
   "This audit covers only this copy of the ledger. However, the service's keys have never left the programs that you trust, in " +
-  "any copy.";
+  "any copy. A host can still run a copy of the service that ignores withdrawals and exceeds budgets, which this ledger would " +
+  "not show.";
 const MILAN_SCOPE =
   "This audit covers only this copy of the ledger. The service's keys are bound to programs that you trust, but it has admitted " +
-  "AMD Milan processors, whose evidence can be forged.";
+  "AMD Milan processors, whose evidence can be forged. A host can also run a copy of the service that ignores withdrawals " +
+  "and exceeds budgets, which this ledger would not show.";
 
 export class Report {
   transactions = 0;

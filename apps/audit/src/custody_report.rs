@@ -73,10 +73,12 @@ impl CustodySummary {
         let is_bound = self.service_key == KeyCustody::Bound;
         if is_bound && self.keys.has_admitted_milan() {
             "This audit covers only this copy of the ledger. The service's keys are bound to programs that you trust, \
-             but it has admitted AMD Milan processors, whose evidence can be forged."
+             but it has admitted AMD Milan processors, whose evidence can be forged. A host can also run a copy of the \
+             service that ignores withdrawals and exceeds budgets, which this ledger would not show."
         } else if is_bound {
             "This audit covers only this copy of the ledger. However, the service's keys have never left the programs \
-             that you trust, in any copy."
+             that you trust, in any copy. A host can still run a copy of the service that ignores withdrawals and exceeds \
+             budgets, which this ledger would not show."
         } else {
             "This audit covers only this copy of the ledger. It cannot show what a founder or host did with another \
              copy, such as an old disk, on which it may have decided alone and obtained the service key."

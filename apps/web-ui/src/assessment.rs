@@ -5,7 +5,7 @@ use client::{
     Member,
     assessment::{
         ACPI, ALL_BUT_ONE, ANY_PARTY, Assessment, CUSTODY, DEPOSITS, EACH_MEMBER, EARLIER_CONSTITUTIONS,
-        EARLIER_HOLDERS, EVIDENCE, Finding, HOST_OPERATOR, IMAGE, IMAGE_BUILD, LAUNCH_MEASUREMENT, Level,
+        EARLIER_HOLDERS, EVIDENCE, Finding, HOST_OPERATOR, IMAGE, IMAGE_BUILD, LAUNCH_MEASUREMENT, LIMITS, Level,
         NO_PROTECTION, PRIVATE_KEYS, PROGRAM_ATTESTED, PROGRAM_NOT_ATTESTED, Power, QUORUMS, RECOVERY_DRILLS,
         RECOVERY_KEY, REMOVED_NODES, RISK, SERVICE_CERTIFICATE, SERVICE_KEY, TOKEN_AUDIENCE, Verdict,
     },
@@ -56,8 +56,9 @@ const NOT_ATTESTED_WARNING: &str = "The hardware encrypts the service’s memory
      engineer to verify the node image or container policy.";
 
 /// Explains what attestation proves, and what it leaves open.
-const ATTESTED: &str = "The nodes run a program that you have verified, and their host cannot see inside them (remote \
-     attestation). The checks below also show whether any other program can have held the service’s keys.";
+const ATTESTED: &str = "The nodes run a program that you have verified, and the hardware hides their memory from the \
+     host (remote attestation). The checks below show the limits of this protection, and \
+     whether any other program can have held the service’s keys.";
 
 /// Explains the risk of a protection level, or returns `None` if the program is attested.
 pub(crate) fn protection_warning(level: Protection) -> Option<&'static str> {
@@ -185,7 +186,7 @@ pub(crate) fn checks(assessment: &Assessment) -> Vec<PropertyCheck> {
             Property::Software,
             &[EVIDENCE, "invitation: build", IMAGE_BUILD, LAUNCH_MEASUREMENT],
         ),
-        (Property::Caveats, &[IMAGE, ACPI, REMOVED_NODES]),
+        (Property::Caveats, &[IMAGE, ACPI, REMOVED_NODES, LIMITS]),
         (Property::Quorums, &[QUORUMS]),
         (Property::Deposits, &[DEPOSITS]),
         (Property::Risks, &[RISK]),

@@ -66,6 +66,7 @@ fn label(finding: &RiskFinding) -> &'static str {
         Concern::CustomConstitution | Concern::AutomaticApproval => "Rules",
         Concern::UnwitnessedRestarts => "Restarts",
         Concern::ExistingContract | Concern::NoSay => "Contract",
+        Concern::UnreviewedResults | Concern::CustomWorkload => "Copies of the service",
         _ => "Risk",
     }
 }

@@ -8,9 +8,12 @@ mod members;
 mod policies;
 mod replacement;
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, pin::Pin};
 
-use client::{Action, ClientError, Member, NextPolicy, Service, TokenIssuers};
+use client::{
+    Action, ClientError, Member, NextPolicy, Service, TokenIssuers,
+    custody::{Concern, RiskFinding},
+};
 use protocol::JsonFields as _;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -64,7 +67,30 @@ pub(crate) struct ServiceState {
 pub async fn check_actions(actions: &[Action], service: &Service) -> client::Result<Vec<ProposalFinding>> {
     let mut findings = ServiceState::read(actions, service).await?.check(actions);
     findings.extend(check_replacements(actions, service).await?);
+    findings.extend(check_custody(actions, service).await);
     Ok(findings)
+}
+
+/// Returns what the actions mean for the caller's deposits, apart from the risks that a vote must accept. The future is
+/// boxed to limit the nesting depth of its callers' types.
+pub(crate) fn check_custody<'a>(
+    actions: &'a [Action],
+    service: &'a Service,
+) -> Pin<Box<dyn Future<Output = Vec<ProposalFinding>> + Send + 'a>> {
+    Box::pin(async move {
+        let warnings = service.ballot_warnings(actions).await;
+        warnings.iter().map(ProposalFinding::from).collect()
+    })
+}
+
+impl From<&RiskFinding> for ProposalFinding {
+    fn from(finding: &RiskFinding) -> Self {
+        let severity = match finding.concern {
+            Concern::CustomWorkload => Severity::Note,
+            _ => Severity::Warning,
+        };
+        Self::new(severity, finding.to_string())
+    }
 }
 
 impl ProposalFinding {

@@ -5,11 +5,12 @@
 
 use std::pin::Pin;
 
+use protocol::custody::CustodyChain;
 use serde::Deserialize;
 
 use crate::{
     Action, Ballot, ClientError, Result, Service,
-    custody::{RiskFinding, changes_membership, collects_warnings, replay_risk, rule_risks},
+    custody::{RiskFinding, changes_membership, collects_warnings, replay_risk, rule_risks, unchecked},
     pin::Fork,
     same_copy,
 };
@@ -36,9 +37,38 @@ impl Service {
         let mut findings = Vec::new();
         if changes_membership(actions) {
             findings = self.membership_risks_on_one_copy(me.id(), actions).await?;
+            findings.retain(RiskFinding::is_blocking);
         }
-        findings.extend(rule_risks("this proposal", actions));
+        let chain = if actions.iter().any(|action| action.name == "set_constitution") {
+            self.custody().await?.chain
+        } else {
+            CustodyChain::default()
+        };
+        findings.extend(rule_risks("this proposal", actions, &chain));
         Ok(findings)
+    }
+
+    /// Returns what a member should know before it votes for these actions, but need not accept: the groups that could
+    /// newly decrypt its deposits without it, and the [exposure to copies](Self::copy_exposure) under new terms. A check
+    /// that fails becomes a finding too.
+    pub async fn ballot_warnings(&self, actions: &[Action]) -> Vec<RiskFinding> {
+        let mut findings = Vec::new();
+        let Some(me) = self.calling_member() else {
+            return findings;
+        };
+        if changes_membership(actions) {
+            match self.membership_risks_on_one_copy(me, actions).await {
+                Ok(risks) => findings.extend(risks.into_iter().filter(|risk| !risk.is_blocking())),
+                Err(why) => findings.push(unchecked("the groups that could decrypt without you", &why)),
+            }
+        }
+        for action in actions {
+            match self.proposed_copy_exposure(action).await {
+                Ok(exposure) => findings.extend(exposure),
+                Err(why) => findings.push(unchecked("the order of result reviews", &why)),
+            }
+        }
+        findings
     }
 
     /// Reads everything from the copy of the service whose custody chain the profile follows. An old copy's members could

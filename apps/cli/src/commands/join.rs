@@ -38,8 +38,9 @@ use crate::{
 ///   cgs join --name ada
 ///
 /// With the invitation that you receive, it creates a strict profile, verifies the service and your
-/// recovery key, and asks you to confirm. It then activates your membership, creates a spare key and
-/// runs a recovery drill. If it is interrupted, run it again.
+/// recovery key, shows the groups that could decrypt your deposits without you, and asks you to confirm.
+/// It then activates your membership, creates a spare key and runs a recovery drill. If it is
+/// interrupted, run it again.
 ///
 ///   cgs join ada-invitation.json --accept virtual-platform      # trust a host without a TEE
 ///   cgs join ada-invitation.json --image node-0.2.0-amd64.guest.json
@@ -63,6 +64,10 @@ pub(crate) struct JoinArgs {
     /// The name and code of another member, instead of asking for confirmation; repeat this for each of them
     #[arg(long, value_name = "NAME=CODE", value_parser = named_code)]
     code: Vec<NamedCode>,
+    /// Require every recovery share, including yours, to decrypt the ledger for as long as you are a member. If any
+    /// share is lost, the service cannot be recovered
+    #[arg(long, conflicts_with = "name")]
+    require_all_shares: bool,
     #[command(flatten)]
     programs: ProgramArgs,
     #[command(flatten)]
@@ -163,12 +168,18 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
             .check_recovery_key_is_unshared(&me.profile, &RecoveryKey::from_public_pem(&recovery_key)?)?;
         let reporting = context.for_step(&me.profile, Results::AsNotes);
         let (assessment, _) = verify::accepting(args.risks.risks(), &expected, &reporting).await?;
+        if args.require_all_shares {
+            context.note(
+                "note: --require-all-shares raises the threshold above to every share. Only a member with the recovery \
+                 role Owner could then decrypt without you",
+            );
+        }
         context.note(format!("\n{}", codes(&assessment.members)));
         check_members(&assessment.members, &invitation.member_id, &args.code)
     });
     me.keep_profile_if(checks, context).await?;
     let joining = quiet.online(async |session| {
-        activate::complete(&args.risks, session, &quiet).await?;
+        activate::complete(&args.risks, args.require_all_shares, session, &quiet).await?;
         rehearse::first(session, &quiet).await
     });
     Box::pin(joining)

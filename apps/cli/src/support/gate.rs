@@ -2,7 +2,8 @@
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use client::custody::{Acceptance, Concern, Risk, RiskFinding, with_gate};
-use toolkit::{error::Result, output::one_line};
+use toolkit::error::Result;
+use workflows::check::ProposalFinding;
 
 use crate::context::Context;
 
@@ -46,7 +47,7 @@ pub(crate) fn warn(findings: &[RiskFinding], context: &Context) {
         is_virtual && concern != Concern::VirtualPlatform && concern.is_covered_by(Risk::VirtualPlatform)
     };
     for finding in open().filter(|finding| !is_implied(finding.concern)) {
-        context.remark(&format!("warning: {}", one_line(&finding.to_string())));
+        context.remark(&ProposalFinding::from(finding).to_string());
     }
 }
 
@@ -64,7 +65,7 @@ fn describe(risk: Risk) -> Option<&'static str> {
         Risk::ForgeableEvidence => "The service has admitted AMD Milan processors, whose evidence can be forged",
         Risk::SoleDecryptor => "One other member can decrypt your deposits, or could read a key that protects them",
         Risk::CustomRules => {
-            "The service has had a constitution that cgs never released, approves proposals automatically, or restarts \
+            "The service has had a custom or downgraded constitution, approves proposals automatically, or restarts \
              without witnesses"
         }
         Risk::UnrestrictedVerifier => "A policy accepts verifier tokens without requiring Intel TDX",

@@ -15,6 +15,8 @@ struct DepositNotice {
     is_strict: bool,
     /// The blocking findings, or the reason why they could not be determined.
     outcome: Result<Vec<RiskFinding>, String>,
+    /// The findings that stop no deposit and have no risk to accept.
+    advice: Vec<RiskFinding>,
 }
 
 /// Renders the risks that the gate would report for a deposit under `contract`, or nothing if there are none.
@@ -27,6 +29,8 @@ pub(crate) async fn deposit_notice(context: &PartContext, contract: &str) -> ask
     }
     let service = context.service();
     let findings = Box::pin(service.deposit_risks(Some(contract))).await;
+    let is_advice = |finding: &&RiskFinding| !finding.is_blocking() && !finding.is_accepted;
+    let advice = findings.iter().flatten().filter(is_advice).cloned().collect();
     let blocking = findings.map(|findings| findings.into_iter().filter(RiskFinding::is_blocking).collect());
     let (is_strict, outcome) = match service.is_strict() {
         Ok(is_strict) => (is_strict, blocking),
@@ -36,6 +40,7 @@ pub(crate) async fn deposit_notice(context: &PartContext, contract: &str) -> ask
         address: risks_url(Some(contract)),
         is_strict,
         outcome: outcome.map_err(|why| why.to_string()),
+        advice,
     };
     notice.render().map(Safe)
 }

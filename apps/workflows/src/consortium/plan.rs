@@ -189,6 +189,9 @@ impl Plan {
                     entry
                         .findings
                         .extend(crate::check::check_replacements(&entry.actions, service).await?);
+                    entry
+                        .findings
+                        .extend(crate::check::check_custody(&entry.actions, service).await);
                 }
                 plan.earlier_proposals = before.into_iter().map(|proposal| proposal.id).collect();
                 return Ok((plan, present));

@@ -10,9 +10,7 @@ use super::{
 };
 use crate::{
     Names,
-    custody::{
-        Concern, CustodyReport, DepositReaders, KeyCustody, KeyRecord, Means, Quorum, RecoveryKeyStatus, RiskFinding,
-    },
+    custody::{Concern, CustodyReport, DepositReaders, KeyCustody, KeyRecord, Means, RecoveryKeyStatus, RiskFinding},
 };
 
 /// The [`Power`] holder label for the members that held enough shares before the service kept a custody chain.
@@ -56,11 +54,18 @@ pub(super) fn findings(report: &CustodyReport, names: &Names, is_strict: bool) -
         } else {
             ""
         };
-        let text = format!(
-            "{when}a new deposit can be decrypted by {}",
-            describe_quorum(quorum, names)
-        );
+        let text = format!("{when}a new deposit can be decrypted by {}", quorum.describe(names));
         findings.push(Finding::new(Level::Note, QUORUMS, text));
+    }
+    if let Some(groups) = quorums.without_caller.describe(names) {
+        let text = format!("your deposits could be decrypted without you by {groups}");
+        findings.push(match upcoming {
+            Some(_) => {
+                let advice = "To make the threshold include your share, join or activate with --require-all-shares";
+                Finding::new(Level::Warning, QUORUMS, format!("{text}. {advice}"))
+            }
+            None => Finding::new(Level::Note, QUORUMS, text),
+        });
     }
     findings.extend(describe_deposits(&quorums.deposits, names));
     findings.extend(describe_constitutions(report));
@@ -138,29 +143,11 @@ fn describe_risk(risk: &RiskFinding, is_strict: bool) -> Option<Finding> {
     Some(Finding::new(level, what, format!("{risk}{accepted}")))
 }
 
-fn describe_quorum(quorum: &Quorum, names: &Names) -> String {
-    let list = |ids: &[String]| ids.iter().map(|id| names.of(id)).collect::<Vec<_>>().join(", ");
-    let participants = list(&quorum.participants);
-    let shares = match quorum.participants.len() as u64 {
-        held if held == 0 || held < quorum.threshold => None,
-        1 => Some(format!("{participants} alone")),
-        held if held == quorum.threshold => Some(format!("{participants} together")),
-        _ => Some(format!("any {} of {participants}", quorum.threshold)),
-    };
-    let owners = quorum.owners.iter().map(|id| format!("{} alone", names.of(id)));
-    let groups: Vec<String> = shares.into_iter().chain(owners).collect();
-    if groups.is_empty() {
-        "nobody until enough share holders are active".to_owned()
-    } else {
-        groups.join(", or by ")
-    }
-}
-
 /// Returns one finding for each set of deposits that the same groups can decrypt.
 fn describe_deposits(deposits: &[DepositReaders], names: &Names) -> Vec<Finding> {
     let mut by_readers: BTreeMap<(Level, String), Vec<String>> = BTreeMap::new();
     for deposit in deposits {
-        let recorded = deposit.quorums.iter().map(|quorum| describe_quorum(quorum, names));
+        let recorded = deposit.quorums.iter().map(|quorum| quorum.describe(names));
         let unrecorded = deposit
             .is_unrecorded
             .then(|| "an earlier quorum, possibly the founder alone".to_owned());

@@ -23,6 +23,9 @@ pub const IMAGE_BUILD: &str = "image: build";
 /// Name of the finding about the ACPI tables, which a launch measurement does not cover.
 pub const ACPI: &str = "ACPI";
 
+/// Name of the findings about what a verification cannot rule out.
+pub const LIMITS: &str = "limits";
+
 /// Name of the finding that only an audit can verify the removed nodes of this copy of the ledger.
 pub const REMOVED_NODES: &str = "earlier nodes";
 

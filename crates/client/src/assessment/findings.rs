@@ -255,9 +255,11 @@ fn check_build(judged: &Judged, expected: Option<&str>) -> Finding {
 }
 
 fn check_resume_mode(judged: &Judged, told: Option<&Resume>) -> Finding {
+    // The node describes every mode in its `warning`, including the recommended ones.
+    let needs_members = matches!(judged.resume.as_str(), "witnessed" | "recovery");
     if let Some(warning) = told
         .and_then(|resume| resume.warning.as_ref())
-        .filter(|_| judged.platform != VIRTUAL_EVIDENCE_FORMAT)
+        .filter(|_| !needs_members && judged.platform != VIRTUAL_EVIDENCE_FORMAT)
     {
         return Finding::new(Level::Warning, "resume", format!("{}: {warning}", judged.resume));
     }
@@ -511,5 +513,23 @@ mod tests {
         );
         assert_eq!(found.subject(), "tokens from https://b, https://c");
         assert!(found.text.contains("set-audiences https://b "), "{}", found.text);
+    }
+
+    #[test]
+    fn only_automatic_resume_is_a_warning_in_a_tee() {
+        for (mode, level) in [
+            ("auto", Level::Warning),
+            ("witnessed", Level::Good),
+            ("recovery", Level::Good),
+        ] {
+            let told = serde_json::json!({"mode": mode, "platform": "snp", "warning": "text"});
+            let told: Resume = serde_json::from_value(told).unwrap();
+            let judged = Judged {
+                resume: mode.into(),
+                platform: "AMD_SEV_SNP_v1".into(),
+                ..judged()
+            };
+            assert_eq!(check_resume_mode(&judged, Some(&told)).level, level, "{mode}");
+        }
     }
 }

@@ -82,7 +82,9 @@ pub fn powers(members: &[Member], recovery_threshold: u64, shipped: bool, is_vir
     } else {
         Power::new(
             HOST_OPERATOR,
-            "stop the service, or roll it back to an older disk (clients detect a rollback)",
+            "stop the service; roll it back to an older disk, which only a profile that saw a later state detects; keep \
+             a hidden copy of the service, if it hosts most nodes; possibly defeat the TEE, with physical access or \
+             control of the BIOS",
         )
     }];
     let names = Names::new(members);

@@ -8,7 +8,8 @@ use serde_json::Value;
 use super::{
     ServiceFacts,
     finding::{
-        ACPI, Finding, IMAGE, IMAGE_BUILD, Level, NO_PROTECTION, PROGRAM_ATTESTED, PROGRAM_NOT_ATTESTED, REMOVED_NODES,
+        ACPI, Finding, IMAGE, IMAGE_BUILD, LIMITS, Level, NO_PROTECTION, PROGRAM_ATTESTED, PROGRAM_NOT_ATTESTED,
+        REMOVED_NODES,
     },
 };
 use crate::{
@@ -17,6 +18,18 @@ use crate::{
     custody::KeyCustody,
     protection::{AdmittedNodes, NodeProtection, Protection, ProtectionLimit, ServiceProtection, TrustedPrograms},
 };
+
+/// The limits of every service in a TEE. They are notes, because they do not depend on the service being verified.
+const KNOWN_LIMITS: [&str; 5] = [
+    "whoever has physical access to a machine, or controls its BIOS, may defeat the TEE. AMD has fixed attacks that \
+     forge evidence, but a report cannot prove all of those fixes",
+    "the firmware check covers only AMD-SB-3019. It does not require later fixes such as AMD-SB-3020 (RMPocalypse), \
+     the memory alias check (BadRAM) or Microsoft's current utility VM",
+    "a host of most nodes can keep a copy of the service that ignores later withdrawals, and counts budgets and key \
+     releases separately. Result review protects you only if that host reads last",
+    "a second machine of yours, such as an agent, that has not seen your withdrawal can confirm a restart that undoes it",
+    "Spark has run only on trusted hosts, never in a TEE",
+];
 
 /// Returns the name of the finding that reports a level.
 pub(super) fn finding_name(level: Protection) -> &'static str {
@@ -138,6 +151,7 @@ pub(super) fn findings(
                     founder admitted to a copy of the service from an old disk";
         findings.push(Finding::new(Level::Warning, REMOVED_NODES, text));
     }
+    findings.extend(KNOWN_LIMITS.map(|text| Finding::new(Level::Note, LIMITS, text)));
     let test_build = protection.test_build_warning();
     findings.extend(test_build.map(|text| Finding::new(Level::Warning, "test build", text)));
     findings

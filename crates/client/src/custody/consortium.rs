@@ -2,6 +2,7 @@
 
 mod changes;
 mod exposure;
+mod groups;
 
 use std::collections::BTreeMap;
 
@@ -168,6 +169,12 @@ impl Consortium {
             holders: active.filter_map(|seat| seat.share.clone()).collect(),
             ..Epoch::default()
         }
+    }
+
+    fn epoch_without(&self, member: &str) -> Epoch {
+        let mut epoch = self.epoch();
+        epoch.holders.retain(|holder| holder.member != member);
+        epoch
     }
 
     /// Returns the members, including invited ones, whose recovery key any other member may hold.

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 /// The SHA-256 digests of the default constitutions of the previous releases, oldest first.
-const RELEASED: [&str; 5] = [
+pub(super) const RELEASED: [&str; 5] = [
     "35458b64d628e48a09e7ec0f6081c8bd7759e9ef2bf24cca536f301e6a09556a",
     "8a122c2bdef1c2d52bcb020639081b06bc60a35d8c0c67452bcec0728322104f",
     "b2d55fb8ea574c243680fdfe3923126d32a956b2889ea20ce28fbc4b5c47ce88",
@@ -30,10 +30,41 @@ static CURRENT: LazyLock<String> = LazyLock::new(|| {
 /// Returns whether a hex-encoded SHA-256 digest identifies the default constitution of this or a previous cgs release.
 #[must_use]
 pub fn is_released_constitution(digest: &str) -> bool {
-    RELEASED.contains(&digest) || *CURRENT == digest
+    release_number(digest).is_some()
+}
+
+/// Takes digests in the order in which they take effect, and returns the released constitutions that follow a newer one.
+pub(super) fn downgrades<'a>(history: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+    let mut newest = None;
+    let is_downgrade = |digest: &&str| {
+        let release = release_number(digest);
+        newest = release.max(newest);
+        release.is_some() && release < newest
+    };
+    history.into_iter().filter(is_downgrade).collect()
+}
+
+fn release_number(digest: &str) -> Option<usize> {
+    RELEASED
+        .into_iter()
+        .chain([CURRENT.as_str()])
+        .position(|released| released == digest)
 }
 
 /// Returns the hex-encoded SHA-256 digest of a text.
 pub(super) fn digest(text: &str) -> String {
     hex::encode(crypto::sha256(text.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_return_to_an_older_release_is_a_downgrade() {
+        let [first, second, ..] = RELEASED;
+        let current = CURRENT.as_str();
+        assert!(downgrades([first, "custom", second, second, current]).is_empty());
+        assert_eq!(downgrades([current, "custom", first, second, current]), [first, second]);
+    }
 }

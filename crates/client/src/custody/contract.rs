@@ -1,14 +1,18 @@
 //! Checks the contract and the policy under which an owner deposits.
 
-use protocol::consent::{DelegatedClaims, ReleasePolicy, claims_digest};
+use protocol::{
+    consent::{DelegatedClaims, ReleasePolicy, claims_digest},
+    terms::Terms,
+};
 use serde_json::{Map, Value, json};
 
 use super::{
     constitutions::digest,
+    copies,
     finding::{Concern, RiskFinding},
     survey::Survey,
 };
-use crate::{Member, PolicyStatus, Proposal, Result, Service, protection::token_warning};
+use crate::{Member, Names, PolicyStatus, Proposal, Result, Service, protection::token_warning};
 
 /// A contract's state at the time of the check.
 #[derive(Debug, Default)]
@@ -99,6 +103,21 @@ impl Service {
                  policy. To stop its release, run `cgs secret delete {id} NAME`"
             );
             findings.push(RiskFinding::new(Concern::NoSay, text));
+        }
+        if policy.accepted {
+            let terms = policy.terms.as_ref().map(Terms::from_json_lossy);
+            let names = Names::new(&survey.members);
+            let is_virtual = survey
+                .setup
+                .iter()
+                .any(|found| found.concern == Concern::VirtualPlatform);
+            findings.extend(copies::exposure(
+                id,
+                terms.as_ref(),
+                survey.caller_id(),
+                &names,
+                is_virtual,
+            ));
         }
         Ok(ContractCheck {
             policy: Some(policy),

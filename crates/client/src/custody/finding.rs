@@ -40,7 +40,7 @@ pub enum Concern {
     SoleDecryptor,
     /// A group that is no longer a quorum could read a key that the service still uses.
     StaleKey,
-    /// A constitution that cgs never released is or was in force.
+    /// A constitution that cgs never released, or a downgraded constitution, is or was in force.
     CustomConstitution,
     /// An operator's proposals are approved without a vote.
     AutomaticApproval,
@@ -54,6 +54,12 @@ pub enum Concern {
     NoSay,
     /// The member has not confirmed its recovery key. This is only a warning, but can cause [`Self::SoleDecryptor`].
     UnconfirmedRecoveryKey,
+    /// A proposal creates a recovery quorum that excludes the voter. This is only a warning.
+    QuorumWithoutOwner,
+    /// Others can read results without the owner's approval, and thus from a copy of the service. This is only a warning.
+    UnreviewedResults,
+    /// The owner approves results before others read them, but a custom workload can bypass review. This is only a note.
+    CustomWorkload,
 }
 
 impl Concern {
@@ -78,8 +84,16 @@ impl Concern {
             | Self::CannotRequireAllShares
             | Self::Unchecked
             | Self::NoSay
+            | Self::QuorumWithoutOwner
+            | Self::UnreviewedResults
+            | Self::CustomWorkload
             | Self::UnconfirmedRecoveryKey => None,
         }
+    }
+
+    /// Returns the cause of a finding that has no other cause than its kind, if it can be accepted.
+    pub(super) fn cause(self) -> Option<String> {
+        self.risk().and(serde_json::json!(self).as_str()).map(str::to_owned)
     }
 
     /// Returns whether accepting `risk` covers this kind of finding.
@@ -120,9 +134,7 @@ pub struct RiskFinding {
 impl RiskFinding {
     /// Creates a finding whose only cause is its kind.
     pub(crate) fn new(concern: Concern, text: impl Into<String>) -> Self {
-        let name = serde_json::json!(concern);
-        let cause = concern.risk().and(name.as_str()).map(str::to_owned);
-        Self::caused_by(concern, text, cause)
+        Self::caused_by(concern, text, concern.cause())
     }
 
     /// Creates a finding that is accepted only once all of its causes are.
@@ -143,7 +155,14 @@ impl RiskFinding {
     /// Returns whether the finding stops a strict profile's deposit.
     #[must_use]
     pub fn is_blocking(&self) -> bool {
-        let is_advice = matches!(self.concern, Concern::NoSay | Concern::UnconfirmedRecoveryKey);
+        let is_advice = matches!(
+            self.concern,
+            Concern::NoSay
+                | Concern::UnconfirmedRecoveryKey
+                | Concern::QuorumWithoutOwner
+                | Concern::UnreviewedResults
+                | Concern::CustomWorkload
+        );
         !is_advice && !self.is_accepted
     }
 }

@@ -2,11 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use protocol::{
-    consent::DepositState,
-    custody::{CustodyHead, Epoch},
-    stale_keys::StaleKey,
-};
+use protocol::{consent::DepositState, custody::CustodyHead, stale_keys::StaleKey};
 use serde::Serialize;
 
 use super::{
@@ -15,6 +11,7 @@ use super::{
     constitutions::is_released_constitution,
     finding::{Concern, RiskFinding},
     keys::{KeyCustody, KeyHistory},
+    quorum::{Quorum, QuorumList},
     recovery_key::RecoveryKeyStatus,
     risks::check_recovery_key,
     survey::{Refusals, Survey},
@@ -89,18 +86,9 @@ pub struct Quorums {
     pub deposits: Vec<DepositReaders>,
     #[serde(skip)]
     pub(crate) pending_change: PendingChange,
-}
-
-/// The groups that can decrypt one ledger secret: any `threshold` of the participants, or any one owner.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct Quorum {
-    /// The number of participants that must cooperate.
-    pub threshold: u64,
-    /// The IDs of the members that hold one share each.
-    pub participants: Vec<String>,
-    /// The IDs of the members that hold the whole secret.
-    pub owners: Vec<String>,
+    /// The groups that can decrypt without the calling member, now or as invited members become active.
+    #[serde(skip)]
+    pub(crate) without_caller: QuorumList,
 }
 
 /// The groups that can decrypt one of the caller's deposits.
@@ -123,20 +111,6 @@ pub struct DepositReaders {
     pub sole_readers: Vec<String>,
     /// The IDs of further members that can decrypt it alone if they hold recovery keys that have never been confirmed.
     pub possible_readers: Vec<String>,
-}
-
-impl From<&Epoch> for Quorum {
-    fn from(epoch: &Epoch) -> Self {
-        let ids = |owner: bool| {
-            let holders = epoch.holders.iter().filter(|holder| holder.owner == owner);
-            holders.map(|holder| holder.member.clone()).collect()
-        };
-        Self {
-            threshold: epoch.threshold,
-            participants: ids(false),
-            owners: ids(true),
-        }
-    }
 }
 
 type Reporting<'a> = std::pin::Pin<Box<dyn Future<Output = Result<CustodyReport>> + Send + 'a>>;
@@ -211,6 +185,7 @@ impl Service {
 fn quorums(survey: &Survey, deposits: Vec<DepositReaders>) -> Quorums {
     let has_chain = survey.custody.head().is_some();
     let unconfirmed = survey.consortium.doubtful_keys().into_iter().map(str::to_owned);
+    let caller = survey.caller_id().filter(|_| has_chain);
     Quorums {
         current: survey.custody.chain.current_epoch().map(Quorum::from),
         after_activation: (has_chain && survey.is_projected).then(|| Quorum::from(&survey.consortium.epoch())),
@@ -222,6 +197,9 @@ fn quorums(survey: &Survey, deposits: Vec<DepositReaders>) -> Quorums {
         unconfirmed_keys: unconfirmed.collect(),
         deposits,
         pending_change: survey.consortium.pending_change(),
+        without_caller: caller
+            .map(|id| survey.consortium.quorums_without(id))
+            .unwrap_or_default(),
     }
 }
 

@@ -6,7 +6,7 @@ use protocol::stale_keys::StaleKey;
 
 use super::{
     consortium::Means,
-    constitutions::is_released_constitution,
+    constitutions::{downgrades, is_released_constitution},
     finding::{Concern, RiskFinding},
     recovery_key::RecoveryKeyStatus,
     state::{GateState, Verification},
@@ -78,6 +78,7 @@ impl Survey {
         let stale_keys = stale_keys.filter(|key| contract.is_none_or(|contract| key.is_relevant_to(contract)));
         findings.extend(stale_keys.map(Self::describe_stale_key));
         findings.extend(self.check_constitutions());
+        findings.extend(self.check_downgrades());
         findings.sort_by_key(|finding| finding.concern);
         findings
     }
@@ -145,5 +146,21 @@ impl Survey {
         );
         let causes = custom.iter().map(|digest| format!("constitution:{digest}"));
         (!custom.is_empty()).then(|| RiskFinding::caused_by(Concern::CustomConstitution, text, causes))
+    }
+
+    fn check_downgrades(&self) -> Vec<RiskFinding> {
+        let history = self.custody.chain.constitutions().map(|(_, digest)| digest);
+        let describe = |digest: &str| {
+            let text = format!(
+                "the service was returned to an older release's constitution ({}), which lacks later protections, and \
+                 its effects can outlast it. Review it with `cgs proposal list`",
+                abbreviate_id(digest)
+            );
+            RiskFinding::caused_by(Concern::CustomConstitution, text, [format!("constitution:{digest}")])
+        };
+        BTreeSet::from_iter(downgrades(history))
+            .into_iter()
+            .map(describe)
+            .collect()
     }
 }

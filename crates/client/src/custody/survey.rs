@@ -69,7 +69,7 @@ impl Refusals {
 }
 
 /// Reports that `what` could not be checked.
-pub(super) fn unchecked(what: &str, why: &ClientError) -> RiskFinding {
+pub(crate) fn unchecked(what: &str, why: &ClientError) -> RiskFinding {
     let why = why.to_string();
     let text = format!("{what} could not be checked: {}", why.trim_end_matches('.'));
     RiskFinding::new(Concern::Unchecked, text)

@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::ActionView;
+use protocol::{ActionView, custody::CustodyChain};
 
 use super::{
     chain::Custody,
     consortium::{Change, Combination, Consortium, Exposure, Means, Voter},
-    constitutions::{digest, is_released_constitution},
+    constitutions::{digest, downgrades, is_released_constitution},
     finding::{Concern, RiskFinding},
 };
 use crate::{
@@ -42,20 +42,14 @@ pub(crate) fn changes_membership(actions: &[Action]) -> bool {
     !Change::all(actions, &[]).is_empty()
 }
 
-/// Returns a finding for each action that lets rules which cgs cannot assess take effect. `subject` describes the
-/// proposal.
-pub(crate) fn rule_risks(subject: &str, actions: &[Action]) -> Vec<RiskFinding> {
+/// Returns a finding for each action that lets rules take effect which cgs cannot assess, or which are older than rules
+/// in `chain`. `subject` describes the proposal.
+pub(crate) fn rule_risks(subject: &str, actions: &[Action], chain: &CustodyChain) -> Vec<RiskFinding> {
     let risk = |action: ActionView<'_>| match action.name {
         "set_constitution" => {
             let digest = digest(action.text("constitution").unwrap_or_default());
-            let text = format!(
-                "{subject} sets a constitution that this cgs version does not know as a released one ({}). Its rules \
-                 could let one other member decrypt {EVERY_SECRET}",
-                abbreviate_id(&digest)
-            );
-            let causes = [format!("constitution:{digest}")];
-            (!is_released_constitution(&digest))
-                .then(|| RiskFinding::caused_by(Concern::CustomConstitution, text, causes))
+            let history = chain.constitutions().map(|(_, digest)| digest);
+            constitution_risk(subject, &digest, history)
         }
         "set_cgs_runtime_options"
             if action.text("option") == Some(AUTOMATIC_CONSTITUTION) && action.text("status") == Some("enabled") =>
@@ -85,6 +79,26 @@ pub(crate) fn rule_risks(subject: &str, actions: &[Action]) -> Vec<RiskFinding> 
         _ => None,
     };
     actions.iter().map(ActionView::from).filter_map(risk).collect()
+}
+
+fn constitution_risk<'a>(
+    subject: &str,
+    digest: &'a str,
+    history: impl Iterator<Item = &'a str>,
+) -> Option<RiskFinding> {
+    let short = abbreviate_id(digest);
+    let text = if !is_released_constitution(digest) {
+        format!(
+            "{subject} sets a constitution that this cgs version does not know as a released one ({short}). Its \
+                     rules could let one other member decrypt {EVERY_SECRET}"
+        )
+    } else if downgrades(history.chain([digest])).contains(&digest) {
+        format!("{subject} returns to an older release's constitution ({short}), which lacks later protections")
+    } else {
+        return None;
+    };
+    let causes = [format!("constitution:{digest}")];
+    Some(RiskFinding::caused_by(Concern::CustomConstitution, text, causes))
 }
 
 /// Returns a finding if a proposal that can take away votes or shares is older than the latest epoch. Its effect can be
@@ -126,7 +140,9 @@ impl Service {
             consortium: &consortium,
             supported: &supported,
         };
-        self.exposure_risks(&outlook, Some(actions))
+        let mut findings = self.exposure_risks(&outlook, Some(actions))?;
+        findings.extend(new_quorums(&outlook, actions));
+        Ok(findings)
     }
 
     /// Returns how the open proposals that a member supports would expose a new deposit.
@@ -134,7 +150,11 @@ impl Service {
         let mut findings = self.exposure_risks(outlook, None)?;
         for proposal in outlook.supported {
             let ids = [proposal.id.as_str()];
-            let rules = rule_risks(&format!("{},", describe_open(&ids)), &proposal.actions);
+            let rules = rule_risks(
+                &format!("{},", describe_open(&ids)),
+                &proposal.actions,
+                &outlook.custody.chain,
+            );
             findings.extend(rules.into_iter().map(|finding| with_remedy(finding, &ids)));
         }
         Ok(findings)
@@ -223,6 +243,22 @@ impl Service {
     }
 }
 
+/// Warns of the groups that `actions` newly enable to decrypt without the voter.
+fn new_quorums(outlook: &Outlook<'_>, actions: &[Action]) -> Option<RiskFinding> {
+    let open = outlook.supported.iter().map(|proposal| proposal.actions.as_slice());
+    let mut proposals: Vec<Vec<Change>> = open
+        .filter(|other| *other != actions)
+        .map(|other| Change::all(other, outlook.members))
+        .filter(|changes| !changes.is_empty())
+        .collect();
+    proposals.push(Change::all(actions, outlook.members));
+    let quorums = outlook.consortium.new_quorums_without(outlook.me, &proposals);
+    let groups = quorums.describe(&names(outlook.members, &proposals))?;
+    let text =
+        format!("after this change, your deposits, including earlier ones, could be decrypted without you by {groups}");
+    Some(RiskFinding::new(Concern::QuorumWithoutOwner, text))
+}
+
 /// Returns the names of the members, including those that the proposals invite.
 fn names(members: &[Member], proposals: &[Vec<Change>]) -> Names {
     let mut all = members.to_vec();
@@ -301,4 +337,18 @@ fn finding(exposure: &Exposure, lets: &str, names: &Names) -> RiskFinding {
         }
     };
     RiskFinding::caused_by(Concern::SoleDecryptor, text, causes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::custody::{Risk, constitutions::RELEASED};
+
+    #[test]
+    fn vote_for_an_older_constitution_needs_an_acceptance() {
+        let [older, newer, ..] = RELEASED;
+        let risk = |from, to| constitution_risk("this", to, [from].into_iter()).and_then(|found| found.risk);
+        assert_eq!(risk(newer, older), Some(Risk::CustomRules));
+        assert_eq!(risk(older, newer), None);
+    }
 }

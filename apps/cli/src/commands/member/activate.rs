@@ -88,11 +88,18 @@ pub(crate) async fn acknowledge(args: &AcknowledgeArgs, context: &Context) -> Re
 }
 
 /// Activates a strict profile's member and creates its spare key, skipping what an earlier attempt has done.
-pub(crate) async fn complete(risks: &AcceptArgs, session: &Session, context: &Context) -> Result {
+pub(crate) async fn complete(
+    risks: &AcceptArgs,
+    require_all_shares: bool,
+    session: &Session,
+    context: &Context,
+) -> Result {
     let members = session.members().await?;
-    if !members
-        .iter()
-        .any(|member| session.me() == Some(&member.id) && member.is_active())
+    // The acknowledgement fails for a member that became active without requiring all shares, so the option is never ignored.
+    if require_all_shares
+        || !members
+            .iter()
+            .any(|member| session.me() == Some(&member.id) && member.is_active())
     {
         let confirming = AcknowledgeArgs {
             encryption_key: None,
@@ -100,7 +107,7 @@ pub(crate) async fn complete(risks: &AcceptArgs, session: &Session, context: &Co
         };
         let args = MemberActivateArgs {
             spare: false,
-            require_all_shares: false,
+            require_all_shares,
             confirming,
         };
         gate::warn(&accept(&args, session).await?.warnings, context);

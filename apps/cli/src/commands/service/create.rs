@@ -116,7 +116,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
     let hint = |_: &CliError| context.note("the service is not ready. To continue, run this command again");
     me.keep_profile_if(checks, context).await.inspect_err(hint)?;
     let opening = quiet.online(async |session| {
-        activate::complete(&args.risks, session, &quiet).await?;
+        activate::complete(&args.risks, false, session, &quiet).await?;
         open::run(session, &quiet).await?;
         wait_until_open(session, CliError::Usage).await?;
         rehearse::first(session, &quiet).await?;

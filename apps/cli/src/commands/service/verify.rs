@@ -59,6 +59,10 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 /// `protection` field of the JSON output. It describes only the nodes, so also read `custody`, `quorums`
 /// and `risks`.
 ///
+/// For nodes in a TEE, the report also lists the limits that no verdict rules out: physical access or
+/// control of the BIOS, firmware fixes that are not checked, and a withdrawal that a copy of the service
+/// or your second machine undoes. Spark has run only on trusted hosts.
+///
 ///   cgs service verify
 ///   cgs service verify --invitation ada-invitation.json
 ///   cgs service verify --image node-0.2.0-amd64.guest.json --processors 4

@@ -149,6 +149,7 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     let join = format!("join ada-invitation.json {options}");
     let joined = ada.run_json(&join);
     assert_eq!(ada.run_json(&join), joined);
+    ada.expect(&format!("{join} --require-all-shares"), 13, "already active");
     assert!(ada.profiles.join("ada/strict.json").exists());
     assert_eq!(ada.paste("ls .config/cgs/.keys/*spare*").out.lines().count(), 1);
     assert_eq!(
@@ -165,7 +166,7 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     assert_eq!(waiting["openProposals"][0]["waitingFor"], json!(["ada"]));
     helio.expect(&invite, 0, "run this command again");
     helio.expect("member invite birch --file birch.json", 1, "still open");
-    ada.run_json("proposal vote --accept");
+    ada.expect("proposal vote --accept", 0, "could be decrypted without you by");
     helio.run_json("member invite birch.pem");
     helio.send("birch-invitation.json", &birch);
     let join = format!("join birch-invitation.json {options}");
@@ -180,7 +181,12 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
         "no member cedar",
     );
     assert!(!birch.profiles.join("birch").exists());
-    birch.run_json(&format!("{join} --code ada={code}"));
+    birch.expect(&join, 13, "could be decrypted without you by");
+    for _ in 0..2 {
+        birch.run_json(&format!("{join} --code ada={code} --require-all-shares"));
+    }
+    let report = birch.run_json(&format!("service verify {TRUST}"));
+    assert_eq!(report["quorums"]["current"]["threshold"], 3);
     helio.expect("service info", 0, "3 of 3 active");
 
     let (second, options) = founder();

@@ -105,6 +105,9 @@ impl Consortium {
             let output = self.attempt(deposit, accepted);
             assert_eq!(output.code, 0, "{}: {output:#?}", deposit.command);
             assert!(self.recorder.has_seen(&deposit.secret), "{}", deposit.command);
+            if deposit.command.contains(" study ") {
+                assert!(output.err.contains("study has no result review"), "{output:#?}");
+            }
         }
     }
 
@@ -274,4 +277,23 @@ fn second_profile_inherits_only_signed_acceptances() {
     }
     succeed(birch, &["--profile birch service acknowledge --accept sole-decryptor"]);
     put("laptop", "").expect_exit(0);
+}
+
+#[test]
+fn d126_vote_and_contract_name_the_member_that_reads_first() {
+    let consortium = Consortium::found();
+    consortium.join("");
+    let create = "contract create study --file text.json --party member0 --party birch \
+                  --reviewer member0 --reviewer birch --recipient birch";
+    succeed(&consortium.founder, &[create, "contract propose study --vote"]);
+    for line in [
+        "proposal show study",
+        "contract vote study --accept",
+        "contract show study",
+    ] {
+        let said = consortium.birch.run_line(line).expect_exit(0);
+        assert!(said.contains("If member0 hosts the nodes"), "{line}: {said}");
+    }
+    let said = consortium.founder.run_line("contract show study").expect_exit(0);
+    assert!(said.contains("note: you review the results of study first"), "{said}");
 }

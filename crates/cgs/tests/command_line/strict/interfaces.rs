@@ -308,7 +308,9 @@ fn other_profiles_deposit_with_warnings() {
         } else {
             let page = client.get("/ui/contracts/study").text;
             assert!(
-                page.contains("Warning: others could obtain") && page.contains("One member alone"),
+                page.contains("Warning: others could obtain")
+                    && page.contains("One member alone")
+                    && page.contains("ignore your withdrawal"),
                 "{page}"
             );
         }

@@ -109,12 +109,8 @@ impl Consortium {
         if let Some(means) = readers.values().copied().min() {
             return Some(Exposure::SoleReaders(readers.into_keys().collect(), means));
         }
-        let without_me = |mut epoch: Epoch| {
-            epoch.holders.retain(|holder| holder.member != me);
-            epoch
-        };
         let requires_all = self.seat(me).is_some_and(|seat| seat.confirmation.require_all_shares);
-        let is_excluded = requires_all && !without_me(before).keeps_quorums_of(&without_me(after.epoch()));
+        let is_excluded = requires_all && !self.epoch_without(me).keeps_quorums_of(&after.epoch_without(me));
         is_excluded.then_some(Exposure::Exclusion)
     }
 

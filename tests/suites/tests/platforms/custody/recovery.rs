@@ -70,6 +70,13 @@ fn d82_members_follow_and_give_shares_only_to_a_program_that_they_trust() -> Res
             .cgs("absent", &["member", "list"])?
             .expect_success("cgs member list")?;
         assert_ne!(pinned()?, before);
+        let (node, images) = (&strict.service.node, strict.options(&[OLD, NEW]));
+        let own =
+            node.run_while_suspended(|| suites::audit_report(&node.ledger(), &node.service_certificate(), &images))?;
+        let independent = node.run_while_suspended(|| strict.recompute(&node.ledger(), &images))?;
+        for audit in [own, independent] {
+            assert!(audit.stdout.contains("ignores withdrawals"), "{audit:?}");
+        }
         strict.assert_keys(&[OLD, NEW], &["bound", "bound"])
     })
 }

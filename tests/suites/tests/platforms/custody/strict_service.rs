@@ -194,6 +194,16 @@ impl<'a> StrictService<'a> {
         let is_proven = expected.iter().all(|custody| *custody == "bound");
         assert_eq!(key_custody(&verified), expected, "{verified}");
         assert_eq!(code, if is_proven { 0 } else { 12 }, "{verified}");
+        let findings = verified["findings"].to_string();
+        for limit in [
+            "physical access",
+            "AMD-SB-3020",
+            "copy of the service",
+            "second machine",
+            "Spark",
+        ] {
+            assert!(findings.contains(limit), "{limit}: {findings}");
+        }
         let node = &self.service.node;
         for (code, report) in
             node.run_while_suspended(|| self.audit(&node.ledger(), &node.service_certificate(), images))?
