@@ -44,7 +44,6 @@ mod clean_rooms;
 mod colleagues;
 mod context;
 mod contracts;
-mod delegations;
 mod document_view;
 mod documents;
 mod drafts;

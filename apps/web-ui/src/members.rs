@@ -10,6 +10,7 @@ use axum::extract::{Path, Query};
 use client::{Change, ChangeKind, ClientError, Connection, Invitation, Member, TxId};
 use crypto::Certificate;
 use serde::Deserialize;
+use workflows::description::duties;
 
 use crate::{
     FormPermission,
@@ -205,23 +206,6 @@ pub(crate) fn last_change_times(changes: client::Result<Vec<Change>>) -> client:
         }
     }
     Ok(times)
-}
-
-/// Returns a member's roles in the consortium as a comma-separated list.
-pub(crate) fn duties(member: &Member) -> String {
-    let named = [
-        (member.is_counted(), "Voting member"),
-        (member.flag("isOperator"), "Node operator"),
-        (member.flag("isRecoveryOperator"), "Recovery operator"),
-        (member.has_role("cgsOperator"), "Rules maintainer"),
-        (member.has_role("contractOperator"), "Contract operator"),
-    ];
-    named
-        .into_iter()
-        .filter(|(is_so, _)| *is_so)
-        .map(|(_, name)| name)
-        .collect::<Vec<_>>()
-        .join(", ")
 }
 
 fn share(member: &Member) -> &'static str {

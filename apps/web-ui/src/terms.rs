@@ -6,7 +6,10 @@ use protocol::terms::{Budget, BudgetUnit, Terms, TermsDocument};
 use serde_json::Value;
 use workflows::{
     Phrase,
-    terms::label::{BUDGETS, END, PARTIES, REPLACES, RESULTS},
+    terms::{
+        comparison::overview,
+        label::{BUDGETS, END, REPLACES},
+    },
 };
 
 use crate::{
@@ -91,20 +94,7 @@ pub(crate) fn facts(
             }
         },
     };
-    let mut facts = workflows::terms::facts(&terms, status, names);
-    // Lead with the most important terms: the parties, the end date and who receives results.
-    facts.sort_by_key(|fact| {
-        LEADING_LABELS
-            .iter()
-            .position(|label| *label == fact.label)
-            .unwrap_or(LEADING_LABELS.len())
-    });
-    let mut shown: Vec<Fact> = facts.into_iter().map(shown).collect();
-    if !shown.iter().any(|fact| fact.label == RESULTS) {
-        let nobody = "Results do not need approval. The workloads in the clean rooms decide who receives them.";
-        shown.insert(2.min(shown.len()), fact(RESULTS, nobody.to_owned()));
-    }
-    shown
+    overview(&terms, status, names).into_iter().map(shown).collect()
 }
 
 /// Describes each budget. A budget without a unit can measure anything, so only the budgets in `privacy_budgets` are
@@ -132,9 +122,6 @@ fn budgets(terms: &Terms, phrases: Vec<Phrase>, privacy_budgets: &[&str]) -> Str
     }
     lines.join("<br>")
 }
-
-/// Labels of the terms that are listed first.
-const LEADING_LABELS: [&str; 3] = [PARTIES, END, RESULTS];
 
 /// Describes a contract's risks: that any party can stop it, and whether the host may be able to read its keys.
 ///

@@ -11,6 +11,7 @@
 
 mod accuracy;
 mod analysis;
+pub mod cost;
 mod draft;
 mod dry_run;
 pub mod parameter_uses;

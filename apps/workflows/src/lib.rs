@@ -12,6 +12,7 @@
 //! | `terms` | Contract terms in plain language |
 //! | `privacy` | Budget amounts in plain language, and what a privacy budget permits |
 //! | `actions`, `phrase` | Describes a proposal's actions as a [`Phrase`] |
+//! | `description`, `delegations` | The values that a proposal signs, such as a newcomer's code, and their meaning |
 //! | `changes`, `remarks` | The records that a proposal would change, and the consequences |
 //! | `check` | Errors and warnings for a proposal's actions, before they are signed |
 //! | `checklist` | A contract's steps from its members to a reviewed result, and who acts next |
@@ -47,6 +48,8 @@ pub mod check;
 pub mod checklist;
 mod consequences;
 pub mod consortium;
+pub mod delegations;
+pub mod description;
 pub mod execution;
 pub mod jobs;
 pub mod join_request;

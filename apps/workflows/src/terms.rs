@@ -1,6 +1,7 @@
 //! Describes contract terms in plain language.
 
 mod budgets;
+pub mod comparison;
 pub mod extension;
 
 pub use budgets::{budget, budget_option, charge, fetch_renewed_budgets};

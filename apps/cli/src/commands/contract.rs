@@ -182,7 +182,8 @@ impl From<ListedState> for ContractState {
 ///   cgs contract create trial --file trial.json --party ada --party birch --until 2027-06-30 \
 ///       --limit "secret data-key: 20" --limit "tokens: 1 an hour" \
 ///       --budget "privacy of vitals-2025: 8; warning at 80%; only approved analyses"
-///   cgs contract create trial-2 --file trial.json --replaces trial
+///   cgs contract create trial-2 --file trial.json --replaces trial --party ada --party birch \
+///       --until 2028-06-30      # repeat every term that you want to keep
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct CreateArgs {

@@ -12,7 +12,7 @@ use workflows::{
 
 use crate::{
     context::{Context, Session},
-    support::next_steps,
+    support::{next_steps, voting::KeyFacts},
 };
 
 /// List proposals, results and other items that need your attention
@@ -48,7 +48,7 @@ pub(crate) async fn run(_: &InboxArgs, context: &Context) -> Result {
         .await
 }
 
-/// Prints notes and warnings about an inbox item's effect on clean rooms that its summary does not mention.
+/// Prints notes and warnings about an inbox item's effects that its summary does not mention.
 async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> Result {
     if item.kind == InboxKind::ServiceCertificate {
         context.remark(&format!("note: {}", workflows::PODS_AFTER_RENEWAL));
@@ -57,6 +57,9 @@ async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> R
         return Ok(());
     }
     let actions = session.proposal_actions(&item.id).await?;
+    for summary in KeyFacts::fetch(&actions, session).await?.summaries() {
+        context.note(format!("note: proposal {}: {summary}", short(&item.id)));
+    }
     let findings = check_actions(&actions, session).await?;
     for finding in findings.iter().filter(|finding| finding.severity != Severity::Note) {
         context.note(format!("warning: proposal {}: {}", short(&item.id), finding.text));

@@ -5,7 +5,10 @@ use std::{
     num::NonZeroUsize,
 };
 
-use client::{Approver, ApproverKind, ChangeKind, ClientError, ContractState, UserBallot, UserDocument, UserProposal};
+use client::{
+    Approver, ApproverKind, BudgetStatus, ChangeKind, ClientError, ContractState, UserBallot, UserDocument,
+    UserProposal,
+};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use toolkit::{
@@ -54,7 +57,8 @@ pub(crate) enum UserDocumentCommand {
     },
     /// Show a user document and its approvers
     ///
-    /// For an analysis, also shows what it counts and its margins of error (requires Python 3.10 or later).
+    /// For an analysis, also shows its cost and, with Python 3.10 or later, what it counts and its margins
+    /// of error.
     ///
     ///   cgs user-document show sales
     ///   cgs user-document show sales --to sales.json      # save it for editing
@@ -251,12 +255,15 @@ async fn show(id: &str, version: Option<&str>, output: &OutputFile, session: &Se
     // Ignore a failure to fetch the current document. Previous versions of a removed draft can still be shown, and
     // `show_document` reports any other error.
     let found = session.user_document(id).await.ok();
-    let tables = match &found {
-        Some(found) => tables_of_analysis(session, &found.contract_id, &found.data).await?,
-        None => BTreeMap::new(),
+    let (tables, budgets) = match &found {
+        Some(found) => (
+            tables_of_analysis(session, &found.contract_id, &found.data).await?,
+            analysis::review::budgets(&found.contract_id, &found.data, session).await?,
+        ),
+        None => (BTreeMap::new(), Vec::new()),
     };
     let describe = |now: &_, people: &_, signers: &[String], table: &mut _| {
-        describe(now, people, signers, &tables, table, context)
+        describe(now, people, signers, &tables, &budgets, table, context)
     };
     let target = TextTarget::new(TextKind::UserDocument, id, session, context);
     target.show_document(version, output, describe).await?;
@@ -376,7 +383,7 @@ fn parse_label(typed: &str) -> Result<(&str, &str)> {
     parts.ok_or_else(|| argument!("invalid label {typed:?}: expected NAME:VALUE, without commas"))
 }
 
-/// Identifies the document and repeats its warnings before the ballot is sent. `--verbose` adds its content.
+/// Identifies the document and repeats its cost and warnings before the ballot is sent. `--verbose` adds its content.
 async fn show_signed(now: &CurrentText, session: &Session, context: &Context) -> Result {
     if !context.output.is_json() {
         let CurrentText { id, contract, data, .. } = now;
@@ -388,6 +395,10 @@ async fn show_signed(now: &CurrentText, session: &Session, context: &Context) ->
         }
         context.note(text);
         let tables = tables_of_analysis(session, contract, data).await?;
+        let budgets = analysis::review::budgets(contract, data, session).await?;
+        if let Some(cost) = analysis::review::cost(data, &budgets, &tables) {
+            context.note(format!("cost: {cost}"));
+        }
         for (_, warning) in warnings_for_approvers(data, &tables) {
             context.note(warning);
         }
@@ -463,6 +474,7 @@ fn describe(
     people: &MemberDirectory,
     signers: &[String],
     tables: &BTreeMap<String, tabular::Table>,
+    budgets: &[BudgetStatus],
     table: &mut Table,
     context: &Context,
 ) -> String {
@@ -493,6 +505,9 @@ fn describe(
         table.pair(name, said);
     }
     analysis::review::explain(&now.data, tables, table);
+    if let Some(cost) = analysis::review::cost(&now.data, budgets, tables) {
+        table.pair("cost", cost);
+    }
     for (label, warning) in warnings_for_approvers(&now.data, tables) {
         table.pair(label, &warning);
     }

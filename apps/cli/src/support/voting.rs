@@ -1,6 +1,7 @@
 //! Shared logic for creating proposals and casting ballots.
 
 mod action_summary;
+mod key_facts;
 mod proposing;
 
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ use crate::{
     },
 };
 use action_summary::{proposed_terms, truncate_lines};
+pub(crate) use key_facts::{KeyFacts, format_replacement};
 pub(crate) use proposing::{
     ProposalOutcome, ProposeOptions, decided_removals, finish, print_findings, propose, propose_action,
     propose_with_personal_data, submit_planned, warn_of_conflicts,

@@ -10,7 +10,10 @@ use askama::{Template, filters::Safe};
 use client::{ClientError, Names, Service, Write};
 use protocol::tables::CONTRACT_TERMS;
 use serde_json::Value;
-use workflows::check::{ProposalFinding, check_actions};
+use workflows::{
+    check::{ProposalFinding, check_actions},
+    terms::comparison::pair_up,
+};
 
 use super::details::ProposalDetails;
 use crate::{
@@ -235,20 +238,6 @@ pub(crate) fn proposal_url(proposal: &str) -> String {
 #[template(path = "terms.html")]
 struct TermsView {
     facts: Vec<Fact>,
-}
-
-/// Pairs each new item with the matching old item, then appends the old items that were removed.
-fn pair_up<T>(mut old: Vec<T>, new: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<(Option<T>, Option<T>)> {
-    let mut pairs = Vec::new();
-    for now in new {
-        let earlier = old
-            .iter()
-            .position(|candidate| is_same(candidate, &now))
-            .map(|at| old.remove(at));
-        pairs.push((earlier, Some(now)));
-    }
-    pairs.extend(old.into_iter().map(|gone| (Some(gone), None)));
-    pairs
 }
 
 /// Wraps the old HTML in `<del>` and the new HTML in `<ins>`.

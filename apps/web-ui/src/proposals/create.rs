@@ -5,7 +5,6 @@
 //! signs, and it signs only what was shown.
 
 mod deployments;
-mod description;
 mod fields;
 mod meaning;
 mod members;
@@ -20,7 +19,10 @@ use futures_util::future::join_all;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
-use workflows::Phrase;
+use workflows::{
+    Phrase,
+    description::{ProposalDescription, SignedValue},
+};
 
 use crate::{
     FormPermission,
@@ -38,7 +40,6 @@ use crate::{
     user::{ApprovalPage, FormAction, approval_page},
 };
 pub(crate) use deployments::has_query_engine_images;
-use description::{ProposalDescription, SignedValue};
 pub(crate) use fields::ProposalFields;
 pub(crate) use meaning::render_description;
 pub(crate) use members::data_fields;
@@ -254,7 +255,7 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
     let request = workflows::request(&headline_actions(actions), &visit.names);
     let (others, words, similar, judged) = tokio::join!(
         describe_other_signers(visit, actions),
-        ProposalDescription::with_checks(visit, actions),
+        meaning::describe_and_check(visit, actions),
         SimilarProposal::find(&request, visit),
         deployments::render_deployment_check(actions, visit)
     );
@@ -401,7 +402,7 @@ async fn show_for_approver(visit: PageContext, Form(form): Form<ProposalForm>) -
 async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     require_membership(&visit)?;
     let actions = parse_actions_field(&form.actions, &visit.site)?;
-    let (words, error) = ProposalDescription::with_checks(&visit, &actions).await?;
+    let (words, error) = meaning::describe_and_check(&visit, &actions).await?;
     check_seen("The subject of this proposal", &form.seen, &words)?;
     if error.is_some() {
         return show(&visit, &actions, &form.reason, error).await;

@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 
 use askama::{Template, filters::Safe};
 use client::{BudgetStatus, ChargedQuestions, Names, Question, QuestionState};
-use protocol::terms::BudgetUnit;
 use strict_input::amount::Amount;
 use workflows::{
-    answers::Language,
-    privacy::{self, format_amount},
+    analyses::cost::{BudgetTotal, describe_charge},
+    privacy,
 };
 
 use super::{
@@ -27,11 +26,7 @@ pub(super) struct Budgets(Vec<Budget>);
 
 #[derive(Debug, Clone)]
 struct Budget {
-    name: String,
-    /// Whether this budget protects a table, in which case its amounts are rho or else epsilon.
-    is_privacy: bool,
-    unit: Option<BudgetUnit>,
-    most: Amount,
+    total: BudgetTotal,
     left: Amount,
     /// The amount that pending questions will charge.
     reserved: Amount,
@@ -109,7 +104,7 @@ impl Budgets {
         for budget in &mut all {
             let amount_of = |analysis: &str| {
                 let document = approved.iter().find(|entry| entry.document == analysis)?;
-                document.analysis.amounts.get(&budget.name).copied()
+                document.analysis.amounts.get(&budget.total.name).copied()
             };
             for questions in charged {
                 let Some(amount) = amount_of(&questions.analysis) else {
@@ -128,28 +123,16 @@ impl Budgets {
     /// Returns how many more answers to `analysis` the budgets allow, or `None` if it charges nothing.
     pub(super) fn answers_left(&self, analysis: &Analysis) -> Option<u64> {
         let fitting = analysis.amounts.iter().map(|(name, amount)| {
-            let budget = self.0.iter().find(|budget| budget.name == *name);
+            let budget = self.0.iter().find(|budget| budget.total.name == *name);
             let left = budget.map_or(0, |budget| budget.left.minus(budget.reserved).thousandths());
             left / amount.thousandths_up().max(1)
         });
         fitting.min()
     }
 
-    /// Describes what one answer charges, such as `epsilon 0.5 of the privacy budget “people”, whose total is epsilon
-    /// 8`.
     pub(super) fn describe_charge(&self, analysis: &Analysis) -> String {
-        let amounts = analysis.amounts.iter().map(|(name, amount)| {
-            let Some(budget) = self.0.iter().find(|budget| budget.name == *name) else {
-                return format!("{} of the budget “{name}”", format_amount(*amount));
-            };
-            let noun = if budget.is_privacy { "privacy budget" } else { "budget" };
-            let total = budget.describe(budget.most);
-            format!(
-                "{} of the {noun} “{name}”, whose total is {total}",
-                budget.with_unit(*amount)
-            )
-        });
-        amounts.collect::<Vec<_>>().join(", and ")
+        let totals: Vec<_> = self.0.iter().map(|budget| budget.total.clone()).collect();
+        describe_charge(&analysis.amounts, &totals)
     }
 
     /// Renders a bar for each budget, segmented by which member spent it.
@@ -159,50 +142,23 @@ impl Budgets {
     }
 }
 
-/// Formats a charge in the unit that a language uses, such as `rho 0.02` or `epsilon 0.5`.
-pub(super) fn amount_in_unit(amount: Amount, language: Language) -> String {
-    match language {
-        Language::People1 => format!("epsilon {}", format_amount(amount)),
-        Language::People2 | Language::People3 => privacy::describe(amount, Some(&BudgetUnit::Rho)).amount,
-    }
-}
-
 impl Budget {
     fn new(status: BudgetStatus, privacy_budgets: &[&str]) -> Self {
-        let unit = privacy::unit_of(&status);
         Self {
-            is_privacy: unit == Some(BudgetUnit::Rho) || privacy_budgets.contains(&status.name.as_str()),
-            unit,
-            most: Amount::from_record(status.most, status.exact_most.as_deref()),
+            total: BudgetTotal::new(&status, privacy_budgets),
             left: Amount::from_record(status.left, status.exact_left.as_deref()),
-            name: status.name,
             reserved: Amount::default(),
             spent: BTreeMap::new(),
         }
     }
 
-    fn with_unit(&self, amount: Amount) -> String {
-        match &self.unit {
-            None if self.is_privacy => amount_in_unit(amount, Language::People1),
-            unit => privacy::describe(amount, unit.as_ref()).amount,
-        }
-    }
-
-    /// Like [`Self::with_unit`], but an amount of rho is followed by its epsilon.
-    fn describe(&self, amount: Amount) -> String {
-        match &self.unit {
-            None => self.with_unit(amount),
-            unit => privacy::describe(amount, unit.as_ref()).to_string(),
-        }
-    }
-
     fn bar(&self) -> BudgetBar {
         let by_questions = self.spent.values().fold(Amount::default(), |sum, one| sum.plus(*one));
-        let others = self.most.minus(self.left).minus(by_questions);
+        let others = self.total.most.minus(self.left).minus(by_questions);
         let mut parts: Vec<(String, Amount)> = self.spent.clone().into_iter().collect();
         parts.push(("workloads".into(), others));
         parts.push(("pending queries".into(), self.reserved));
-        let whole = self.most.thousandths_up().max(1);
+        let whole = self.total.most.thousandths_up().max(1);
         let place = |amount: Amount| amount.thousandths().min(whole).saturating_mul(BAR_WIDTH) / whole;
         let mut end = Amount::default();
         let mut cuts = Vec::new();
@@ -220,11 +176,11 @@ impl Budget {
             });
         }
         BudgetBar {
-            name: self.name.clone(),
-            is_privacy: self.is_privacy,
-            most: self.describe(self.most),
-            risk: privacy::describe(self.most, self.unit.as_ref()).risk,
-            left: self.with_unit(self.left.minus(self.reserved)),
+            name: self.total.name.clone(),
+            is_privacy: self.total.is_privacy,
+            most: self.total.describe(self.total.most),
+            risk: privacy::describe(self.total.most, self.total.unit.as_ref()).risk,
+            left: self.total.with_unit(self.left.minus(self.reserved)),
             cuts,
         }
     }

@@ -3,13 +3,12 @@
 use askama::{Template, filters::Safe};
 use strict_input::amount::Amount;
 use workflows::{
-    analyses::{DEFAULT_SMALLEST_GROUP, default_amount},
+    analyses::{DEFAULT_SMALLEST_GROUP, cost::amount_in_unit, default_amount},
     answers::Language,
 };
 
 use super::{
     analysis::ValueRange,
-    budgets::amount_in_unit,
     catalog::DescribedTable,
     parameters::{
         ASKER_CHOICE, Choices, ColumnRef, EACH, MAX_CONDITIONS, MAX_STEPS, SelectOption, input, leading_select,

@@ -2,12 +2,10 @@
 
 use client::{Service, ServiceInfo, Switch};
 use futures_util::future::join_all;
+use workflows::delegations::{DELEGATIONS, Delegation};
 
 use super::if_allowed;
-use crate::{
-    delegations::{DELEGATIONS, Delegation},
-    error_page::Result,
-};
+use crate::error_page::Result;
 
 #[derive(Debug)]
 pub(super) struct Settings {

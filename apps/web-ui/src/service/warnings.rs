@@ -7,12 +7,13 @@ use client::{
 };
 use crypto::Certificate;
 use text_diff::sentence;
+use workflows::delegations::Delegation;
 
 use super::{
     Settings,
     machines::{Issuers, Machine, MachineState},
 };
-use crate::{context::PageContext, delegations::Delegation};
+use crate::context::PageContext;
 
 /// Warnings that need a member's attention, most urgent first. Each warning explains the consequence of ignoring it,
 /// and links to the page or section where it can be fixed.

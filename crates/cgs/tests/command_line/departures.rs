@@ -13,6 +13,7 @@ mod votes;
 use std::fs;
 
 use serde_json::{Value, json};
+use workflows::join_request::RequestCode;
 
 use crate::support::{
     Node, TestUser,
@@ -176,5 +177,23 @@ fn encryption_key_in_certificate_file_receives_share() {
         let (registered, shown) = proposed(option);
         assert_eq!(registered, None);
         assert!(shown.contains("birch receives no recovery share"), "{shown}");
+    }
+}
+
+#[test]
+fn voter_sees_the_code_of_the_proposed_keys() {
+    let (_scratch, _node, founder) = open_service();
+    write_keys("cedar", &founder.directory);
+    let request =
+        ["cedar_cert.pem", "cedar_enc_pubk.pem"].map(|file| fs::read_to_string(founder.directory.join(file)).unwrap());
+    let code = RequestCode::from_pem(&request.concat()).unwrap().to_string();
+    for command in [
+        "member add cedar --cert cedar_cert.pem",
+        "inbox",
+        "proposal show",
+        "proposal vote --accept",
+    ] {
+        let said = founder.run_line(command).expect_exit(0);
+        assert!(said.contains(&code), "{command}: {said}");
     }
 }

@@ -88,12 +88,33 @@ fn unworkable_terms_are_rejected_in_draft() {
 }
 
 #[test]
+fn approver_sees_the_cost_in_the_unit_of_the_budget() {
+    let (_scratch, _node, founder) = open_service();
+    founder.write("c.json", &json!({"purpose": "trial"}));
+    founder.run_json("contract create one --file c.json --party member0 --budget people:rho1");
+    founder.decide("contract propose one");
+    founder.write(
+        "a.json",
+        &json!({"analysis": {"language": "sql", "text": "select 1", "amounts": {"people": 20}}}),
+    );
+    founder.run_json("user-document create count --contract one --file a.json");
+    founder.run_json("user-document propose count");
+    for command in ["user-document show count", "user-document vote count --accept"] {
+        let said = founder.run_line(command).expect_exit(0);
+        assert!(
+            said.contains("uses rho 0.02 of the privacy budget “people”"),
+            "{command}: {said}"
+        );
+    }
+}
+
+#[test]
 fn renewal_requires_parties_of_both_contracts() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("c.json", &json!({"purpose": "trial"}));
     founder
-        .run_line("contract create one --file c.json --party ada --party member0 --budget privacy:2")
+        .run_line("contract create one --file c.json --party ada --party member0 --budget privacy:2 --until 2099-06-30")
         .expect_exit(0);
     founder.decide_with(&ada, "one");
     founder
@@ -105,7 +126,10 @@ fn renewal_requires_parties_of_both_contracts() {
         !ada.run_line("contract show two").expect_exit(0).contains("next: "),
         "she is no party"
     );
-    let proposed = founder.run_json("contract propose two --vote");
+    let removal = "removes:  End: the last day is 29 June 2099";
+    let proposed = founder.run_line("contract propose two --vote --output json");
+    assert!(proposed.err.contains(removal), "{proposed:?}");
+    let proposed = proposed.json(0);
     assert_eq!(proposed["waitingFor"], json!(["ada"]), "{proposed:#}");
     let shown = ada.run_line("proposal show two").expect_exit(0);
     assert!(
@@ -124,7 +148,15 @@ fn renewal_requires_parties_of_both_contracts() {
             .contains("\"parties\"")
     );
     assert!(shown.contains("one, which ends when"), "{shown}");
-    ada.run_line("proposal vote two --accept").expect_exit(0);
+    let inbox = ada.run_line("inbox").expect_exit(0);
+    assert!(inbox.contains("terms of one: Parties, End, Budgets"), "{inbox}");
+    for command in ["contract show two", "proposal show two", "proposal vote two --accept"] {
+        let said = ada.run_line(command).expect_exit(0);
+        assert!(
+            said.contains(removal) && said.contains("no result review"),
+            "{command}: {said}"
+        );
+    }
     let accepted = founder.run_line("contract show two").expect_exit(0);
     assert!(accepted.contains("one, which ended when"), "{accepted}");
     assert!(

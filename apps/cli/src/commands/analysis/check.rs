@@ -1,5 +1,6 @@
 //! Turns a query file into a checked analysis, or reports what its author must correct.
 
+use client::BudgetStatus;
 use serde_json::{Value, json};
 use strict_input::amount::Amount;
 use toolkit::{
@@ -33,6 +34,7 @@ pub(super) struct CheckedAnalysis {
     /// `None` unless the query was written in SQL.
     translation: Option<Translation>,
     facts: Accuracy,
+    cost: Option<String>,
     preview: DryRun,
     /// The engine's responses, for JSON output.
     raw_accuracy: Value,
@@ -81,7 +83,8 @@ impl CheckedAnalysis {
         };
         let analysis = tables.compose(draft).map_err(CliError::Usage)?;
         args.check_unit(analysis.language)?;
-        let checked = Self::run(analysis, translation, &tables.all, &runner, context).await?;
+        let budgets = session.budgets(&args.contract).await?;
+        let checked = Self::run(analysis, translation, &tables.all, &budgets, &runner, context).await?;
         if let Some(mistake) = checked.facts.mistake(&checked.preview) {
             let message = text::mistake_in_analysis(&origin, &checked.analysis, mistake);
             return Err(failure(
@@ -90,7 +93,7 @@ impl CheckedAnalysis {
                 context,
             ));
         }
-        warn_if_unaffordable(&checked.analysis, &args.contract, session, context).await?;
+        warn_if_unaffordable(&checked.analysis, &budgets, context);
         Ok(checked)
     }
 
@@ -98,6 +101,7 @@ impl CheckedAnalysis {
         analysis: Analysis,
         translation: Option<Translation>,
         tables: &[DescribedTable],
+        budgets: &[BudgetStatus],
         runner: &AnalysisDryRun,
         context: &Context,
     ) -> Result<Self> {
@@ -116,6 +120,11 @@ impl CheckedAnalysis {
             },
         };
         Ok(Self {
+            cost: text::cost(
+                &analysis.amounts,
+                budgets,
+                tables.iter().map(|described| &described.table),
+            ),
             analysis,
             translation,
             facts,
@@ -154,16 +163,7 @@ impl CheckedAnalysis {
         if let Some(translation) = &self.translation {
             text::add_sentences(&mut table, "SQL", &translation.notes);
         }
-        let unit = text::unit(analysis.language);
-        for (budget, amount) in &analysis.amounts {
-            table.pair(
-                "cost",
-                format!(
-                    "{unit} {} of the budget {budget:?} for each answer",
-                    format_amount(*amount)
-                ),
-            );
-        }
+        text::add_sentences(&mut table, "cost", self.cost.as_slice());
         table.to_string()
     }
 
@@ -188,8 +188,8 @@ async fn read_tables(contract: &str, session: &Session) -> Result<AvailableTable
     Ok(tables)
 }
 
-async fn warn_if_unaffordable(analysis: &Analysis, contract: &str, session: &Session, context: &Context) -> Result {
-    for budget in session.budgets(contract).await? {
+fn warn_if_unaffordable(analysis: &Analysis, budgets: &[BudgetStatus], context: &Context) {
+    for budget in budgets {
         let left = Amount::from_record(budget.left, budget.exact_left.as_deref());
         if analysis.amounts.get(&budget.name).is_some_and(|cost| *cost > left) {
             context.note(format!(
@@ -199,7 +199,6 @@ async fn warn_if_unaffordable(analysis: &Analysis, contract: &str, session: &Ses
             ));
         }
     }
-    Ok(())
 }
 
 async fn translate(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::UserDocument;
+use client::{BudgetStatus, UserDocument};
 use serde_json::Value;
 use toolkit::{
     dry_run::{AnalysisDryRun, AnalysisDryRunError},
@@ -10,8 +10,9 @@ use toolkit::{
     output::Table,
 };
 use workflows::{
-    analyses::{Accuracy, Analysis, engine_request},
+    analyses::{Accuracy, Analysis, cost::amounts_of, engine_request},
     answers::{AnalysisText, Language, tables_of_analysis},
+    check::unless_refused,
 };
 
 use super::text;
@@ -25,6 +26,19 @@ pub(crate) fn explain(data: &Value, tables: &Descriptions, table: &mut Table) {
         return;
     };
     text::add_facts(table, &ask_engine(&analysis, tables).0);
+}
+
+/// Fetches the budgets that [`cost`] needs. An approver that cannot read them sees the amounts without a unit.
+pub(crate) async fn budgets(contract: &str, data: &Value, session: &Session) -> Result<Vec<BudgetStatus>> {
+    if amounts_of(data).is_none() {
+        return Ok(Vec::new());
+    }
+    Ok(unless_refused(session.budgets(contract).await)?.unwrap_or_default())
+}
+
+/// Describes what one answer charges. Returns `None` for a document that charges nothing.
+pub(crate) fn cost(data: &Value, budgets: &[BudgetStatus], tables: &Descriptions) -> Option<String> {
+    text::cost(&amounts_of(data)?, budgets, tables.values())
 }
 
 /// Refuses an analysis that no clean room can run. For the languages before `people_3`, only a strict profile refuses,

@@ -1,9 +1,16 @@
 //! Formats the errors in a query, and the facts about an analysis, for a terminal.
 
+use std::collections::BTreeMap;
+
+use client::BudgetStatus;
 use crypto::shell_word;
+use strict_input::amount::Amount;
 use toolkit::output::{Table, one_line, point_at};
 use workflows::{
-    analyses::{Accuracy, Analysis, AnalysisMistake, Bound, BoundKind},
+    analyses::{
+        Accuracy, Analysis, AnalysisMistake, Bound, BoundKind,
+        cost::{BudgetTotal, describe_charge},
+    },
     answers::Language,
 };
 
@@ -14,6 +21,20 @@ pub(super) fn unit(language: Language) -> &'static str {
     } else {
         "rho"
     }
+}
+
+/// Describes what one answer charges, if anything.
+pub(super) fn cost<'a>(
+    amounts: &BTreeMap<String, Amount>,
+    budgets: &[BudgetStatus],
+    tables: impl Iterator<Item = &'a tabular::Table>,
+) -> Option<String> {
+    let privacy_budgets: Vec<&str> = tables.map(|table| table.budget.as_str()).collect();
+    let totals: Vec<_> = budgets
+        .iter()
+        .map(|budget| BudgetTotal::new(budget, &privacy_budgets))
+        .collect();
+    (!amounts.is_empty()).then(|| format!("each answer uses {}", one_line(&describe_charge(amounts, &totals))))
 }
 
 pub(super) fn add_facts(table: &mut Table, facts: &Accuracy) {

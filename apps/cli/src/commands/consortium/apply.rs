@@ -19,7 +19,7 @@ use crate::{
     support::{
         draft::TextTarget,
         gate::AcceptArgs,
-        voting::{self, ProposalOutcome, ProposeOptions},
+        voting::{self, KeyFacts, ProposalOutcome, ProposeOptions},
     },
 };
 
@@ -65,6 +65,11 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
                 Ok(checked) => checked,
                 Err(refusal) => return refuse(&refusal, &planned, context),
             };
+            for (entry, has_say) in planned.open_entries(me) {
+                if has_say && args.proposing.votes() && matches!(entry.step, Step::Propose | Step::InVote(_)) {
+                    KeyFacts::fetch(&entry.actions, session).await?.note(context);
+                }
+            }
             let proposer = CommandProposer { session, context };
             let mut applier =
                 Applier::prepare(checked, args.proposing.votes(), session, proposer, context.reporter()).await?;

@@ -21,7 +21,7 @@ use workflows::{
 
 use crate::{
     context::{Context, Session},
-    support::voting::format_all_terms,
+    support::voting::{KeyFacts, format_all_terms},
 };
 
 /// Maximum size of a plan formatted as a comment, in bytes. GitHub allows 65,536 characters.
@@ -112,7 +112,11 @@ impl ConsortiumPlan {
         let mut terms = Vec::new();
         for entry in &comparison.plan.entries {
             let formatted = format_all_terms(&entry.actions, session, &comparison.people).await?;
-            terms.push(formatted.into_iter().map(|terms| terms.text).collect());
+            let mut text: String = formatted.into_iter().map(|terms| terms.text).collect();
+            if matches!(entry.step, Step::Propose | Step::Later(_)) {
+                text += KeyFacts::fetch(&entry.actions, session).await?.text().trim_start();
+            }
+            terms.push(text);
         }
         Ok(Self {
             comparison,

@@ -8,7 +8,7 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, short},
 };
-use workflows::{CurrentText, Seal, TextKind, jobs::list_members};
+use workflows::{CurrentText, Seal, TextKind, jobs::list_members, terms::comparison::Replacement};
 
 use super::write;
 use crate::{
@@ -18,8 +18,9 @@ use crate::{
         dates::ChangeDates,
         deployment_check,
         draft::{self, OutputFile, TextTarget},
+        gate,
         history::{self, Entry},
-        terms,
+        terms, voting,
     },
 };
 
@@ -137,6 +138,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     let parties_in_force = status
         .as_ref()
         .and_then(|status| status.terms.as_ref()?.parties.clone());
+    let in_force = status.as_ref().and_then(|status| Some(json!(status.terms.as_ref()?)));
     let has_more = |status: &TermsStatus| status.next_policy.is_some() || status.reason.is_some();
     let status = status.filter(|status| voted.is_some() || has_more(status));
     if let Some(status) = &status {
@@ -158,19 +160,20 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     } else {
         String::new()
     };
+    let replacement = match voted.filter(|_| !is_accepted) {
+        Some(voted) => Replacement::fetch(session, voted, people.names()).await?,
+        None => None,
+    };
+    let changes = replacement.as_ref().map(voting::format_replacement).unwrap_or_default();
     context.show(&value, || {
         let mut table = draft::describe(&now, &people);
         table.append(&terms);
         format!(
-            "{table}\n{}\n{next}",
+            "{table}\n{}\n{changes}{next}",
             files::display_or_location(output.path(), &now.data)
         )
     })?;
-    if !is_accepted {
-        deployment_check::warn_if_undeployable(id, &now.data, context);
-    } else if let Some(warning) = workflows::policy_lint::describe_trusted_hosts(&session.policy(id).await?.claims) {
-        context.note(format!("warning: {warning}"));
-    }
+    Box::pin(warn_of_risks(&now, in_force.as_ref().or(voted), session, context)).await?;
     let stored = now.whole.get("data").unwrap_or(&now.data);
     let parties = parties_in_force.or_else(|| voted.and_then(terms::parties));
     session.record_contract_shown(id, stored, parties.as_deref())?;
@@ -180,6 +183,17 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     } else {
         text.record_version(&now.version, session, context)
     }
+}
+
+async fn warn_of_risks(now: &CurrentText, terms: Option<&Value>, session: &Session, context: &Context) -> Result {
+    let id = &now.id;
+    if now.state != ContractState::Accepted {
+        deployment_check::warn_if_undeployable(id, &now.data, context);
+    } else if let Some(warning) = workflows::policy_lint::describe_trusted_hosts(&session.policy(id).await?.claims) {
+        context.note(format!("warning: {warning}"));
+    }
+    gate::warn(session.copy_exposure(id, terms).await?.as_slice(), context);
+    Ok(())
 }
 
 const MAX_RECENT_CHARGES: usize = 3;

@@ -25,7 +25,7 @@ use crate::{
         gate,
         personal_data::CheckedPersonalData,
         review::ReviewText,
-        voting::{self, FormattedTerms},
+        voting::{self, FormattedTerms, KeyFacts},
     },
 };
 
@@ -56,6 +56,8 @@ struct ShownProposal<'a> {
     deployments: Vec<Value>,
     #[serde(skip)]
     judged: Vec<CheckedDeployment>,
+    #[serde(skip)]
+    key_facts: KeyFacts,
     /// The actions, formatted as human-readable text.
     #[serde(skip)]
     readable: String,
@@ -119,6 +121,7 @@ pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         shares: Vec::new(),
         deployments: Vec::new(),
         judged: Vec::new(),
+        key_facts: KeyFacts::default(),
         readable,
         terms,
         has_details,
@@ -147,7 +150,8 @@ pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         let leaving = workflows::departing_voters(&shown.actions, people.iter());
         let needs_own_vote = shares::why_removal_needs_own_vote(&leaving, &people, session).await?;
         shown.leaving.extend(needs_own_vote);
-        shown.shares = shares::describe_new_members(&shown.actions);
+        shown.shares = workflows::description::recovery_shares(&shown.actions);
+        shown.key_facts = KeyFacts::fetch(&shown.actions, session).await?;
     }
     let findings = match proposal.is_open() {
         true => check_actions(&shown.actions, session).await,
@@ -157,6 +161,9 @@ pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
     // printed.
     let warnings = findings.as_deref().unwrap_or_default();
     context.show(&shown, || shown.text(&people, session.me(), warnings, context))?;
+    if context.output.is_json() {
+        shown.key_facts.note(context);
+    }
     findings?.iter().for_each(|finding| context.note(finding));
     if proposal.is_open() {
         match session.ballot_risks(&shown.actions).await {
@@ -195,10 +202,10 @@ impl ShownProposal<'_> {
         context: &Context,
     ) -> String {
         let mut text = self.head(people).to_string();
-        for line in self.leaving.iter().chain(&self.shares) {
+        for line in &self.leaving {
             text += &format!("\n{line}");
         }
-        if !self.leaving.is_empty() || !self.shares.is_empty() {
+        if !self.leaving.is_empty() {
             text.push('\n');
         }
         for terms in &self.terms {
@@ -225,6 +232,8 @@ impl ShownProposal<'_> {
             let details = context.command(&format!("proposal show {} --details", short(&self.proposal.id)));
             text += &format!("\nto see the exact signed terms: {details}\n");
         }
+        // These come last, so that a long contract or certificate cannot push them off the screen.
+        text += &self.key_facts.text();
         if self.proposal.is_open() {
             let votes = context.votes(&format!("proposal vote {}", short(&self.proposal.id)));
             text += &format!("\nvote: {votes}\n");

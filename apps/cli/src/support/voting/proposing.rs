@@ -8,6 +8,7 @@ use toolkit::{
 };
 use workflows::check::check_actions;
 
+use super::key_facts::KeyFacts;
 use crate::{
     context::{Context, Session},
     support::{personal_data::PublishPersonalDataArgs, review::ReviewText},
@@ -65,6 +66,7 @@ async fn check_before_proposing(actions: &[Action], session: &Session, context: 
     if let Some(error) = findings.iter().find(|finding| finding.is_error()) {
         return Err(CliError::usage(error.text.clone()));
     }
+    KeyFacts::fetch(actions, session).await?.note(context);
     findings.iter().for_each(|finding| context.note(finding));
     Ok(())
 }
@@ -73,6 +75,7 @@ async fn check_before_proposing(actions: &[Action], session: &Session, context: 
 /// verbatim.
 pub(crate) async fn print_findings(actions: &[Action], session: &Session, context: &Context) -> Result {
     let findings = check_actions(actions, session).await?;
+    KeyFacts::fetch(actions, session).await?.note(context);
     findings.iter().for_each(|finding| context.note(finding));
     Ok(())
 }

@@ -1,9 +1,16 @@
 //! Shows voters the same plain-language description of a proposal that its proposer saw.
 
 use askama::{Template, filters::Safe};
+use client::Action;
+use workflows::{
+    check::{ProposalFinding, check_actions},
+    description::{ProposalDescription, SignedValue},
+};
 
-use super::description::{ProposalDescription, SignedValue};
-use crate::{context::PageContext, document_view::TimeLimit, error_page::Result, proposals::details::ProposalDetails};
+use crate::{
+    context::PageContext, document_view::TimeLimit, error_page::Result, findings::finding_sentence,
+    proposals::details::ProposalDetails,
+};
 
 #[derive(Template)]
 #[template(path = "propose/meaning.html")]
@@ -26,7 +33,7 @@ pub(crate) async fn render_description(
     visit: &PageContext,
 ) -> Result<Option<RenderedDescription>> {
     let is_open = details.proposal.is_open();
-    let mut words = ProposalDescription::for_actions(visit, &details.actions).await?;
+    let mut words = describe(visit, &details.actions).await?;
     if !is_open {
         words = words.into_signed_values();
     }
@@ -48,4 +55,24 @@ pub(crate) async fn render_description(
         html: Safe(html),
         is_complete: words.untold.iter().all(is_shown),
     }))
+}
+
+/// Describes and checks the actions that the viewer is about to propose. Also returns the first error that prevents
+/// proposing them, if any.
+pub(super) async fn describe_and_check(
+    visit: &PageContext,
+    actions: &[Action],
+) -> Result<(ProposalDescription, Option<String>)> {
+    let mut words = describe(visit, actions).await?;
+    let mut findings = check_actions(actions, visit.service()).await?;
+    let replayable = operations::nonce::warnings(actions, visit.service()).await?;
+    findings.extend(replayable.into_iter().map(ProposalFinding::warning));
+    let (errors, others): (Vec<_>, Vec<_>) = findings.into_iter().partition(ProposalFinding::is_error);
+    words.warnings.extend(others.iter().map(finding_sentence));
+    Ok((words, errors.first().map(finding_sentence)))
+}
+
+async fn describe(visit: &PageContext, actions: &[Action]) -> client::Result<ProposalDescription> {
+    let me = visit.session.member_id();
+    ProposalDescription::fetch(actions, visit.service(), me, &visit.members, &visit.names).await
 }

@@ -4,9 +4,10 @@ use client::Action;
 use crypto::Certificate;
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use workflows::delegations::DELEGATIONS;
 
 use super::{ProposeError, fields::ProposalFields};
-use crate::{context::PageContext, delegations::DELEGATIONS};
+use crate::context::PageContext;
 
 /// Returns the actions for the proposal form or link `what`, or `None` if this module does not handle it.
 pub(super) async fn actions(

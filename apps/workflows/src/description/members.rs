@@ -1,18 +1,52 @@
 //! Plain-language descriptions of proposals about members, users and invitations.
 
-use client::{Member, assessment::expiry};
+use client::{Action, Member, assessment::expiry};
 use crypto::Certificate;
 use serde_json::{Map, Value, json};
-use workflows::join_request::RequestCode;
 
 use super::{CurrentRecords, ProposalDescription, SignedValue, string_argument};
-use crate::members::duties;
+use crate::join_request::RequestCode;
+
+/// Returns a member's roles in the consortium as a comma-separated list.
+#[must_use]
+pub fn duties(member: &Member) -> String {
+    let named = [
+        (member.is_counted(), "Voting member"),
+        (member.flag("isOperator"), "Node operator"),
+        (member.flag("isRecoveryOperator"), "Recovery operator"),
+        (member.has_role("cgsOperator"), "Rules maintainer"),
+        (member.has_role("contractOperator"), "Contract operator"),
+    ];
+    named
+        .into_iter()
+        .filter(|(is_so, _)| *is_so)
+        .map(|(_, name)| name)
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+/// Describes the recovery share of each member that `actions` admit.
+#[must_use]
+pub fn recovery_shares(actions: &[Action]) -> Vec<String> {
+    admissions(actions).map(recovery_share).collect()
+}
 
 impl ProposalDescription {
+    /// Describes each member that `actions` admit. `members` are the current members.
+    #[must_use]
+    pub fn of_newcomers(actions: &[Action], members: &[Member]) -> Vec<Self> {
+        let describe = |arguments| {
+            let mut description = Self::default();
+            description.new_member(arguments, members);
+            description
+        };
+        admissions(actions).map(describe).collect()
+    }
+
     /// For an action about a member or user, adds the details that depend on its arguments or on the current state.
     pub(super) fn describe_member_action(&mut self, name: &str, arguments: &Value, records: &CurrentRecords<'_>) {
         match name {
-            "set_member" => self.new_member(arguments, records),
+            "set_member" => self.new_member(arguments, records.members),
             "remove_member" => {
                 self.removed_member(string_argument(arguments, "member_id"), records);
                 self.new_holders(arguments, records);
@@ -53,24 +87,15 @@ impl ProposalDescription {
         Some(certificate)
     }
 
-    fn new_member(&mut self, arguments: &Value, records: &CurrentRecords<'_>) {
+    fn new_member(&mut self, arguments: &Value, members: &[Member]) {
         let member = as_member(arguments);
         let name = member.as_ref().and_then(Member::name).unwrap_or_default();
         let decides = member.as_ref().is_some_and(Member::is_counted);
         self.text("Name", name);
         let certificate = self.certificate(string_argument(arguments, "cert"));
         let share_key = string_argument(arguments, "encryption_pub_key");
-        let role = string_argument(arguments, "recovery_role");
-        self.text(
-            "Recovery",
-            match role {
-                "Owner" => "Receives the full recovery key",
-                "NonParticipant" => "Does not receive a recovery share",
-                _ if share_key.is_empty() => "Does not receive a recovery share",
-                _ => "Receives a recovery share",
-            },
-        );
-        if role == "Owner" {
+        self.text("Recovery", recovery_share(arguments));
+        if string_argument(arguments, "recovery_role") == "Owner" {
             self.warn("This member could restore the service and read all secrets on its own.");
         }
         if let Some(member) = member.as_ref().filter(|member| !member.is_counted()) {
@@ -88,18 +113,24 @@ impl ProposalDescription {
         } else {
             "This member can maintain nodes and certificates on its own, but cannot vote."
         });
-        let Some(certificate) = certificate else { return };
-        if let Ok(code) = RequestCode::new(&certificate, Some(share_key).filter(|key| !key.is_empty())) {
-            self.text("Code", code.to_string());
+        let share_key = Some(share_key).filter(|key| !key.is_empty());
+        if let Some(Ok(code)) = certificate
+            .as_ref()
+            .map(|certificate| RequestCode::new(certificate, share_key))
+        {
+            self.facts.push(("Code", SignedValue::Code(code.to_string())));
             self.add_consequence("Before you sign, compare the code with the new member by telephone.");
+        } else {
+            self.warn("The proposed keys cannot be read, so there is no code to compare. Do not sign.");
         }
+        let Some(certificate) = certificate else { return };
         // A member keeps its original ID after renewing its certificate, so compare the proposed certificate with both
         // the member's ID and its current certificate.
         let is_known = |known: &Member| {
             let renewed = Certificate::from_pem(&known.certificate);
             known.id == certificate.id() || renewed.is_ok_and(|renewed| renewed.id() == certificate.id())
         };
-        if records.members.iter().any(is_known) {
+        if members.iter().any(is_known) {
             self.warn(
                 "This organisation is already a member. Its record will be replaced, and it will have to join again.",
             );
@@ -198,8 +229,30 @@ impl ProposalDescription {
     }
 }
 
+fn admissions(actions: &[Action]) -> impl Iterator<Item = &Value> {
+    let admissions = actions.iter().filter(|action| action.name == "set_member");
+    admissions.filter_map(|action| action.args.as_ref())
+}
+
+fn recovery_share(arguments: &Value) -> String {
+    let name = arguments.get("member_data").and_then(protocol::given_name);
+    let name = text_diff::one_line(name.unwrap_or("the new member"));
+    let has_key = arguments.get("encryption_pub_key").is_some_and(Value::is_string);
+    match arguments.get("recovery_role").and_then(Value::as_str) {
+        Some("Owner") if has_key => format!(
+            "{name} receives the whole recovery secret when it becomes active, and can then decrypt all stored \
+                 secrets alone"
+        ),
+        None | Some("Participant") if has_key => format!(
+            "{name} receives a recovery share when it becomes active. A quorum of the shares can decrypt all \
+                 stored secrets, including earlier ones"
+        ),
+        _ => format!("{name} receives no recovery share"),
+    }
+}
+
 fn as_member(arguments: &Value) -> Option<Member> {
-    let data = arguments.get("member_data")?;
+    let data = arguments.get("member_data");
     let member = json!({"memberId": "", "certificate": "", "memberData": data, "recoveryRole": "", "status": ""});
     serde_json::from_value(member).ok()
 }
@@ -217,6 +270,29 @@ mod tests {
     };
 
     #[test]
+    fn each_recovery_role_is_described() {
+        for (key, role, expected) in [
+            (Some("key"), None, "birch receives a recovery share"),
+            (Some("key"), Some("Participant"), "birch receives a recovery share"),
+            (Some("key"), Some("Owner"), "birch receives the whole recovery secret"),
+            (Some("key"), Some("NonParticipant"), "birch receives no recovery share"),
+            (None, None, "birch receives no recovery share"),
+        ] {
+            let args =
+                json!({ "member_data": { "identifier": "birch" }, "encryption_pub_key": key, "recovery_role": role });
+            let lines = recovery_shares(&[Action::new("set_member", args)]);
+            assert!(lines.len() == 1 && lines[0].starts_with(expected), "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn newcomer_without_data_or_readable_keys_is_not_described_as_harmless() {
+        let described = words("set_member", &json!({"cert": ""}), &[]);
+        assert!(described.follows[0].contains("without its vote"), "{described:?}");
+        assert!(described.warnings[0].contains("no code to compare"), "{described:?}");
+    }
+
+    #[test]
     fn all_signed_member_fields_are_described() {
         let data = json!({"identifier": "x", "cgsRoles": {"cgsOperator": "true"}});
         let arguments =
@@ -226,7 +302,7 @@ mod tests {
         for part in [
             "Rules maintainer",
             "cgsOperator",
-            "Receives the full recovery key",
+            "receives the whole recovery secret",
             "moon: 1",
         ] {
             assert!(said.contains(part), "{part}: {said}");

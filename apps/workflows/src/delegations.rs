@@ -2,14 +2,14 @@
 
 /// A service option that lets members with a particular role act without a vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Delegation {
-    pub(crate) option: &'static str,
+pub struct Delegation {
+    pub option: &'static str,
     /// Sentence for the UI that describes the role and what it is allowed to do.
-    pub(crate) text: &'static str,
+    pub text: &'static str,
 }
 
 /// All delegation options that have an effect.
-pub(crate) const DELEGATIONS: [Delegation; 4] = [
+pub const DELEGATIONS: [Delegation; 4] = [
     Delegation {
         option: "autoapprove-constitution-proposal",
         text: "Rules maintainers can replace the rules without a vote, which lets them change anything.",

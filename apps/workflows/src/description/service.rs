@@ -1,12 +1,12 @@
 //! Plain-language descriptions of proposals about the service.
 
 use crypto::certificates_from_pem;
-use jiff::{civil::DateTime, tz::TimeZone};
 use protocol::{JsonFields as _, nodes::NodeStatus};
 use serde_json::Value;
+use time::{PrimitiveDateTime, macros::format_description};
 
 use super::{CurrentRecords, ProposalDescription, SignedValue, string_argument};
-use crate::{assessment, delegations::DELEGATIONS};
+use crate::delegations::DELEGATIONS;
 
 impl ProposalDescription {
     /// For an action about the service, adds the details that depend on its arguments or on the current state. Returns
@@ -103,11 +103,10 @@ impl ProposalDescription {
             Some(days) => format!("{days} days"),
         };
         self.text("Valid for", lasts);
-        let from = DateTime::strptime("%y%m%d%H%M%SZ", string_argument(arguments, "valid_from"));
-        let from = from.and_then(|from| from.to_zoned_datetime(TimeZone::UTC)).ok();
-        let from = from.map(|from| from.timestamp().as_second());
-        if let Some(from) = from.filter(|from| *from > client::now()) {
-            let begins = crate::text::in_full(from);
+        let from = parse_short_time(string_argument(arguments, "valid_from"));
+        let later = from.filter(|from| from.assume_utc().unix_timestamp() > client::now());
+        let in_full = format_description!("[day padding:none] [month repr:long] [year], [hour]:[minute] UTC");
+        if let Some(begins) = later.and_then(|from| from.format(in_full).ok()) {
             self.warn(format!(
                 "The certificates are not valid until {begins}. Clients will be unable to connect before then."
             ));
@@ -127,7 +126,7 @@ impl ProposalDescription {
             && node
                 .quote_info
                 .get("format")
-                .is_some_and(|format| format == assessment::VIRTUAL_PLATFORM)
+                .is_some_and(|format| format == "Insecure_Virtual")
         {
             self.warn("This node's software cannot be verified. Its host can read everything that the node receives.");
         }
@@ -151,6 +150,13 @@ impl ProposalDescription {
             self.warn("Any single holder could read all secrets.");
         }
     }
+}
+
+/// Parses `YYMMDDhhmmssZ`. As in POSIX, two digits stand for a year from 1969 to 2068.
+fn parse_short_time(text: &str) -> Option<PrimitiveDateTime> {
+    let century = if text < "69" { 20 } else { 19 };
+    let format = format_description!("[year][month][day][hour][minute][second]Z");
+    PrimitiveDateTime::parse(&format!("{century}{text}"), format).ok()
 }
 
 #[cfg(test)]

@@ -3,34 +3,36 @@
 mod members;
 mod service;
 
-use client::{Action, Member, Names, NodeRecord, UserIdentity};
+use client::{Action, Member, Names, NodeRecord, Service, UserIdentity};
 use serde::Serialize;
 use serde_json::Value;
-use workflows::check::{ProposalFinding, check_actions};
 
-use crate::{context::PageContext, error_page::Result, findings::finding_sentence};
+pub use members::{duties, recovery_shares};
 
+/// What a member must know about a proposal's actions. Any of its strings can contain text written by members.
 #[derive(Debug, Default, PartialEq, Serialize)]
-pub(super) struct ProposalDescription {
+pub struct ProposalDescription {
     /// The consequences of acceptance, one sentence each.
-    pub(super) follows: Vec<String>,
+    pub follows: Vec<String>,
     /// Possible mistakes, one sentence each.
-    pub(super) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// The signed values, with their labels.
-    pub(super) facts: Vec<(&'static str, SignedValue)>,
+    pub facts: Vec<(&'static str, SignedValue)>,
     /// The old and new content of a document that the proposal replaces.
-    pub(super) change: Option<(Value, Value)>,
+    pub change: Option<(Value, Value)>,
     /// Names of the actions that this module cannot describe.
-    pub(super) untold: Vec<String>,
+    pub untold: Vec<String>,
 }
 
 /// A value that is signed as part of a proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) enum SignedValue {
+pub enum SignedValue {
     /// Plain text, which may come from another party.
     Text(String),
     /// A hex-encoded digest.
     Digest(String),
+    /// A newcomer's code, computed from the proposed keys.
+    Code(String),
     /// A certificate's expiry date, in Unix seconds.
     Until(i64),
 }
@@ -48,13 +50,18 @@ struct CurrentRecords<'a> {
 
 impl<'a> CurrentRecords<'a> {
     /// Fetches only the records needed to describe `actions`.
-    async fn fetch(visit: &'a PageContext, actions: &[Action]) -> client::Result<Self> {
-        let service = visit.service();
+    async fn fetch(
+        actions: &[Action],
+        service: &Service,
+        me: Option<&'a str>,
+        members: &'a [Member],
+        names: &Names,
+    ) -> client::Result<Self> {
         let has = |names: &[&str]| actions.iter().any(|action| names.contains(&action.name.as_str()));
         let mut records = Self {
-            me: visit.session.member_id(),
-            members: &visit.members,
-            names: visit.names.clone(),
+            me,
+            members,
+            names: names.clone(),
             ..Self::default()
         };
         if has(&["remove_user_identity"]) {
@@ -76,8 +83,18 @@ impl<'a> CurrentRecords<'a> {
 }
 
 impl ProposalDescription {
-    pub(super) async fn for_actions(visit: &PageContext, actions: &[Action]) -> Result<Self> {
-        let records = CurrentRecords::fetch(visit, actions).await?;
+    /// Describes `actions` for the member `me`.
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails.
+    pub async fn fetch(
+        actions: &[Action],
+        service: &Service,
+        me: Option<&str>,
+        members: &[Member],
+        names: &Names,
+    ) -> client::Result<Self> {
+        let records = CurrentRecords::fetch(actions, service, me, members, names).await?;
         let mut words = Self::default();
         for action in actions {
             words.describe(action, &records);
@@ -85,22 +102,10 @@ impl ProposalDescription {
         Ok(words)
     }
 
-    /// Describes and checks the actions that the viewer is about to propose. Also returns the first error that prevents
-    /// proposing them, if any.
-    pub(super) async fn with_checks(visit: &PageContext, actions: &[Action]) -> Result<(Self, Option<String>)> {
-        let mut words = Self::for_actions(visit, actions).await?;
-        let mut findings = check_actions(actions, visit.service()).await?;
-        let replayable = operations::nonce::warnings(actions, visit.service()).await?;
-        findings.extend(replayable.into_iter().map(ProposalFinding::warning));
-        let (errors, others): (Vec<_>, Vec<_>) = findings.into_iter().partition(ProposalFinding::is_error);
-        words.warnings.extend(others.iter().map(finding_sentence));
-        Ok((words, errors.first().map(finding_sentence)))
-    }
-
     /// Describes an action, listing any arguments that the description does not otherwise cover.
     fn describe(&mut self, action: &Action, records: &CurrentRecords<'_>) {
         let arguments = action.args.as_ref().unwrap_or(&Value::Null);
-        let known = workflows::consequences(&action.name).filter(|known| !known.is_shown_whole);
+        let known = crate::consequences(&action.name).filter(|known| !known.is_shown_whole);
         self.describe_member_action(&action.name, arguments, records);
         let Some(known) = known.filter(|_| self.describe_service_action(&action.name, arguments, records)) else {
             self.untold.push(action.name.clone());
@@ -125,13 +130,13 @@ impl ProposalDescription {
     }
 
     /// Returns whether none of the actions has a description.
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.follows.is_empty() && self.warnings.is_empty() && self.facts.is_empty() && self.change.is_none()
     }
 
     /// Keeps only the signed values, for a decided proposal. Consequences and warnings depend on the state before the
     /// decision, so they are dropped.
-    pub(super) fn into_signed_values(self) -> Self {
+    pub fn into_signed_values(self) -> Self {
         let mut past = Self {
             facts: self.facts,
             untold: self.untold,

@@ -1,0 +1,148 @@
+//! Compares two sets of terms, so that a voter sees which protections a replacement removes.
+
+use client::{Names, Service, TermsStatus};
+use protocol::terms::{Terms, TermsDocument};
+use serde_json::Value;
+
+use super::{
+    TermDescription, facts,
+    label::{END, PARTIES, REPLACES, RESULTS},
+};
+use crate::{Phrase, check::unless_refused};
+
+/// Labels of the terms that are listed first.
+const LEADING_LABELS: [&str; 3] = [PARTIES, END, RESULTS];
+
+/// How a contract's terms differ from the terms in force for the contract that it replaces.
+#[derive(Debug)]
+pub struct Replacement {
+    /// ID of the replaced contract.
+    pub replaced: String,
+    /// `None` if either contract's terms cannot be read.
+    pub changes: Option<Vec<TermChange>>,
+}
+
+/// The provisions of one term that only one of two contracts contains. They can include text written by members.
+#[derive(Debug)]
+pub struct TermChange {
+    pub label: String,
+    pub removed: Vec<String>,
+    pub added: Vec<String>,
+}
+
+impl Replacement {
+    /// Returns `None` if `terms` replace no contract.
+    ///
+    /// # Errors
+    /// Fails if the service is unreachable or its response is invalid.
+    pub async fn fetch(service: &Service, terms: &Value, names: &Names) -> client::Result<Option<Self>> {
+        let Some(replaced) = Terms::from_json_lossy(terms).replaces else {
+            return Ok(None);
+        };
+        let status = unless_refused(service.contract_terms(&replaced).await)?;
+        let before = status.map(|status| status.terms.as_ref().map(TermsDocument::from).unwrap_or_default());
+        let both = before.zip(TermsDocument::read(terms));
+        let changes = both.map(|(before, after)| changes(&before, &after, names));
+        Ok(Some(Self { replaced, changes }))
+    }
+}
+
+/// Like [`facts`], but starts with the parties, the end date and the review of results, even if the terms omit them.
+#[must_use]
+pub fn overview(terms: &TermsDocument, status: Option<&TermsStatus>, names: &Names) -> Vec<TermDescription> {
+    let mut facts = facts(terms, status, names);
+    if !facts.iter().any(|fact| fact.label == RESULTS) {
+        let nobody = "results do not need approval. The workloads in the clean rooms decide who receives them";
+        facts.push(TermDescription::new(RESULTS, vec![Phrase::default().text(nobody)]));
+    }
+    facts.sort_by_key(|fact| {
+        let position = LEADING_LABELS.iter().position(|label| *label == fact.label);
+        position.unwrap_or(LEADING_LABELS.len())
+    });
+    facts
+}
+
+/// Pairs each new item with the matching old item, then appends the old items that were removed.
+pub fn pair_up<T>(mut old: Vec<T>, new: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<(Option<T>, Option<T>)> {
+    let mut pairs = Vec::new();
+    for now in new {
+        let earlier = old
+            .iter()
+            .position(|candidate| is_same(candidate, &now))
+            .map(|at| old.remove(at));
+        pairs.push((earlier, Some(now)));
+    }
+    pairs.extend(old.into_iter().map(|gone| (Some(gone), None)));
+    pairs
+}
+
+fn changes(before: &TermsDocument, after: &TermsDocument, names: &Names) -> Vec<TermChange> {
+    let [old, new] = [before, after].map(|terms| overview(terms, None, names));
+    let mut changes = Vec::new();
+    for (old, new) in pair_up(old, new, |old, new| old.label == new.label) {
+        let (old, new) = (old.as_ref(), new.as_ref());
+        let Some(term) = new.or(old).filter(|term| term.label != REPLACES) else {
+            continue;
+        };
+        let (removed, added) = (only_in(old, new), only_in(new, old));
+        if !removed.is_empty() || !added.is_empty() {
+            let label = term.label.clone();
+            changes.push(TermChange { label, removed, added });
+        }
+    }
+    changes
+}
+
+/// Returns the provisions of `term` that `other` lacks.
+fn only_in(term: Option<&TermDescription>, other: Option<&TermDescription>) -> Vec<String> {
+    let Some(term) = term else { return Vec::new() };
+    let is_missing = |phrase: &&Phrase| other.is_none_or(|other| !other.phrases.contains(phrase));
+    let raw = term
+        .value
+        .clone()
+        .filter(|_| other.is_none_or(|other| other.value != term.value));
+    term.phrases
+        .iter()
+        .filter(is_missing)
+        .map(Phrase::to_string)
+        .chain(raw)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn compare(before: &Value, after: &Value) -> Vec<TermChange> {
+        let [before, after] = [before, after].map(|terms| TermsDocument::read(terms).unwrap());
+        changes(&before, &after, &Names::default())
+    }
+
+    #[test]
+    fn every_omitted_term_is_reported_as_removed() {
+        let before = json!({
+            "parties": ["ada"], "validUntil": "2099-07-01T00:00:00Z", "sealed": true, "moon": 1, "replaces": "a",
+            "limits": [{"kind": "secret", "most": 20}], "budgets": [{"name": "people", "most": 1000}],
+            "results": {"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "ada", "idType": "member"}]},
+        });
+        assert!(compare(&before, &before).is_empty());
+        let found = compare(&before, &json!({"parties": ["ada"], "replaces": "b"}));
+        let labels: Vec<&str> = found.iter().map(|change| change.label.as_str()).collect();
+        assert_eq!(labels, ["End", "Results", "Release limits", "Budgets", "Text", "moon"]);
+        assert!(found.iter().all(|change| change.removed.len() == 1), "{found:?}");
+        assert!(found[1].added[0].starts_with("results do not need approval"));
+    }
+
+    #[test]
+    fn weaker_provisions_and_new_permissions_are_reported() {
+        let kept = json!({"name": "hours", "most": 1000});
+        let before = json!({"budgets": [kept, {"name": "people", "most": 1000, "onlyApproved": true}]});
+        let after = json!({"budgets": [{"name": "people", "most": 1000}, kept], "spark": true});
+        let [budgets, spark] = compare(&before, &after).try_into().unwrap();
+        assert_eq!(budgets.removed, ["people: 1; only approved analyses"]);
+        assert_eq!(budgets.added, ["people: 1"]);
+        assert_eq!((spark.removed.len(), spark.added.len()), (0, 1));
+    }
+}
