@@ -9,6 +9,7 @@ mod effect;
 mod fields;
 mod files;
 mod form_page;
+mod host;
 mod lines;
 mod marked;
 mod merge;
@@ -165,8 +166,8 @@ struct NextSteps<'a> {
     may_have_reason: bool,
     /// A problem that would prevent the contract's clean room from being deployed.
     mistake: Option<String>,
-    /// Warnings of the answers that would be lost with the contract that the draft replaces.
-    losses: Vec<String>,
+    /// The results that a replacement would delete, and who could read results from a copy of the service.
+    warnings: Vec<String>,
     obstacle: Option<&'a ProposalObstacle>,
     /// A job is revised in the job form, which checks its code.
     is_job: bool,
@@ -285,13 +286,20 @@ pub(crate) async fn render_next_steps(
     {
         return Ok(FormSection::default());
     }
-    let losses = match now.known_terms().replaces {
+    let mut warnings = match now.known_terms().replaces {
         Some(replaced) => workflows::check::check_replacement(&replaced, visit.service()).await?,
         None => Vec::new(),
     };
+    if now.kind == TextKind::Contract {
+        let exposure = visit.service().copy_exposure(&now.id, now.terms.as_ref()).await?;
+        warnings.extend(exposure.iter().map(Into::into));
+    }
     let next = NextSteps {
         is_job: now.kind == TextKind::UserDocument && workflows::jobs::is_job(&now.data),
-        losses: losses.iter().map(|loss| text_diff::sentence(&loss.text)).collect(),
+        warnings: warnings
+            .iter()
+            .map(|warning| text_diff::sentence(&warning.text))
+            .collect(),
         now,
         form_token: visit.site.form_token(),
         me: visit.me(),

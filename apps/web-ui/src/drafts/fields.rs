@@ -10,7 +10,7 @@ use protocol::{
 use serde_json::{Map, Value, json};
 use workflows::CurrentText;
 
-use super::questions::BudgetFields;
+use super::{host::NodeHost, questions::BudgetFields};
 
 /// The kinds of key release whose limits are editable, as `(kind, field name suffix, label)`.
 const LIMIT_KINDS: [(LimitedKind, &str, &str); 4] = [
@@ -41,6 +41,7 @@ pub(super) struct TermFields {
     /// Reviewers who can see a result before the other reviewers have approved it, even though they are also its
     /// recipients.
     first: BTreeSet<String>,
+    pub(super) host: NodeHost,
     /// Number of reviewers who must approve a result. Empty means all of them.
     pub(super) needs: String,
     /// The contract's last day in UTC, such as `2027-06-30`.
@@ -105,6 +106,7 @@ impl TermFields {
                 "reviewer" => drop(fields.reviewers.insert(value)),
                 "recipient" => drop(fields.recipients.insert(value)),
                 "first" => drop(fields.first.insert(value)),
+                "host" => fields.host = NodeHost::from_field(value),
                 "needs" => fields.needs = value,
                 "until" => fields.until = value,
                 // Convert spaces to hyphens, as for contract names.
@@ -166,6 +168,7 @@ impl TermFields {
             recipients: members.map(|member| member.id).collect(),
             first: first_reviewers.into_iter().flatten().collect(),
             reviewers,
+            host: NodeHost::default(),
             needs: text(needs),
             until: valid_until.map(|end| last_day(&end.to_string())).unwrap_or_default(),
             limits,
@@ -247,7 +250,7 @@ impl TermFields {
         set(key::BUDGETS, self.budget.apply(&old)?);
         let has_no_roles = self.reviewers.is_empty() && self.recipients.is_empty();
         let needs_roles = self.budget.is_chosen && (has_no_roles || !old.contains_key(key::RESULTS));
-        let with_roles = needs_roles.then(|| self.with_default_roles());
+        let with_roles = needs_roles.then(|| self.with_default_roles()).transpose()?;
         set(key::RESULTS, with_roles.as_ref().unwrap_or(self).results(&old)?);
         set(key::PRIVATE_OUTPUTS, self.private_outputs.then_some(Value::Bool(true)));
         set(key::SPARK, self.spark.then_some(Value::Bool(true)));
@@ -261,7 +264,7 @@ impl TermFields {
     }
 
     /// Gives all parties the roles for which nobody is selected, because questions need reviewers and recipients.
-    fn with_default_roles(&self) -> Self {
+    fn with_default_roles(&self) -> Result<Self, String> {
         let mut fields = self.clone();
         if fields.recipients.is_empty() {
             fields.recipients.clone_from(&self.parties);
@@ -269,12 +272,18 @@ impl TermFields {
         if fields.reviewers.is_empty() {
             fields.reviewers.clone_from(&self.parties);
         }
-        // A reviewer that is also a recipient sees an answer last, which only one reviewer can do.
-        let both: BTreeSet<String> = fields.reviewers.intersection(&fields.recipients).cloned().collect();
-        if fields != *self && fields.first.is_empty() && both.len() > 1 {
-            fields.first = both;
+        if fields == *self {
+            return Ok(fields);
         }
-        fields
+        if self.host == NodeHost::Unanswered && self.parties.len() > 1 {
+            return Err("Select who hosts the service's nodes. The host must be the last to read each answer.".into());
+        }
+        // A reviewer that is also a recipient sees an answer last, which only one reviewer can do.
+        let both: Vec<&String> = fields.reviewers.intersection(&fields.recipients).collect();
+        if fields.first.is_empty() && both.len() > 1 {
+            fields.first = both.into_iter().filter(|id| !self.host.is(id)).cloned().collect();
+        }
+        Ok(fields)
     }
 
     /// Returns the `validUntil` timestamp: the end of the last day in UTC. If the day is unchanged, the existing time
@@ -360,6 +369,9 @@ impl TermFields {
                 "A member that reviews results first must also be an approver. Select both boxes for that member."
                     .into(),
             );
+        }
+        if self.parties.iter().any(|party| !self.host.is(party)) {
+            self.host.check_reads_last(&results)?;
         }
         if !results.is_reviewable() {
             let why = "No approver would be allowed to see a result first, so no result could ever be approved. \
@@ -505,6 +517,39 @@ mod tests {
                 .unwrap_err()
                 .contains("Select the parties")
         );
+    }
+
+    fn query_terms(more: &[(&str, &str)]) -> Result<ResultTerms, String> {
+        let parties = ["ada", "birch", "cedar"].map(|name| ("party", name));
+        let terms = fields(&[&parties[..], &[("questions", "yes")], more].concat()).apply(None)?;
+        Ok(Terms::parse(&terms).unwrap().results.unwrap())
+    }
+
+    #[test]
+    fn d118_default_terms_let_the_host_read_last() {
+        let results = query_terms(&[("host", "ada")]).unwrap();
+        assert!(results.is_reviewable() && results.needs == 3);
+        assert!(!results.looks_early(&Principal::member("ada")));
+        assert!(query_terms(&[("host", "")]).unwrap_err().contains("who hosts"));
+        for answer in [&[][..], &[("host", "outsider")], &[("host", "several")]] {
+            assert_eq!(query_terms(answer).unwrap().first_reviewers.unwrap().len(), 3);
+        }
+        let alone = fields(&[("party", "ada"), ("questions", "yes"), ("host", "ada")]);
+        assert!(alone.apply(None).is_ok());
+    }
+
+    #[test]
+    fn d118_roles_that_let_the_host_read_early_are_refused() {
+        for (field, expected) in [
+            (("first", "ada"), "before the other reviewers"),
+            (("recipient", "birch"), "before the other reviewers"),
+            (("needs", "2"), "Every reviewer must approve"),
+            (("reviewer", "ada"), "only reviewer"),
+        ] {
+            let why = query_terms(&[("host", "ada"), field]).unwrap_err();
+            assert!(why.contains(expected), "{field:?}: {why}");
+        }
+        assert!(query_terms(&[("host", "ada"), ("reviewer", "birch"), ("recipient", "ada")]).is_ok());
     }
 
     #[test]
