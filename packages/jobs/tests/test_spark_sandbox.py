@@ -13,6 +13,7 @@ from cgs_jobs.execution import execute
 from cgs_jobs.group.input_server import InputServer, TooManyFilesError
 from cgs_jobs.group.local import local_group
 from cgs_jobs.group.members import Leader
+from cgs_jobs.inside.cgs_spark_settings import SPARK_SETTINGS
 from cgs_jobs.inside.cgs_spark_statements import statements
 from cgs_jobs.model import Limits, Outcome, Script
 from cgs_jobs.source_check import misleading_files
@@ -143,3 +144,7 @@ def test_missing_java_is_explained(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(spark.SparkError, match="apt install"):
         spark.find_java()
+
+
+def test_udf_waits_for_input_as_long_as_spark_waits_for_the_network():
+    assert SPARK_SETTINGS["spark.python.authenticate.socketTimeout"] == SPARK_SETTINGS["spark.network.timeout"]

@@ -32,6 +32,14 @@ except Exception as error:
     print("PermissionError" in str(error))
 """
 
+PAUSED_INPUT = """
+from pyspark.sql import SparkSession, functions
+
+rows = SparkSession.builder.getOrCreate().range(20000, numPartitions=1)
+rows = rows.where("id < 19999 OR java_method('java.lang.Thread', 'sleep', 35000L) IS NOT NULL")
+print(len(rows.select(functions.udf(lambda n: 2 * n, "long", useArrow=False)("id")).collect()))
+"""
+
 SQL = """
 CREATE TEMPORARY VIEW chosen AS SELECT * FROM stays WHERE id <= :last;
 SELECT id, ward, zip, cost * 2 AS cost, (SELECT count(*) FROM nested) AS id
@@ -75,6 +83,11 @@ def test_pyspark_runs_udfs_and_writes_to_the_leader(run):
     assert output("stdout.txt").splitlines() == ["89700", "3", "0 1 2", "\ufeffid", "True"]
     counts = duckdb.sql("FROM 'job-output/outputs/*/*.parquet' ORDER BY ALL").fetchall()
     assert counts == [(0, 100), (1, 100), (2, 100)]
+
+
+def test_udf_survives_a_pause_in_its_input(run):
+    assert run("pyspark", PAUSED_INPUT) == "succeeded"
+    assert output("stdout.txt") == "20000\n"
 
 
 @pytest.mark.parametrize("has_sandbox", [True, False])

@@ -32,6 +32,8 @@ SPARK_SETTINGS: dict[str, object] = {
     "spark.sql.broadcastTimeout": -1,
     # Spark looks for the daemon's children in procfs. Without the daemon, each task starts its own Python.
     "spark.python.use.daemon": "false",
+    # Without the daemon, this handshake timeout also limits how long a UDF waits for its next row.
+    "spark.python.authenticate.socketTimeout": "2d",
     # These pools start a thread for each stage until they are full, by default with 1,024 threads.
     "spark.sql.shuffleExchange.maxThreadThreshold": 64,
     "spark.sql.resultQueryStage.maxThreadThreshold": 32,
