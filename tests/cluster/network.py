@@ -36,8 +36,8 @@ UNSHARE = [
 
 def obstacle() -> str | None:
     """Returns why there can be no machines here, if that is so."""
-    if not TUNNELS.exists():
-        return f"there is no {TUNNELS}"
+    if not os.access(TUNNELS, os.R_OK | os.W_OK):
+        return f"{TUNNELS} is missing, or this user cannot open it"
     try:
         tried = subprocess.run([*UNSHARE, "true"], capture_output=True, text=True, timeout=10, check=False)
     except FileNotFoundError:

@@ -18,7 +18,7 @@ from places import node_binary
 
 CLIENT_PORT, NODE_PORT = 8080, 8090
 # The default of `cgs node init`, on each machine
-METRICS = "http://127.0.0.1:8081/metrics"
+ADMIN = "http://127.0.0.1:8081"
 START_LIMIT = 60.0
 # Each question takes a new connection, so shorter pauses would keep a processor busy.
 POLL = 0.1
@@ -84,17 +84,20 @@ class Node:
         assert self.disk_size, f"{self.directory.name} has no disk of its own"
         # A disk cannot become smaller than its files, to which the node adds meanwhile.
         for _ in range(100):
-            if self._resize_disk(shutil.disk_usage(self.directory).used):
+            mount = self._resize_disk(shutil.disk_usage(self.directory).used)
+            if mount.returncode == 0:
                 return
-        raise AssertionError(f"the disk of {self.directory.name} cannot be filled")
+        raise AssertionError(f"the disk of {self.directory.name} cannot be filled: {mount.stderr}")
 
     def empty_disk(self) -> None:
         """Makes room on its own disk again."""
-        assert self._resize_disk(self.disk_size), f"the disk of {self.directory.name} stays full"
+        mount = self._resize_disk(self.disk_size)
+        assert mount.returncode == 0, f"the disk of {self.directory.name} stays full: {mount.stderr}"
 
-    def _resize_disk(self, size: int) -> bool:
-        line: list[str | Path] = ["mount", "-o", f"remount,size={size}", self.directory]
-        return subprocess.run(line, capture_output=True, check=False).returncode == 0
+    def _resize_disk(self, size: int) -> subprocess.CompletedProcess[str]:
+        # By default, mount repeats the current options. An ordinary user's `uid=` is not valid in this namespace.
+        line: list[str | Path] = ["mount", "--options-mode", "ignore", "-o", f"remount,size={size}", self.directory]
+        return subprocess.run(line, capture_output=True, text=True, check=False)
 
     def copy_disk(self) -> Path:
         """Copies all its files as they are at one moment, and returns the copy."""
@@ -196,10 +199,15 @@ class Node:
         status = Path(f"/proc/{self.process.pid}/status").read_text()
         return int(next(line.split()[1] for line in status.splitlines() if line.startswith("VmRSS")))
 
+    def admin(self, path: str) -> tuple[int, str]:
+        """Returns the status of a page on the admin listener, and its text if the request succeeded."""
+        line = [*self.network.on(self.machine), "curl", "--silent", "--fail", "-w", "%{http_code}", ADMIN + path]
+        output = subprocess.run(line, capture_output=True, text=True, check=False).stdout
+        return int(output[-3:]), output[:-3]
+
     def figures(self) -> dict[str, float]:
         """Returns its metrics by their names and labels."""
-        line = [*self.network.on(self.machine), "curl", "--silent", "--fail", METRICS]
-        page = subprocess.run(line, capture_output=True, text=True, check=False).stdout
+        _, page = self.admin("/metrics")
         samples = (line.rpartition(" ") for line in page.splitlines() if not line.startswith("#"))
         return {name: float(value) for name, _, value in samples}
 

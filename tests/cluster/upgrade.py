@@ -142,7 +142,9 @@ def store(service: Service, file: Path) -> None:
 def start_stored(service: Service, file: Path) -> list[str]:
     """Starts all nodes from their stored disks. Returns what is wrong."""
     with tarfile.open(file) as archive:
-        archive.extractall(service.directory, filter="data")
+        # Debian 12's Python 3.11.2 has no extraction filters, and ignores this attribute.
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall(service.directory)
     ids: dict[str, str] = json.loads((service.directory / "nodes.json").read_text())
     for machine, (name, node_id) in enumerate(ids.items()):
         node = Node(service.network, machine, service.directory / name)
