@@ -83,8 +83,9 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} cannot reach a primary that has a quorum
           description: >-
-            The node is rejecting writes because it is disconnected, has been removed or is the only node running. Check
-            that it can reach the other nodes on port 8090, and run `cgs node list` to see which nodes have failed.
+            The node is rejecting writes because it is disconnected, has been removed, has a hung disk or is the only
+            node running. Read its log, check that it can reach the other nodes on port 8090, and run `cgs node list` to
+            see which nodes have failed.
             See docs/operate/high-availability.md
 
       - alert: CgsNodeSilent

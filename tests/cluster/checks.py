@@ -22,8 +22,8 @@ GRANTS = ("release", "consent", "charge", "sidecar release", "sidecar consent")
 ACCUSATIONS = {10: "another service", 11: "forked", 13: "not as expected", 14: "a proof does not verify"}
 SIDECAR_ACCUSATIONS = ("ServiceRolledBack", "ServiceNotProven")
 OPEN_CHUNK = re.compile(r"ledger_\d+")
-# The errors of a disk that a test has filled, and of a clock that it has set
-EXPECTED = ("No space left on device", "clock differs from most other nodes")
+# The errors of a disk that a test has filled or blocked, and of a clock that it has set
+EXPECTED = ("No space left on device", "disk is not completing writes", "clock differs from most other nodes")
 # The beginning of a chunk file: the place of its index, once it is complete.
 CHUNK_HEADER = 8
 

@@ -17,6 +17,7 @@ from schedule import (
     DEAD_ROUTES,
     FULL_DISK,
     FULL_DISKS,
+    HUNG_DISK,
     LOSS,
     MOVE,
     MOVES,
@@ -29,8 +30,8 @@ from schedule import (
 )
 from service import RESTART_PAUSE, Service
 
-# Added to each sync of a slow disk
-SLOW_SYNC = "50ms"
+# Added to each sync, until the fault ends
+SYNC_DELAYS = {SLOW_DISK: "50ms", HUNG_DISK: "1000s"}
 END_LIMIT = 10.0
 DAY = 86400
 
@@ -117,12 +118,12 @@ def full_disks(_service: Service, victims: list[Node], _fault: Fault) -> Iterato
 
 
 @contextmanager
-def slow_disk(_service: Service, victims: list[Node], _fault: Fault) -> Iterator[None]:
+def slow_disk(_service: Service, victims: list[Node], fault: Fault) -> Iterator[None]:
     """Delays each sync of a node."""
     process = victims[0].process
     assert process
     line = ["strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync,fsync"]
-    line += ["-e", f"inject=fdatasync,fsync:delay_enter={SLOW_SYNC}", "-p", str(process.pid)]
+    line += ["-e", f"inject=fdatasync,fsync:delay_enter={SYNC_DELAYS[fault.kind]}", "-p", str(process.pid)]
     with subprocess.Popen(line, stdin=subprocess.DEVNULL) as tracer:
         try:
             yield
@@ -177,6 +178,7 @@ def wrong_clock(_service: Service, victims: list[Node], fault: Fault) -> Iterato
 EFFECTS: dict[str, Callable[[Service, list[Node], Fault], AbstractContextManager[None]]] = {
     PAUSE: pause,
     SLOW_DISK: slow_disk,
+    HUNG_DISK: slow_disk,
     FULL_DISK: full_disks,
     FULL_DISKS: full_disks,
     OLD_DISK: earlier_disk,

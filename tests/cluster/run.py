@@ -27,6 +27,7 @@ from schedule import (
     DEAD_ROUTES,
     FULL_DISK,
     FULL_DISKS,
+    HUNG_DISK,
     LOSS,
     MOVE,
     MOVES,
@@ -50,6 +51,8 @@ ATTEMPTS = 10
 # A new leader, or a healed network, has to answer within this time.
 HEAL_LIMIT = 60.0
 CALM = 1.5
+# A smaller service has only one voter.
+MIN_FOR_FAILOVER = 3
 # In thousandths: more than a short trial can spend.
 MOST = 30_000
 RACERS = 64
@@ -121,6 +124,8 @@ class Trial:
         with afflicted(service, victims, fault):
             if fault.kind == WRONG_CLOCK:
                 self.watch([node for node in nodes if node not in victims], fault)
+            elif fault.kind == HUNG_DISK:
+                self.watch_hung_disk(victims[0])
             else:
                 time.sleep(fault.seconds)
         healed = time.monotonic()
@@ -144,6 +149,9 @@ class Trial:
             service.tell_address(victims[0])
             if fault.kind == MOVES:
                 self.workload.restart_sidecar(victims[0])
+        elif fault.kind == HUNG_DISK:
+            for probe in ("/livez", "/readyz"):
+                wait_for_probe(victims[0], probe, 200)
         elif fault.kind == WRONG_CLOCK:
             # It is only waited for: nodes correct the rest themselves.
             deadline = time.monotonic() + HEAL_LIMIT
@@ -160,6 +168,19 @@ class Trial:
                 assert not why, f"{fault}: {node.directory.name} is refused: {why}"
             time.sleep(CALM)
         self.wait_for_write(f"a write during {fault}", began + 1)
+
+    def watch_hung_disk(self, victim: Node) -> None:
+        """Checks that a node reports its hung disk, and that the other voters continue without it."""
+        wait_for_probe(victim, "/readyz", 503)
+        assert victim.admin("/livez")[0] == 200, "a short stall must not restart the node"
+        assert self.service.ask(victim, "/node/ready/gov").status == 503
+        if self.size >= MIN_FOR_FAILOVER:
+            self.wait_for_write("a write while a disk hangs", time.monotonic())
+            assert self.service.leader() is not victim
+            assert self.service.ask(victim, "/node/primary").status == 404
+            assert victim.figures()["cgs_node_primary"] == 0
+        wait_for_probe(victim, "/livez", 503)
+        assert "disk is not completing writes" in victim.log.read_text()
 
     def has_written(self, since: float) -> bool:
         """Whether a write has been sent and answered since then."""
@@ -201,6 +222,11 @@ class Trial:
         return (
             wrong if read.returncode == 0 else [*wrong, f"Python ccf cannot read {longest}: {read.stdout}{read.stderr}"]
         )
+
+
+def wait_for_probe(node: Node, path: str, status: int) -> None:
+    """Waits until a health probe returns `status`."""
+    wait_until(f"{status} from {path} of {node.directory.name}", lambda: node.admin(path)[0] == status, HEAL_LIMIT)
 
 
 def leftovers(service: Service) -> list[str]:

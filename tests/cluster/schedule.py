@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 import clocks
 from network import CUTS
 
-PAUSE, SLOW_DISK = "pause", "slow disk"
+PAUSE, SLOW_DISK, HUNG_DISK = "pause", "slow disk", "hung disk"
 # The process ends for ever, and another node takes its place.
 LOSS = "loss"
 REBOOT, ROLLING_REBOOTS = "reboot", "rolling reboots"
@@ -45,6 +45,8 @@ def kinds() -> list[str]:
         found.append(SLOW_DISK)
     if clocks.library() and shutil.which("curl"):
         found.append(WRONG_CLOCK)
+    if shutil.which("strace") and shutil.which("curl"):
+        found.append(HUNG_DISK)
     return found
 
 

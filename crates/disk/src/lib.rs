@@ -129,6 +129,12 @@ pub trait Disk: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// Returns a counter that advances whenever a sync completes, which distinguishes a slow disk from a hung disk.
+    /// Never waits for I/O.
+    fn progress(&self) -> u64 {
+        0
+    }
+
     /// Makes a directory's entries durable. `what` describes the purpose of the sync.
     ///
     /// # Errors

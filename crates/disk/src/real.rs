@@ -2,6 +2,7 @@ use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 
 use rustix::fs::{Access, AtFlags, CWD, accessat};
@@ -12,6 +13,9 @@ use crate::{Disk, DiskError, DiskFile, FileAhead, Lock, Result, parent};
 /// Number of bytes written per sync when creating a file in the background. Small steps keep other syncs from waiting
 /// behind a large write.
 const BACKGROUND_WRITE_STEP: u64 = 1 << 20;
+
+/// Number of syncs that this process has completed.
+static SYNCS: AtomicU64 = AtomicU64::new(0);
 
 /// Lowers the calling thread's CPU priority, and with it its I/O priority, to the level of the processes that run
 /// JavaScript for the node (script hosts). Intended for background work that no request is waiting for.
@@ -137,7 +141,13 @@ impl Disk for RealDisk {
     fn sync_dir(&self, dir: &Path, what: &'static str) -> Result<()> {
         File::open(dir)
             .and_then(|opened| opened.sync_all())
-            .map_err(|e| sync_failed(dir, what, e))
+            .map_err(|e| sync_failed(dir, what, e))?;
+        SYNCS.fetch_add(1, Relaxed);
+        Ok(())
+    }
+
+    fn progress(&self) -> u64 {
+        SYNCS.load(Relaxed)
     }
 
     fn lock(&self, path: &Path) -> Result<Lock> {
@@ -174,6 +184,7 @@ impl RealFile {
     }
 
     fn record_sync_result(&mut self, what: &'static str, result: io::Result<()>) -> Result<()> {
+        SYNCS.fetch_add(1, Relaxed);
         self.poisoned = result.is_err();
         result.map_err(|e| sync_failed(&self.path, what, e))
     }
@@ -235,6 +246,14 @@ mod tests {
 
     fn mode(path: &Path) -> u32 {
         std::fs::metadata(path).unwrap().permissions().mode() & 0o777
+    }
+
+    #[test]
+    fn syncs_count_as_progress() {
+        let dir = tempfile::tempdir().unwrap();
+        let before = RealDisk.progress();
+        crate::write_atomically(&RealDisk, &dir.path().join("file"), b"content").unwrap();
+        assert!(RealDisk.progress() >= before + 2);
     }
 
     #[test]

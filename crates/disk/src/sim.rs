@@ -234,6 +234,10 @@ impl Disk for SimDisk {
         self.state().sync_dir(dir, what)
     }
 
+    fn progress(&self) -> u64 {
+        self.operations()
+    }
+
     fn lock(&self, path: &Path) -> Result<Lock> {
         self.state().lock(path)?;
         Ok(Lock {

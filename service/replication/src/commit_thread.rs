@@ -89,8 +89,9 @@ pub(crate) async fn start(components: Components) -> Result<Replica> {
         term_opener,
         max_log_bytes,
     } = member;
+    log.set_own_id(links.id());
     if index.background == Background::Thread && runtime.is_none() {
-        log.start_leader_thread(links.id()).map_err(ReplicationError::Thread)?;
+        log.start_leader_thread().map_err(ReplicationError::Thread)?;
     }
     if store.chunk_bytes() == 0 {
         replay.history.start_chunk();
@@ -154,13 +155,11 @@ pub(crate) async fn start(components: Components) -> Result<Replica> {
         stop.send_replace(Some(result));
     };
     let thread = spawn(commit, runtime)?;
-    match is_ready.await {
-        Ok(raft) => {
-            let group = Group::start(raft, links, files, catch_up);
-            Ok(Replica::new(shared, requests, history, stopped, thread, group))
-        }
-        Err(_) => Err(wait_for_exit_error(stopped).await),
-    }
+    let Ok(raft) = is_ready.await else {
+        return Err(wait_for_exit_error(stopped).await);
+    };
+    let group = Group::start(raft, links, files, catch_up, index.disk);
+    Ok(Replica::new(shared, requests, history, stopped, thread, group))
 }
 
 async fn wait_for_exit_error(mut stopped: watch::Receiver<Option<Result<(), String>>>) -> ReplicationError {

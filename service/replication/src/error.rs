@@ -253,6 +253,9 @@ pub enum SubmitError {
     /// This node is the leader but cannot reach a majority of the nodes. The transaction had no effect.
     #[error("a majority of the nodes cannot be reached")]
     NoQuorum,
+    /// This node cannot act as the leader, because its disk hangs. The transaction had no effect.
+    #[error("this node's disk is not completing writes")]
+    Stalled,
     /// This node lost its leadership or its quorum after accepting the transaction. The transaction may still be
     /// committed.
     #[error("the transaction has not been confirmed by a majority of the nodes, but may still take effect")]

@@ -83,6 +83,9 @@ pub enum Failpoint {
     HandOverNotDrained,
     /// Not a bug. Simulates the next cgs version, which supports one more format level.
     NextRelease,
+    /// Not a bug. Suspends the log appends of the node with this Raft ID. A simulated disk cannot block, because all
+    /// simulated nodes share one thread.
+    DiskHangs(u64),
     /// A replacement node reuses the old Raft ID with an empty vote. Only the test harness can inject this bug.
     #[cfg(feature = "failpoints")]
     VoteForgotten,

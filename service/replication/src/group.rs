@@ -9,6 +9,7 @@
 //! - [`seat`]: a restarted node votes only when that is safe, regardless of what its disk has lost.
 //! - [`members`]: membership changes and leadership handover.
 //! - [`voters`]: the rule for choosing voters.
+//! - [`watchdog`]: a node whose disk hangs behaves as if it were down, until the disk responds again.
 //!
 //! All of this runs outside the commit thread, which blocks during disk writes.
 
@@ -21,12 +22,14 @@ mod receiver;
 mod seat;
 mod status;
 mod voters;
+mod watchdog;
 
 use std::{
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
 
+use disk::Disk;
 use openraft::{BasicNode, Config, Raft, SnapshotPolicy, StoredMembership};
 use tokio::{runtime::Handle, sync::watch};
 
@@ -44,6 +47,7 @@ use crate::{ReplicationError, catch_up::CatchUp, transfer::FileServer, types::Ty
 use elections::Elections;
 use message_parts::PartsBuffer;
 use seat::SeatKeeper;
+use watchdog::Watchdog;
 
 /// This node's group membership settings, as needed by the commit path.
 pub(crate) struct Member {
@@ -117,8 +121,14 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// Spawns the election tasks, which exit when openraft stops.
-    pub(crate) fn start(raft: Raft<TypeConfig>, links: GroupLinks, files: FileServer, catch_up: CatchUp) -> Self {
+    /// Spawns the election tasks and the watchdog, which exit when openraft stops.
+    pub(crate) fn start(
+        raft: Raft<TypeConfig>,
+        links: GroupLinks,
+        files: FileServer,
+        catch_up: CatchUp,
+        disk: Arc<dyn Disk>,
+    ) -> Self {
         let (view, watched) = watch::channel(GroupView::default());
         let elected = raft.clone();
         let linked = links.clone();
@@ -132,6 +142,15 @@ impl Group {
         links.runtime().spawn(async move {
             let keep = || SeatKeeper::new(seated.clone(), linked.clone()).run();
             supervisor::restart_on_panic("return to the group", keep).await;
+        });
+        let watchdog = Watchdog {
+            raft: raft.clone(),
+            disk,
+            interval: links.timing().patience,
+            stall: links.stall_sender(),
+        };
+        links.runtime().spawn(async move {
+            supervisor::restart_on_panic("disk watchdog", || watchdog.run()).await;
         });
         Self {
             raft,

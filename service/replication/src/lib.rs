@@ -46,7 +46,7 @@
 //!
 //! The [`group`] module carries openraft's messages over a [`Transport`], runs elections, and changes the membership. A
 //! node starts an election only if a majority would vote for it, and a leader without a majority rejects transactions
-//! ([`SubmitError::NoQuorum`]).
+//! ([`SubmitError::NoQuorum`]). A leader whose disk hangs stops its heartbeats, so that the other voters replace it.
 //!
 //! A restarted node resumes from its disk ([`open_member`]). The host may have rolled that disk back, so the node votes
 //! only after catching up with everything that the other nodes know of. If all nodes have restarted, the next leader

@@ -95,12 +95,17 @@ impl Replica {
     /// committed more.
     ///
     /// # Errors
-    /// Returns [`SubmitError::NotLeader`] if this node is not the leader or no quorum confirms its leadership.
+    /// Returns [`SubmitError::NotLeader`] if this node is not the leader or no quorum confirms its leadership, and
+    /// [`SubmitError::Stalled`] if its disk hangs.
     pub async fn confirm_leadership(&self) -> Result<u64, SubmitError> {
         if self.inner.group.links().is_alone() {
             return Ok(self.view());
         }
-        self.inner.leadership.confirm(&self.inner.group).await.map(view_of)
+        tokio::select! {
+            biased;
+            () = self.inner.group.links().wait_for_stall() => Err(SubmitError::Stalled),
+            term = self.inner.leadership.confirm(&self.inner.group) => term.map(view_of),
+        }
     }
 
     /// Returns a state that includes every transaction committed in the group before this call (a linearizable read).
@@ -108,7 +113,7 @@ impl Replica {
     /// been deposed.
     ///
     /// # Errors
-    /// Returns [`SubmitError::NotLeader`] if this node is not the leader or no quorum confirms its leadership.
+    /// Fails in the same cases as [`Self::confirm_leadership`].
     pub async fn read_linearizable(&self) -> Result<Arc<CommittedState>, SubmitError> {
         self.confirm_leadership().await?;
         Ok(self.committed())
@@ -134,6 +139,12 @@ impl Replica {
     #[must_use]
     pub fn group(&self) -> GroupStatus {
         self.inner.group.status()
+    }
+
+    /// Returns how long this node has waited for a hung disk, or `None` if the disk is working, even if slowly.
+    #[must_use]
+    pub fn stalled_for(&self) -> Option<Duration> {
+        self.inner.group.links().stalled_for()
     }
 
     /// Subscribes to changes of the group's leader and membership.

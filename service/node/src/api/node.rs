@@ -214,7 +214,7 @@ fn find_primary(request: &WaitingRequest<'_>) -> HandlerResult {
 
 /// `GET /node/backup`
 pub(crate) fn backup(context: &NodeContext, _: &Input) -> HandlerResult {
-    if primary::is_this_node(&context.service) {
+    if primary::is_leader(context.service.replica()) {
         Err(not_found("Node is not backup"))
     } else {
         without_tx_id(Output::empty())

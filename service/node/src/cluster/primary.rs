@@ -20,15 +20,22 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) fn id(service: &NodeService) -> Option<String> {
     let group = service.replica().group();
     if group.role == GroupRole::Leader {
-        return Some(service.node().node_id.clone());
+        // A stalled node cannot process the messages that would tell it about its successor.
+        let may_be_replaced = is_stalled(service) && !group.has_quorum;
+        return (!may_be_replaced).then(|| service.node().node_id.clone());
     }
     group.leader.filter(|leader| !leader.is_empty() && group.hears_leader)
 }
 
 /// Returns whether a primary is available to serve requests: either this node with a quorum, or another node that this
-/// node hears from and can connect to.
+/// node hears from and can connect to. Always `false` while this node's disk hangs.
 pub(crate) fn is_available(service: &NodeService) -> bool {
-    service.replica().group().hears_leader && forwarding(service) == Forwarding::Working
+    service.replica().group().hears_leader && forwarding(service) == Forwarding::Working && !is_stalled(service)
+}
+
+/// Returns whether this node's disk hangs.
+fn is_stalled(service: &NodeService) -> bool {
+    service.replica().stalled_for().is_some()
 }
 
 /// Returns whether this node, which is serving clients, can forward their requests to the primary.
@@ -39,10 +46,10 @@ pub(crate) fn forwarding(service: &NodeService) -> Forwarding {
 
 /// Returns whether this node is the primary.
 pub(crate) fn is_this_node(service: &NodeService) -> bool {
-    is_leader(service.replica())
+    id(service).is_some_and(|primary| primary == service.node().node_id)
 }
 
-/// Returns whether the node that owns `replica` is the primary.
+/// Returns whether the node that owns `replica` has the leader role, which it keeps while its disk hangs.
 pub(crate) fn is_leader(replica: &Replica) -> bool {
     replica.group().role == GroupRole::Leader
 }

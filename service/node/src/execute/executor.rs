@@ -349,7 +349,7 @@ impl From<CommitFailure> for ApiError {
                 format!("{error}. Check the current state before sending the request again."),
                 "1",
             ),
-            CommitFailure::Other(error @ (SubmitError::NoQuorum | SubmitError::NotLeader)) => {
+            CommitFailure::Other(error @ (SubmitError::NoQuorum | SubmitError::NotLeader | SubmitError::Stalled)) => {
                 let text = format!("Nothing was written because {error}. Try again later.");
                 Self::new(503, codes::PRIMARY_NOT_FOUND, text).with_header("retry-after", "1")
             }

@@ -39,6 +39,9 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_HEAD: usize = 8192;
 /// Delay after a failure to accept a connection.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Time for which the disk must hang before the liveness probe fails. Readiness fails sooner, but a restart is costly:
+/// the members may have to confirm it.
+const MAX_LIVE_STALL: Duration = Duration::from_secs(30);
 
 /// The node status and metrics that the admin listener serves.
 pub(crate) struct Overview {
@@ -63,6 +66,12 @@ impl Overview {
         })
     }
 
+    /// Describes a disk that has hung for at least `tolerated`.
+    fn stall_reason(&self, tolerated: Duration) -> Option<String> {
+        let waited = self.service.as_ref()?.replica().stalled_for()?;
+        (waited >= tolerated).then(|| format!("has waited {} seconds for its disk", waited.as_secs()))
+    }
+
     /// Returns the reason why this node is not ready for requests, or `None` if it is ready.
     fn unready_reason(&self) -> Option<String> {
         let Some(service) = &self.service else {
@@ -74,7 +83,8 @@ impl Overview {
         if protocol::handover::has_handed_over(&service.state()) {
             return Some("has handed over to its successor".into());
         }
-        (!primary::is_available(service)).then(|| "cannot reach a primary".into())
+        self.stall_reason(Duration::ZERO)
+            .or_else(|| (!primary::is_available(service)).then(|| "cannot reach a primary".into()))
     }
 }
 
@@ -136,15 +146,8 @@ async fn handle_request(
                 "Failed to encode the metrics.\n".into(),
             ),
         },
-        (&Method::GET, "/livez") => text(StatusCode::OK, "text/plain", "ok\n".into()),
-        (&Method::GET, "/readyz") => match overview.unready_reason() {
-            None => text(StatusCode::OK, "text/plain", "ok\n".into()),
-            Some(why) => text(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "text/plain",
-                format!("This node {why}.\n"),
-            ),
-        },
+        (&Method::GET, "/livez") => probe_response(overview.stall_reason(MAX_LIVE_STALL)),
+        (&Method::GET, "/readyz") => probe_response(overview.unready_reason()),
         _ if known => {
             let mut refused = text(
                 StatusCode::METHOD_NOT_ALLOWED,
@@ -163,6 +166,17 @@ async fn handle_request(
         ),
     };
     Ok(response)
+}
+
+fn probe_response(failure: Option<String>) -> Response<Full<Bytes>> {
+    match failure {
+        None => text(StatusCode::OK, "text/plain", "ok\n".into()),
+        Some(why) => text(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "text/plain",
+            format!("This node {why}.\n"),
+        ),
+    }
 }
 
 fn text(status: StatusCode, kind: &'static str, body: String) -> Response<Full<Bytes>> {

@@ -101,8 +101,8 @@ impl Elections {
         });
     }
 
-    /// Pings all members as the leader, and stops sending if no majority responds. Returns the delay until the next
-    /// ping, or `None` if this node is the only member.
+    /// Pings all members as the leader, and stops sending if no majority responds or this node is stalled. Returns the
+    /// delay until the next ping, or `None` if this node is the only member.
     fn lead(&mut self, now: &Metrics) -> Option<Duration> {
         let term = now.vote.leader_id.term;
         let timing = self.links.timing();
@@ -124,11 +124,14 @@ impl Elections {
         let own = self.links.id();
         let answered = |id: u64| silence(id) < timing.patience * if id == own { 2 } else { 1 };
         let has_others = now.membership_config.voter_ids().any(|id| id != own);
+        // A stalled leader commits nothing, even if all other nodes respond.
+        let is_stalled = self.links.stalled_for().is_some();
         let is_isolated = has_others
-            && !is_majority(now.membership_config.membership(), answered)
+            && (is_stalled || !is_majority(now.membership_config.membership(), answered))
             && !failpoints::active(Failpoint::IsolatedLeaderNotSilent);
         if self.links.set_isolated(is_isolated) {
             match is_isolated {
+                true if is_stalled => tracing::warn!(term, "stopping heartbeats so that another node can take over"),
                 true => tracing::warn!(
                     term,
                     "lost contact with a majority of the nodes; rejecting transactions"
@@ -138,7 +141,10 @@ impl Elections {
         }
         let lasts = |id: &u64| *id != own && silence(*id) >= timing.patience * 2;
         let missing = members.into_iter().filter(lasts).collect();
-        self.log_reachability_changes(now, missing);
+        // Healthy nodes appear silent to a stalled leader once they follow its successor.
+        if !is_stalled {
+            self.log_reachability_changes(now, missing);
+        }
         self.ping(now, term);
         Some(timing.heartbeat)
     }
@@ -180,7 +186,7 @@ impl Elections {
                     return;
                 }
                 let sent = Instant::now();
-                if raft.with_raft_state(|_| ()).await.is_ok() {
+                if links.stalled_for().is_none() && raft.with_raft_state(|_| ()).await.is_ok() {
                     links.record_response(own, sent);
                 }
             }));

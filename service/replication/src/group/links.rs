@@ -98,8 +98,10 @@ struct Inner {
     heard: Mutex<Instant>,
     /// The term in which this node is the leader, or 0 if it is not the leader.
     leads: AtomicU64,
-    /// Whether this node is a leader that cannot reach a majority.
+    /// Whether this node is a leader that cannot reach a majority. A stalled leader cannot replicate to any other voter.
     is_isolated: watch::Sender<bool>,
+    /// The watchdog's latest result.
+    stall: watch::Sender<Option<Duration>>,
     /// Raft ID of the node that this leader is handing over to, or 0 if there is no handover. Transactions are rejected
     /// during a handover.
     successor: AtomicU64,
@@ -144,6 +146,7 @@ impl GroupLinks {
             heard: Mutex::new(Instant::now()),
             leads: AtomicU64::new(0),
             is_isolated: watch::Sender::new(false),
+            stall: watch::Sender::new(None),
             successor: AtomicU64::new(0),
             voters: Arc::default(),
             is_mute: AtomicBool::new(false),
@@ -324,6 +327,21 @@ impl GroupLinks {
         }
     }
 
+    /// Returns how long the commit path has made no progress, or `None` if it is not stalled.
+    pub(crate) fn stalled_for(&self) -> Option<Duration> {
+        *self.0.stall.borrow()
+    }
+
+    pub(super) fn stall_sender(&self) -> watch::Sender<Option<Duration>> {
+        self.0.stall.clone()
+    }
+
+    pub(crate) async fn wait_for_stall(&self) {
+        let mut stall = self.0.stall.subscribe();
+        // Waiting cannot fail, because `self` owns the watch channel's sender.
+        let _ = stall.wait_for(Option::is_some).await;
+    }
+
     /// Sets the node that this leader is handing over to. Transactions are rejected while a successor is set.
     pub(super) fn set_successor(&self, successor: Option<u64>) {
         self.0.successor.store(successor.unwrap_or(0), Relaxed);
@@ -383,10 +401,12 @@ impl GroupLinks {
         if self.is_handing_over() || self.0.is_deposed.load(Relaxed) {
             return Err(SubmitError::NotLeader);
         }
-        if *self.0.is_isolated.borrow() {
-            Err(SubmitError::NoQuorum)
-        } else {
+        if !*self.0.is_isolated.borrow() {
             Ok(())
+        } else if self.stalled_for().is_some() {
+            Err(SubmitError::Stalled)
+        } else {
+            Err(SubmitError::NoQuorum)
         }
     }
 

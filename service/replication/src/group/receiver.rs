@@ -19,7 +19,7 @@ use super::{
     message_parts::Progress,
 };
 use crate::{
-    MessageError, Unreachable,
+    MessageError, SubmitError, Unreachable,
     failpoints::{self, Failpoint},
     log::{self, LogId},
     message::{self, ElectionMessage, Message, NodeRequest, RaftMessage, Response},
@@ -32,6 +32,10 @@ impl Group {
         let (request, body) = message::decode::<NodeRequest>(message)?;
         if self.links.seat() != Seat::Asks {
             self.record_leader(request.leads);
+        }
+        // openraft's queue is unbounded, so every retry would stay in memory until the disk responds.
+        if self.links.stalled_for().is_some() {
+            return Err(MessageError::NotReady(SubmitError::Stalled.to_string()));
         }
         let (message, body) = match request.message {
             Message::Part(part) => match self.parts.add(request.from, part, &body)? {

@@ -165,8 +165,10 @@ pub struct TornFrame {
 pub struct SegmentLog {
     memory: SharedLogMemory,
     writer: Arc<Mutex<Writer>>,
-    /// This node's Raft ID, and the thread that appends its entries while it is the leader.
-    leader_thread: Option<(u64, AppendThread)>,
+    /// This node's Raft ID, or 0 until the node starts.
+    own_id: u64,
+    /// The thread that appends this node's entries while it is the leader.
+    leader_thread: Option<AppendThread>,
 }
 
 type SharedLogMemory = Arc<RwLock<LogMemory>>;
@@ -245,6 +247,7 @@ impl SegmentLog {
             Self {
                 memory: Arc::new(RwLock::new(memory)),
                 writer: Arc::new(Mutex::new(writer)),
+                own_id: 0,
                 leader_thread: None,
             },
             opened,
@@ -273,26 +276,34 @@ impl SegmentLog {
         self.memory().vote()
     }
 
-    /// Makes large appends run on a separate thread whenever the node `own_id` is the leader.
+    pub(crate) fn set_own_id(&mut self, own_id: u64) {
+        self.own_id = own_id;
+    }
+
+    /// Makes large appends run on a separate thread whenever this node is the leader.
     ///
     /// A follower's appends always block. This keeps a deposed leader's sequencer from running between the steps in
     /// which openraft applies the new leader's entries and announces the change.
-    pub(crate) fn start_leader_thread(&mut self, own_id: u64) -> std::io::Result<()> {
+    pub(crate) fn start_leader_thread(&mut self) -> std::io::Result<()> {
         let mut log = Self {
             memory: self.memory.clone(),
             writer: self.writer.clone(),
+            own_id: self.own_id,
             leader_thread: None,
         };
         let thread = AppendThread::start(move |entries| log.append_entries(entries))?;
-        self.leader_thread = Some((own_id, thread));
+        self.leader_thread = Some(thread);
         Ok(())
     }
 
     async fn append_durably(&mut self, entries: Vec<LogEntry>) -> Result {
+        while failpoints::active(Failpoint::DiskHangs(self.own_id)) {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
         let leader = self.vote().and_then(|vote| vote.leader_id.voted_for);
         let is_large = entries.iter().map(record::size_hint).sum::<usize>() >= MIN_THREADED_BYTES;
         match &self.leader_thread {
-            Some((own_id, thread)) if leader == Some(*own_id) && is_large => thread.append(entries).await,
+            Some(thread) if leader == Some(self.own_id) && is_large => thread.append(entries).await,
             _ => self.append_entries(entries),
         }
     }

@@ -26,6 +26,7 @@ mod clients;
 #[path = "../common/mod.rs"]
 mod common;
 mod failpoints;
+mod hung_disk;
 mod invariants;
 mod linearizability;
 mod log_revert;

@@ -33,6 +33,13 @@ fn node_restarts_cause_no_data_loss_or_false_alerts() -> Result<()> {
     script(&["run.py", "--once", "restarts"]).map(drop)
 }
 
+/// The seed selects the primary.
+#[test]
+#[ignore = "needs user namespaces, /dev/net/tun, strace, curl"]
+fn hung_disk_causes_failover_and_fails_probes() -> Result<()> {
+    script(&["run.py", "--once", "hung disk", "--seed", "1"]).map(drop)
+}
+
 /// Runs `tests/cluster/recoveries.py`, which recovers a service twice after losing all of its nodes. The script also
 /// checks that CCF's Python package can read every node's ledger.
 #[test]

@@ -8,7 +8,7 @@ use governance::{
 use kv::Tx;
 use ledger::chunk::ChunkName;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
-use replication::{BATCH_SIZE_BUCKETS, GroupRole};
+use replication::BATCH_SIZE_BUCKETS;
 
 use super::{HAS_PRIMARY, Page};
 use crate::{
@@ -111,7 +111,7 @@ impl Scrape {
 
     fn group(&self, page: &mut Page<'_>) -> fmt::Result {
         let group = self.service.replica().group();
-        let is_leader = group.role == GroupRole::Leader;
+        let is_leader = primary::is_this_node(&self.service);
         page.gauge(
             "cgs_node_primary",
             "1 if this node is the primary",
