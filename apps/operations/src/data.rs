@@ -2,6 +2,7 @@
 //!
 //! Every grant is decided and stored by [`services`], whichever front end makes it. [`provide`] also encrypts and uploads.
 
+pub mod column_check;
 pub mod copy;
 pub mod folder;
 pub mod input_version;

@@ -150,6 +150,11 @@ impl<'a> TableFile<'a> {
         self.reader.merged_cells(at)
     }
 
+    /// Returns the number of copies of the header row that have been skipped in the current file.
+    pub(crate) fn repeated_headers(&self) -> u64 {
+        self.reader.repeated_headers
+    }
+
     /// Returns the next row, or `None` at the end of the table.
     pub(crate) fn next_row(&mut self) -> Result<Option<Row<'_>>, FileError> {
         let has_row = if self.parts.is_some() {
@@ -268,6 +273,11 @@ impl<'a> Row<'a> {
     /// Returns whether a field is empty only because its value cannot be read, as with a formula error.
     pub(crate) fn is_unusable(&self, at: usize) -> bool {
         matches!(self.kind(at), Some(CellKind::Unusable(_)))
+    }
+
+    /// Returns whether a workbook or Parquet file stores the field as a number.
+    pub(crate) fn is_typed_number(&self, at: usize) -> bool {
+        self.kind(at) == Some(CellKind::Number)
     }
 
     fn kind(&self, at: usize) -> Option<CellKind> {

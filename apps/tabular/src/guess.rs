@@ -7,7 +7,7 @@
 mod choices;
 mod columns;
 mod dates;
-mod header;
+pub(crate) mod header;
 mod interpretation;
 mod key;
 mod numbers;

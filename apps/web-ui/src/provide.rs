@@ -1,13 +1,17 @@
 //! The page on which a member provides a data set to a contract, refreshes it and removes it.
 
+use std::{io, sync::Arc};
+
 use askama::Template;
 use axum::{
     Extension,
-    extract::{Multipart, Path, Query},
+    extract::{Multipart, Path, Query, State},
 };
+use client::{AccessWithdrawal, Service};
 use http::StatusCode;
 use operations::data::{
-    provide::{self, ProvidedData, Request, Source},
+    column_check,
+    provide::{self, ProvidedData, Removal, Request, Source},
     services::KeyChoices,
     trusted_hosts::TrustedHosts,
 };
@@ -25,9 +29,10 @@ use crate::{
     owner::{AgentOwner, to_client_error},
     page::{PageLayout, Section, redirect_to},
     routes::Routes,
+    state::Site,
     text::segment,
     text_pages::TextPages as _,
-    uploads::{MAX_UPLOAD_BYTES, PendingUpload, PendingUploads},
+    uploads::{MAX_UPLOAD_BYTES, PendingUpload, PendingUploads, disk_refusal},
     user::{ApprovalPage, FormAction, approval_page, describe_signature},
 };
 
@@ -69,6 +74,7 @@ struct DataPage<'a> {
     problem: Option<String>,
     /// Whether a secret that was stored in another way has the name.
     is_taken: bool,
+    column_warnings: Vec<String>,
     host: HostPermission,
 }
 
@@ -87,6 +93,7 @@ impl<'a> DataPage<'a> {
             name: "",
             problem: None,
             is_taken: false,
+            column_warnings: Vec::new(),
             host,
         })
     }
@@ -143,7 +150,14 @@ async fn receive(
         Err(why) => Err(why.to_owned()),
     };
     let mut is_taken = file.is_replacing;
+    let column_warnings = match prepared {
+        Ok(_) => check_columns(Arc::clone(&file)).await?,
+        Err(_) => Vec::new(),
+    };
     let problem = match prepared {
+        Ok(_) if !column_warnings.is_empty() && !file.accepts_columns => {
+            "Correct the file or tick the box below, and then choose the file again.".to_owned()
+        }
         Ok((name, source)) => match send(&visit, &file, &name, source, &host).await {
             Ok(()) => {
                 return Ok(redirect_to(&format!(
@@ -164,9 +178,18 @@ async fn receive(
         name: &file.data_name,
         problem: Some(problem),
         is_taken,
+        column_warnings,
         ..DataPage::read(&visit, &contract, host).await?
     };
     Ok(approval_page(StatusCode::UNPROCESSABLE_ENTITY, &page))
+}
+
+async fn check_columns(file: Arc<PendingUpload>) -> Result<Vec<String>> {
+    let check = move || Ok(column_check::warnings(&file.name, file.open()?));
+    let checked = tokio::task::spawn_blocking(check).await;
+    checked
+        .unwrap_or_else(|why| Err(io::Error::other(why)))
+        .map_err(|why| disk_refusal(&why))
 }
 
 fn open(file: &PendingUpload) -> Result<(String, Source), CliError> {
@@ -228,19 +251,27 @@ async fn send(
         .await
 }
 
-async fn remove(visit: PageContext, Path((contract, name)): Path<(String, String)>, _: Form<EmptyForm>) -> Result {
-    let back = page_url(&contract);
-    let owner = AgentOwner::new(visit.site.agent());
+async fn remove(
+    State(site): State<Site>,
+    Path((contract, name)): Path<(String, String)>,
+    _: Form<EmptyForm>,
+) -> Result {
+    let (contract, name) = (contract.as_str(), name.as_str());
+    let owner = AgentOwner::new(site.agent());
     describe_signature(&format!("remove the data set {name} from {contract}"));
-    visit
-        .session
-        .signed(|service| async move {
-            provide::remove(&contract, &name, &owner.on(&service))
-                .await
-                .map_err(|why| to_client_error(why, FAILED))
-        })
-        .await?;
-    Ok(redirect_to(&back))
+    let removal = |service: Arc<Service>| async move {
+        let owner = owner.on(&service);
+        let removed = async { Removal::plan(contract, name, &owner).await?.run().await };
+        removed.await.map_err(|why| to_client_error(why, FAILED))
+    };
+    if let Err(why) = async { site.session().await?.signed(removal).await }.await {
+        if why.code().as_deref() != Some(FAILED) {
+            // The host may have blocked a read before the profile kept the withdrawal.
+            site.withdraw(&[AccessWithdrawal::secret(contract, name)]).await?;
+        }
+        return Err(why.into());
+    }
+    Ok(redirect_to(&page_url(contract)))
 }
 
 async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {

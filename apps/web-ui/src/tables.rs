@@ -26,6 +26,7 @@ use client::Precondition;
 
 use http::StatusCode;
 use tabular::ConversionSummary;
+use workflows::tables::TableState;
 
 use crate::{
     FormPermission,
@@ -140,8 +141,7 @@ struct TableRow {
     is_mine: bool,
     words: Safe<String>,
     time: Option<i64>,
-    /// Whether clean rooms may currently use the table.
-    is_allowed: bool,
+    state: TableState,
 }
 
 impl TableRow {
@@ -153,7 +153,7 @@ impl TableRow {
             is_mine: visit.session.member_id() == Some(&one.owner),
             words: summary::describe_table(&one.table),
             time: one.time,
-            is_allowed: one.is_allowed,
+            state: one.state(),
         }
     }
 }
@@ -186,13 +186,6 @@ struct TablePage<'a> {
 }
 
 impl TablePage<'_> {
-    /// Returns whether the viewer owns this withdrawn table and has stored a new file for it, so that only the viewer's
-    /// consent is needed to restore the table.
-    fn awaits_consent(&self) -> bool {
-        let has_key = |own: &OwnerView| own.file.is_some() || own.has_key_service;
-        !self.row.is_allowed && self.own.as_ref().is_some_and(has_key)
-    }
-
     /// Returns the sentence about who holds the key of a table that is in use.
     fn key_holder(&self) -> &'static str {
         match &self.own {
@@ -213,19 +206,20 @@ impl ApprovalPage for TablePage<'_> {
     fn actions(&self) -> Vec<FormAction> {
         let TableRow { name, address, .. } = &self.row;
         let action = |step: &str, label: &str| FormAction::from_label(format!("{address}/{step}"), label);
-        let mut actions = match (self.own.is_some(), self.row.is_allowed) {
-            (false, _) => Vec::new(),
-            (true, false) => vec![action("newer", "restore the table")],
-            (true, true) => vec![
-                action("newer", "replace the file"),
-                action("wider", "upload"),
-                action("take-back", &format!("withdraw the table {name}")),
+        let restore = action("newer", "restore the table");
+        let withdraw = action("take-back", &format!("withdraw the table {name}"));
+        match self.row.state {
+            _ if self.own.is_none() => Vec::new(),
+            TableState::Available | TableState::KeyMissing => {
+                vec![action("newer", "replace the file"), action("wider", "upload"), withdraw]
+            }
+            TableState::Paused => vec![
+                restore,
+                action("consent", &format!("allow queries on {name} again")),
+                withdraw,
             ],
-        };
-        if self.awaits_consent() {
-            actions.push(action("consent", &format!("allow queries on {name} again")));
+            TableState::Withdrawn => vec![restore],
         }
-        actions
     }
 }
 

@@ -92,6 +92,8 @@ pub(crate) struct PendingUpload {
     pub(crate) data_name: String,
     /// Whether the data set replaces a secret that was stored in another way.
     pub(crate) is_replacing: bool,
+    /// Whether the owner provides the data set despite the warnings about its columns.
+    pub(crate) accepts_columns: bool,
     attempt: Mutex<Attempt>,
     /// The file's inferred structure, computed with the most recently selected person column.
     pub(crate) guess: Mutex<Option<InferredStructure>>,
@@ -136,6 +138,7 @@ impl Drop for RunningAttempt<'_> {
 struct UploadFields {
     data_name: String,
     is_replacing: bool,
+    accepts_columns: bool,
     leaves_out: bool,
     moves_key: bool,
     host_choice: String,
@@ -148,6 +151,7 @@ impl UploadFields {
         match name {
             "name" => self.data_name = value,
             "replace" => self.is_replacing = true,
+            "accept-columns" => self.accepts_columns = true,
             LEAVE_OUT => self.leaves_out = true,
             MOVE_KEY => self.moves_key = true,
             host_permission::FIELD => self.host_choice = value,
@@ -331,6 +335,7 @@ impl PendingUploads {
             moves_key: fields.moves_key,
             data_name: fields.data_name,
             is_replacing: fields.is_replacing,
+            accepts_columns: fields.accepts_columns,
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),
@@ -459,6 +464,7 @@ pub(crate) mod tests {
             moves_key: false,
             data_name: String::new(),
             is_replacing: false,
+            accepts_columns: false,
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),

@@ -5,15 +5,18 @@ mod carry_over;
 mod join_key;
 mod new_table;
 mod published;
+mod state;
 
-use client::{ClientError, Service, Switch};
+use client::{AccessWithdrawal, Service, Switch};
 use protocol::table_documents::document_id;
+use tabular::Table;
 
 pub use carry_over::{CarriedAnalysis, CarriedTable, CarryOver};
 pub use join_key::contract_key;
 pub use new_table::{NewTable, Progress, inherited_table, write_and_propose};
 pub(crate) use published::{MAX_CONCURRENT_FETCHES, find_document};
 pub use published::{PublishedTable, TableVersion, accepted_documents, digest, read_terms, replaced_contracts};
+pub use state::{TableState, withdrawal_note};
 
 /// The name of the budget that the web UI adds to a contract for questions, and that proposed descriptions specify.
 pub const DEFAULT_BUDGET: &str = "privacy of people";
@@ -45,19 +48,22 @@ pub async fn allow(contract: &str, name: &str, service: &Service) -> client::Res
     Ok(())
 }
 
-/// Withdraws a table, so that no question can use any of its versions and its key is no longer released to clean rooms.
+/// Returns the name of the owner's secret that holds a table's key. A description that was proposed as a plain document
+/// can specify a name other than the table's.
+#[must_use]
+pub fn data_name(table: &Table) -> &str {
+    table.data.split_once('/').map_or(&table.data, |(_, name)| name)
+}
+
+/// Returns the requests that withdraw the table `name`, whose key is the secret `data`. Afterwards, no question can use
+/// any version of the table, and its key is no longer released to clean rooms.
 ///
-/// # Errors
-/// Fails if a request to the service fails.
-pub async fn take_back(contract: &str, name: &str, service: &Service) -> client::Result<()> {
-    // The service requires consent to the first version for every question about the table.
-    let document = document(contract, name);
-    service
-        .set_document_option(contract, &document, EXECUTION_OPTION, Switch::Disabled)
-        .await?;
-    match service.delete_secret(contract, name).await {
-        // The table's data key has already been deleted, because the table was withdrawn before.
-        Err(ClientError::Refused { status: 404, .. }) => Ok(()),
-        deleted => deleted.map(drop),
-    }
+/// Send them together, so that the key is deleted even if the first request fails or stays pending.
+#[must_use]
+pub fn withdrawals(contract: &str, name: &str, data: &str) -> [AccessWithdrawal; 2] {
+    [
+        // The service requires consent to the first version for every question about the table.
+        AccessWithdrawal::document(contract, &document(contract, name), EXECUTION_OPTION),
+        AccessWithdrawal::secret(contract, data),
+    ]
 }

@@ -42,11 +42,17 @@ pub(crate) enum DataCommand {
     /// a directory are uploaded again. The key service from `cgs data setup` and your earlier choices apply
     /// until you change them.
     ///
+    /// The command first warns about columns of numbers that contain text, because a script could expose their
+    /// values. On a terminal, it then asks whether to continue.
+    ///
     ///   cgs data provide trial patients.csv
     ///   cgs data provide trial exports/claims --allow-trusted-host --to /mnt/share
     #[command(verbatim_doc_comment)]
     Provide(Box<provide::ProvideArgs>),
-    /// Delete a data set's grant and the files that `cgs data provide` uploaded for it
+    /// Withdraw a data set or a table, and delete its key
+    ///
+    /// Deletes the grant and the files that `cgs data provide` uploaded. For a table, the command also
+    /// withdraws your consent to queries, but you must delete the encrypted files yourself.
     ///
     /// Clean rooms keep what they have already read. To undo the configuration of your key service and
     /// storage as well, run `cgs data setup CONTRACT --remove`.
@@ -212,6 +218,9 @@ pub(crate) enum TableCommand {
     /// An analysis reads the first version of a table, unless its `tables` field maps the table's name to
     /// the digest of another version.
     ///
+    /// A paused table cannot be queried, but clean rooms can still obtain its key. To withdraw a table with
+    /// its key, run `cgs data remove`.
+    ///
     ///   cgs table list study
     #[command(verbatim_doc_comment)]
     List(catalog::ListArgs),
@@ -251,11 +260,7 @@ pub(crate) async fn run_table(verb: TableCommand, context: &Context) -> Result {
 pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
     match verb {
         DataCommand::Provide(args) => provide::run(&args, context).await,
-        DataCommand::Remove(args) => {
-            context
-                .online(async |session| provide::remove(&args, session, context).await)
-                .await
-        }
+        DataCommand::Remove(args) => provide::remove(&args, context).await,
         DataCommand::Keygen(args) => generate(&args, context),
         DataCommand::Encrypt(args) => encrypt::run(args, context).await,
         DataCommand::Describe(args) => run_table(TableCommand::Describe(args), context).await,

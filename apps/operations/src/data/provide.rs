@@ -6,6 +6,7 @@
 mod journal;
 mod lineage;
 mod parts;
+mod removal;
 mod source;
 mod upload;
 
@@ -39,8 +40,8 @@ use super::{
     record::version_now,
     secret::last_change,
     services::{
-        ChosenServices, GrantedData, KeyChoices, LocationChoices, Placement, ServiceChoices, forget_location,
-        token_error, uses_key_service,
+        ChosenServices, GrantedData, KeyChoices, LocationChoices, Placement, ServiceChoices, token_error,
+        uses_key_service,
     },
     setups,
 };
@@ -48,6 +49,7 @@ use journal::Journal;
 pub use journal::ProvidedData;
 use lineage::Lineage;
 pub use parts::PartCounts;
+pub use removal::Removal;
 pub use source::{Source, check_content};
 use upload::Upload;
 
@@ -383,8 +385,8 @@ async fn refuse_table(contract: &str, name: &str, owner: &Owner<'_>) -> Result {
     let me = owner.service.connection().identity()?.id();
     match PublishedTable::read(owner.service, contract, name).await? {
         Some(table) if table.is_signed_by(me) => Err(usage!(
-            "{name} is a published table in {contract}. Update it with `cgs table publish`, withdraw it on the \
-             table's page, or choose another name"
+            "{name} is a published table in {contract}. Update it with `cgs table publish`, withdraw it with \
+             `cgs data remove`, or choose another name"
         )),
         _ => Ok(()),
     }
@@ -395,46 +397,4 @@ fn contract_in_name(contract: &str) -> String {
         .chars()
         .map(|c| if c.is_ascii_alphanumeric() { c } else { '-' });
     plain.take(MAX_CONTRACT_CHARS).collect()
-}
-
-/// Deletes the grant `name` and then every object that this profile has uploaded for it. Returns the number of objects.
-pub fn remove<'a>(contract: &'a str, name: &'a str, owner: &'a Owner<'a>) -> BoxFuture<'a, Result<usize>> {
-    Box::pin(async move {
-        let service = owner.service;
-        let lineage = Lineage::read_current(contract, service).await?;
-        refuse_table(contract, name, owner).await?;
-        let holders = lineage.holders(name, owner)?;
-        if holders.is_empty() {
-            let names: Vec<String> = provided(contract, owner)
-                .await?
-                .into_iter()
-                .map(|data| data.name)
-                .collect();
-            return Err(usage!(
-                "you have not provided {name:?} to {contract} from this profile, whose data sets there are {names:?}. To \
-                 delete any other grant, use `cgs secret delete`"
-            ));
-        }
-        // The deletion comes first, so that it waits neither for the store nor for an upload.
-        if let Err(why) = service.delete_secret(contract, name).await
-            && why.code() != Some("SecretNotFound")
-        {
-            return Err(why.into());
-        }
-        let mut count = 0;
-        for holder in holders {
-            let deleted = async { Journal::open(holder, name, owner)?.delete_all().await }.await;
-            count += deleted.map_err(|why| {
-                let advice = "Remove the data again to delete them";
-                CliError::done(
-                    format!("the grant is deleted, but some encrypted files remain: {why}\n{advice}"),
-                    &why,
-                )
-            })?;
-        }
-        for contract in lineage.contracts() {
-            forget_location(contract, name, owner)?;
-        }
-        Ok(count)
-    })
 }

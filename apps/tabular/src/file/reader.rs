@@ -47,7 +47,7 @@ pub(super) struct FileReader<'a> {
     notes: Vec<FileNote>,
     /// The number of changed cells, by column index.
     changes: BTreeMap<(usize, CellChange), u64>,
-    repeated_headers: u64,
+    pub(super) repeated_headers: u64,
     /// Whether any row of a text file has no more fields than the header row.
     has_regular_rows: bool,
     /// The number of rows with empty fields beyond the header row, and the line of the first.

@@ -19,7 +19,7 @@ const MAX_TITLE_ROWS: usize = 5;
 const MAX_COMPARED_CELLS: usize = 2 << 20;
 
 /// Finds the separator under which most rows have the same number of fields, and the header row above those rows.
-pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileError> {
+pub(crate) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileError> {
     let mut best: Option<((usize, usize), Layout)> = None;
     for (separator, rows) in readings {
         let mut lengths: BTreeMap<usize, usize> = BTreeMap::new();

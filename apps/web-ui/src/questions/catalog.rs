@@ -14,7 +14,7 @@ pub(crate) use workflows::analyses::{DescribedTable, as_pinned};
 use workflows::{
     answers::AnalysisText,
     jobs::{Catalogue, JobVersion},
-    tables::{PublishedTable, read_terms},
+    tables::{PublishedTable, TableState, read_terms},
 };
 
 use super::analysis::Analysis;
@@ -71,17 +71,19 @@ pub(crate) async fn has_tables(service: &Service, contract: &str) -> client::Res
 /// Fails if a request to the service fails.
 pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<Vec<DescribedTable>> {
     let (published, mut tables): (Vec<_>, Vec<_>) = published_tables(service, contract).await?.into_iter().unzip();
-    let allowed: Vec<_> = published
+    let states: Vec<_> = published
         .iter()
-        .map(|table| table.is_allowed(service, contract))
+        .map(|table| TableState::read(service, contract, table))
         .collect();
-    for (table, is_allowed) in tables.iter_mut().zip(join_all(allowed).await) {
-        table.is_allowed = is_allowed?;
+    for (table, state) in tables.iter_mut().zip(join_all(states).await) {
+        let state = state?;
+        table.is_allowed = state.has_consent();
+        table.has_key = state.has_key();
     }
     Ok(tables)
 }
 
-/// Returns a contract's tables, sorted by name, without checking consent. `is_allowed` is always true.
+/// Returns a contract's tables, sorted by name, without reading their state, which is always `Available`.
 pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Result<Vec<DescribedTable>> {
     let published = published_tables(service, contract).await?;
     Ok(published.into_iter().map(|(_, table)| table).collect())

@@ -341,6 +341,7 @@ pub(super) fn sample_tables(language: Language, names: &[&str]) -> workflows::an
             owner: "m".into(),
             time: None,
             is_allowed: true,
+            has_key: true,
             table: serde_json::from_value(table).unwrap(),
             versions: Vec::new(),
         }

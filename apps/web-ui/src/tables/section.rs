@@ -3,7 +3,7 @@
 use askama::{Template, filters::Safe};
 use client::TermsStatus;
 use protocol::terms::Terms;
-use workflows::{TextKind, owner_store::ProfileStore};
+use workflows::{TextKind, owner_store::ProfileStore, tables::TableState};
 
 use super::{
     TableRow, carry_over,
@@ -127,7 +127,7 @@ async fn rows(visit: &PageContext, contract: &str) -> Result<Vec<(TableRow, Usag
             true => Usage::InUse,
             false => Usage::Unread,
         };
-        if row.is_mine && row.is_allowed {
+        if row.is_mine && row.state == TableState::Available {
             let delivery = Delivery::new(visit.site.agent(), contract, &table.owner, &table.name)?;
             if is_undelivered(service, contract, &table.name, &delivery, &opened).await? {
                 usage = Usage::Undelivered;

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use axum::{
     Extension,
-    extract::{Multipart, Path},
+    extract::{FromRequestParts as _, Multipart, Path, State},
 };
 use client::Precondition;
 use futures_util::future::join;
+use http::request::Parts;
 use serde::Deserialize;
+use workflows::tables::{TableState, data_name, withdrawals};
 
 use super::{
     LoadedTable, describe::encrypt_file, owner_view::needs_new_key, problem::Problem, sign::NewVersion, table_url,
@@ -20,6 +22,7 @@ use crate::{
     host_permission::HostPermission,
     own_grant::own_grant,
     page::redirect_to,
+    state::Site,
     uploads::{PendingUpload, PendingUploads},
 };
 
@@ -92,7 +95,7 @@ async fn use_file(
     let secret = found.secret_id();
     let service = visit.service();
     let was_allowed = host.is_offered() && service.trusted_host_secrets(contract).await?.contains(&secret);
-    if found.0.is_allowed && host.is_allowed == was_allowed && !needs_new_key(visit, name) {
+    if found.0.state() == TableState::Available && host.is_allowed == was_allowed && !needs_new_key(visit, name) {
         delivery.files.reused_key = delivery.reusable_key(service, contract, &secret).await?;
     }
     let version = match encrypt_file(&delivery, found.0.table.clone(), file, file.leaves_out).await? {
@@ -131,20 +134,22 @@ async fn use_file(
 
 /// Withdraws a table, along with its key and its encrypted files.
 pub(super) async fn take_back(
-    visit: PageContext,
+    State(site): State<Site>,
+    mut request: Parts,
     Extension(files): Extension<PendingUploads>,
     Path((contract, name)): Path<(String, String)>,
     _: Form<EmptyForm>,
 ) -> Result {
-    let found = LoadedTable::read(&visit, &contract, &name).await?;
-    found.check_owner(&visit)?;
-    let (of, table) = (contract.as_str(), name.as_str());
-    // The withdrawal must not wait for an upload in progress, whose precondition it invalidates.
-    visit
-        .session
-        .signed(|service| async move { workflows::tables::take_back(of, table, &service).await })
-        .await?;
+    // The withdrawal must wait neither for a read, which the host could block, nor for an upload in progress, whose
+    // precondition it invalidates.
+    site.withdraw(&withdrawals(&contract, &name, &name)).await?;
     files.remove_replacements(&contract, &name);
+    let visit = PageContext::from_request_parts(&mut request, &site).await?;
+    let found = LoadedTable::read(&visit, &contract, &name).await?;
+    let data = data_name(&found.0.table);
+    if data != name {
+        site.withdraw(&withdrawals(&contract, &name, data)).await?;
+    }
     let _one = files.changing.lock().await;
     // A colleague may have restored the table in the meantime, and the contract's next version may use the same files.
     let is_replaced = visit.service().contract_terms(&contract).await?.replaced_by.is_some();

@@ -142,7 +142,7 @@ impl<'a> WiderDraft<'a> {
             )))
         };
         if !found.0.is_allowed {
-            return refuse("The table is withdrawn. Restore it first.");
+            return refuse("The table is paused or withdrawn. Restore it first.");
         }
         if own_grant(service, contract, name).await?.has_key_service {
             return refuse("Your key service holds the table's key. To keep the key there, use `cgs table publish`.");

@@ -11,7 +11,7 @@ use crate::{
     answers::Language,
     jobs::runner_events,
     privacy,
-    tables::{PublishedTable, TableVersion, read_terms},
+    tables::{PublishedTable, TableState, TableVersion, read_terms},
 };
 
 /// A table whose description its data owner has accepted.
@@ -25,8 +25,10 @@ pub struct DescribedTable {
     pub owner: String,
     /// When the description was accepted, in Unix seconds, or `None` if that is unknown.
     pub time: Option<i64>,
-    /// Whether clean rooms are currently allowed to use the table.
+    /// Whether the owner consents to queries on the table.
     pub is_allowed: bool,
+    /// Whether the contract has the table's key.
+    pub has_key: bool,
     /// The newest description, unless [`as_pinned`] has selected another.
     pub table: Table,
     /// All descriptions, oldest first.
@@ -50,7 +52,7 @@ pub(super) struct Announcement {
 }
 
 impl From<&PublishedTable> for DescribedTable {
-    /// Selects the newest description, without looking up its time or its owner's consent.
+    /// Selects the newest description, without looking up its time or its state.
     fn from(table: &PublishedTable) -> Self {
         Self {
             name: table.name.clone(),
@@ -58,6 +60,7 @@ impl From<&PublishedTable> for DescribedTable {
             owner: table.owner.clone(),
             time: None,
             is_allowed: true,
+            has_key: true,
             table: table.newest().table.clone(),
             versions: table.versions().cloned().collect(),
         }
@@ -65,6 +68,11 @@ impl From<&PublishedTable> for DescribedTable {
 }
 
 impl DescribedTable {
+    #[must_use]
+    pub fn state(&self) -> TableState {
+        TableState::new(self.is_allowed, self.has_key)
+    }
+
     /// Returns the name and the description.
     #[must_use]
     pub fn entry(&self) -> (&String, &Table) {

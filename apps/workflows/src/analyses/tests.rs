@@ -28,6 +28,7 @@ fn tables(rho_language: Language) -> AvailableTables {
             owner: "ada".into(),
             time: None,
             is_allowed: true,
+            has_key: true,
             versions: (1..=versions).map(version).collect(),
             table,
         }

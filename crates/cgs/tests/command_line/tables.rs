@@ -13,7 +13,7 @@ use client::ChangeKind;
 use serde_json::{Value, json};
 
 use crate::{
-    support::{TestUser, open_service},
+    support::{TestUser, open_service, open_service_with},
     ui::{Browser, with_web_ui},
 };
 
@@ -141,11 +141,18 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
         planned["analyses"],
         json!(["study-3.patients-analysis", "study-3.wards"])
     );
+    // The contract has inherited the key of a table that was not carried over.
+    me.run_line("data remove study-3 patients").expect_exit(0);
+    assert!(
+        me.online("me", async |service| service.secrets("study-3").await)
+            .is_empty()
+    );
 }
 
 #[test]
 fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
-    let (_scratch, _node, me) = open_service();
+    let (_scratch, mut node, me) =
+        open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
     let id = me.online("me", async |service| service.members().await)[0].id.clone();
     with_web_ui(&me, &[], |address| {
         let browser = Browser::open(address);
@@ -203,9 +210,59 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         assert!(refresh("study-2").contains("which queries use until then"));
         assert_eq!(key_transaction(&me, "study-2"), None);
 
+        check_states(&me, &browser);
+
         // The web UI notices that the key was replaced elsewhere, and then stores a new key.
         me.run_line("secret put study-2 patients --value other --replace")
             .expect_exit(0);
         assert!(refresh("study-2").contains("Queries on the table fail until the file is there"));
+
+        // The key is deleted although the withdrawal of consent, which comes first, is only pending.
+        node.kill();
+        node.start();
+        me.run_line("data remove study-2 patients").expect_exit(6);
+        let confirm_restart = || {
+            me.run_line("member confirm-restart").expect_exit(0);
+            assert_eq!(me.run_json("table list study-2")[0]["state"], "withdrawn");
+        };
+        confirm_restart();
+        assert!(refresh("study-2").contains("can be used in queries"));
+        node.kill();
+        browser.post(&form, "/ui/contracts/study-2/tables/patients/take-back", "");
+        node.start();
+        confirm_restart();
     });
+}
+
+/// Takes the table `patients`, whose key `study-2` has inherited, through every state.
+fn check_states(me: &TestUser, browser: &Browser) {
+    let pause = "consent withdraw study-2 --document study-2.patients.v2";
+    assert!(me.run_line(pause).err.contains("data remove study-2 patients"));
+    for (line, state, sentence) in [
+        (pause, "paused", "can still obtain its key"),
+        (
+            "consent give study-2 --document study-2.patients.v2",
+            "available",
+            "can be used in queries",
+        ),
+        (
+            "data remove study-2 patients",
+            "withdrawn",
+            "can no longer obtain its key",
+        ),
+        ("data remove study-2 patients", "withdrawn", "have not been deleted"),
+        (
+            "consent give study-2 --document study-2.patients",
+            "keyMissing",
+            "key is missing",
+        ),
+    ] {
+        me.run_line(line).expect_exit(0);
+        let listed = &me.run_json("table list study-2")[0];
+        assert_eq!(listed["state"], state);
+        assert_eq!(listed["withdrawn"], matches!(state, "paused" | "withdrawn"));
+        let page = browser.get("/ui/contracts/study-2/tables/patients");
+        assert!(page.contains(sentence), "{line}: {page}");
+        assert_eq!(page.contains("/take-back"), state != "withdrawn");
+    }
 }

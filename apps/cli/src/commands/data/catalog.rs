@@ -7,7 +7,7 @@ use toolkit::{
     error::{Result, usage},
     members::MemberDirectory,
 };
-use workflows::tables::{CarryOver, PublishedTable, accepted_documents, read_terms};
+use workflows::tables::{CarryOver, PublishedTable, TableState, accepted_documents, read_terms};
 
 use crate::context::{Context, Session};
 
@@ -26,10 +26,10 @@ pub(super) async fn list(args: &ListArgs, session: &Session, context: &Context) 
     let mut values = Vec::new();
     let mut lines = Vec::new();
     for table in PublishedTable::all_in(contract, &terms, &accepted_documents(session).await?) {
-        let is_withdrawn = !table.is_allowed(session, contract).await?;
-        let state = if is_withdrawn { ", withdrawn" } else { "" };
+        let state = TableState::read(session, contract, &table).await?;
+        let label = state.label().map(|label| format!(", {label}")).unwrap_or_default();
         lines.push(format!(
-            "{} (owned by {}{state})",
+            "{} (owned by {}{label})",
             table.name,
             members.name(&table.owner)
         ));
@@ -38,8 +38,13 @@ pub(super) async fn list(args: &ListArgs, session: &Session, context: &Context) 
             lines.push(format!("  {}  {}", version.digest, version.document));
             versions.push(json!({ "document": version.document, "digest": version.digest }));
         }
-        values
-            .push(json!({ "name": table.name, "owner": table.owner, "withdrawn": is_withdrawn, "versions": versions }));
+        values.push(json!({
+            "name": table.name,
+            "owner": table.owner,
+            "withdrawn": !state.has_consent(),
+            "state": state,
+            "versions": versions,
+        }));
     }
     context.show(&json!(values), || match lines.is_empty() {
         true => format!("{contract} has no tables"),

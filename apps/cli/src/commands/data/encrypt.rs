@@ -13,6 +13,7 @@ use crypto::{
     shell_path,
 };
 use operations::data::{
+    column_check,
     copy::{IoLocation, Progress},
     folder::{self, Folder},
     input_version::LabelledFile,
@@ -99,6 +100,9 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
         if let IoLocation::File(file) = &to {
             folder.check_outside(directory(file), "the encrypted file")?;
         }
+    }
+    if let (IoLocation::File(path), None) = (&from, &table) {
+        column_check::warn(path, context.reporter());
     }
     let target = to.clone();
     let mut label = build_label(&to, &args.source, source.as_ref(), table.as_ref());

@@ -3,18 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use operations::data::{
-    provide::{self, Provided, Request, Source},
+    column_check,
+    provide::{self, Provided, Removal, Request, Source},
     setups,
 };
 use process::signals::stop_requested;
 use serde_json::json;
 use toolkit::{
-    error::{CliError, Result, argument},
+    error::{CliError, Result, argument, bail},
     files,
     members::MemberDirectory,
-    output::one_line,
+    output::{confirmation, one_line},
 };
-use workflows::owner_store::ProfileStore;
+use workflows::{owner_store::ProfileStore, tables};
 
 use super::services::{KeyOptions, OutputOptions};
 use crate::{
@@ -64,7 +65,7 @@ pub(crate) struct RemoveArgs {
     /// Contract ID
     contract: String,
 
-    /// Name of the data set
+    /// Name of the data set or table
     name: String,
 }
 
@@ -73,6 +74,11 @@ pub(super) async fn run(args: &ProvideArgs, context: &Context) -> Result {
     let name = source
         .data_name(args.name.as_deref())
         .map_err(|why| argument!("{why}, and pass it with --name"))?;
+    if column_check::warn(&args.path, context.reporter())
+        && confirmation::ask("provide the data anyway?")? == Some(false)
+    {
+        bail!("nothing was provided");
+    }
     context
         .online(async |session| {
             args.risks
@@ -173,19 +179,38 @@ fn describe(provided: &Provided, store: &ProfileStore) -> String {
     text
 }
 
-pub(super) async fn remove(args: &RemoveArgs, session: &Session, context: &Context) -> Result {
+pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
     let RemoveArgs { contract, name } = args;
-    let people = MemberDirectory::new(session.members().await?);
-    let own = format!("{}/", people.name(session.me().unwrap_or_default()));
-    let name = name.strip_prefix(&own).unwrap_or(name);
-    let deleted = provide::remove(contract, name, &context.owner(session)?).await?;
+    let (profiles, profile) = (context.profiles()?, context.profile()?);
+    // Only the service knows whether the data is a table, so the profile keeps both requests until it responds.
+    let assumed_name = name.strip_prefix(&format!("{profile}/")).unwrap_or(name);
+    let assumed = tables::withdrawals(contract, assumed_name, assumed_name);
+    let earlier = profiles.pending_withdrawals(&profile).unwrap_or_default();
+    let work = async |session: &Session| {
+        let people = MemberDirectory::new(session.members().await?);
+        let own = format!("{}/", people.name(session.me().unwrap_or_default()));
+        let name = name.strip_prefix(&own).unwrap_or(name);
+        let owner = context.owner(session)?;
+        let removal = Removal::plan(contract, name, &owner).await?;
+        for withdrawal in &assumed {
+            if !removal.withdrawals.contains(withdrawal) && !earlier.contains(withdrawal) {
+                // A profile that cannot be written must not stop the removal.
+                let _ = profiles.discard_withdrawal(&profile, withdrawal);
+            }
+        }
+        show_removal(contract, name, removal.is_table, removal.run().await?, context)
+    };
+    context.withdrawing(&assumed, work).await
+}
+
+fn show_removal(contract: &str, name: &str, is_table: bool, deleted: usize, context: &Context) -> Result {
+    context.note(crate::commands::consent::COPY_LIMITS);
+    let done = match is_table {
+        true => format!("withdrew the table {name} from {contract} and deleted its key, but not its encrypted files"),
+        false => format!("removed {name} from {contract} (encrypted files deleted: {deleted})"),
+    };
     context.show(
         &json!({ "contractId": contract, "name": name, "deletedObjects": deleted }),
-        || {
-            format!(
-                "removed {name} from {contract} (encrypted files deleted: {deleted})\nclean rooms keep what they have \
-             already read, and copies that you sent to others remain"
-            )
-        },
+        || format!("{done}\nclean rooms keep what they have already read, and copies that you sent to others remain"),
     )
 }

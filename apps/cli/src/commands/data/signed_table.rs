@@ -3,13 +3,9 @@
 use tabular::Table;
 use toolkit::error::Result;
 use workflows::tables::PublishedTable;
+pub(super) use workflows::tables::data_name;
 
 use crate::context::Session;
-
-/// Returns a table's data name without the owner prefix.
-pub(super) fn data_name(table: &Table) -> &str {
-    table.data.split_once('/').map_or(&table.data, |(_, name)| name)
-}
 
 /// Returns the digest that binds encrypted files and grants to a description.
 pub(super) fn digest(table: &Table) -> String {

@@ -8,6 +8,7 @@ use std::{
     process::Stdio,
 };
 
+use operations::data::column_check;
 use process::signals::stop_requested;
 use protocol::jobs::PrivateOutput;
 use serde_json::{Map, Value, json};
@@ -85,6 +86,9 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     args.require_separate_samples(&script)?;
     for note in args.notes(&script)? {
         context.note(format!("note: {note}"));
+    }
+    for (_, sample) in &args.inputs {
+        column_check::warn(sample, context.reporter());
     }
     // The runner gets the text that a proposal would contain, whatever the files' encoding and line endings.
     let mut project = job_runner::project_fields(&script);

@@ -96,6 +96,11 @@ impl<R: Read> RowValidator<R> {
         Ok(self.ahead.get(self.consumed..).unwrap_or_default())
     }
 
+    fn is_at_field_end(&mut self) -> io::Result<bool> {
+        let ends = [self.separator, b'\n'];
+        Ok(self.look_ahead(1)?.first().is_some_and(|next| ends.contains(next)))
+    }
+
     /// Returns the byte to pass on for the backslash at the current position.
     fn read_backslash(&mut self) -> io::Result<u8> {
         let Some(&escaped @ (b'"' | b'\\')) = self.look_ahead(2)?.get(1) else {
@@ -183,7 +188,8 @@ impl<R: Read> Read for RowValidator<R> {
             {
                 let byte = if byte == b'\\' { self.read_backslash()? } else { byte };
                 self.consumed += 1;
-                if byte == b' ' && self.at == FieldState::FieldStart {
+                // A blank field keeps one space, because other programs read it as text rather than as empty.
+                if byte == b' ' && self.at == FieldState::FieldStart && !self.is_at_field_end()? {
                     continue;
                 }
                 if let Err(fault) = self.follow(byte) {

@@ -162,6 +162,37 @@ fn run_cases(interface: Option<Interface>) {
     )
     .unwrap();
     assert!(site.read("first", "rows").is_err());
+    check_column_warning(&site, browser.as_ref());
+}
+
+/// A command without a terminal warns and continues, whereas a page waits for the owner's confirmation.
+fn check_column_warning(site: &Site, browser: Option<&Client>) {
+    let content = "person,amount\n1,12.5\n2,7\n3,pending\n";
+    let warning = "holds numbers, but 1 cell is text, first on line 4";
+    if let Some(browser) = browser {
+        let refusal = take(provide("second", content), site, Some(browser)).unwrap();
+        assert!(
+            refusal.contains(warning) && refusal.contains("despite the warnings"),
+            "{refusal}"
+        );
+        assert!(site.read("second", "rows").is_err());
+        let url = "/ui/contracts/second/data";
+        let page = browser.get(url);
+        let file = format!("@{}", site.path("rows.csv").display());
+        let [token, host] = ["form_token", "allow-trusted-host"].map(|name| (name, page.field(name)));
+        browser.upload(url, &[token, host, ("accept-columns", "yes"), ("file", &file)]);
+    } else {
+        site.write("export/rows.csv", content);
+        site.owner.run_line("data keygen").expect_exit(0);
+        for line in [
+            "data encrypt export",
+            "data provide second export/rows.csv --allow-trusted-host",
+        ] {
+            let output = site.owner.run_line(line);
+            assert!(output.code == 0 && output.err.contains(warning), "{}", output.err);
+        }
+    }
+    assert_eq!(site.read("second", "rows").unwrap().trim(), content.trim());
 }
 
 #[test]

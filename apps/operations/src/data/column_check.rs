@@ -1,0 +1,85 @@
+//! Warns an owner about columns of numbers that contain text, before a script reads them (D128).
+//!
+//! Data can have any format, so the check never fails. The step that reads the data reports a file that cannot be opened.
+
+use std::{fs::File, io::Read, path::Path};
+
+use crypto::dataset::format_of;
+use tabular::{ColumnSurvey, FileError, Source};
+use toolkit::reporter::Reporter;
+
+use super::folder::Folder;
+
+/// The explanation that follows the warnings.
+pub const ADVICE: &str = "One cell of text can make a script read a whole column of numbers as text. A sum or an error \
+    message can then show every value to whoever reads the output first. Write plain numbers such as 1200.50, and leave \
+    missing values empty.";
+
+const TABLE_FORMATS: [&str; 4] = ["csv", "tsv", "xlsx", "parquet"];
+/// Formats that are often something other than a table, so that a failure to read them is not reported.
+const POSSIBLE_TABLE_FORMATS: [&str; 6] = ["", "gz", "txt", "dat", "tab", "psv"];
+const MAX_WARNINGS: usize = 20;
+/// Size of the data from which the check announces itself, in bytes.
+const SLOW_BYTES: u64 = 256 << 20;
+
+/// Checks a file or a folder, reports the warnings, and returns whether there were any. A pipe is skipped, because it can
+/// be read only once.
+pub fn warn(path: &Path, reporter: &Reporter) -> bool {
+    let files = if path.is_dir() {
+        let names = Folder::new(path, true).and_then(|folder| folder.files());
+        names.into_iter().flatten().map(|name| path.join(name)).collect()
+    } else {
+        vec![path.to_owned()]
+    };
+    let tables = files
+        .iter()
+        .filter(|file| has_format(&file.to_string_lossy(), &TABLE_FORMATS));
+    if tables.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>() >= SLOW_BYTES {
+        reporter.note(format!("checking the columns of {}", path.display()));
+    }
+    let warnings = check(
+        files
+            .iter()
+            .filter(|file| file.is_file())
+            .filter_map(|file| Some((file.display().to_string(), Source::file(File::open(file).ok()?)))),
+    );
+    for warning in &warnings {
+        reporter.note(format!("warning: {warning}"));
+    }
+    if !warnings.is_empty() {
+        reporter.note(ADVICE);
+    }
+    !warnings.is_empty()
+}
+
+/// Returns the warnings about the content of the file `name`.
+pub fn warnings(name: &str, content: impl Read) -> Vec<String> {
+    check([(name.to_owned(), content.into())])
+}
+
+fn has_format(name: &str, formats: &[&str]) -> bool {
+    formats.contains(&format_of(name).trim_end_matches(".gz"))
+}
+
+fn check<'a>(files: impl IntoIterator<Item = (String, Source<'a>)>) -> Vec<String> {
+    let mut survey = ColumnSurvey::default();
+    let mut failures = Vec::new();
+    for (name, source) in files {
+        let is_table = has_format(&name, &TABLE_FORMATS);
+        if (is_table || has_format(&name, &POSSIBLE_TABLE_FORMATS))
+            && let Err(why) = survey.add(&name, source)
+            && is_table
+            && !matches!(why, FileError::NoHeader | FileError::NoRows)
+        {
+            failures.push(format!("could not check the columns of {name:?}: {why}"));
+        }
+    }
+    let mut all = survey
+        .into_mixed_columns()
+        .map(|column| column.to_string())
+        .chain(failures);
+    let mut warnings: Vec<String> = all.by_ref().take(MAX_WARNINGS).collect();
+    let more = all.count();
+    warnings.extend((more > 0).then(|| format!("and {more} more")));
+    warnings
+}
