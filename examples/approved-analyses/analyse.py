@@ -19,6 +19,8 @@ DELTA = "delta"
 """Budget for delta, the probability that an answer tells more. A contract can do without."""
 UNCOUNTED_DELTA = "0.000001"
 """Delta of each run if the contract has no budget for it."""
+TYPES = {"person": str, "age": "Int64", "stays": "Int64", "readmitted": "Int64", "refills": float, "visits": "Int64"}
+"""Column types, without which one cell of text would turn a column of numbers into text."""
 
 room = CleanRoom()
 
@@ -54,7 +56,7 @@ try:
 except (KeyError, TypeError, ValueError):
     sys.exit('the question must have the form {"analysis": "readmissions", "parameters": {"youngest": 60}}')
 with room.open("ada/patients") as patients, room.open("birch/claims") as claims:
-    people = pd.read_csv(patients).merge(pd.read_csv(claims), on="person")
+    people = pd.read_csv(patients, dtype=TYPES).merge(pd.read_csv(claims, dtype=TYPES), on="person")
 
 # Charges are not given back, so everything that could prevent the run is checked first.
 try:

@@ -11,8 +11,10 @@ contracts:
     until: 2027-12-31
     limit: ["secret ada/vitals: 20", "tokens: 1 an hour"]
     budget: ["privacy of vitals: 8; warning at 80%; protects ada"]
-    reviewer: [ada]
-    recipient: [birch]
+    # Ask who hosts the nodes. Here Ada does, so she reads a result only after Birch has approved it.
+    reviewer: [ada, birch]
+    first-reviewer: [birch]
+    recipient: [ada, birch]
     # The host data in this policy is a placeholder that admits no workload.
     # Replace it with the SHA-256 hash of your container policy.
     policy: sepsis-2027-policy.json

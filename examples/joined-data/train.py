@@ -8,9 +8,12 @@ from sklearn.linear_model import LogisticRegression
 from sklearn.metrics import roc_auc_score
 from sklearn.model_selection import train_test_split
 
+# With guessed types, one cell of text could put a whole column into the output or an error message.
+TYPES = {"person": str, "age": float, "stays": float, "readmitted": int, "refills": float, "visits": float}
+
 room = CleanRoom()
 with room.open("ada/patients") as patients, room.open("birch/claims") as claims:
-    people = pd.read_csv(patients).merge(pd.read_csv(claims), on="person")
+    people = pd.read_csv(patients, dtype=TYPES).merge(pd.read_csv(claims, dtype=TYPES), on="person")
 known, new = train_test_split(people, random_state=0)
 
 

@@ -36,8 +36,8 @@ done
 
 # Ada and Birch agree on a contract, and on Cedar as the operator of its clean room.
 echo '{"purpose": "readmission rate by insurance plan"}' > trial.json
-cgs --profile ada contract create trial --file trial.json \
-    --party ada --party birch --reviewer ada --recipient birch
+cgs --profile ada contract create trial --file trial.json --party ada --party birch \
+    --reviewer ada --reviewer birch --recipient ada --recipient birch --first-reviewer birch
 cgs --profile ada contract propose trial --vote
 cgs --profile birch contract show trial
 cgs --profile birch contract vote trial --accept
@@ -98,10 +98,12 @@ cgs --profile birch data provide trial claims.csv --to delivered --allow-trusted
 cgs --profile cedar room run trial --trusted-host-key operator.key --data-dir delivered \
     -- python3 readmissions.py
 
-# Ada reviews the result, and Birch opens it.
-cgs --profile ada result review trial rates.csv rates.csv.enc --to reviewed.csv
-cat reviewed.csv
-cgs --profile ada result approve trial rates.csv
+# Ada hosts the node, so she reviews the result last. Birch then opens it.
+for owner in birch ada; do
+    cgs --profile $owner result review trial rates.csv rates.csv.enc --to $owner-review.csv
+    cat $owner-review.csv
+    cgs --profile $owner result approve trial rates.csv
+done
 cgs --profile birch result open trial rates.csv rates.csv.enc --to rates.csv
 
 cgs --profile ada key-release list trial

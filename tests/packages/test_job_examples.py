@@ -83,6 +83,20 @@ def test_tutorial_works_as_written(tmp_path: Path) -> None:
         assert line.removesuffix("…") in output, output
 
 
+@pytest.mark.usefixtures("installed")
+def test_guide_script_shows_no_amounts_when_one_cell_is_text(tmp_path: Path) -> None:
+    guide = (tools.REPOSITORY / "docs/members/jobs.md").read_text()
+    script = guide.partition("file=wards.py\n")[2].partition("```")[0]
+    (tmp_path / "wards.py").write_text(script.replace('"mean"', '"sum"'))
+    (tmp_path / "a.csv").write_text("person,ward,age\n" + "".join(f"{n},heart,71\n" for n in range(40)))
+    (tmp_path / "b.csv").write_text("person,amount\n" + "".join(f"{n},1037.25\n" for n in range(39)) + "39,pending\n")
+    line = "job try wards.py --input ada/patients=a.csv --input birch/claims=b.csv --set youngest=60"
+    output = tools.run([tools.CGS, *line.split()], tmp_path, code=1)
+    assert 'column "amount" holds numbers' in output
+    assert "'pending'" in output
+    assert "1037.25" not in output
+
+
 def test_regression_equals_statsmodels_on_the_plain_files(installed: tools.Installed, tmp_path: Path) -> None:
     directory, _ = run_example("regression", tmp_path)
     rows = read_rows(directory / "result/outputs/coefficients.csv")

@@ -4,8 +4,10 @@ import cgs_job
 import pandas as pd
 import statsmodels.formula.api as smf
 
-patients = pd.read_csv(cgs_job.inputs["patients"])
-claims = pd.read_csv(cgs_job.inputs["claims"])
+TYPES = {"person": str, "age": float, "stays": float, "readmitted": int, "refills": float, "visits": float}
+
+patients = pd.read_csv(cgs_job.inputs["patients"], dtype=TYPES)
+claims = pd.read_csv(cgs_job.inputs["claims"], dtype=TYPES)
 people = patients.merge(claims, on="person")
 people = people[people["age"] >= cgs_job.parameters["min_age"]]
 

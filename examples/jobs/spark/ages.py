@@ -4,8 +4,8 @@ import cgs_job
 from pyspark.sql import SparkSession, functions
 
 spark = SparkSession.builder.getOrCreate()
-patients = spark.read.csv(cgs_job.inputs["patients"], header=True, inferSchema=True)
-claims = spark.read.csv(cgs_job.inputs["claims"], header=True, inferSchema=True)
+patients = spark.read.csv(cgs_job.inputs["patients"], header=True).selectExpr("person", "INT(age) AS age")
+claims = spark.read.csv(cgs_job.inputs["claims"], header=True).selectExpr("person", "INT(visits) AS visits")
 
 decades = (
     patients.join(claims, "person")

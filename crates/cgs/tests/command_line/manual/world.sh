@@ -274,11 +274,12 @@ others_agree() {
     agree birch cedar
 }
 
-# The three have a contract with a policy that the genuine evidence meets. Ada looks at results, and Birch gets them.
+# The three have a contract with a policy that the genuine evidence meets. Birch reviews results before Ada.
 trial_is_accepted() {
     trial_is_written
     policy_is_written
-    cgs contract create trial --file trial.json --party ada --party birch --party cedar --reviewer ada --recipient birch
+    cgs contract create trial --file trial.json --party ada --party birch --party cedar \
+        --reviewer ada --reviewer birch --recipient ada --recipient birch --first-reviewer birch
     cgs contract propose trial --policy policy.json --vote
     others_agree
 }
