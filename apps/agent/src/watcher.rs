@@ -162,9 +162,9 @@ async fn inbox(
     link: &ServiceLink,
 ) -> Result<(Arc<Service>, Vec<InboxItem>, Option<String>), Failure> {
     let service = upstream.service().await?;
-    let resending = service.resend_withdrawals(|withdrawal, refusal| {
-        let refusal = refusal.map(|why| why.to_string());
-        tracing::info!(%withdrawal, refusal, "a pending withdrawal is now final");
+    let resending = service.resend_withdrawals(|withdrawal, refusal| match refusal {
+        None => tracing::info!(%withdrawal, "a pending withdrawal is now in force"),
+        Some(why) => tracing::warn!(%withdrawal, %why, "a pending withdrawal was refused"),
     });
     if let Err(why) = resending.await {
         tracing::warn!(%why, "a withdrawal is still pending");

@@ -249,9 +249,9 @@ impl Context {
         let (profiles, profile) = (self.profiles()?, self.profile()?);
         let earlier = profiles.pending_withdrawals(&profile).unwrap_or_default();
         for withdrawal in withdrawals {
-            // The command itself reports an invalid ID or a missing profile.
-            if let Err(why @ (ClientError::File { .. } | ClientError::Content { .. })) =
-                profiles.keep_withdrawal(&profile, None, withdrawal)
+            // The command itself reports a missing profile.
+            if let Err(why) = profiles.keep_withdrawal(&profile, None, withdrawal)
+                && profiles.load(&profile).is_ok()
             {
                 self.note(format!(
                     "warning: could not keep the {withdrawal}, so repeat it if it fails: {why}"
@@ -282,8 +282,8 @@ impl Context {
             _ if own.contains(withdrawal) => {}
             None => output.remark(format!("note: your earlier {withdrawal} is now in force")),
             Some(why) => output.remark(format!(
-                "note: your earlier {withdrawal} is no longer pending, because nothing is left to withdraw ({})",
-                why.code().unwrap_or_default()
+                "warning: your earlier {withdrawal} was refused and changed nothing, so check its spelling: {}",
+                toolkit::output::one_line(&why.to_string())
             )),
         });
         // A failure leaves the withdrawal pending, which is reported when the command ends.

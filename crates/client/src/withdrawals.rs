@@ -88,8 +88,9 @@ impl Service {
         outcome
     }
 
-    /// Sends the profile's pending withdrawals again, and calls `report` for each one that is now final, with the
-    /// service's refusal if there was nothing to withdraw. Sends nothing if none is pending.
+    /// Sends the profile's pending withdrawals again, and calls `report` for each one that is now in force, or
+    /// with the service's refusal. A refusal is reported even during an unconfirmed restart, so that the member can
+    /// correct a misspelt name before it confirms. Sends nothing if none is pending.
     ///
     /// # Errors
     /// The reason why a withdrawal is still pending.
@@ -102,12 +103,29 @@ impl Service {
         };
         let _turn = file.take_turn().await?;
         let mut outcome = Ok(());
-        for mut entry in self.own_withdrawals(&file)? {
+        let entries = self.own_withdrawals(&file)?;
+        for mut entry in entries.clone() {
             let answer = self.resend_withdrawal(&file, &mut entry).await?;
-            match self.finish_withdrawal(&file, &entry, &answer).await {
-                Ok(()) => report(&entry.withdrawal, answer.success().err()),
-                Err(why) => outcome = outcome.and(Err(why)),
+            let finished = self.finish_withdrawal(&file, &entry, &answer).await;
+            let withdrawal = &entry.withdrawal;
+            let is_refused = match refusal_code(&answer).as_deref() {
+                // Data that is removed offline need not be a table, and the deletion of its key has its own report.
+                Some(codes::USER_DOCUMENT_NOT_ACCEPTED)
+                    if entries
+                        .iter()
+                        .any(|other| withdrawal.is_for_table_of(&other.withdrawal)) =>
+                {
+                    None
+                }
+                Some(codes::SECRET_NOT_FOUND) => Some(!file.is_unreported(&entry)?),
+                code => Some(code.is_some()),
+            };
+            match is_refused {
+                Some(true) => report(withdrawal, Some(answer.refusal())),
+                Some(false) if finished.is_ok() => report(withdrawal, None),
+                _ => {}
             }
+            outcome = outcome.and(finished);
         }
         outcome
     }
@@ -278,8 +296,7 @@ impl Service {
                 if entry.withdrawal.is_deletion() && is_recorded(&answer) {
                     file.set_unreported(entry, true)?;
                 }
-                let refusal = ProvisionalOutcome::from_answer(&answer).and_then(|outcome| outcome.refusal);
-                if refusal.as_deref() != Some(codes::CONTRACT_ENDED) && !has_code(&answer, codes::CONTRACT_ENDED) {
+                if refusal_code(&answer).as_deref() != Some(codes::CONTRACT_ENDED) {
                     return Ok(answer);
                 }
                 let terms = self.contract_terms(&entry.withdrawal.contract).await?;
@@ -391,6 +408,15 @@ impl ProvisionalOutcome {
 
 fn has_code(answer: &Answer, code: &str) -> bool {
     answer.refusal().code() == Some(code)
+}
+
+/// Returns the code with which the service has refused a withdrawal, whether or not its restart is confirmed.
+fn refusal_code(answer: &Answer) -> Option<String> {
+    match ProvisionalOutcome::from_answer(answer) {
+        Some(outcome) => outcome.refusal,
+        None if answer.status >= 300 && is_conclusive(answer) => answer.refusal().code().map(str::to_owned),
+        None => None,
+    }
 }
 
 fn is_recorded(answer: &Answer) -> bool {

@@ -30,7 +30,7 @@ const DOCUMENT_WITHDRAWAL_LIMITS: &str = "note: clean rooms keep the keys and da
 
 /// What can undo any withdrawal.
 pub(super) const COPY_LIMITS: &str = "note: a host that controls most nodes can keep a hidden copy of the service, which \
-    ignores this withdrawal. If you also use cgs or an agent on another machine, run `cgs status` there now, or that \
+    ignores this withdrawal. If you also use cgs or an agent on another machine, repeat this command there, or that \
     machine could confirm a restart that undoes the withdrawal";
 
 /// Subcommands.

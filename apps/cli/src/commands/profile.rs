@@ -105,7 +105,13 @@ pub(crate) fn note_default_profile_change(context: &Context, before: Option<&str
 fn remove(name: &str, context: &Context) -> Result {
     let profiles = context.profiles()?;
     let keys = profiles.load(name).ok().and_then(|profile| profile.member_key_file);
+    let pending = profiles.pending_withdrawals(name).unwrap_or_default();
     profiles.remove(name)?;
+    for withdrawal in pending {
+        context.note(format!(
+            "warning: your {withdrawal} was pending, so repeat it with another profile"
+        ));
+    }
     let value = json!({ "removed": name, "memberKey": keys });
     context.show(&value, || match &keys {
         Some(file) => format!("removed profile {name}; the key in {} was not deleted", file.display()),

@@ -5,6 +5,7 @@ use crypto::shell_word;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
+    members::MemberDirectory,
     output::{Table, one_line, short},
 };
 use workflows::{
@@ -12,10 +13,11 @@ use workflows::{
     jobs::{Run, blocked_runs},
 };
 
+use super::restart::describe_pending_confirmations;
 use crate::context::{Context, Session};
 
 pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &Context) -> Result {
-    let members = session.members().await?;
+    let (members, restart) = tokio::try_join!(session.members(), session.resume_status())?;
     let names = Names::new(&members);
     let checklist = Checklist::read(session, contract, &members, &names).await?;
     let blocked = match Run::list_blocked(session, contract).await {
@@ -40,6 +42,13 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
         table.pair(&format!("{mark} {}", step.kind.label()), one_line(&step.summary));
     }
     let mut text = format!("{table}\n");
+    let restart = restart.and_then(|status| describe_pending_confirmations(&status, &MemberDirectory::new(members)));
+    if let Some(awaited) = &restart {
+        text += &format!(
+            "the service has restarted, and is {awaited}\n  {}\n",
+            context.command("member confirm-restart")
+        );
+    }
     if let Some(obstacle) = &checklist.obstacle {
         text += &format!("{}\n", one_line(obstacle));
     }
@@ -74,7 +83,7 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
                 ("yours".to_owned(), is_mine.into()),
             ]);
         }
-    } else if checklist.obstacle.is_none() && blocked.is_empty() {
+    } else if checklist.obstacle.is_none() && blocked.is_empty() && restart.is_none() {
         text += "nobody needs to act\n";
     }
     context.show(&value, || text)

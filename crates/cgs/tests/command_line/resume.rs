@@ -169,8 +169,12 @@ fn withdrawals_outlast_a_restart(node: &mut Node, me: &TestUser, ada: &TestUser,
     assert!(status.contains("secret other from trial is pending"), "{status}");
     node.start();
     me.run_line("consent withdraw misspelt").expect_exit(6);
-    me.run_line("member confirm-restart").expect_exit(0);
+    let confirmed = me.run_line("member confirm-restart").expect_exit(0);
+    assert!(confirmed.contains("misspelt was refused"), "{confirmed}");
+    assert_eq!(confirmed.matches("was refused").count(), 1, "{confirmed}");
     me.run_line("consent withdraw trial").expect_exit(6);
+    let checklist = me.run_line("status trial").expect_exit(0);
+    assert!(checklist.contains("has restarted, and is waiting for"), "{checklist}");
     assert_eq!(me.run_json("status")["pendingWithdrawals"].as_array().unwrap().len(), 3);
     ada.run_line("member confirm-restart").expect_exit(0);
     let consent = ada.online("ada", async |service| service.contract_consent("trial").await);

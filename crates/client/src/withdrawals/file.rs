@@ -75,6 +75,12 @@ impl AccessWithdrawal {
         Ok(format!("{}/{route}", path::stored_contract(&self.contract)?))
     }
 
+    /// Returns whether this withdraws consent to the table whose key `other` deletes.
+    pub(super) fn is_for_table_of(&self, other: &Self) -> bool {
+        matches!((&self.item, &other.item), (ConsentItem::Document { document_id, .. }, ConsentItem::Secret { name })
+            if *document_id == protocol::table_documents::document_id(&other.contract, name, 1))
+    }
+
     /// The service identifies a document by its ID alone, whichever contract the request specifies.
     pub(super) fn has_subject_of(&self, other: &Self) -> bool {
         self.item == other.item
@@ -159,6 +165,15 @@ impl WithdrawalFile {
 
     pub(super) fn remove(&self, is_over: impl Fn(&PendingWithdrawal) -> bool) -> Result<()> {
         self.update(|contents| contents.pending.retain(|kept| !is_over(kept)))
+    }
+
+    /// Returns whether an earlier attempt at this deletion took effect.
+    pub(super) fn is_unreported(&self, deletion: &PendingWithdrawal) -> Result<bool> {
+        Ok(self
+            .read()?
+            .unreported_deletions
+            .iter()
+            .any(|kept| kept.is_repeated_by(deletion)))
     }
 
     /// Sets whether a deletion took effect without its caller being told, and returns the previous value.

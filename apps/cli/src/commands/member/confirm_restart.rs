@@ -3,7 +3,11 @@
 use client::{ClientError, resume::Checked};
 use operations::recovery::rollback_notice;
 use serde_json::json;
-use toolkit::{error::Result, members::MemberDirectory};
+use toolkit::{
+    error::{Result, bail},
+    members::MemberDirectory,
+    output::confirmation,
+};
 
 use crate::{
     context::{Context, Session},
@@ -40,6 +44,7 @@ async fn confirm(session: &Session, context: &Context) -> Result {
     let checked = service.check_resume(context.pin()).await?;
     if let Some(checked) = &checked {
         context.note(describe(checked));
+        ask_about_refused_withdrawals(session).await?;
         service.witness_resume(checked).await?;
         rollback_notice::remind(service, context.reporter()).await;
     }
@@ -74,6 +79,19 @@ async fn confirm(session: &Session, context: &Context) -> Result {
         None => return context.show(&value, || mine.to_owned()),
     };
     context.show(&value, || format!("{mine}\n{others}"))
+}
+
+/// Lets a member at a terminal correct a refused withdrawal before key releases resume.
+async fn ask_about_refused_withdrawals(session: &Session) -> Result {
+    let mut is_refused = false;
+    // Every withdrawal stays pending until the confirmation, so the error adds nothing.
+    let _ = session
+        .resend_withdrawals(|_, refusal| is_refused |= refusal.is_some())
+        .await;
+    if is_refused && confirmation::ask("confirm although a withdrawal was refused?")? == Some(false) {
+        bail!("nothing was confirmed");
+    }
+    Ok(())
 }
 
 /// Describes the restart that the member is about to confirm.

@@ -15,17 +15,15 @@ pub(super) fn pending_reply(outcome: Result<TransactionOutput>, nonce: &str) -> 
     let (refusal, effect) = match outcome {
         Ok(_) => (
             None,
-            "The service has recorded it, but could be a copy that the host will discard.".to_owned(),
+            "The withdrawal is pending, because the service that recorded it could be a copy that the host will discard.".to_owned(),
         ),
         Err(why) if matches!(why.status, 400 | 403 | 404) => {
-            (Some(why.code), format!("This attempt changed nothing: {}", why.message))
+            (Some(why.code), format!("The withdrawal changed nothing: {}", why.message))
         }
         Err(why) => return Err(why),
     };
-    let message = format!(
-        "The withdrawal is pending until the members confirm the service's restart. {effect} Members confirm by \
-         running `cgs member confirm-restart`."
-    );
+    let message =
+        format!("{effect} The members have yet to confirm the service's restart with `cgs member confirm-restart`.");
     let withdrawal = json!({ "restartNonce": nonce, "refusal": refusal });
     let error = json!({ "code": codes::SERVICE_RESUMING, "message": message, "withdrawal": withdrawal });
     let mut output = Output::json(&json!({ "error": error })).with_header("retry-after", "5");
