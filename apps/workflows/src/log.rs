@@ -73,6 +73,9 @@ fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
         ("secret", ..) => ("{text} secret {subject}{ of}", "{text} the secret {subject}"),
         ("consent", "withdrawn", "") => ("withdrew consent to run {contract}", "withdrew consent"),
         ("consent", "withdrawn", _) => ("withdrew consent to use {draft}", "withdrew consent to use {subject}"),
+        // The service gives no direction for a request that repeats the current state, such as a pending withdrawal.
+        ("consent", "", "") => ("no known change of consent to run {contract}", ""),
+        ("consent", "", _) => ("no known change of consent to use {draft}", ""),
         ("consent", _, "") => ("gave consent to run {contract}", "restored consent"),
         ("consent", ..) => ("gave consent to use {draft}", "restored consent to use {subject}"),
         ("release", ..) => ("received {text}{ subject}{ of}", ""),
@@ -197,7 +200,12 @@ mod tests {
                 "voted no on set_contract trial (4f2a91c07d55): \"two\\nlines\"",
             ),
             ("draft", contract.clone(), "wrote a draft of contract trial"),
-            ("consent", contract, "gave consent to run trial"),
+            ("consent", contract, "no known change of consent to run trial"),
+            (
+                "consent",
+                json!({"contract": "trial", "text": "given"}),
+                "gave consent to run trial",
+            ),
             ("consent", document, "withdrew consent to use document annex of trial"),
             ("release", release, "received secret key of trial"),
             (
