@@ -44,7 +44,8 @@ jobs:
         uses: actions/cache/restore@v4
         with:
           path: ~/.cache/cgs-ci
-          key: dependencies-${{ hashFiles('**/Cargo.toml', 'Cargo.lock', '.cargo/config.toml', 'xtask/src/test_build.rs') }}
+          key: dependencies-${{ hashFiles('Cargo.lock') }}-${{ github.run_id }}
+          restore-keys: dependencies-${{ hashFiles('Cargo.lock') }}-
       - run: .ci/run
       - if: always() && steps.cache.outputs.cache-hit != 'true'
         uses: actions/cache/save@v4

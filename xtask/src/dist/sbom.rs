@@ -406,7 +406,7 @@ mod tests {
             assert!(text.contains(name), "{name}");
         }
         let python = std::env::var_os("CGS_PYTHON").expect("CGS_PYTHON is not set");
-        let validated = command_output(Command::new(python).args(["-c", VALIDATE]).arg(&file));
+        let validated = crate::dist::command_output(Command::new(python).args(["-c", VALIDATE]).arg(&file));
         std::fs::remove_file(&file).unwrap();
         assert_eq!(validated.unwrap(), "None");
     }

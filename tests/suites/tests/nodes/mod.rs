@@ -35,7 +35,7 @@ fn node_restarts_cause_no_data_loss_or_false_alerts() -> Result<()> {
 
 /// The seed selects the primary.
 #[test]
-#[ignore = "needs user namespaces, /dev/net/tun, strace, curl"]
+#[ignore = "needs user namespaces, /dev/net/tun, strace"]
 fn hung_disk_causes_failover_and_fails_probes() -> Result<()> {
     script(&["run.py", "--once", "hung disk", "--seed", "1"]).map(drop)
 }
