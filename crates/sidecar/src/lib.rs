@@ -32,7 +32,7 @@
 //!
 //! - If a service's ledger lacks the pinned receipt, the sidecar sends it no requests except to repeat the check.
 //! - A response is used only if the service's custody chain extends the last chain that the sidecar saw.
-//! - In a TEE, the sidecar follows a bound key only to keys that its binding admits. No setting widens this (D122).
+//! - In a TEE, the sidecar follows the configured certificate's bound key only to keys that its binding admits (D122).
 //! - A member list that the host passes on from a previous clean room must verify against the configured certificate.
 
 #![warn(missing_docs)]
