@@ -111,6 +111,8 @@ def agree_on_contract(author: Page, other: Page) -> None:
     author.get_by_text("Reviewers, limits and other terms").click()
     author.get_by_label("ada approves results").check()
     author.get_by_label("birch receives results").check()
+    author.get_by_role("button", name="Save the draft").click()
+    expect(author.get_by_role("alert")).to_contain_text("Select who hosts the service's nodes.")
     host = author.get_by_label("Who hosts the service's nodes?")
     host.select_option(label="ada")
     author.get_by_role("button", name="Save the draft").click()

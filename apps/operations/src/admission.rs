@@ -95,6 +95,7 @@ pub fn admits(action: &Action, name: &str) -> bool {
 pub async fn admit(requests: &[&JoinRequest], service: &Service, reporter: &Reporter) -> Result<Vec<Proposal>> {
     let is_requested = |action: &Action| requests.iter().any(|request| request.action == *action);
     let mut unproposed: Vec<Action> = requests.iter().map(|request| request.action.clone()).collect();
+    let me = service.connection().identity()?.id();
     let mut proposals = Vec::new();
     for proposal in service.open_proposals().await? {
         let mut actions = service.proposal_actions(&proposal.id).await?;
@@ -102,7 +103,13 @@ pub async fn admit(requests: &[&JoinRequest], service: &Service, reporter: &Repo
         if actions.iter().any(is_requested) {
             unproposed.retain(|action| !actions.contains(action));
             // The caller has checked only the requests, so it must not vote for anything else.
-            proposals.push((proposal, actions.iter().all(is_requested)));
+            let needs_vote = actions.iter().all(is_requested) && service.ballot(&proposal.id, me).await?.is_none();
+            if needs_vote {
+                for finding in check_actions(&actions, service).await? {
+                    reporter.note(finding);
+                }
+            }
+            proposals.push((proposal, needs_vote));
         }
     }
     if !unproposed.is_empty() {
@@ -115,10 +122,9 @@ pub async fn admit(requests: &[&JoinRequest], service: &Service, reporter: &Repo
         service.check_vote_for(&unproposed).await?;
         proposals.push((service.propose(&unproposed).await?, true));
     }
-    let me = service.connection().identity()?.id();
     let mut open = Vec::new();
-    for (mut proposal, is_checked) in proposals {
-        if is_checked && proposal.is_open() && service.ballot(&proposal.id, me).await?.is_none() {
+    for (mut proposal, needs_vote) in proposals {
+        if needs_vote && proposal.is_open() {
             proposal = service.vote(&proposal.id, &Ballot::Accept).await?;
         }
         if proposal.is_open() {

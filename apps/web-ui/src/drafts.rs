@@ -29,7 +29,7 @@ use client::{ClientError, ContractState, EarlierDraft, LogEntry, Service};
 use http::StatusCode;
 use protocol::terms::key;
 use serde::Deserialize;
-use workflows::{CurrentText, Seal, TextKind};
+use workflows::{CurrentText, Seal, TextKind, check::ProposalFinding, terms::comparison::Replacement};
 
 use crate::{
     FormPermission,
@@ -166,7 +166,7 @@ struct NextSteps<'a> {
     may_have_reason: bool,
     /// A problem that would prevent the contract's clean room from being deployed.
     mistake: Option<String>,
-    /// The results that a replacement would delete, and who could read results from a copy of the service.
+    /// The results and terms that a replacement would remove, and who could read results from a copy of the service.
     warnings: Vec<String>,
     obstacle: Option<&'a ProposalObstacle>,
     /// A job is revised in the job form, which checks its code.
@@ -291,6 +291,7 @@ pub(crate) async fn render_next_steps(
         None => Vec::new(),
     };
     if now.kind == TextKind::Contract {
+        warnings.extend(removed_terms(now, visit).await?);
         let exposure = visit.service().copy_exposure(&now.id, now.terms.as_ref()).await?;
         warnings.extend(exposure.iter().map(Into::into));
     }
@@ -310,6 +311,26 @@ pub(crate) async fn render_next_steps(
         obstacle,
     };
     Ok(FormSection::new(next.render()?, next.action()))
+}
+
+/// Warns of each term that a draft drops from the contract that it replaces, because its proposer also votes for it.
+async fn removed_terms(now: &CurrentText, visit: &PageContext) -> client::Result<Vec<ProposalFinding>> {
+    let Some(terms) = &now.terms else { return Ok(Vec::new()) };
+    let Some(Replacement { replaced, changes }) = Replacement::fetch(visit.service(), terms, &visit.names).await?
+    else {
+        return Ok(Vec::new());
+    };
+    let removals = changes
+        .into_iter()
+        .flatten()
+        .filter(|change| !change.removed.is_empty());
+    let warnings = removals.map(|change| {
+        let (label, removed) = (change.label, change.removed.join("; "));
+        ProposalFinding::warning(format!(
+            "this draft removes or changes a term of {replaced}. {label}: {removed}"
+        ))
+    });
+    Ok(warnings.collect())
 }
 
 /// Returns the reason, if any, why a contract draft cannot be proposed now, so that the page can show it before the

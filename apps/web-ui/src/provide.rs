@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use askama::Template;
+use askama::{Template, filters::Safe};
 use axum::{
     Extension,
     extract::{Multipart, Path, Query, State},
@@ -28,6 +28,7 @@ use crate::{
     host_permission::HostPermission,
     owner::{AgentOwner, to_client_error},
     page::{PageLayout, Section, redirect_to},
+    risks::deposit_notice,
     routes::Routes,
     state::Site,
     text::segment,
@@ -75,6 +76,7 @@ struct DataPage<'a> {
     /// Whether a secret that was stored in another way has the name.
     is_taken: bool,
     column_warnings: Vec<String>,
+    risks: Safe<String>,
     host: HostPermission,
 }
 
@@ -94,6 +96,7 @@ impl<'a> DataPage<'a> {
             problem: None,
             is_taken: false,
             column_warnings: Vec::new(),
+            risks: deposit_notice(visit, contract).await?,
             host,
         })
     }

@@ -222,7 +222,22 @@ pub async fn assess_with_custody(
     expectations: Expectations<'_>,
     required: &TrustedPrograms,
 ) -> Result<(Assessment, ServiceProtection, CustodyReport)> {
-    let (mut assessment, protection, report) = assess_without_verifiers(service, expectations, required).await?;
+    Box::pin(assess_for_activation(service, expectations, required, false)).await
+}
+
+/// Like [`assess_with_custody`], but an invited caller states whether its activation will
+/// [require all shares](crate::custody::Acknowledge::require_all_shares).
+///
+/// # Errors
+/// See [`assess`].
+pub async fn assess_for_activation(
+    service: &Service,
+    expectations: Expectations<'_>,
+    required: &TrustedPrograms,
+    requires_all_shares: bool,
+) -> Result<(Assessment, ServiceProtection, CustodyReport)> {
+    let (mut assessment, protection, report) =
+        assess_without_verifiers(service, expectations, required, requires_all_shares).await?;
     assessment.findings.extend(trusted_verifiers(service).await?);
     assessment
         .findings
@@ -244,7 +259,7 @@ pub async fn assess_protection(service: &Service) -> Result<ServiceProtection> {
 /// See [`assess`].
 pub async fn assess_state(service: &Service, expectations: Expectations<'_>) -> Result<Assessment> {
     Ok(
-        assess_without_verifiers(service, expectations, &TrustedPrograms::default())
+        assess_without_verifiers(service, expectations, &TrustedPrograms::default(), false)
             .await?
             .0,
     )
@@ -254,6 +269,7 @@ async fn assess_without_verifiers(
     service: &Service,
     expectations: Expectations<'_>,
     required: &TrustedPrograms,
+    requires_all_shares: bool,
 ) -> Result<(Assessment, ServiceProtection, CustodyReport)> {
     let trusted = service.trusted_programs()?.union(required);
     let facts = fetch_facts(service).await?;
@@ -285,9 +301,9 @@ async fn assess_without_verifiers(
         let differences = compared.into_iter().filter(|finding| finding.level == Level::Failure);
         findings.extend(differences.map(|finding| Finding::new(Level::Warning, finding.what, finding.text)));
     }
-    let report = service.custody_report(&trusted).await?;
+    let report = service.custody_report(&trusted, requires_all_shares).await?;
     let names = Names::new(&members);
-    findings.extend(custody::findings(&report, &names, is_strict));
+    findings.extend(custody::findings(&report, &names, is_strict, requires_all_shares));
     let upcoming = report.quorums.after_activation.as_ref();
     let threshold = upcoming.map_or(judged.recovery_threshold, |quorum| quorum.threshold);
     findings.push(shares::check_recovery_threshold(&Judged {

@@ -116,16 +116,16 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
         }
     }
     show(one, to == Switch::Disabled, session, context).await?;
-    if to == Switch::Disabled {
-        if let Some(document) = &one.document {
-            match workflows::tables::withdrawal_note(session, &one.contract, document).await {
-                Ok(Some(note)) => context.remark(&format!("note: {note}")),
-                Ok(None) => {}
-                Err(why) => context.note(format!(
-                    "warning: could not check whether a table's key is still available: {why}"
-                )),
-            }
+    if let Some(document) = &one.document {
+        match workflows::tables::consent_note(session, &one.contract, document).await {
+            Ok(Some(note)) => context.remark(&format!("note: {}", one_line(&note))),
+            Ok(None) => {}
+            Err(why) => context.note(format!(
+                "warning: could not check whether a table's key is still available: {why}"
+            )),
         }
+    }
+    if to == Switch::Disabled {
         context.note(match one.document {
             Some(_) => DOCUMENT_WITHDRAWAL_LIMITS,
             None => WITHDRAWAL_LIMITS,

@@ -167,13 +167,8 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
             .profiles()?
             .check_recovery_key_is_unshared(&me.profile, &RecoveryKey::from_public_pem(&recovery_key)?)?;
         let reporting = context.for_step(&me.profile, Results::AsNotes);
-        let (assessment, _) = verify::accepting(args.risks.risks(), &expected, &reporting).await?;
-        if args.require_all_shares {
-            context.note(
-                "note: --require-all-shares raises the threshold above to every share. Only a member with the recovery \
-                 role Owner could then decrypt without you",
-            );
-        }
+        let (assessment, _) =
+            verify::accepting(args.risks.risks(), args.require_all_shares, &expected, &reporting).await?;
         context.note(format!("\n{}", codes(&assessment.members)));
         check_members(&assessment.members, &invitation.member_id, &args.code)
     });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use askama::Template;
+use askama::{Template, filters::Safe};
 use axum::extract::Path;
 use base64::prelude::*;
 use client::{ClientError, SecretOptions};
@@ -21,6 +21,7 @@ use crate::{
     host_permission::{self, HostPermission},
     own_grant::own_grant,
     page::{PageLayout, Section, page_with, redirect_to},
+    risks::deposit_notice,
     text::segment,
     text_pages::TextPages as _,
 };
@@ -52,6 +53,7 @@ struct ContractsKeysPage<'a> {
     is_table: bool,
     /// Whether the value is a data key without a file version.
     is_unpinned: bool,
+    risks: Safe<String>,
     host: &'a HostPermission,
 }
 
@@ -70,6 +72,7 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
     let is_unpinned = value
         .as_ref()
         .is_ok_and(|value| DataGrant::read(value).is_ok_and(|grant| grant.files == GrantedFiles::Any));
+    let risks = deposit_notice(&visit, &id).await?;
     let again = |problem: String, is_taken: bool, is_private_key: bool| {
         let storing = ContractsKeysPage {
             frame: visit.frame(Section::Contracts),
@@ -82,6 +85,7 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
             is_meant: may_be_private_key,
             is_table,
             is_unpinned,
+            risks,
             host: &host,
         };
         Ok(page_with(StatusCode::UNPROCESSABLE_ENTITY, &storing))

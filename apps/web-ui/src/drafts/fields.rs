@@ -250,7 +250,7 @@ impl TermFields {
         set(key::BUDGETS, self.budget.apply(&old)?);
         let has_no_roles = self.reviewers.is_empty() && self.recipients.is_empty();
         let needs_roles = self.budget.is_chosen && (has_no_roles || !old.contains_key(key::RESULTS));
-        let with_roles = needs_roles.then(|| self.with_default_roles()).transpose()?;
+        let with_roles = needs_roles.then(|| self.with_default_roles());
         set(key::RESULTS, with_roles.as_ref().unwrap_or(self).results(&old)?);
         set(key::PRIVATE_OUTPUTS, self.private_outputs.then_some(Value::Bool(true)));
         set(key::SPARK, self.spark.then_some(Value::Bool(true)));
@@ -260,11 +260,31 @@ impl TermFields {
         if self.spark && !new.contains_key(key::RESULTS) {
             return Err("To allow Spark jobs, select who approves results and who receives them.".into());
         }
-        Ok(new.into())
+        let new = Value::from(new);
+        if self.host == NodeHost::Unanswered && self.parties.len() > 1 && self.sets_review(terms, &new) {
+            return Err("Select who hosts the service's nodes. The host must be the last to read each result.".into());
+        }
+        Ok(new)
+    }
+
+    /// Returns whether the `new` terms have a review of results that this draft did not have in its `old` terms.
+    fn sets_review(&self, old: Option<&Value>, new: &Value) -> bool {
+        let roles = |terms: Option<&Value>| {
+            let fields = Self::from_terms("", terms);
+            (
+                fields.parties,
+                fields.reviewers,
+                fields.recipients,
+                fields.first,
+                fields.needs,
+            )
+        };
+        // A new draft has no version, and its old terms are copied from another contract.
+        new.get(key::RESULTS).is_some() && (self.version.is_empty() || roles(old) != roles(Some(new)))
     }
 
     /// Gives all parties the roles for which nobody is selected, because questions need reviewers and recipients.
-    fn with_default_roles(&self) -> Result<Self, String> {
+    fn with_default_roles(&self) -> Self {
         let mut fields = self.clone();
         if fields.recipients.is_empty() {
             fields.recipients.clone_from(&self.parties);
@@ -272,18 +292,12 @@ impl TermFields {
         if fields.reviewers.is_empty() {
             fields.reviewers.clone_from(&self.parties);
         }
-        if fields == *self {
-            return Ok(fields);
-        }
-        if self.host == NodeHost::Unanswered && self.parties.len() > 1 {
-            return Err("Select who hosts the service's nodes. The host must be the last to read each answer.".into());
-        }
         // A reviewer that is also a recipient sees an answer last, which only one reviewer can do.
         let both: Vec<&String> = fields.reviewers.intersection(&fields.recipients).collect();
-        if fields.first.is_empty() && both.len() > 1 {
+        if fields != *self && fields.first.is_empty() && both.len() > 1 {
             fields.first = both.into_iter().filter(|id| !self.host.is(id)).cloned().collect();
         }
-        Ok(fields)
+        fields
     }
 
     /// Returns the `validUntil` timestamp: the end of the last day in UTC. If the day is unchanged, the existing time
@@ -536,6 +550,29 @@ mod tests {
         }
         let alone = fields(&[("party", "ada"), ("questions", "yes"), ("host", "ada")]);
         assert!(alone.apply(None).is_ok());
+    }
+
+    #[test]
+    fn d118_new_or_changed_review_needs_the_host() {
+        let parties = [("party", "ada"), ("party", "birch")];
+        let roles = [("reviewer", "ada"), ("recipient", "birch")];
+        let form = |more: &[(&str, &str)]| fields(&[&parties[..], &roles, more].concat());
+        let old = form(&[]).apply(None).unwrap();
+        let (unanswered, draft) = (("host", ""), ("version", "2.1"));
+        for (more, old) in [
+            (&[unanswered][..], None),
+            (&[unanswered], Some(&old)),
+            (&[unanswered, draft, ("reviewer", "birch")], Some(&old)),
+            (&[unanswered, draft, ("party", "cedar")], Some(&old)),
+        ] {
+            assert!(form(more).apply(old).unwrap_err().contains("who hosts"), "{more:?}");
+        }
+        assert!(
+            form(&[unanswered, draft, ("until", "2099-06-30")])
+                .apply(Some(&old))
+                .is_ok()
+        );
+        assert!(fields(&[parties[0], parties[1], unanswered]).apply(None).is_ok());
     }
 
     #[test]

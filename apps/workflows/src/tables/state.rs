@@ -1,10 +1,10 @@
 //! Whether clean rooms can use a table. The service keeps a table's consent and its key separately, and releases the key
 //! even without consent to the table.
 
-use client::Service;
+use client::{Service, UserDocument};
 use serde::Serialize;
 
-use super::{PublishedTable, data_name};
+use super::{PublishedTable, data_name, read_terms, replaced_contracts};
 
 /// A table's state, according to the service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -26,12 +26,7 @@ impl TableState {
     /// Fails if a request to the service fails.
     pub async fn read(service: &Service, contract: &str, table: &PublishedTable) -> client::Result<Self> {
         let has_consent = table.is_allowed(service, contract).await?;
-        let suffix = format!("_{}", data_name(&table.first.table));
-        let secrets = service.secrets(contract).await?;
-        let has_key = secrets
-            .iter()
-            .filter_map(|id| id.strip_suffix(&suffix))
-            .any(|owner| table.is_signed_by(owner));
+        let has_key = find_key(table, &service.secrets(contract).await?).is_some();
         Ok(Self::new(has_consent, has_key))
     }
 
@@ -77,12 +72,104 @@ impl TableState {
     }
 }
 
-/// Describes the state of the table that has `document` among its descriptions, for an owner who has withdrawn consent
-/// to that document. Returns `None` for any other document.
+/// Returns the ID of the table's key, if it is among `secrets`.
+fn find_key<'a>(table: &PublishedTable, secrets: &'a [String]) -> Option<&'a String> {
+    let suffix = format!("_{}", data_name(&table.first.table));
+    secrets
+        .iter()
+        .find(|id| id.strip_suffix(&suffix).is_some_and(|owner| table.is_signed_by(owner)))
+}
+
+/// Returns the last contract in the chain that has replaced the accepted contract `contract`.
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub async fn withdrawal_note(service: &Service, contract: &str, document: &str) -> client::Result<Option<String>> {
+pub async fn latest_successor(service: &Service, contract: &str) -> client::Result<Option<String>> {
+    let mut successors: Vec<String> = Vec::new();
+    let mut next = service.contract_terms(contract).await?.replaced_by;
+    // A custom constitution could accept a cycle.
+    while let Some(later) = next.filter(|later| later != contract && !successors.contains(later)) {
+        next = service.contract_terms(&later).await?.replaced_by;
+        successors.push(later);
+    }
+    Ok(successors.pop())
+}
+
+/// Says whether the clean rooms of `successor` can read a table of a contract that it has replaced.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub async fn successor_note(service: &Service, successor: &str, table: &PublishedTable) -> client::Result<String> {
+    let name = &table.name;
+    let secrets = service.secrets(successor).await?;
+    let namesake = PublishedTable::read(service, successor, name).await?;
+    let republished = namesake.filter(|later| later.owner == table.owner);
+    let command = if republished
+        .as_ref()
+        .is_some_and(|later| find_key(later, &secrets).is_some())
+    {
+        removal_command(successor, table, false)
+    } else if find_key(table, &secrets).is_some() {
+        removal_command(successor, table, republished.is_some())
+    } else {
+        return Ok(format!("{successor} has no key for {name}"));
+    };
+    Ok(format!(
+        "the clean rooms of {successor} can still obtain the key of {name}. To delete it, its owner runs: {command}"
+    ))
+}
+
+/// Describes each key that `contract` has inherited from an earlier table, and that none of its own `tables` uses.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub async fn inherited_key_notes(
+    service: &Service,
+    contract: &str,
+    tables: &[PublishedTable],
+    accepted: &[UserDocument],
+) -> client::Result<Vec<String>> {
+    let mut notes = Vec::new();
+    let replaced = replaced_contracts(service, contract).await?;
+    if replaced.is_empty() {
+        return Ok(notes);
+    }
+    let secrets = service.secrets(contract).await?;
+    let mut later = tables.to_vec();
+    for earlier in replaced {
+        for table in PublishedTable::all_in(&earlier, &read_terms(service, &earlier).await?, accepted) {
+            let key = find_key(&table, &secrets);
+            if key.is_some() && later.iter().all(|other| find_key(other, &secrets) != key) {
+                let name = &table.name;
+                let command = removal_command(contract, &table, later.iter().any(|other| other.name == *name));
+                notes.push(format!(
+                    "{contract} has inherited the key of the table {name} from {earlier}, so its clean rooms can read \
+                     the rows. To delete the key, its owner runs: {command}"
+                ));
+            }
+            later.push(table);
+        }
+    }
+    Ok(notes)
+}
+
+/// Returns the command that deletes a table's key. `cgs data remove` finds only the latest table with a given name.
+fn removal_command(contract: &str, table: &PublishedTable, is_name_reused: bool) -> String {
+    match is_name_reused {
+        true => format!(
+            "cgs secret delete {contract} {}",
+            crypto::shell_word(data_name(&table.first.table))
+        ),
+        false => format!("cgs data remove {contract} {}", table.name),
+    }
+}
+
+/// Describes the state of the table that has `document` among its descriptions, for an owner who has changed its consent
+/// to that document. Returns `None` for an available table and for any other document.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub async fn consent_note(service: &Service, contract: &str, document: &str) -> client::Result<Option<String>> {
     let name = document
         .strip_prefix(&format!("{contract}."))
         .and_then(|rest| rest.split('.').next())
@@ -91,6 +178,10 @@ pub async fn withdrawal_note(service: &Service, contract: &str, document: &str) 
     let Some(table) = table.filter(|table| table.versions().any(|version| version.document == document)) else {
         return Ok(None);
     };
+    if let Some(successor) = latest_successor(service, contract).await? {
+        let note = successor_note(service, &successor, &table).await?;
+        return Ok(Some(format!("{contract} has been replaced, and {note}")));
+    }
     let state = TableState::read(service, contract, &table).await?;
     let effect = state.effect();
     Ok(match state {
@@ -98,6 +189,10 @@ pub async fn withdrawal_note(service: &Service, contract: &str, document: &str) 
             "the table {name} is only paused. {effect} To delete the key too, run: cgs data remove {contract} {name}"
         )),
         TableState::Withdrawn => Some(format!("the table {name} is withdrawn. {effect}")),
-        TableState::Available | TableState::KeyMissing => None,
+        TableState::KeyMissing => Some(format!(
+            "the table {name} is not available yet. {effect} To restore the key, run: cgs data grant {contract} {}",
+            crypto::shell_word(data_name(&table.first.table))
+        )),
+        TableState::Available => None,
     })
 }

@@ -187,8 +187,12 @@ fn voter_sees_the_code_of_the_proposed_keys() {
     let request =
         ["cedar_cert.pem", "cedar_enc_pubk.pem"].map(|file| fs::read_to_string(founder.directory.join(file)).unwrap());
     let code = RequestCode::from_pem(&request.concat()).unwrap().to_string();
+    fs::write(founder.directory.join("cedar.pem"), request.concat()).unwrap();
+    let text = "cgs: 1\nmembers:\n  cedar: {cert: cedar.pem}\n";
+    fs::write(founder.directory.join("consortium.yaml"), text).unwrap();
     for command in [
         "member add cedar --cert cedar_cert.pem",
+        "plan .",
         "inbox",
         "proposal show",
         "proposal vote --accept",

@@ -141,8 +141,20 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
         planned["analyses"],
         json!(["study-3.patients-analysis", "study-3.wards"])
     );
-    // The contract has inherited the key of a table that was not carried over.
+    check_inherited_key(&me);
+}
+
+/// `study-3` has inherited the key of a table that was not carried over.
+fn check_inherited_key(me: &TestUser) {
+    let pause = "consent withdraw study --document study.patients";
+    for line in ["table list study-3", "table list study", pause] {
+        let said = me.run_line(line).expect_exit(0);
+        assert!(said.contains("data remove study-3 patients"), "{line}: {said}");
+    }
+    assert_eq!(me.run_json("table list study")[0]["successor"], "study-3");
     me.run_line("data remove study-3 patients").expect_exit(0);
+    assert!(me.run_line(pause).err.contains("study-3 has no key for patients"));
+    assert!(!me.run_line("table list study-3").out.contains("inherited"));
     assert!(
         me.online("me", async |service| service.secrets("study-3").await)
             .is_empty()
@@ -231,6 +243,13 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         browser.post(&form, "/ui/contracts/study-2/tables/patients/take-back", "");
         node.start();
         confirm_restart();
+
+        // The member's name differs from its profile's.
+        assert!(refresh("study-2").contains("can be used in queries"));
+        node.kill();
+        me.run_line("data remove study-2 member0/patients").expect_exit(3);
+        node.start();
+        confirm_restart();
     });
 }
 
@@ -257,7 +276,8 @@ fn check_states(me: &TestUser, browser: &Browser) {
             "key is missing",
         ),
     ] {
-        me.run_line(line).expect_exit(0);
+        let said = me.run_line(line).expect_exit(0);
+        assert_eq!(said.contains("key is missing"), state == "keyMissing", "{said}");
         let listed = &me.run_json("table list study-2")[0];
         assert_eq!(listed["state"], state);
         assert_eq!(listed["withdrawn"], matches!(state, "paused" | "withdrawn"));

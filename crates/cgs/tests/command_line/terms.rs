@@ -10,7 +10,11 @@ use std::fs;
 
 use serde_json::json;
 
-use crate::{deployment::locate_fixture, support::open_service};
+use crate::{
+    deployment::locate_fixture,
+    support::open_service,
+    ui::{Browser, with_web_ui},
+};
 
 #[test]
 fn undeployable_contract_is_reported_as_draft() {
@@ -216,4 +220,31 @@ fn members_are_warned_when_pods_would_serve_non_parties() {
     assert_eq!(ada.run_line("service pod-authority").out, authority.out);
     let renewal = founder.run_line("service set certificate-validity");
     assert!(renewal.err.contains("service pod-authority"), "{renewal:?}");
+}
+
+#[test]
+fn web_ui_shows_removed_terms_even_if_the_dry_run_fails() {
+    let (_scratch, _node, me) = open_service();
+    me.write("c.json", &json!({"purpose": "trial"}));
+    me.run_json("contract create one --file c.json --until 2099-06-30");
+    me.decide("contract propose one");
+    // The second action fails, because the first has already replaced the contract.
+    let actions = ["two", "three"].map(|id| {
+        me.run_json(&format!("contract create {id} --file c.json --replaces one"));
+        let mut draft = json!(me.online("me", async |service| service.contract(id).await));
+        draft["terms"] = json!({"replaces": "one"});
+        json!({"name": "set_contract", "args": {"contractId": id, "contract": draft}})
+    });
+    me.write("failing.json", &json!({ "actions": actions }));
+    with_web_ui(&me, &[], |address| {
+        let browser = Browser::open(address);
+        let page = browser.get("/ui/contracts/two");
+        assert!(page.contains("removes or changes a term of one. End:"), "{page}");
+        let made = me.run_json("proposal create failing.json");
+        let id = made["proposal"]["proposalId"].as_str().unwrap();
+        let page = browser.get(&format!("/ui/proposals/{id}"));
+        assert!(page.contains("was replaced by"), "{page}");
+        let mut removed = page.split("<del>").filter_map(|rest| rest.split_once("</del>"));
+        assert!(removed.any(|(term, _)| term.contains("2099")), "{page}");
+    });
 }

@@ -18,7 +18,12 @@ pub const EARLIER_HOLDERS: &str = "earlier share holders such as the founder";
 
 /// Returns the findings about custody. An invalid origin affects the verdict, and so do a strict profile's wrong recovery
 /// key and unproven custody.
-pub(super) fn findings(report: &CustodyReport, names: &Names, is_strict: bool) -> Vec<Finding> {
+pub(super) fn findings(
+    report: &CustodyReport,
+    names: &Names,
+    is_strict: bool,
+    requires_all_shares: bool,
+) -> Vec<Finding> {
     let is_refused = |risk: &RiskFinding| risk.risk == Some(Risk::UnprovenCustody) && risk.is_blocking();
     // Without an attested program, the caller has not asked for proof.
     let is_attested = report
@@ -60,6 +65,7 @@ pub(super) fn findings(report: &CustodyReport, names: &Names, is_strict: bool) -
     if let Some(groups) = quorums.without_caller.describe(names) {
         let text = format!("your deposits could be decrypted without you by {groups}");
         findings.push(match upcoming {
+            Some(_) if requires_all_shares => Finding::new(Level::Warning, QUORUMS, text),
             Some(_) => {
                 let advice = "To make the threshold include your share, join or activate with --require-all-shares";
                 Finding::new(Level::Warning, QUORUMS, format!("{text}. {advice}"))

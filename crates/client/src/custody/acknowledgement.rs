@@ -103,7 +103,7 @@ impl Service {
     /// See [`Self::acknowledge_confirming`].
     pub async fn accept_risks(&self, acceptance: &Acceptance) -> Result<()> {
         if !self.is_active_member().await? {
-            let findings = self.custody_report(&TrustedPrograms::default()).await?.risks;
+            let findings = self.custody_report(&TrustedPrograms::default(), false).await?.risks;
             return self.accept_in_profile(&findings, acceptance).await;
         }
         let options = Acknowledge::default().accept(acceptance.clone());

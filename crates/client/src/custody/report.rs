@@ -118,7 +118,11 @@ type Reporting<'a> = std::pin::Pin<Box<dyn Future<Output = Result<CustodyReport>
 impl Service {
     /// Reports the custody of the caller's secrets, trusting `programs` in addition to the profile's. The future is boxed
     /// to limit the nesting depth of its callers' types.
-    pub(crate) fn custody_report<'a>(&'a self, programs: &'a TrustedPrograms) -> Reporting<'a> {
+    pub(crate) fn custody_report<'a>(
+        &'a self,
+        programs: &'a TrustedPrograms,
+        requires_all_shares: bool,
+    ) -> Reporting<'a> {
         Box::pin(async move {
             let mut survey = self
                 .survey_trusting(self.custody().await?, Refusals::Report, programs)
@@ -128,7 +132,7 @@ impl Service {
                 let confirmation = survey.custody.confirmations.get(&caller.id);
                 key = self.recovery_key_status(caller, confirmation, None, false)?;
                 if !caller.is_active() {
-                    survey.project(key, false);
+                    survey.project(key, requires_all_shares);
                 }
             }
             let mut risks = survey.findings(None);

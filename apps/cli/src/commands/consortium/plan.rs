@@ -113,7 +113,7 @@ impl ConsortiumPlan {
         for entry in &comparison.plan.entries {
             let formatted = format_all_terms(&entry.actions, session, &comparison.people).await?;
             let mut text: String = formatted.into_iter().map(|terms| terms.text).collect();
-            if matches!(entry.step, Step::Propose | Step::Later(_)) {
+            if matches!(entry.step, Step::Propose | Step::InVote(_) | Step::Later(_)) {
                 text += KeyFacts::fetch(&entry.actions, session).await?.text().trim_start();
             }
             terms.push(text);
@@ -264,9 +264,9 @@ impl ConsortiumPlan {
             self.consequences(entry)
                 .iter()
                 .for_each(|consequence| line(consequence));
-            if !terms.is_empty() {
-                line(terms);
-            }
+        }
+        if !terms.is_empty() && matches!(entry.step, Step::Propose | Step::InVote(_) | Step::Later(_)) {
+            line(terms);
         }
         if entry.step == Step::Propose {
             let names = deciders.iter().map(|id| self.people.name(id));

@@ -7,7 +7,10 @@ use toolkit::{
     error::{Result, usage},
     members::MemberDirectory,
 };
-use workflows::tables::{CarryOver, PublishedTable, TableState, accepted_documents, read_terms};
+use workflows::tables::{
+    CarryOver, PublishedTable, TableState, accepted_documents, inherited_key_notes, latest_successor, read_terms,
+    successor_note,
+};
 
 use crate::context::{Context, Session};
 
@@ -25,9 +28,21 @@ pub(super) async fn list(args: &ListArgs, session: &Session, context: &Context) 
     let members = MemberDirectory::new(session.members().await?);
     let mut values = Vec::new();
     let mut lines = Vec::new();
-    for table in PublishedTable::all_in(contract, &terms, &accepted_documents(session).await?) {
-        let state = TableState::read(session, contract, &table).await?;
-        let label = state.label().map(|label| format!(", {label}")).unwrap_or_default();
+    let accepted = accepted_documents(session).await?;
+    let tables = PublishedTable::all_in(contract, &terms, &accepted);
+    let successor = latest_successor(session, contract).await?;
+    let mut notes = match &successor {
+        Some(successor) => vec![format!("{contract} has been replaced by {successor}")],
+        None => inherited_key_notes(session, contract, &tables, &accepted).await?,
+    };
+    for table in &tables {
+        let state = TableState::read(session, contract, table).await?;
+        let mut label = state.label();
+        if let Some(successor) = &successor {
+            label = Some("contract replaced");
+            notes.push(successor_note(session, successor, table).await?);
+        }
+        let label = label.map(|label| format!(", {label}")).unwrap_or_default();
         lines.push(format!(
             "{} (owned by {}{label})",
             table.name,
@@ -43,13 +58,15 @@ pub(super) async fn list(args: &ListArgs, session: &Session, context: &Context) 
             "owner": table.owner,
             "withdrawn": !state.has_consent(),
             "state": state,
+            "successor": successor,
             "versions": versions,
         }));
     }
-    context.show(&json!(values), || match lines.is_empty() {
-        true => format!("{contract} has no tables"),
-        false => lines.join("\n"),
-    })
+    if tables.is_empty() {
+        lines.push(format!("{contract} has no published tables"));
+    }
+    lines.extend(notes.iter().map(|note| one_line(&context.complete(note)).into_owned()));
+    context.show(&json!(values), || lines.join("\n"))
 }
 
 /// Arguments of `cgs table carry-over`.

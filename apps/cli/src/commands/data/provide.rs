@@ -20,7 +20,7 @@ use workflows::{owner_store::ProfileStore, tables};
 use super::services::{KeyOptions, OutputOptions};
 use crate::{
     context::{Context, Session},
-    support::gate::AcceptArgs,
+    support::{gate::AcceptArgs, known_names::NameCache},
 };
 
 /// Arguments of `cgs data provide`.
@@ -182,8 +182,11 @@ fn describe(provided: &Provided, store: &ProfileStore) -> String {
 pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
     let RemoveArgs { contract, name } = args;
     let (profiles, profile) = (context.profiles()?, context.profile()?);
+    let stored = profiles.load(&profile).ok();
+    let me = stored.and_then(|stored| NameCache::read(profiles, &profile, &stored).me);
+    let own_name = me.as_ref().map_or(&profile, |me| &me.name);
     // Only the service knows whether the data is a table, so the profile keeps both requests until it responds.
-    let assumed_name = name.strip_prefix(&format!("{profile}/")).unwrap_or(name);
+    let assumed_name = name.strip_prefix(&format!("{own_name}/")).unwrap_or(name);
     let assumed = tables::withdrawals(contract, assumed_name, assumed_name);
     let earlier = profiles.pending_withdrawals(&profile).unwrap_or_default();
     let work = async |session: &Session| {

@@ -155,7 +155,7 @@ async fn verify_own(
     context: &Context,
 ) -> Result {
     let reporting = context.for_step(&me.profile, Results::AsNotes);
-    let (assessment, report) = verify::accepting(risks.risks(), expected, &reporting).await?;
+    let (assessment, report) = verify::accepting(risks.risks(), false, expected, &reporting).await?;
     context.note("");
     let code = Some(me.code()?);
     let founder = assessment.members.iter().find(|member| registered_code(member) == code);

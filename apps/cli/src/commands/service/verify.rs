@@ -4,7 +4,7 @@ use client::{
     Invitation,
     assessment::{
         Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, RECOVERY_DRILLS,
-        SERVICE_KEY, Verdict, assess_with_custody,
+        SERVICE_KEY, Verdict, assess_for_activation,
     },
     custody::{Concern, CustodyReport, Risk},
     protection::{Protection, ServiceProtection},
@@ -89,6 +89,8 @@ pub(crate) struct ServiceVerifyArgs {
     /// TEE no longer causes exit code 12
     #[arg(long, value_name = "RISK", value_parser = risk_parser())]
     accept: Vec<Risk>,
+    #[arg(skip)]
+    requires_all_shares: bool,
 }
 
 fn digest(text: &str) -> Result<String, String> {
@@ -111,11 +113,13 @@ pub(super) async fn run(args: &ServiceVerifyArgs, context: &Context) -> Result {
 /// Verifies the service against what the profile expects, as a step of another command.
 pub(crate) async fn accepting(
     risks: &[Risk],
+    requires_all_shares: bool,
     expected: &ExpectedPrograms,
     context: &Context,
 ) -> Result<(Assessment, CustodyReport)> {
     let args = ServiceVerifyArgs {
         accept: risks.to_vec(),
+        requires_all_shares,
         ..ServiceVerifyArgs::default()
     };
     context
@@ -135,7 +139,8 @@ async fn verify(
         invitation: invitation.as_ref(),
         build: args.expect_build.as_deref(),
     };
-    let (mut assessment, protection, report) = assess_with_custody(session, expectations, &expected.trusted).await?;
+    let (mut assessment, protection, report) =
+        assess_for_activation(session, expectations, &expected.trusted, args.requires_all_shares).await?;
     let judged = &assessment.judged;
     if judged.platform != VIRTUAL_PLATFORM
         && let Some(text) = expected.explain_mismatch(&judged.measurement, &judged.application)

@@ -3,8 +3,8 @@
 use askama::filters::Safe;
 use client::{Action, ClientError, DraftId, Names, Service, Write, sealed_commitment};
 use protocol::{JsonFields as _, tables::CONTRACT_TERMS, terms::key::REPLACES};
-use serde_json::Value;
-use workflows::TextKind;
+use serde_json::{Value, json};
+use workflows::{TextKind, check::unless_refused};
 
 use super::{ChangeSection, key};
 use crate::{
@@ -32,6 +32,9 @@ pub(super) struct ProposedText {
     record: (&'static str, Option<String>),
     /// The accepted contract that this contract replaces.
     replaces: Option<String>,
+    /// The terms in force for that contract, while the proposal is open. The dry run cannot supply them, because the
+    /// proposer can make it fail.
+    replaced_terms: Option<Value>,
     before: Option<Value>,
     /// The version that the viewer last read, if it differs from the proposed version.
     read: Option<LastRead>,
@@ -152,6 +155,7 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
         title,
         record,
         replaces: None,
+        replaced_terms: None,
         before,
         read: None,
         sealed: None,
@@ -168,12 +172,17 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
                 Some(earlier) => unseal(earlier, service.contract(earlier).await?.data, service).await?,
                 None => None,
             };
+            let status = match replaces.filter(|_| is_open) {
+                Some(earlier) => unless_refused(service.contract_terms(earlier).await)?,
+                None => None,
+            };
             let after = unseal(&id, data("contract"), service).await?;
             let record = ("accepted_contracts", Some(id));
             let terms = Some(terms.cloned().unwrap_or_default());
             let replaces = replaces.map(str::to_owned);
             ProposedText {
                 replaces,
+                replaced_terms: status.map(|status| status.terms.map_or_else(|| json!({}), |terms| json!(terms))),
                 terms,
                 ..text("The text", record, before, after)
             }
@@ -395,7 +404,8 @@ impl ProposedText {
         let earlier = details.writes().iter().find(|write| {
             write.table == CONTRACT_TERMS && key(write).is_some() && key(write) == self.replaces.as_deref()
         });
-        let before = earlier.and_then(|write| write.before.as_ref()?.get("terms"));
+        let recorded = earlier.and_then(|write| write.before.as_ref()?.get("terms"));
+        let before = self.replaced_terms.as_ref().or(recorded);
         let title = match (&self.replaces, parts.is_empty()) {
             (Some(replaced), false) if before.is_some() => format!("Terms compared with {replaced}"),
             (_, false) => return Ok(parts),

@@ -183,7 +183,9 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     assert!(!birch.profiles.join("birch").exists());
     birch.expect(&join, 13, "could be decrypted without you by");
     for _ in 0..2 {
-        birch.run_json(&format!("{join} --code ada={code} --require-all-shares"));
+        let line = format!("{join} --code ada={code} --require-all-shares");
+        let said = birch.run_line(&line).expect_exit(0);
+        assert!(!said.contains("without you") && !said.contains("any 2 of"), "{said}");
     }
     let report = birch.run_json(&format!("service verify {TRUST}"));
     assert_eq!(report["quorums"]["current"]["threshold"], 3);
@@ -251,4 +253,17 @@ fn only_the_start_of_the_node_differs_in_a_tee() {
     helio.send("ada-invitation.json", &ada);
     let join = format!("join ada-invitation.json --image node.guest.json {options}");
     ada.expect(&join, 0, "protection: program attested");
+}
+
+#[test]
+fn invite_warns_before_it_votes_on_an_open_admission() {
+    let (_scratch, _node, founder) = crate::support::open_service();
+    let ada = founder.with_member("ada");
+    let birch = crate::support::TestUser::new(&founder.directory, "profiles-birch");
+    let request = birch.run_json("join --name birch");
+    let invite = format!("member invite birch.pem --code {}", request["code"].as_str().unwrap());
+    for member in [&founder, &ada] {
+        let said = member.run_line(&invite).expect_exit(0);
+        assert!(said.contains("could be decrypted without you by"), "{said}");
+    }
 }

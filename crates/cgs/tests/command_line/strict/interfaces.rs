@@ -313,6 +313,12 @@ fn other_profiles_deposit_with_warnings() {
                     && page.contains("ignore your withdrawal"),
                 "{page}"
             );
+            let data = client.get("/ui/contracts/study/data");
+            let fields = [("form_token", data.field("form_token")), ("name", "empty")];
+            let retry = client.upload("/ui/contracts/study/secrets", &fields);
+            for page in [data.text, retry.text] {
+                assert!(page.contains("ignore your withdrawal"), "{page}");
+            }
         }
     });
 }
