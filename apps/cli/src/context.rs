@@ -282,7 +282,8 @@ impl Context {
             _ if own.contains(withdrawal) => {}
             None => output.remark(format!("note: your earlier {withdrawal} is now in force")),
             Some(why) => output.remark(format!(
-                "warning: your earlier {withdrawal} was refused and changed nothing, so check its spelling: {}",
+                "warning: your earlier {withdrawal} was refused. Unless it had already taken effect, check its \
+                 spelling: {}",
                 toolkit::output::one_line(&why.to_string())
             )),
         });

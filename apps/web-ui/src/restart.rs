@@ -1,7 +1,7 @@
 //! The page on which each member confirms the service's most recent restart.
 
 use askama::Template;
-use client::{PinPolicy, resume::Status};
+use client::{AccessWithdrawal, PinPolicy, resume::Status};
 use http::StatusCode;
 use serde::Deserialize;
 
@@ -30,6 +30,7 @@ pub(crate) fn routes() -> Routes {
 struct RestartPage {
     frame: PageLayout,
     restart: Option<RestartView>,
+    refused: Vec<AccessWithdrawal>,
 }
 
 impl ApprovalPage for RestartPage {
@@ -80,6 +81,10 @@ async fn restart(visit: PageContext) -> Result {
         seen: seen(&checked.status.statement),
         last_seen: checked.last_seen.map_or_else(String::new, |last| last.to_string()),
     });
+    let refused = match checked {
+        Some(_) => workflows::withdrawals::refused(service).await?,
+        None => Vec::new(),
+    };
     let status = match checked {
         Some(checked) => Some(checked.status),
         None => service.resume_status().await?,
@@ -90,6 +95,7 @@ async fn restart(visit: PageContext) -> Result {
         &RestartPage {
             frame: visit.frame(Section::Inbox),
             restart,
+            refused,
         },
     ))
 }

@@ -67,6 +67,7 @@ pub mod results;
 pub mod tables;
 pub mod terms;
 mod text;
+pub mod withdrawals;
 
 pub use actions::{
     contract_of, ends_with_rejection, needs_one_party, replace_same_value, replaced_value, request, request_with,

@@ -432,6 +432,7 @@ fn d31_web_ui_signs_the_restart_it_displayed() {
     let (_scratch, mut node, me, _ada) = witnessed_service();
     node.kill();
     node.start();
+    me.run_line("consent withdraw misspelt").expect_exit(6);
     with_browser(&me, |browser| {
         let inbox = browser.get("/ui");
         assert!(
@@ -444,6 +445,7 @@ fn d31_web_ui_signs_the_restart_it_displayed() {
                 && page.contains("confirms that nothing is missing"),
             "{page}"
         );
+        assert!(page.contains("consent to misspelt was refused"), "{page}");
         let other = browser.post(&page, "/ui/restart", &format!("seen={}", "ab".repeat(32)));
         assert!(other.starts_with("HTTP/1.1 409"), "{other}");
         assert_eq!(

@@ -33,7 +33,8 @@ impl Profiles {
         let has_accepted = |concern: Concern| concern.cause().is_some_and(|cause| earlier.contains(&cause));
         let trusted = self.trusted_programs(name)?;
         let has_tee = pinned.is_some() || self.load(name)?.nodes.is_some();
-        let is_attested = pinned.is_some_and(|binding| is_trusted(&binding.program, &trusted));
+        // Trusting only a newer image than the pinned one must not revive the acceptance.
+        let is_attested = pinned.is_some_and(|binding| !trusted.is_empty() || is_trusted(&binding.program, &trusted));
         let trusts_hosts = (has_accepted(Concern::VirtualPlatform) && !has_tee)
             || (has_accepted(Concern::UnattestedProgram) && !is_attested);
         Ok(
@@ -112,7 +113,7 @@ fn retired_programs<'a>(keys: impl Iterator<Item = (&'a Program, bool)>) -> Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Profile, custody::state::AcceptedRisks};
+    use crate::{Profile, custody::state::AcceptedRisks, protection::TrustedPrograms};
 
     #[test]
     fn d96_only_a_handover_reinstates_a_retired_program() {
@@ -172,6 +173,16 @@ mod tests {
                 expected,
                 "{concern:?}"
             );
+            let other = TrustedPrograms {
+                host_data: ["ab".repeat(32)].into(),
+                ..TrustedPrograms::default()
+            };
+            profiles.set_trusted_programs("a", &other).unwrap();
+            assert_eq!(
+                profiles.required_proof("a", Some(&bound), &[]).unwrap(),
+                RequiredProof::WholeHistory
+            );
+            profiles.set_trusted_programs("a", &TrustedPrograms::default()).unwrap();
         }
     }
 }

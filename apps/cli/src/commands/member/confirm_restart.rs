@@ -83,13 +83,10 @@ async fn confirm(session: &Session, context: &Context) -> Result {
 
 /// Lets a member at a terminal correct a refused withdrawal before key releases resume.
 async fn ask_about_refused_withdrawals(session: &Session) -> Result {
-    let mut is_refused = false;
-    // Every withdrawal stays pending until the confirmation, so the error adds nothing.
-    let _ = session
-        .resend_withdrawals(|_, refusal| is_refused |= refusal.is_some())
-        .await;
-    if is_refused && confirmation::ask("confirm although a withdrawal was refused?")? == Some(false) {
-        bail!("nothing was confirmed");
+    for withdrawal in workflows::withdrawals::refused(session).await? {
+        if confirmation::ask(&format!("your {withdrawal} was refused. Confirm anyway?"))? == Some(false) {
+            bail!("nothing was confirmed");
+        }
     }
     Ok(())
 }
