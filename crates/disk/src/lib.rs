@@ -20,7 +20,7 @@
 #![warn(missing_docs)]
 
 mod real;
-#[cfg(feature = "simulation")]
+#[cfg(any(test, feature = "simulation"))]
 mod sim;
 
 use std::{
@@ -30,7 +30,7 @@ use std::{
 };
 
 pub use real::{RealDisk, give_way};
-#[cfg(feature = "simulation")]
+#[cfg(any(test, feature = "simulation"))]
 pub use sim::{DiskFault, SimDisk};
 
 /// The result of a file system operation.
