@@ -340,6 +340,36 @@ mod tests {
         }
     }
 
+    /// `cargo build` and `cargo run` unify the features of all default members.
+    #[test]
+    fn d119_default_members_add_no_test_feature_and_omit_no_library() {
+        let linked = parse_dependencies(&cargo_tree(&LIST_OPTIONS).unwrap()).unwrap();
+        let full = Binary::Full.dependencies().unwrap();
+        assert_eq!(violations(Binary::Full, &linked), violations(Binary::Full, &full));
+
+        let members = |selection: &[&str]| -> BTreeSet<String> {
+            let roots = cargo_tree(&[&LIST_OPTIONS, selection, &["--depth=0"]].concat()).unwrap();
+            parse_dependencies(&roots)
+                .unwrap()
+                .into_iter()
+                .map(|member| member.name)
+                .collect()
+        };
+        let omitted = Vec::from_iter(&members(&["--workspace"]) - &members(&[]));
+        assert_eq!(
+            omitted,
+            [
+                "bench",
+                "cgs-init",
+                "cgs-node",
+                "cgs-sidecar",
+                "fuzz",
+                "outside-samples",
+                "suites"
+            ]
+        );
+    }
+
     #[test]
     fn version_change_makes_the_list_outdated() {
         let [old, new] = ["hex v0.4.2|", "hex v0.4.3|"].map(|line| list(Binary::Node, &dependencies(&[line])));

@@ -7,14 +7,14 @@ use std::process::Command;
 
 use crate::places::{cargo, package_directory, repository};
 use crate::report::Report;
-use crate::{Result, test_build, test_run, tidy};
+use crate::{Result, changes, test_build, test_run, tidy};
 
 const RERUN_COMMAND: &str = "cargo xtask check";
 
 /// Checks the given packages and paths, or else the files that have unpushed changes. Returns `true` if all checks pass.
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let files = match words {
-        [] => changed_files()?,
+        [] => changes::unpushed()?,
         names => names.iter().map(|name| resolve(name)).collect::<Result<_>>()?,
     };
     if files.is_empty() {
@@ -25,33 +25,12 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let mut report = Report::default();
     report.check("rustfmt", "cargo fmt --all", cargo().args(["fmt", "--all", "--check"]))?;
     report.complaints("tidy: the project's own rules", RERUN_COMMAND, tidy::complaints)?;
-    if test_run::run(&coverage::select(&files), &mut report)? {
+    test_build::enable_incremental_builds()?;
+    if test_run::run(&coverage::select(&files), &test_run::Options::default(), &mut report)? {
         let mut demo = Command::new(test_build::program("cgs"));
         report.check_quietly("The demo", RERUN_COMMAND, demo.args(["demo", "--fast"]))?;
     }
     Ok(report.finish())
-}
-
-/// Returns the files that differ from the upstream branch, or from HEAD if there is no upstream. Includes untracked
-/// files.
-fn changed_files() -> Result<Vec<String>> {
-    let base = git(&["merge-base", "HEAD", "@{upstream}"]).unwrap_or_else(|_| "HEAD".into());
-    let mut files = git(&["diff", "--name-only", "--no-renames", base.trim()])?;
-    files += &git(&["ls-files", "--others", "--exclude-standard"])?;
-    Ok(files.lines().map(str::to_owned).collect())
-}
-
-fn git(words: &[&str]) -> Result<String> {
-    let output = Command::new("git").current_dir(repository()).args(words).output()?;
-    if !output.status.success() {
-        return Err(format!(
-            "git {}: {}",
-            words.join(" "),
-            String::from_utf8_lossy(&output.stderr).trim()
-        )
-        .into());
-    }
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Returns the repository path that an argument stands for. A package stands for its sources, and a directory's path

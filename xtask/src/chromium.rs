@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::places::target;
+use crate::places::{on_path, target};
 use crate::{Result, debian};
 
 /// Environment variable that passes the path of Chromium to the tests.
@@ -35,7 +35,7 @@ pub(crate) fn for_tests() -> Result<PathBuf> {
     provide(HEADLESS_SHELL).or_else(|why| on_path(FULL).ok_or(why))
 }
 
-/// Returns the path of the program `name`. If it is missing, installs the Debian package when running as root, and
+/// Returns the path of the program `name`. If it is missing, installs the Debian package if that is allowed, and
 /// otherwise unpacks the package under `target/`.
 fn provide(name: &str) -> Result<PathBuf> {
     if let Some(program) = std::env::var_os(VARIABLE) {
@@ -46,7 +46,7 @@ fn provide(name: &str) -> Result<PathBuf> {
     if let Some(program) = on_path(name).or_else(|| launcher.exists().then(|| launcher.clone())) {
         return Ok(program);
     }
-    if debian::is_root() {
+    if debian::may_install() {
         debian::install(&[name, FONT.1])?;
         return on_path(name).ok_or_else(|| format!("the package {name} has no program on the path").into());
     }
@@ -61,7 +61,7 @@ fn provide(name: &str) -> Result<PathBuf> {
     Ok(launcher)
 }
 
-/// Installs the screenshot font if it is missing. Installation requires root.
+/// Installs the screenshot font if it is missing.
 pub(crate) fn ensure_font() -> Result<()> {
     let found = Command::new("fc-list")
         .arg(FONT.0)
@@ -70,24 +70,18 @@ pub(crate) fn ensure_font() -> Result<()> {
     if found {
         return Ok(());
     }
-    if debian::is_root() {
+    if debian::may_install() {
         debian::install(&[FONT.1])
     } else {
-        Err(format!("install the package {}", FONT.1).into())
+        Err(debian::advice(&[FONT.1]).into())
     }
-}
-
-fn on_path(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path)
-        .map(|place| place.join(name))
-        .find(|program| program.is_file())
 }
 
 /// Checks that Chromium works by rendering an empty page, which needs all its libraries and the permissions for its
 /// sandbox.
 fn check_starts(program: &Path) -> Result<()> {
     let output = Command::new(program)
+        .args(debian::is_root().then_some("--no-sandbox"))
         .args(["--headless", "--disable-gpu", "--dump-dom", "about:blank"])
         .output()?;
     if output.status.success() {

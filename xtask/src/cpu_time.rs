@@ -1,4 +1,4 @@
-//! Measures the CPU time of a child process. Steps run side by side, so their elapsed times say little about their cost.
+//! Measures the CPU time of a child process. Tests run side by side, so their elapsed times say little about their cost.
 
 use std::io;
 use std::process::{Child, ExitStatus};
@@ -7,25 +7,29 @@ use std::time::Duration;
 /// The unit of the times in `/proc/PID/stat` (`USER_HZ`).
 const TICK: Duration = Duration::from_millis(10);
 
-/// Waits for a process, and returns the CPU time that it and the descendants that it waited for have used. The time is
-/// `None` on a system without Linux's `/proc`.
-pub(crate) fn wait(child: &mut Child) -> io::Result<(ExitStatus, Option<Duration>)> {
-    let cpu_time = read_after_exit(child.id());
+/// Returns the CPU time that a process and the descendants that it waited for have used. The time is zero on a system
+/// without Linux's `/proc`.
+pub(crate) fn so_far(child: &Child) -> Duration {
+    read(child).map_or(Duration::ZERO, |(_, time)| time)
+}
+
+/// Waits for a process, and returns its status and its final CPU time.
+pub(crate) fn wait(child: &mut Child) -> io::Result<(ExitStatus, Duration)> {
+    // The kernel keeps the record of an exited process until its parent waits for it.
+    while read(child).is_some_and(|(has_exited, _)| !has_exited) {
+        std::thread::sleep(TICK);
+    }
+    let cpu_time = so_far(child);
     Ok((child.wait()?, cpu_time))
 }
 
-/// The kernel keeps the record of an exited process until its parent waits for it.
-fn read_after_exit(process: u32) -> Option<Duration> {
-    loop {
-        let record = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-        // These fields follow the program's name, which can contain spaces. See proc_pid_stat(5).
-        let fields: Vec<&str> = record.rsplit_once(") ")?.1.split(' ').collect();
-        if fields.first() == Some(&"Z") {
-            let ticks = fields.get(11..15)?.iter().map(|field| field.parse::<u32>().ok());
-            return Some(TICK * ticks.sum::<Option<u32>>()?);
-        }
-        std::thread::sleep(TICK);
-    }
+/// Returns whether a process has exited, and its CPU time.
+fn read(child: &Child) -> Option<(bool, Duration)> {
+    let record = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
+    // These fields follow the program's name, which can contain spaces. See proc_pid_stat(5).
+    let fields: Vec<&str> = record.rsplit_once(") ")?.1.split(' ').collect();
+    let ticks = fields.get(11..15)?.iter().map(|field| field.parse::<u32>().ok());
+    Some((fields.first() == Some(&"Z"), TICK * ticks.sum::<Option<u32>>()?))
 }
 
 #[cfg(test)]
@@ -36,7 +40,7 @@ mod tests {
 
     fn cpu_time(script: &str) -> Duration {
         let mut child = Command::new("sh").args(["-c", script]).spawn().unwrap();
-        super::wait(&mut child).unwrap().1.unwrap()
+        super::wait(&mut child).unwrap().1
     }
 
     #[test]

@@ -4,6 +4,7 @@ mod bench;
 mod binaries;
 mod book;
 mod bubblewrap;
+mod changes;
 mod check;
 mod chromium;
 mod cluster;
@@ -13,22 +14,28 @@ mod cpu_time;
 mod debian;
 mod dist;
 mod docs;
+mod gate;
 mod install_test;
-mod lanes;
 mod lint;
+mod outcome;
 mod packages;
 mod pages;
 mod places;
 mod prerequisites;
+mod pytest;
 mod python;
+mod queue;
 mod report;
 mod seeds;
 mod selection;
 mod suites;
 mod test;
 mod test_build;
+mod test_jobs;
 mod test_plan;
+mod test_programs;
 mod test_run;
+mod test_times;
 mod test_tools;
 mod tidy;
 mod tools;
@@ -36,8 +43,8 @@ mod tools;
 use std::process::ExitCode;
 
 const USAGE: &str = "usage: cargo xtask check [PACKAGE|PATH]...
-       cargo xtask test [--only STEP]... [NAME]...
-       cargo xtask test --no-run
+       cargo xtask test [--only STEP]... [--jobs N] [--keep-files] [--rest] [--since COMMIT] [--no-run] [NAME]...
+       cargo xtask test --print-env
        cargo xtask seeds [--count N] [--from SEED] [--only TEST]
        cargo xtask cluster [--for TIME] [--seed SEED] [--nodes N] [--each TIME] [--once FAULTS]
        cargo xtask lint [--no-build]
@@ -57,7 +64,10 @@ check         Compile all crates with clippy, and run rustfmt, the project's rul
               if there is none)
 test          Build the binaries and run all tests: unit and property tests, and the end-to-end suites. NAME selects
               the tests whose names contain it. --only selects one step; an unknown step lists them all.
-              --no-run only builds the tests and installs their tools
+              --jobs limits how many tests run at once, and --keep-files keeps the files of tests that pass.
+              --rest leaves out what plain `cargo test` runs. --since defers the tests of Spark, machine learning, extra
+              JavaScript runtimes and accessibility, unless their files differ from COMMIT. --no-run only builds the
+              tests and installs their tools. --print-env prints the variables with which Cargo shares this build
 seeds         Run the full-length simulations of power loss, failing disks and bad networks, boot the guest images,
               run Spark jobs and deploy the manifests on Kubernetes. Prints each failing seed and how to reproduce it
 cluster       Inject machine and network faults into a cluster under load. --for 2h tries seeds for two hours, and

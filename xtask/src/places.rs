@@ -22,7 +22,7 @@ pub(crate) fn repository() -> PathBuf {
 }
 
 pub(crate) fn target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| repository().join("target"), PathBuf::from)
+    repository().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
 /// Returns a command for the same Cargo and toolchain that run this program.
@@ -41,6 +41,23 @@ pub(crate) fn succeed(command: &mut Command) -> Result<()> {
     } else {
         Err(format!("{command:?} ended with {status}").into())
     }
+}
+
+/// Returns a command's standard output, or an error with its standard error if it fails.
+pub(crate) fn output(command: &mut Command) -> Result<String> {
+    let output = command.output().map_err(|why| format!("{command:?}: {why}"))?;
+    if !output.status.success() {
+        return Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
+    }
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Returns the path of a program on `PATH`.
+pub(crate) fn on_path(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    std::env::split_paths(&path)
+        .map(|place| place.join(name))
+        .find(|program| program.is_file())
 }
 
 /// Removes a directory and its contents, if it exists.

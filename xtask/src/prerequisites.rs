@@ -1,5 +1,6 @@
 //! The prerequisites that a test can declare with `#[ignore = "needs A, B"]`, and how each one is detected.
 
+pub(crate) mod basic;
 mod job_sandbox;
 mod samples;
 
@@ -18,8 +19,9 @@ use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
 const SAMPLES: &str = "$CGS_SAMPLES/";
 
 /// Environment variables that `cargo xtask test` always sets for the tests.
-const VARIABLES: [&str; 5] = [
+const VARIABLES: [&str; 6] = [
     "CGS_BIN",
+    "CGS_DEMO_BIN",
     "CGS_NODE_BIN",
     "CGS_SIDECAR_BIN",
     "CGS_SIMULATED_GUEST_BIN",
@@ -73,6 +75,7 @@ pub(crate) fn parse(reason: &str) -> Option<Vec<&str>> {
         name.starts_with(SAMPLES)
             || VARIABLES.contains(&name)
             || HOST_FEATURES.iter().any(|feature| feature.name == name)
+            || basic::PROGRAMS.iter().any(|program| program.name == name)
             || TOOLS.iter().any(|tool| tool.name == name)
             || SYSTEM_PROGRAMS.iter().any(|program| program.name == name)
     };
@@ -90,10 +93,23 @@ impl Availability {
         self.0.insert(tool.to_owned(), false);
     }
 
+    /// Returns the reason why a test with these prerequisites must be skipped, if any is missing.
+    pub(crate) fn reason_to_skip(&mut self, prerequisites: &[impl AsRef<str>]) -> Option<String> {
+        let missing: Vec<&str> = prerequisites
+            .iter()
+            .map(AsRef::as_ref)
+            .filter(|name| !self.has(name))
+            .collect();
+        (!missing.is_empty()).then(|| format!("needs {}", missing.join(", ")))
+    }
+
     pub(crate) fn has(&mut self, prerequisite: &str) -> bool {
         *self.0.entry(prerequisite.to_owned()).or_insert_with(|| {
             if let Some(sample) = prerequisite.strip_prefix(SAMPLES) {
                 return samples::is_present(&outside_samples::path(""), samples::MANIFEST, sample);
+            }
+            if let Some(program) = basic::PROGRAMS.iter().find(|program| program.name == prerequisite) {
+                return (program.is_present)();
             }
             let feature = HOST_FEATURES.iter().find(|feature| feature.name == prerequisite);
             feature.is_none_or(|feature| (feature.is_present)())

@@ -4,10 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::outcome::Outcome;
 use crate::{Result, cpu_time, places::low_disk_space_warning};
-
-/// A test binary that runs for at least this long gets its own line in the summary.
-const SLOW_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// If this variable is set, as it is in `.ci/run`, a tool that cannot be installed is a failure.
 pub(crate) const REQUIRE_TOOLS: &str = "CGS_REQUIRE_TOOLS";
@@ -22,6 +20,8 @@ pub(crate) struct Report {
     failures: Vec<(String, String)>,
     /// The name and reason of each test or check that did not run.
     skipped: Vec<(String, String)>,
+    /// A line for each run that the merge gate left out.
+    deferred: Vec<String>,
 }
 
 impl Report {
@@ -42,7 +42,9 @@ impl Report {
             outcome.passed = 1;
             output.clear();
         }
-        self.record_finished(title, again, outcome, &output);
+        headline(title);
+        output.iter().for_each(|line| println!("{line}"));
+        self.add(title, again, outcome.took, outcome.passed, outcome.failed);
         Ok(())
     }
 
@@ -67,20 +69,18 @@ impl Report {
         Ok(status.success())
     }
 
-    /// Runs a `cargo test` command, shows its output live, and records its test counts. If the command runs several
-    /// test binaries, each slow binary gets its own line in the summary.
+    /// Runs a `cargo test` command, shows its output live, and records its test counts.
     pub(crate) fn tests(&mut self, title: &str, again: &str, command: &mut Command) -> Result<()> {
         headline(title);
         let outcome = Outcome::from_command(command, |line| println!("{line}"))?;
-        self.outcome(title, again, outcome);
+        self.outcome(title, again, &outcome);
         Ok(())
     }
 
-    /// Records the outcome of a `cargo test` command that ran in the background, and prints its buffered output.
-    pub(crate) fn record_finished(&mut self, title: &str, again: &str, outcome: Outcome, output: &[String]) {
-        headline(title);
-        output.iter().for_each(|line| println!("{line}"));
-        self.outcome(title, again, outcome);
+    /// Records tests that the merge gate leaves to the complete run.
+    pub(crate) fn defer(&mut self, name: &str, topic: &str) {
+        self.deferred
+            .push(format!("DEFERRED  {name}: no changed file affects {topic}"));
     }
 
     /// Records a test or check that did not run. It counts as neither passed nor failed.
@@ -97,19 +97,11 @@ impl Report {
         }
     }
 
-    fn outcome(&mut self, title: &str, again: &str, outcome: Outcome) {
-        self.skipped.extend(outcome.ignored);
-        for program in &outcome.slow {
-            self.line(&format!("{title}: {}", program.name), program.took, program.failed);
-        }
-        let mut title = with_cpu_time(title, outcome.cpu_time);
-        if !outcome.slow.is_empty() {
-            title += ": all others";
-        }
-        let others = outcome
-            .took
-            .saturating_sub(outcome.slow.iter().map(|program| program.took).sum());
-        self.add(&title, again, others, outcome.passed, outcome.failed);
+    /// Records the results of tests that have already run.
+    pub(crate) fn outcome(&mut self, title: &str, again: &str, outcome: &Outcome) {
+        self.skipped.extend_from_slice(&outcome.ignored);
+        let title = with_cpu_time(title, outcome.cpu_time);
+        self.record(&title, again, outcome.took, outcome.passed, outcome.failed);
     }
 
     /// Runs a check that is built into xtask. Each problem that it returns counts as a failure.
@@ -132,7 +124,12 @@ impl Report {
 
     fn add(&mut self, title: &str, again: &str, took: Duration, passed: u64, failed: u64) {
         println!("{} after {:.1} s", verdict(failed), took.as_secs_f64());
-        self.line(title, took, failed);
+        self.record(title, again, took, passed, failed);
+    }
+
+    fn record(&mut self, title: &str, again: &str, took: Duration, passed: u64, failed: u64) {
+        self.lines
+            .push(format!("{:7}{:7.1} s  {title}", verdict(failed), took.as_secs_f64()));
         if failed > 0 {
             self.failures.push((title.to_owned(), again.to_owned()));
         }
@@ -140,9 +137,8 @@ impl Report {
         self.failed += failed;
     }
 
-    fn line(&mut self, title: &str, took: Duration, failed: u64) {
-        self.lines
-            .push(format!("{:7}{:7.1} s  {title}", verdict(failed), took.as_secs_f64()));
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failed > 0
     }
 
     /// Returns the number of passed and failed tests so far.
@@ -164,138 +160,27 @@ impl Report {
         if let Some(lack) = low_disk_space_warning().filter(|_| self.failed > 0) {
             println!("{lack}");
         }
+        for line in &self.deferred {
+            println!("{line}");
+        }
         for (name, reason) in &self.skipped {
             println!("SKIPPED  {name}: {reason}");
         }
         println!("{} skipped", self.skipped.len());
         println!("{} passed, {} failed", self.passed, self.failed);
-        self.failed == 0
+        !self.has_failed()
     }
 }
 
-pub(crate) struct Outcome {
-    took: Duration,
-    cpu_time: Option<Duration>,
-    passed: u64,
-    failed: u64,
-    /// The name and reason of each ignored test.
-    ignored: Vec<(String, String)>,
-    /// The slow test binaries, if the run included more than one binary.
-    slow: Vec<Program>,
+fn with_cpu_time(title: &str, cpu_time: Duration) -> String {
+    format!("{title} ({} s of CPU)", cpu_time.as_secs())
 }
 
-impl Outcome {
-    /// Runs `cargo test`, and passes each output line to `show` except for the lines that report passed tests.
-    pub(crate) fn from_command(command: &mut Command, mut show: impl FnMut(&str)) -> Result<Self> {
-        let started = Instant::now();
-        // Merge stdout and stderr, because Cargo prints the test binary's name on one stream and the binary reports
-        // results on the other.
-        let (output, input) = std::io::pipe()?;
-        let mut child = command.stdout(input.try_clone()?).stderr(input).spawn()?;
-        // Replace the command's handles to close its write ends of the pipe. The reader only sees EOF once all write
-        // ends are closed.
-        command.stdout(Stdio::null()).stderr(Stdio::null());
-        let mut passed = 0;
-        let mut failed = 0;
-        let mut programs = Programs::default();
-        let mut ignored = Vec::new();
-        for line in BufReader::new(output).lines() {
-            let line = line?;
-            if !line.ends_with(" ... ok") {
-                show(&line);
-            }
-            if let Some(name) = parse_test_binary(&line) {
-                programs.begin(name);
-            }
-            if let Some((name, reason)) = parse_ignored(&line) {
-                ignored.push((name.to_owned(), reason.unwrap_or("no reason given").to_owned()));
-            }
-            if let Some((good, bad)) = parse_counts(&line) {
-                passed += good;
-                failed += bad;
-                programs.failed(bad);
-            }
-            // A test binary that panics in its own `main`, or crashes, prints no counts.
-            if line.starts_with("error: test failed") && programs.0.last().is_some_and(|program| program.failed == 0) {
-                failed += 1;
-                programs.failed(1);
-            }
-        }
-        let (status, cpu_time) = cpu_time::wait(&mut child)?;
-        if !status.success() && failed == 0 {
-            failed = 1;
-        }
-        Ok(Self {
-            took: started.elapsed(),
-            cpu_time,
-            passed,
-            failed,
-            ignored,
-            slow: programs.slow(),
-        })
-    }
-}
-
-/// A test binary that is running or has finished.
-struct Program {
-    name: String,
-    began: Instant,
-    took: Duration,
-    failed: u64,
-}
-
-/// The test binaries that one command runs, in order.
-#[derive(Default)]
-struct Programs(Vec<Program>);
-
-impl Programs {
-    fn begin(&mut self, name: &str) {
-        self.end();
-        let name = name.to_owned();
-        let took = Duration::ZERO;
-        self.0.push(Program {
-            name,
-            began: Instant::now(),
-            took,
-            failed: 0,
-        });
-    }
-
-    fn end(&mut self) {
-        if let Some(last) = self.0.last_mut() {
-            last.took = last.began.elapsed();
-        }
-    }
-
-    fn failed(&mut self, tests: u64) {
-        if let Some(last) = self.0.last_mut() {
-            last.failed += tests;
-        }
-    }
-
-    /// Returns the slow test binaries, or none if only one binary ran.
-    fn slow(mut self) -> Vec<Program> {
-        self.end();
-        if self.0.len() == 1 {
-            self.0.clear();
-        }
-        self.0.retain(|program| program.took >= SLOW_THRESHOLD);
-        self.0
-    }
-}
-
-fn with_cpu_time(title: &str, cpu_time: Option<Duration>) -> String {
-    cpu_time.map_or_else(
-        || title.to_owned(),
-        |time| format!("{title} ({} s of CPU)", time.as_secs()),
-    )
-}
-
-fn verdict(failed: u64) -> &'static str {
+pub(crate) fn verdict(failed: u64) -> &'static str {
     if failed == 0 { "ok" } else { "FAILED" }
 }
 
-fn headline(title: &str) {
+pub(crate) fn headline(title: &str) {
     println!("\n=== {title}");
 }
 
@@ -304,39 +189,11 @@ fn has_warnings(line: &str) -> bool {
     line.starts_with("warning: `") && line.contains(" generated ")
 }
 
-/// Extracts the test binary's name from a line such as `     Running tests/cluster/main.rs
-/// (target/debug/deps/cluster-0a1b2c)`.
-fn parse_test_binary(line: &str) -> Option<&str> {
-    if line.starts_with("   Doc-tests ") {
-        return Some("examples in the documentation");
-    }
-    let (_, path) = line.trim_start().strip_prefix("Running ")?.split_once(" (")?;
-    let (name, hash) = path.trim_end_matches(')').rsplit_once('-')?;
-    let is_hash = hash.len() == 16 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
-    name.rsplit('/').next().filter(|_| is_hash)
-}
-
-/// Returns the test name and the optional reason in a line like `test a::b ... ignored, needs root`.
-pub(crate) fn parse_ignored(line: &str) -> Option<(&str, Option<&str>)> {
-    let (name, rest) = line.strip_prefix("test ")?.split_once(" ... ignored")?;
-    Some((name.trim_end_matches(" - should panic"), rest.strip_prefix(", ")))
-}
-
-/// Extracts the passed and failed counts from a line such as `test result: ok. 12 passed; 0 failed; 0 ignored; …`.
-fn parse_counts(line: &str) -> Option<(u64, u64)> {
-    let (_, counts) = line.strip_prefix("test result: ")?.split_once(". ")?;
-    let number = |unit: &str| {
-        let part = counts.split("; ").find_map(|part| part.strip_suffix(unit))?;
-        part.trim().parse::<u64>().ok()
-    };
-    Some((number(" passed")?, number(" failed")?))
-}
-
 #[cfg(test)]
 mod tests {
     use std::process::Command;
 
-    use super::{Report, has_warnings, parse_counts, parse_test_binary};
+    use super::{Report, has_warnings};
 
     #[test]
     fn warning_summary_line_is_recognised() {
@@ -344,13 +201,6 @@ mod tests {
             "warning: `kv` (lib test) generated 2 warnings (1 duplicate)"
         ));
         assert!(!has_warnings("warning: unused variable: `generated `"));
-    }
-
-    #[test]
-    fn counts_are_parsed_from_test_result_line() {
-        let line = "test result: FAILED. 3 passed; 2 failed; 0 ignored; 0 measured; 7 filtered out; finished in 0.04s";
-        assert_eq!(parse_counts(line), Some((3, 2)));
-        assert_eq!(parse_counts("running 3 tests"), None);
     }
 
     /// Returns a command that imitates a test binary by printing `text` and exiting with `exit`.
@@ -378,35 +228,5 @@ mod tests {
         report.tests("unit", "again", &mut fake_test_binary(output, 0)).unwrap();
         assert_eq!(report.counts(), (0, 0));
         assert_eq!(report.skipped, [("a::b".to_owned(), "needs root".to_owned())]);
-    }
-
-    #[test]
-    fn test_binary_name_is_parsed_from_running_line() {
-        let path = "target/debug/deps/power_loss-0123456789abcdef";
-        assert_eq!(
-            parse_test_binary(&format!("     Running tests/power_loss/main.rs ({path})")),
-            Some("power_loss")
-        );
-        assert_eq!(
-            parse_test_binary(&format!("     Running unittests src/lib.rs ({path})")),
-            Some("power_loss")
-        );
-        assert_eq!(
-            parse_test_binary("   Doc-tests api"),
-            Some("examples in the documentation")
-        );
-        assert_eq!(parse_test_binary("Running away (from it)"), None);
-        assert_eq!(parse_test_binary("running 3 tests"), None);
-    }
-
-    #[test]
-    fn each_binary_that_fails_without_counts_is_one_failure() {
-        let output = ["", "test result: FAILED. 0 passed; 1 failed\n", ""]
-            .map(|counts| format!("Running a.rs (a-0123456789abcdef)\n{counts}error: test failed\n"));
-        let mut report = Report::default();
-        report
-            .tests("unit", "again", &mut fake_test_binary(&output.concat(), 101))
-            .unwrap();
-        assert_eq!(report.counts(), (0, 3));
     }
 }

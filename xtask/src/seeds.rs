@@ -19,10 +19,13 @@ const LONG: &str = "long";
 const LONG_TRIALS: [&str; 5] = [
     "nodes::service_survives_losing_all_nodes_twice",
     "nodes::node_restarts_cause_no_data_loss_or_false_alerts",
-    "packages::packages_install_from_files_and_git_url",
+    "packages::installation",
     "recompute::growth::audit_memory_does_not_grow_with_decision_count",
     "years::d43_no_member_is_locked_out_over_two_years",
 ];
+
+/// Selects the public workloads, including PyTorch, which is a download of several gigabytes.
+const WORKLOADS: &str = "packages::public_workloads_run_as_jobs";
 
 /// The suite name that selects the Python tests in `packages/PACKAGE`.
 const PYTHON: &str = "pytest";
@@ -55,7 +58,7 @@ impl Simulation {
         if !report.build(&title, &again, self.cargo_test().arg("--no-run"))? {
             return Ok(None);
         }
-        let plan = TestPlan::from_command(self.cargo_test())?;
+        let plan = TestPlan::from_command(self.cargo_test().arg("--"))?;
         // The suites use Python without declaring it.
         let is_needed = |name: &str| plan.needs(name) || (name == test_tools::PYTHON && self.suite == "suites");
         let (settings, mut availability) = Installation::start(is_needed).finish(report)?;
@@ -240,12 +243,6 @@ const SIMULATIONS: &[Simulation] = &[
         length: Length::Whole("EVERY_PLACE", "1"),
     },
     Simulation {
-        package: "suites",
-        suite: "suites",
-        test: "packages::public_workloads_run_as_jobs",
-        length: Length::Whole("EVERY_WORKLOAD", "1"),
-    },
-    Simulation {
         package: "cgs",
         suite: "command_line",
         test: "drill_verdict_equals_outcome_of_recovery",
@@ -338,13 +335,14 @@ impl Options {
 
 fn validate_name(name: &str) -> Result<String> {
     let is_named = |simulation: &Simulation| simulation.suite == name || simulation.test == name;
-    if [guest::NAME, kubernetes::NAME, spark::NAME, LONG].contains(&name) || SIMULATIONS.iter().any(is_named) {
+    if [guest::NAME, kubernetes::NAME, spark::NAME, LONG, WORKLOADS].contains(&name) || SIMULATIONS.iter().any(is_named)
+    {
         return Ok(name.to_owned());
     }
     let all: Vec<_> = SIMULATIONS
         .iter()
         .map(|simulation| format!("{} {}", simulation.suite, simulation.test))
-        .chain([LONG, guest::NAME, kubernetes::NAME, spark::NAME].map(str::to_owned))
+        .chain([LONG, WORKLOADS, guest::NAME, kubernetes::NAME, spark::NAME].map(str::to_owned))
         .collect();
     Err(format!(
         "there is no simulation `{name}`; there are (suite and test):\n{}",
@@ -359,7 +357,8 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let options = Options::parse(words)?;
     let mut report = Report::default();
     if options.only.as_deref() == Some(LONG) {
-        test_run::run(&test::parse(&LONG_TRIALS)?, &mut report)?;
+        let (selection, options) = test::parse(&LONG_TRIALS)?;
+        test_run::run(&selection, &options, &mut report)?;
         return Ok(report.finish());
     }
     let Some(binaries) = test_build::build_binaries(&mut report)? else {
@@ -400,6 +399,15 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         } else {
             report.tests(&title, &again, &mut command)?;
         }
+    }
+    if options
+        .only
+        .as_deref()
+        .is_none_or(|only| [WORKLOADS, "suites"].contains(&only))
+    {
+        let (selection, mut options) = test::parse(&["--only=packages", "packages::machine_learning"])?;
+        options.settings.push(("EVERY_WORKLOAD", "1".into()));
+        test_run::run(&selection, &options, &mut report)?;
     }
     if options.only.as_ref().is_none_or(|only| only == spark::NAME) {
         spark::run(&binaries, &mut report)?;

@@ -2,7 +2,7 @@
 //! artefacts: a different profile, variable or set of features would recompile most of the dependencies. Only
 //! the longest simulations have a build of their own.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
@@ -11,12 +11,16 @@ use crate::places::{self, target};
 use crate::report::Report;
 use crate::{Result, compiler};
 
-const PROFILE: &str = "testing";
+/// The variable that gives the tests the path of `cgs` with the features of `cargo demo`.
+pub(crate) const DEMO_BINARY: &str = "CGS_DEMO_BIN";
+
 const RERUN_COMMAND: &str = "cargo xtask check";
 
-/// Cargo unifies the features of the selected packages. These two enable the same features as `--workspace`, and have
-/// few tests of their own. `bench` depends on the crates that `cgs` does not (see its manifest).
-const FEATURE_PACKAGES: [&str; 2] = ["--package=cgs", "--package=bench"];
+/// Cargo unifies the features of the selected packages. These two enable the same features as `--workspace`.
+const FEATURE_PACKAGES: [&str; 2] = ["--package=cgs", "--package=features"];
+
+/// Selects the two test binaries that contain the end-to-end suites.
+pub(crate) const SUITE_TARGETS: [&str; 2] = ["--test=suites", "--test=command_line"];
 
 /// The binaries under test, each with the variable that gives its path to the tests.
 const BINARIES: [(&str, &str); 4] = [
@@ -33,22 +37,50 @@ static RUNS_CLIPPY: LazyLock<bool> = LazyLock::new(compiler::has_release_clippy)
 
 /// Returns the command `cargo TASK` with the settings of the test build. The caller selects the packages.
 fn cargo(task: &str) -> Command {
-    cargo_with_profile(task, PROFILE)
+    cargo_with(task, "test", &directory())
 }
 
-fn cargo_with_profile(task: &str, profile: &str) -> Command {
+fn cargo_with(task: &str, profile: &str, output: &Path) -> Command {
     let mut command = places::cargo();
-    command.args([task, "--profile", profile]);
-    // Each of the thousands of test processes would first measure the processor's jitter for 0.1 s, as one more source
-    // of randomness.
-    command.env("AWS_LC_SYS_NO_JITTER_ENTROPY", "1");
-    // With these settings, the compiler's allocator uses huge pages and keeps freed memory, which avoids most page faults.
-    command.env("MALLOC_CONF", "thp:always,metadata_thp:always,dirty_decay_ms:-1");
+    command.args([task, "--profile", profile, "--target-dir"]).arg(output);
+    command.envs(environment());
+    command
+}
+
+/// Returns the variables of the test build, which `.ci/run` also sets for `cargo test`. They must stay out of
+/// `.cargo/config.toml`, where they would affect installed binaries.
+pub(crate) fn environment() -> Settings {
+    let mut settings = vec![
+        ("CARGO_BUILD_BUILD_DIR", directory()),
+        // Each of the thousands of test processes would first measure the processor's jitter for 0.1 s, as one more
+        // source of randomness.
+        ("AWS_LC_SYS_NO_JITTER_ENTROPY", "1".into()),
+        // The compiler's allocator then uses huge pages and keeps freed memory, which avoids most page faults.
+        ("MALLOC_CONF", "thp:always,metadata_thp:always,dirty_decay_ms:-1".into()),
+    ];
     if *RUNS_CLIPPY {
         // `clippy-driver` generates the same code as rustc, so one build serves both the lints and the tests.
-        command.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+        settings.push(("RUSTC_WORKSPACE_WRAPPER", "clippy-driver".into()));
     }
-    command
+    if incremental_marker().exists() {
+        settings.push(("CARGO_PROFILE_TEST_INCREMENTAL", "true".into()));
+    }
+    settings
+}
+
+/// Returns the test build's own directory. Builds with and without its variables would keep invalidating each other.
+pub(crate) fn directory() -> PathBuf {
+    target().join("testing")
+}
+
+fn incremental_marker() -> PathBuf {
+    directory().join("is-incremental")
+}
+
+/// Makes all later test builds incremental. The choice is stored, because each change recompiles the workspace's crates.
+pub(crate) fn enable_incremental_builds() -> Result<()> {
+    std::fs::create_dir_all(directory())?;
+    Ok(std::fs::write(incremental_marker(), "")?)
 }
 
 /// Returns `cargo test` for the whole workspace, with further arguments.
@@ -69,14 +101,14 @@ pub(crate) fn package_tests(packages: &[impl AsRef<str>], arguments: &[&str]) ->
 
 /// Returns `cargo test` for one package, in a separate, optimised build.
 pub(crate) fn optimised_tests(package: &str) -> Command {
-    let mut command = cargo_with_profile("test", "simulation");
+    let mut command = cargo_with("test", "simulation", &directory());
     command.args(["--package", package]);
     command
 }
 
 /// Returns the path at which Cargo puts a binary.
 pub(crate) fn program(name: &str) -> PathBuf {
-    target().join(PROFILE).join(name)
+    directory().join("debug").join(name)
 }
 
 /// Reports clippy as skipped if the builds cannot run it.
@@ -88,57 +120,85 @@ pub(crate) fn report_missing_clippy(report: &mut Report) {
     }
 }
 
-/// Returns a command that builds all libraries and binaries. Selecting a test target enables the dev-dependencies'
-/// features, as in the builds of the tests.
-fn workspace_build() -> Command {
-    let mut command = cargo("build");
-    command.args(["--workspace", "--lib", "--bins", "--test=suites"]);
-    command
-}
-
 /// Builds all libraries, binaries and end-to-end suites. Returns the binaries' paths, or `None` if the build failed.
 pub(crate) fn build_binaries(report: &mut Report) -> Result<Option<Settings>> {
-    let title = "Build: the libraries, the binaries and the suites";
-    if !report.build(title, RERUN_COMMAND, workspace_build().arg("--test=command_line"))? {
+    build_workspace("Build: the libraries, the binaries and the suites", &[], report)
+}
+
+/// Like [`build_binaries`], with all other tests. Nothing runs the examples and benchmarks, but clippy must check them.
+pub(crate) fn build_everything(report: &mut Report) -> Result<Option<Settings>> {
+    build_workspace(
+        "Build: the workspace and its tests",
+        &["--tests", "--examples", "--bench=*"],
+        report,
+    )
+}
+
+fn build_workspace(title: &str, targets: &[&str], report: &mut Report) -> Result<Option<Settings>> {
+    let mut command = cargo("build");
+    command
+        .args(["--workspace", "--lib", "--bins"])
+        .args(SUITE_TARGETS)
+        .args(targets);
+    if !report.build(title, RERUN_COMMAND, &mut command)? {
         return Ok(None);
     }
-    let copies = BINARIES.map(|(variable, name)| Ok((variable, copy_binary(name, "tested")?)));
+    let copies = BINARIES.map(|(variable, name)| Ok((variable, copy_binary(&program(name), "tested")?)));
     copies.into_iter().collect::<Result<_>>().map(Some)
 }
 
-/// Builds `cgs` with the features of `cargo demo`, and returns its path. Call this before [`build_binaries`], which
-/// replaces the binary with the full one.
-pub(crate) fn build_without_web(report: &mut Report) -> Result<Option<PathBuf>> {
-    let title = "Build: the libraries, and cgs without the web feature";
-    let is_built = report.build(title, "cargo demo", workspace_build().arg("--no-default-features"))?;
-    Ok(is_built.then(|| program("cgs")))
+/// Builds `cgs` with the features of `cargo demo`. Returns its path, or `None` if the build failed.
+pub(crate) fn build_without_web(report: &mut Report) -> Result<Option<Settings>> {
+    // These packages have no examples, but `--examples` enables the features of their dev-dependencies.
+    let selection = ["--no-default-features", "--bin=cgs", "--examples"];
+    let arguments = [FEATURE_PACKAGES.as_slice(), &selection].concat();
+    build_variant("demo", &arguments, &[(DEMO_BINARY, "cgs")], report)
 }
 
 /// Builds the attested binaries with the features that `cargo xtask dist` ships, which exclude the test
 /// features of a workspace build. Returns the paths of the node and the sidecar, or `None` if the build failed.
 pub(crate) fn build_shipped_binaries(report: &mut Report) -> Result<Option<Settings>> {
-    let title = "Build: the attested binaries with the features that ship";
-    let again = "cargo xtask test --only conformance";
-    if !report.build(title, again, cargo("build").arg("--bins").args(ATTESTED_SELECTION))? {
+    let is_attested = |name: &str| Binary::ATTESTED.iter().any(|binary| binary.name() == name);
+    let binaries: Vec<_> = BINARIES.into_iter().filter(|(_, name)| is_attested(name)).collect();
+    build_variant(
+        "shipped",
+        &[ATTESTED_SELECTION, &["--bins"]].concat(),
+        &binaries,
+        report,
+    )
+}
+
+/// Builds binaries with other features. They share the workspace's compiled crates, but do not replace its binaries,
+/// which tests may be running.
+fn build_variant(
+    variant: &str,
+    arguments: &[&str],
+    binaries: &[(&'static str, &str)],
+    report: &mut Report,
+) -> Result<Option<Settings>> {
+    let output = directory().join(variant);
+    let mut command = cargo_with("build", "test", &output);
+    command.args(arguments);
+    if !report.build(
+        &format!("Build: the {variant} features"),
+        "cargo xtask test --no-run",
+        &mut command,
+    )? {
         return Ok(None);
     }
-    let mut settings = Settings::new();
-    for binary in Binary::ATTESTED {
-        if let Some((variable, name)) = BINARIES.into_iter().find(|(_, name)| *name == binary.name()) {
-            settings.push((variable, copy_binary(name, "tested/shipped")?));
-        }
-    }
-    Ok(Some(settings))
+    let copy = |name| copy_binary(&output.join("debug").join(name), &format!("tested/{variant}"));
+    let copies = binaries.iter().map(|&(variable, name)| Ok((variable, copy(name)?)));
+    copies.collect::<Result<_>>().map(Some)
 }
 
 /// Copies a binary to a directory below `target/`, so that another build cannot change the binary under test.
-fn copy_binary(name: &str, directory: &str) -> Result<PathBuf> {
+fn copy_binary(binary: &Path, directory: &str) -> Result<PathBuf> {
     let directory = target().join(directory);
     std::fs::create_dir_all(&directory)?;
-    let copy = directory.join(name);
+    let copy = directory.join(binary.file_name().unwrap_or_default());
     // Remove the old copy first, because the executable of a running process cannot be overwritten.
     let _ = std::fs::remove_file(&copy);
-    std::fs::copy(program(name), &copy)?;
+    std::fs::copy(binary, &copy)?;
     Ok(copy)
 }
 
@@ -153,7 +213,7 @@ mod tests {
     fn features(selection: &[&str]) -> BTreeSet<String> {
         let tree = [
             "tree",
-            "--offline",
+            "--locked",
             "-e",
             "normal,build,dev",
             "--prefix",
@@ -171,14 +231,19 @@ mod tests {
             .collect()
     }
 
-    /// Dependencies must have the same features with `FEATURE_PACKAGES` as with `--workspace`, or testing one package
-    /// recompiles them. If this test fails, find the dependency that enables the feature
-    /// (`cargo tree --workspace -e features -i CRATE`) and add it to the dev-dependencies of `bench`.
+    /// Dependencies must have the same features with `FEATURE_PACKAGES` and the default members as with `--workspace`, or
+    /// they are compiled again. If this test fails, find the dependency that enables the feature
+    /// (`cargo tree --workspace -e features -i CRATE`) and add it to the dev-dependencies of `features`.
     #[test]
     fn dependency_features_match_workspace_build() {
         let all = features(&["--workspace"]);
-        let selected = features(&FEATURE_PACKAGES);
-        let other: Vec<&String> = selected.difference(&all).collect();
-        assert!(other.is_empty(), "other features than with --workspace: {other:#?}");
+        for selection in [FEATURE_PACKAGES.as_slice(), &[]] {
+            let selected = features(selection);
+            let other: Vec<&String> = selected.difference(&all).collect();
+            assert!(
+                other.is_empty(),
+                "{selection:?} has other features than --workspace: {other:#?}"
+            );
+        }
     }
 }

@@ -1,20 +1,16 @@
 //! Decides which tests can run on this machine, from the prerequisites that they declare.
 
-use std::path::PathBuf;
 use std::process::Command;
 
 use crate::Result;
-use crate::places::repository;
+use crate::outcome::parse_ignored;
+use crate::places::output;
 use crate::prerequisites::{self, Availability};
-use crate::report::parse_ignored;
 
-/// The tests of one or more test programs.
+/// The tests of a test program.
 #[derive(Debug)]
 pub(crate) struct TestPlan {
-    /// A name appears once for each program that contains it.
     tests: Vec<Test>,
-    /// The test programs that Cargo ran to list the tests.
-    programs: Vec<PathBuf>,
 }
 
 #[derive(Debug, Clone)]
@@ -24,18 +20,11 @@ struct Test {
 }
 
 impl TestPlan {
-    /// Lists the tests that a `cargo test` command selects, without running them.
-    pub(crate) fn from_command(mut command: Command) -> Result<Self> {
+    /// Lists the tests that a command selects, without running them. It must pass further arguments to libtest.
+    pub(crate) fn from_command(command: &mut Command) -> Result<Self> {
         // List the tests with `--bench`, under which libtest reports every test as ignored and prints the reason from
         // its `#[ignore]` attribute. `--list` would omit these reasons.
-        let output = command.args(["--", "--bench"]).output()?;
-        if !output.status.success() {
-            return Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr)).into());
-        }
-        Ok(Self {
-            programs: parse_programs(&String::from_utf8_lossy(&output.stderr)),
-            ..Self::from_listing(&String::from_utf8_lossy(&output.stdout))?
-        })
+        Self::from_listing(&output(command.arg("--bench"))?)
     }
 
     fn from_listing(listing: &str) -> Result<Self> {
@@ -51,8 +40,7 @@ impl TestPlan {
                 prerequisites: prerequisites.into_iter().map(str::to_owned).collect(),
             });
         }
-        let programs = Vec::new();
-        Ok(Self { tests, programs })
+        Ok(Self { tests })
     }
 
     /// Returns a plan with only the tests whose names `is_selected` accepts.
@@ -60,8 +48,12 @@ impl TestPlan {
         let tests = self.tests.iter().filter(|test| is_selected(&test.name));
         Self {
             tests: tests.cloned().collect(),
-            programs: self.programs.clone(),
         }
+    }
+
+    /// Removes the tests that need nothing, which are those that plain `cargo test` runs.
+    pub(crate) fn retain_ignored(&mut self) {
+        self.tests.retain(|test| !test.prerequisites.is_empty());
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -74,55 +66,29 @@ impl TestPlan {
         declared.any(|name| name == prerequisite)
     }
 
-    /// Returns the path of the plan's only test program.
-    pub(crate) fn program(&self) -> Result<&PathBuf> {
-        match self.programs.as_slice() {
-            [only] => Ok(only),
-            other => Err(format!("expected Cargo to run one test program, but it ran {other:?}").into()),
-        }
-    }
-
     /// Returns the tests that have all their prerequisites, and the other tests with the reason why they cannot run.
     pub(crate) fn partition(&self, availability: &mut Availability) -> (Vec<&str>, Vec<(&str, String)>) {
         let mut runnable = Vec::new();
         let mut skipped = Vec::new();
         for Test { name, prerequisites } in &self.tests {
-            let prerequisites = prerequisites.iter().map(String::as_str);
-            let missing: Vec<&str> = prerequisites.filter(|name| !availability.has(name)).collect();
-            if missing.is_empty() {
-                runnable.push(name.as_str());
-            } else {
-                skipped.push((name.as_str(), format!("needs {}", missing.join(", "))));
+            match availability.reason_to_skip(prerequisites) {
+                None => runnable.push(name.as_str()),
+                Some(reason) => skipped.push((name.as_str(), reason)),
             }
         }
         (runnable, skipped)
     }
 }
 
-/// Returns the programs in Cargo's lines of the form `Running tests/main.rs (PATH)`.
-fn parse_programs(log: &str) -> Vec<PathBuf> {
-    let path = |line: &str| Some(repository().join(line.split_once(".rs (")?.1.strip_suffix(')')?));
-    log.lines()
-        .filter(|line| line.contains("Running"))
-        .filter_map(path)
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Availability, TestPlan, parse_programs, repository};
+    use super::{Availability, TestPlan};
 
     #[test]
-    fn programs_are_found_inside_and_outside_the_repository() {
-        let log = "    Finished `test` profile [unoptimized] target(s) in 1.36s
-     Running tests/main.rs (target/debug/deps/suites-8ae9)
-     Running tests/command_line/main.rs (/builds (2)/debug/deps/command_line-41c0)
-";
-        let expected = [
-            repository().join("target/debug/deps/suites-8ae9"),
-            "/builds (2)/debug/deps/command_line-41c0".into(),
-        ];
-        assert_eq!(parse_programs(log), expected);
+    fn rest_is_what_cargo_test_ignores() {
+        let mut plan = TestPlan::from_listing("test a ... ignored\ntest b ... ignored, needs age").unwrap();
+        plan.retain_ignored();
+        assert_eq!(plan.partition(&mut Availability::default()).0, ["b"]);
     }
 
     #[test]

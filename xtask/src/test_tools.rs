@@ -50,6 +50,13 @@ impl Installation {
         }
     }
 
+    /// Waits for the installations and ignores their errors, which a second attempt will report.
+    pub(crate) fn wait(self) {
+        let threads = self.tools.into_iter().map(|(_, thread)| thread).chain(self.python);
+        threads.for_each(|thread| drop(thread.join()));
+        drop(self.system_programs.join());
+    }
+
     /// Waits for the installations, and reports the tools that could not be installed. Returns the variables for the
     /// tests and the prerequisites that are available.
     pub(crate) fn finish(self, report: &mut Report) -> Result<(Settings, Availability)> {

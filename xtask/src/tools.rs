@@ -192,14 +192,14 @@ pub(crate) static GUEST_TEST_PROGRAMS: [SystemProgram; 4] = [
 ];
 
 impl SystemProgram {
-    /// Installs the Debian package if the program is missing, which requires root.
+    /// Installs the Debian package if the program is missing and installing is allowed.
     pub(crate) fn ensure_installed(&self) -> Result<()> {
         if Path::new(self.path).exists() {
             Ok(())
-        } else if debian::is_root() {
+        } else if debian::may_install() {
             debian::install(&[self.package])
         } else {
-            Err(format!("{} is missing: install the package {}", self.path, self.package).into())
+            Err(format!("{} is missing: {}", self.path, debian::advice(&[self.package])).into())
         }
     }
 }

@@ -176,13 +176,14 @@ pub fn evidence() -> PathBuf {
     repository().join("tests/data/attestation/caci/encryption")
 }
 
-/// Creates an empty directory under `target/suites`, deleting any files from a previous run. The directory is not
-/// cleaned up afterwards, so that it can be inspected after a failure.
+/// Creates an empty directory, deleting any files from a previous run. It is below `CGS_SCRATCH`, which
+/// `cargo xtask test` deletes if the test passes, or else below `target/suites`.
 ///
 /// # Errors
 /// If a file system operation fails.
 pub fn scratch(name: &str) -> Result<PathBuf> {
-    let directory = target_directory().join("suites").join(name);
+    let parent = std::env::var_os("CGS_SCRATCH").map_or_else(|| target_directory().join("suites"), PathBuf::from);
+    let directory = parent.join(name);
     if directory.exists() {
         std::fs::remove_dir_all(&directory)?;
     }
