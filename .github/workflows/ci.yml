@@ -4,6 +4,9 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -17,8 +20,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     env:
-      # A single run never uses the incremental state, which takes about 9 GB of the runner's disk.
-      CARGO_INCREMENTAL: 0
+      # Scheduled and manual runs have no base, so they defer no test.
+      CGS_BASE: ${{ github.event.pull_request.base.sha || github.event.before || 'none' }}
     container:
       # The tests install their tools from Debian 12's packages.
       image: rust:1.95.0-bookworm
@@ -28,6 +31,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          fetch-depth: 0
       - uses: actions/setup-node@v4
         with:
           node-version: 20
