@@ -72,6 +72,7 @@ fn write_table(
     leaves_out: bool,
 ) -> Result<(ConversionSummary, Misfits), FileError> {
     table.check()?;
+    table.person.kind.check_supported()?;
     let fields = Field::all(table)?;
     let headers: Vec<&str> = fields.iter().map(|field| field.header).collect();
     let mut file = TableFile::open_described(source, table)?;

@@ -7,6 +7,7 @@ mod folder;
 mod gzip;
 mod layout;
 mod notes;
+#[cfg(feature = "formats")]
 mod parquet;
 mod parts;
 mod reader;
@@ -14,6 +15,7 @@ mod record;
 mod schema;
 mod source;
 mod storage;
+#[cfg(feature = "formats")]
 mod workbook;
 mod worker;
 

@@ -241,9 +241,9 @@ pub fn guess_with_hints(source: Source<'_>, max_bytes: u64, hints: KeyHints<'_>)
             .filter_map(|row| row.get(at))
             .map(String::as_str)
             .collect();
-        Some((at, KeyProposal::new(names.get(at)?, &ids, hints)))
+        Some(KeyProposal::new(names.get(at)?, &ids, hints).map(|key| (at, key)))
     });
-    let mut statistics = FileStatistics::new(headers.len(), key);
+    let mut statistics = FileStatistics::new(headers.len(), key.transpose()?);
     for row in sample {
         statistics.add(&row);
     }

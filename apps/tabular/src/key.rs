@@ -14,9 +14,10 @@ pub use self::notes::KeyNote;
 pub(crate) use self::{
     census::KeyCensus,
     hash::{is_hex_hash, read_hash},
-    phone::{PhoneShape, region_of},
+    phone::PhoneShape,
     reader::{Identifier, KeyReader, apply_gmail_rule, is_email, is_placeholder},
 };
+use crate::Omitted;
 
 /// The type of value that identifies a person.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +44,14 @@ impl PersonKind {
             Self::Email | Self::EmailSha256 => Self::Email,
             Self::Phone | Self::PhoneSha256 => Self::Phone,
         }
+    }
+
+    /// Fails if this build cannot normalise identifiers of this kind.
+    pub(crate) fn check_supported(self) -> Result<(), Omitted> {
+        if self == Self::Phone && !cfg!(feature = "formats") {
+            return Err(Omitted("phone numbers as join keys"));
+        }
+        Ok(())
     }
 
     pub(crate) fn is_hashed(self) -> bool {

@@ -23,6 +23,10 @@
 //! - Suggested descriptions count people, not rows.
 //! - Ambiguous input is rejected, and errors never include a value from a row.
 //! - Sizes that a compressed file claims are checked before a library allocates them.
+//! - Without the `formats` feature, every function either returns the same result or fails with [`Omitted`].
+
+// The shared modules also contain code that only the readers of the `formats` feature use.
+#![cfg_attr(not(feature = "formats"), allow(dead_code, unused_imports))]
 
 mod assumption;
 mod conversion;
@@ -34,6 +38,7 @@ mod guess;
 mod key;
 mod misfits;
 mod mixed_columns;
+mod omitted;
 mod repeats;
 mod summary;
 mod tally;
@@ -55,6 +60,7 @@ pub use guess::{Guess, InferredColumn, KeyHints, guess, guess_with_hints};
 pub use key::{ContractKey, JoinKey, KeyNote, LetterCase, Matching, PersonKind, Removal};
 pub use misfits::{Misfit, Misfits};
 pub use mixed_columns::{ColumnSurvey, MixedColumn};
+pub use omitted::Omitted;
 pub use summary::{ColumnSummary, ConversionSummary, StatedAssumption};
 pub use tally::MIN_PEOPLE;
 pub use values::{FixedPoint, Reason};

@@ -68,7 +68,7 @@ fn check<'a>(files: impl IntoIterator<Item = (String, Source<'a>)>) -> Vec<Strin
         let is_table = has_format(&name, &TABLE_FORMATS);
         if (is_table || has_format(&name, &POSSIBLE_TABLE_FORMATS))
             && let Err(why) = survey.add(&name, source)
-            && is_table
+            && (is_table || matches!(why, FileError::Omitted(_)))
             && !matches!(why, FileError::NoHeader | FileError::NoRows)
         {
             failures.push(format!("could not check the columns of {name:?}: {why}"));

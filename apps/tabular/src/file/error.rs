@@ -4,7 +4,7 @@ use std::{fmt, io};
 
 use strict_input::text::NotText;
 
-use crate::{InvalidTable, Misfits, UnknownEncoding, wording::format_names};
+use crate::{InvalidTable, Misfits, Omitted, UnknownEncoding, wording::format_names};
 
 /// A binary file format from which tables can be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +54,8 @@ pub enum FileError {
         "the Parquet file is compressed with {0}, which is not supported. Export it with Snappy, gzip or Zstandard"
     )]
     UnsupportedCodec(&'static str),
+    #[error(transparent)]
+    Omitted(#[from] Omitted),
     #[error(transparent)]
     Folder(#[from] FolderProblem),
     /// The problem concerns one entry of a folder. Holds its path within the folder.

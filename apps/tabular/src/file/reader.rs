@@ -13,11 +13,9 @@ use super::{
     error::{FileError, FileFormat},
     layout::{Layout, MAX_HEADER_ROWS, Reading, header_candidate},
     notes::{CellChange, FileNote},
-    parquet,
     record::{CellKind, Record, decode},
     schema::{ColumnType, DescribedColumns},
     source::{Content, Source},
-    workbook,
     worker::{Preamble, Worker},
 };
 
@@ -72,10 +70,11 @@ pub(super) struct FileStart<'a> {
 }
 
 impl<'a> FileStart<'a> {
+    #[cfg_attr(not(feature = "formats"), expect(unused_variables))]
     pub(super) fn read(source: Source<'a>, described: Option<Arc<DescribedColumns>>) -> Result<Self, FileError> {
         let encoding = source.encoding()?;
         let sheet = source.sheet.clone();
-        let (mut worker, searched_rows) = match source.into_content()? {
+        let (mut worker, searched_rows): (Worker<'a>, usize) = match source.into_content()? {
             Content::Text(text) => {
                 let text = DelimitedText::open(text, encoding)?;
                 return Ok(Self {
@@ -84,12 +83,18 @@ impl<'a> FileStart<'a> {
                     format: None,
                 });
             }
+            #[cfg(not(feature = "formats"))]
+            Content::Workbook(_) => Err(crate::Omitted("Excel workbooks"))?,
+            #[cfg(not(feature = "formats"))]
+            Content::Parquet(..) => Err(crate::Omitted("Parquet files"))?,
+            #[cfg(feature = "formats")]
             Content::Workbook(bytes) => {
-                let read = move |rows: &mut _| workbook::read(bytes.into(), sheet.as_deref(), rows);
+                let read = move |rows: &mut _| super::workbook::read(bytes.into(), sheet.as_deref(), rows);
                 (Worker::start(FileFormat::Workbook, None, read)?, MAX_HEADER_ROWS)
             }
+            #[cfg(feature = "formats")]
             Content::Parquet(data, progress) => {
-                let read = move |rows: &mut _| parquet::read(data, described.as_deref(), rows);
+                let read = move |rows: &mut _| super::parquet::read(data, described.as_deref(), rows);
                 (Worker::start(FileFormat::Parquet, progress, read)?, 1)
             }
         };

@@ -11,7 +11,7 @@ use super::{
     gzip::max_expanded_bytes,
     notes::{CellChange, FileNote},
     record::{CellKind, Record},
-    worker::{CELL_COST, Preamble, RowSender, check_size},
+    worker::{CELL_COST, CellRange, Preamble, RowSender, check_size},
 };
 
 /// Number of cells per sheet that are counted to find the sheet with the table, as opposed to a cover page or summary.
@@ -45,7 +45,15 @@ pub(super) fn read(mut bytes: Vec<u8>, chosen: Option<&str>, rows: &mut RowSende
     rows.begin(Preamble {
         note,
         types: Vec::new(),
-        merged: merged.and_then(Result::ok).unwrap_or_default(),
+        merged: merged
+            .and_then(Result::ok)
+            .unwrap_or_default()
+            .into_iter()
+            .map(|range| CellRange {
+                start: range.start,
+                end: range.end,
+            })
+            .collect(),
     })?;
     let mut cells = workbook.worksheet_cells_reader(&sheet).map_err(|_| DAMAGED)?;
     let widths: Vec<usize> = cells.styles().iter().map(padded_width).collect();

@@ -13,8 +13,6 @@ use std::{
     thread, vec,
 };
 
-use calamine::Dimensions;
-
 use super::{
     error::{FileError, FileFormat},
     notes::FileNote,
@@ -40,7 +38,13 @@ pub(super) struct Preamble {
     pub(super) note: Option<FileNote>,
     pub(super) types: Vec<ColumnType>,
     /// The merged ranges of a sheet.
-    pub(super) merged: Vec<Dimensions>,
+    pub(super) merged: Vec<CellRange>,
+}
+
+/// The first and last cell of a range, each as a zero-based row and column.
+pub(super) struct CellRange {
+    pub(super) start: (u32, u32),
+    pub(super) end: (u32, u32),
 }
 
 enum Message {

@@ -4,11 +4,8 @@ use std::{collections::HashMap, hash::RandomState};
 
 use super::vocabulary::{suggests_email, suggests_personal_names, suggests_phone};
 use crate::{
-    ContractKey, JoinKey, KeyNote, LetterCase, Matching, PersonKind, Removal,
-    key::{
-        Identifier, KeyReader, PhoneShape, apply_gmail_rule, is_email, is_hex_hash, is_placeholder, read_hash,
-        region_of,
-    },
+    ContractKey, JoinKey, KeyNote, LetterCase, Matching, Omitted, PersonKind, Removal,
+    key::{Identifier, KeyReader, PhoneShape, apply_gmail_rule, is_email, is_hex_hash, is_placeholder, read_hash},
     repeats::Repeats,
     tally::PersonHash,
     values::is_digits,
@@ -139,7 +136,7 @@ impl RepeatSearch {
 }
 
 impl KeyProposal {
-    pub(super) fn new(name: &str, sample: &[&str], hints: KeyHints<'_>) -> Self {
+    pub(super) fn new(name: &str, sample: &[&str], hints: KeyHints<'_>) -> Result<Self, Omitted> {
         let mut shapes = KeyShapes::default();
         for text in sample {
             shapes.add(text);
@@ -150,6 +147,7 @@ impl KeyProposal {
         if kind == PersonKind::Id && hints.region.is_some() && shapes.phones > 0 {
             kind = PersonKind::Phone;
         }
+        kind.check_supported()?;
         let mut notes = Vec::new();
         let mut region = hints.region.map(str::to_owned);
         if kind == PersonKind::Phone && region.is_none() && shapes.international_phones < shapes.phones {
@@ -182,7 +180,7 @@ impl KeyProposal {
             .into_iter()
             .filter(|(rows, _)| kind == PersonKind::Id && *rows > 0 && !shapes.is_most(*rows));
         notes.extend(mixed.map(|(rows, kind)| KeyNote::MixedKinds { rows, kind }));
-        Self {
+        Ok(Self {
             reader: KeyReader(key),
             is_declared: declared.is_some(),
             has_names: suggests_personal_names(name),
@@ -194,7 +192,7 @@ impl KeyProposal {
             lower_case: RepeatSearch::new(),
             leading_zeros: 0,
             gmail_dots: 0,
-        }
+        })
     }
 
     /// Adds a trimmed value, and returns the person whom it identifies. Letter case is ignored, so that a value never
@@ -252,7 +250,7 @@ impl KeyProposal {
 fn most_common_region(sample: &[&str]) -> Option<&'static str> {
     let mut counts: HashMap<&'static str, u64> = HashMap::new();
     let numbers = sample.iter().filter_map(|text| PhoneShape::read(text));
-    for region in numbers.filter_map(|number| region_of(&number)) {
+    for region in numbers.filter_map(|number| number.region()) {
         *counts.entry(region).or_default() += 1;
     }
     let most = counts.into_iter().max_by_key(|(region, count)| (*count, *region));

@@ -1,92 +1,22 @@
-//! Converts phone numbers to their E.164 form.
-//!
-//! Only the numbering plans come from the `phonenumber` crate. Its parser removes the default region's trunk prefix
-//! from foreign numbers too, so it reads `+49 151…` as `+49 51…` in the United States.
+//! Recognises phone numbers and region codes.
 
-use std::{collections::HashMap, sync::LazyLock};
-
-use phonenumber::{
-    Metadata, country,
-    metadata::{DATABASE, Descriptor},
-};
-
-use crate::Reason;
+#[cfg(feature = "formats")]
+mod plans;
 
 /// The range of digits in a value that can be a phone number. E.164 allows 15, to which an international prefix can
 /// add.
 const DIGITS: std::ops::RangeInclusive<usize> = 6..=19;
 
-/// The numbering plan of each calling code.
-static PLANS: LazyLock<HashMap<u16, Plan>> = LazyLock::new(|| {
-    let mut plans: HashMap<u16, Plan> = HashMap::new();
-    for region in DATABASE.iter() {
-        let plan = plans.entry(region.country_code()).or_insert_with(|| Plan {
-            main: region,
-            lengths: Vec::new(),
-            longest_mobile: 0,
-        });
-        if region.is_main_country_for_code() {
-            plan.main = region;
-        }
-        let kinds = region.descriptors();
-        let mobile = kinds.mobile().map(Descriptor::possible_length).unwrap_or_default();
-        plan.longest_mobile = mobile
-            .iter()
-            .copied()
-            .map(usize::from)
-            .fold(plan.longest_mobile, usize::max);
-        let kinds = [
-            kinds.fixed_line(),
-            kinds.mobile(),
-            kinds.voip(),
-            kinds.personal_number(),
-            kinds.toll_free(),
-            kinds.uan(),
-        ];
-        // Canada has service numbers of seven digits, which would let local numbers without an area code pass.
-        let kinds = kinds.into_iter().flatten().flat_map(Descriptor::possible_length);
-        let is_whole = |length: &&u16| region.country_code() != 1 || **length == 10;
-        plan.lengths
-            .extend(kinds.filter(is_whole).map(|length| usize::from(*length)));
-    }
-    plans
-});
-
-struct Plan {
-    /// The main region among those that share the calling code.
-    main: &'static Metadata,
-    /// The possible numbers of digits after the calling code.
-    lengths: Vec<usize>,
-    /// The largest number of digits in a mobile number. A longer number that starts like a prefix has that prefix.
-    longest_mobile: usize,
-}
-
-impl Plan {
-    fn allows(&self, national: &str) -> bool {
-        self.lengths.contains(&national.len())
-    }
-
-    /// Returns the E.164 form of a national number, which can start with the trunk prefix.
-    fn format(&self, national: &str) -> Result<String, Reason> {
-        let without_prefix = self
-            .main
-            .national_prefix()
-            .and_then(|prefix| national.strip_prefix(prefix));
-        // Belarus has the prefix 8, but writes 80.
-        let national = match without_prefix.map(|rest| rest.strip_prefix('0').unwrap_or(rest)) {
-            // A prefix such as Russia's 8 can also be the first digit of the number itself.
-            Some(rest) if self.allows(rest) && (national.starts_with('0') || national.len() > self.longest_mobile) => {
-                rest
-            }
-            Some(_) if national.starts_with('0') => return Err(Reason::NoPhone),
-            _ => national,
-        };
-        if !self.allows(national) {
-            return Err(Reason::NoPhone);
-        }
-        Ok(format!("+{}{national}", self.main.country_code()))
-    }
-}
+/// The regions that have a numbering plan. They are listed here so that a build without the plans accepts exactly the
+/// same table descriptions.
+const REGIONS: &str = "\
+    AC AD AE AF AG AI AL AM AO AR AS AT AU AW AX AZ BA BB BD BE BF BG BH BI BJ BL BM BN BO BQ BR BS BT BW BY BZ CA \
+    CC CD CF CG CH CI CK CL CM CN CO CR CU CV CW CX CY CZ DE DJ DK DM DO DZ EC EE EG EH ER ES ET FI FJ FK FM FO FR \
+    GA GB GD GE GF GG GH GI GL GM GN GP GQ GR GT GU GW GY HK HN HR HT HU ID IE IL IM IN IO IQ IR IS IT JE JM JO JP \
+    KE KG KH KI KM KN KP KR KW KY KZ LA LB LC LI LK LR LS LT LU LV LY MA MC MD ME MF MG MH MK ML MM MN MO MP MQ MR \
+    MS MT MU MV MW MX MY MZ NA NC NE NF NG NI NL NO NP NR NU NZ OM PA PE PF PG PH PK PL PM PR PS PT PW PY QA RE RO \
+    RS RU RW SA SB SC SD SE SG SH SI SJ SK SL SM SN SO SR SS ST SV SX SY SZ TA TC TD TG TH TJ TK TL TM TN TO TR TT \
+    TV TW TZ UA UG US UY UZ VA VC VE VG VI VN VU WF WS XK YE YT ZA ZM ZW";
 
 /// The digits of a value that is written like a phone number.
 pub(crate) struct PhoneShape {
@@ -116,107 +46,21 @@ impl PhoneShape {
             is_international: rest.is_some(),
         })
     }
+}
 
-    /// Returns the number in its E.164 form. `region` is the country of numbers without a calling code.
-    pub(super) fn to_e164(&self, region: Option<&str>) -> Result<String, Reason> {
-        let digits = self.digits.as_str();
-        if self.is_international {
-            return international(digits);
-        }
-        let Some(region) = region.and_then(|region| DATABASE.by_id(region)) else {
-            return Err(Reason::NoRegion);
-        };
-        let prefix = region.international_prefix().and_then(|prefix| prefix.find(digits));
-        let abroad = prefix
-            .filter(|prefix| prefix.start() == 0)
-            .and_then(|prefix| digits.get(prefix.end()..));
-        match abroad.or_else(|| digits.strip_prefix("00")).map(international) {
-            Some(Err(_)) if !digits.starts_with("00") => {}
-            Some(number) => return number,
-            None => {}
-        }
-        let plan = PLANS.get(&region.country_code()).ok_or(Reason::NoRegion)?;
-        // A program that stores phone numbers as integers drops the plus sign.
-        let is_long = digits.len() > plan.longest_mobile;
-        let without_code = digits.strip_prefix(&region.country_code().to_string());
-        plan.format(
-            without_code
-                .filter(|rest| is_long && plan.allows(rest))
-                .unwrap_or(digits),
-        )
+// `PersonKind::check_supported` refuses a column of phone numbers before any value reaches these methods.
+#[cfg(not(feature = "formats"))]
+#[expect(clippy::unused_self, reason = "the signatures match `plans`")]
+impl PhoneShape {
+    pub(crate) fn region(&self) -> Option<&'static str> {
+        None
     }
-}
 
-/// Splits the digits of an international number into the plan of its calling code and the national number.
-fn split_calling_code(digits: &str) -> Option<(&'static Plan, &str)> {
-    (1..=3).filter(|_| !digits.starts_with('0')).find_map(|length| {
-        let (code, national) = digits.split_at_checked(length)?;
-        Some((PLANS.get(&code.parse().ok()?)?, national))
-    })
-}
-
-fn international(digits: &str) -> Result<String, Reason> {
-    let (plan, national) = split_calling_code(digits).ok_or(Reason::NoPhone)?;
-    plan.format(national)
-}
-
-/// Returns the main region of an international number's calling code.
-pub(crate) fn region_of(number: &PhoneShape) -> Option<&'static str> {
-    let (plan, _) = split_calling_code(&number.digits).filter(|_| number.is_international)?;
-    Some(plan.main.id()).filter(|region| is_region(region))
+    pub(crate) fn to_e164(&self, _region: Option<&str>) -> Result<String, crate::Reason> {
+        Err(crate::Reason::NoPhone)
+    }
 }
 
 pub(super) fn is_region(code: &str) -> bool {
-    code.parse::<country::Id>().is_ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(text: &str, region: Option<&str>) -> Result<String, Reason> {
-        PhoneShape::read(text).ok_or(Reason::NoPhone)?.to_e164(region)
-    }
-
-    #[test]
-    fn numbers_are_converted_to_e164() {
-        for (text, region, expected) in [
-            ("0151 1234-5678", "DE", "+4915112345678"),
-            ("+49 (0)151 12345678", "DE", "+4915112345678"),
-            ("004915112345678", "DE", "+4915112345678"),
-            ("4915112345678", "DE", "+4915112345678"),
-            ("15112345678", "DE", "+4915112345678"),
-            ("+49 151 12345678", "US", "+4915112345678"),
-            ("011 49 151 12345678", "US", "+4915112345678"),
-            ("(555) 010-0001", "US", "+15550100001"),
-            ("1-555-010-0001", "CA", "+15550100001"),
-            ("+39 06 1234 5678", "DE", "+390612345678"),
-            ("393 123 4567", "IT", "+393931234567"),
-            ("8 812 123-45-67", "RU", "+78121234567"),
-            ("8 029 491-19-11", "BY", "+375294911911"),
-            ("812 123-45-67", "RU", "+78121234567"),
-        ] {
-            assert_eq!(read(text, Some(region)).as_deref(), Ok(expected), "{text}");
-        }
-        assert_eq!(read("0151 12345678", None), Err(Reason::NoRegion));
-        for text in [
-            "010-0001",
-            "+1 555 010 0001 x2",
-            "+999 1234567",
-            "555 010 0001 / 555 010 0002",
-        ] {
-            assert_eq!(read(text, Some("US")), Err(Reason::NoPhone), "{text}");
-        }
-    }
-
-    #[test]
-    fn example_mobile_number_of_every_region_is_kept() {
-        for region in DATABASE.iter().filter(|region| is_region(region.id())) {
-            let Some(example) = region.descriptors().mobile().and_then(Descriptor::example) else {
-                continue;
-            };
-            let expected = format!("+{}{example}", region.country_code());
-            assert_eq!(read(&expected, None), Ok(expected));
-        }
-    }
+    REGIONS.split(' ').any(|region| region == code)
 }

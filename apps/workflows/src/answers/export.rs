@@ -1,10 +1,15 @@
 //! Exports an answer for a spreadsheet.
 
 mod csv;
+#[cfg(feature = "formats")]
 mod workbook;
+
+use tabular::Omitted;
 
 use super::Answer;
 pub use csv::csv_field;
+
+const NO_WORKBOOKS: Omitted = Omitted("Excel workbooks");
 
 /// The file format of an export.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,13 +29,29 @@ pub struct Provenance<'a> {
     pub trusted_host: Option<&'a str>,
 }
 
-/// An answer exceeds a limit of the `.xlsx` format.
 #[derive(Debug, thiserror::Error)]
-#[error("the answer cannot be saved as a workbook: {0}")]
-pub struct ExportError(#[from] rust_xlsxwriter::XlsxError);
+pub enum ExportError {
+    /// The answer exceeds a limit of the `.xlsx` format.
+    #[cfg(feature = "formats")]
+    #[error("the answer cannot be saved as a workbook: {0}")]
+    Workbook(#[from] rust_xlsxwriter::XlsxError),
+    #[error(transparent)]
+    Omitted(#[from] Omitted),
+}
 
 impl ExportFormat {
     pub const ALL: [Self; 2] = [Self::Xlsx, Self::Csv];
+
+    /// Lets a caller refuse an export before it fetches the answer.
+    ///
+    /// # Errors
+    /// Fails if this build cannot write the format.
+    pub fn check_supported(self) -> Result<(), Omitted> {
+        if self == Self::Xlsx && !cfg!(feature = "formats") {
+            return Err(NO_WORKBOOKS);
+        }
+        Ok(())
+    }
 
     #[must_use]
     pub fn extension(self) -> &'static str {
@@ -53,7 +74,7 @@ impl Answer {
     /// Returns the content of a file with the answer's figures, margins and notes.
     ///
     /// # Errors
-    /// Fails if the answer does not fit into a workbook.
+    /// Fails if the answer does not fit into a workbook, or if this build omits workbooks.
     pub fn export(&self, format: ExportFormat, provenance: Provenance<'_>) -> Result<Vec<u8>, ExportError> {
         let report = self.report().map(|mut report| {
             let host = provenance
@@ -64,7 +85,10 @@ impl Answer {
         });
         Ok(match format {
             ExportFormat::Csv => csv::csv(report, &format!("{}. {}", provenance.title, provenance.question)).into(),
+            #[cfg(feature = "formats")]
             ExportFormat::Xlsx => workbook::workbook(report, provenance)?,
+            #[cfg(not(feature = "formats"))]
+            ExportFormat::Xlsx => return Err(NO_WORKBOOKS.into()),
         })
     }
 }

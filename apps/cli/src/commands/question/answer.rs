@@ -29,7 +29,7 @@ pub(crate) struct ExportFile {
 }
 
 impl std::str::FromStr for ExportFile {
-    type Err = &'static str;
+    type Err = String;
 
     fn from_str(name: &str) -> std::result::Result<Self, Self::Err> {
         let path = PathBuf::from(name);
@@ -37,6 +37,7 @@ impl std::str::FromStr for ExportFile {
         let mut formats = ExportFormat::ALL.into_iter();
         let format = formats.find(|format| extension.eq_ignore_ascii_case(format.extension()));
         let format = format.ok_or("the file name must end in .xlsx or .csv")?;
+        format.check_supported().map_err(|why| why.to_string())?;
         Ok(Self { path, format })
     }
 }
