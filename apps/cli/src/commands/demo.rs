@@ -28,13 +28,25 @@ use parties::{ADA, BIRCH, HELIO};
 #[cfg(feature = "web")]
 use crate::commands::{agent::agent_directory, ui::wait_for_ui_url};
 
-/// Closing message for a demo that leaves nothing running.
-const TRY_NEXT: &str = "\
-What to try next:
-  cgs demo --keep      Keep the service running and explore it in the web UI
-  cgs demo --verbose   Show every step of this demo
-  cgs dev              Run your own workload in a simulated clean room
-  cgs dev --answers    Run a query with differential privacy";
+/// The arguments and purpose of each command that the demo suggests if it leaves nothing running.
+const SUGGESTIONS: &[(&str, &str)] = if cfg!(feature = "web") {
+    &[
+        ("demo --keep", "Keep the service running and explore it in the web UI"),
+        ("demo --verbose", "Show every step of this demo"),
+        ("dev", "Run your own workload in a simulated clean room"),
+        ("dev --answers", "Run a query with differential privacy"),
+    ]
+} else {
+    &[
+        ("demo --verbose", "Show every step of this demo"),
+        ("demo --nodes 3", "Run three nodes and kill one during a vote"),
+    ]
+};
+
+/// A build without `web` comes only from a checkout, so its user can run this command.
+const INSTALL_FULL: &str = "\
+For the web UI and simulated clean rooms, install the full cgs from the repository's root:
+  cargo install --locked --path crates/cgs";
 
 /// Run a demo in which three organisations agree on a contract and execute it
 ///
@@ -78,9 +90,9 @@ pub(crate) async fn run(args: &DemoArgs, context: &Context) -> Result {
         return machine::run_node(file, &args.node);
     }
     if args.keep && !cfg!(feature = "web") {
-        return Err(CliError::usage(
-            "--keep needs the web UI, which this build does not include. Run `cargo run -- demo --keep` instead",
-        ));
+        return Err(CliError::usage(format!(
+            "--keep needs the web UI, which this build does not include.\n{INSTALL_FULL}"
+        )));
     }
     let timeline = Timeline::start(context, args.fast);
     let mut environment = Environment::set_up(args.dir.as_deref(), args.keep, args.machine)?;
@@ -105,7 +117,21 @@ pub(crate) async fn run(args: &DemoArgs, context: &Context) -> Result {
             environment.directory().display()
         ))?;
     }
-    timeline.print_text(TRY_NEXT)
+    timeline.print_text(suggestions())
+}
+
+/// Returns the closing message. Its commands start cgs the way this process was started, as cgs may not be on the PATH.
+fn suggestions() -> String {
+    let program = std::env::args_os().next().unwrap_or_else(|| "cgs".into());
+    let cgs = shell_path(program.as_ref());
+    let mut lines = vec!["What to try next:".to_owned()];
+    for (arguments, purpose) in SUGGESTIONS {
+        lines.push(format!("  {cgs} {arguments:16} # {purpose}"));
+    }
+    if !cfg!(feature = "web") {
+        lines.push(INSTALL_FULL.to_owned());
+    }
+    lines.join("\n")
 }
 
 /// Returns suggested commands to try against the running node.

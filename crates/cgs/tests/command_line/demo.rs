@@ -10,6 +10,7 @@ use std::{
     fs,
     io::{BufRead, BufReader, Write},
     net::TcpStream,
+    os::unix::fs::symlink,
     path::Path,
     process::{Command, Stdio},
     time::{Duration, Instant},
@@ -17,13 +18,14 @@ use std::{
 
 use crate::{
     deployment,
-    support::{TestUser, free_port},
+    support::{CGS, TestUser, free_port, shell::project},
     ui::Browser,
 };
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Several times the demo's duration on an idle machine, to allow for tests running in parallel.
 const DEMO_TIMEOUT: Duration = Duration::from_secs(40);
+const INSTALL_FULL: &str = "cargo install --locked --path crates/cgs";
 
 #[test]
 fn dev_exits_with_workload_exit_code() {
@@ -85,10 +87,107 @@ fn assert_in_order(said: &str, parts: &[&str]) {
     });
 }
 
+/// Returns a user who can start `program` as `./cgs`.
+fn user_of(program: &Path, scratch: &Path) -> TestUser {
+    symlink(program, scratch.join("cgs")).unwrap();
+    TestUser::new(scratch, "profiles")
+}
+
+/// Returns a user whose `./cgs` has the features of `cargo demo`.
+fn user_of_demo_build(scratch: &Path) -> TestUser {
+    let program = std::env::var_os("CGS_DEMO_BIN").unwrap();
+    user_of(&fs::canonicalize(program).unwrap(), scratch)
+}
+
+/// Makes a command line find no program on the PATH, and keep its temporary files in the working directory.
+fn isolated(line: &str) -> String {
+    format!("PATH=/nonexistent TMPDIR=$PWD {line}")
+}
+
+#[test]
+#[ignore = "needs CGS_DEMO_BIN"]
+fn demo_build_runs_the_demo_and_its_suggestions() {
+    let scratch = tempfile::tempdir().unwrap();
+    let person = user_of_demo_build(scratch.path());
+    let said = person.paste(&isolated("./cgs demo")).expect_exit(0);
+    assert_in_order(&said, &["Ledger verified", "What to try next", INSTALL_FULL]);
+    let (_, closing) = said.split_once("What to try next").unwrap();
+    let commands = closing.lines().filter_map(|line| line.strip_prefix("  "));
+    let suggestions: Vec<_> = commands.filter(|line| *line != INSTALL_FULL).collect();
+    assert!(!suggestions.is_empty(), "{said}");
+    for line in suggestions {
+        person.paste(&isolated(line)).expect_exit(0);
+    }
+}
+
+#[test]
+#[ignore = "needs CGS_DEMO_BIN"]
+fn demo_build_refuses_what_it_omits() {
+    let scratch = tempfile::tempdir().unwrap();
+    let person = user_of_demo_build(scratch.path());
+    let parquet = project().join("apps/tabular/tests/files/parquet/snappy.parquet");
+    fs::create_dir(scratch.path().join("parts")).unwrap();
+    for name in ["parts/a.parquet", "a.dat"] {
+        fs::copy(&parquet, scratch.path().join(name)).unwrap();
+    }
+    fs::write(scratch.path().join("a.xlsx"), b"PK\x03\x04\x14\0").unwrap();
+    let phones = "phone,visits\n+1 202 555 0100,1\n202 555 0101,2\n";
+    fs::write(scratch.path().join("phones.csv"), phones).unwrap();
+    let describe_phones = "table describe phones.csv --data ada/phones --person phone";
+    person.write("phones.json", &person.run_line(describe_phones).json(0));
+    let recipient = crypto::age::Identity::generate().unwrap().recipient();
+    let encrypt = |source: &str| format!("data encrypt {source} --recipient {recipient} --to out.age");
+
+    for (line, code, omitted) in [
+        ("demo --keep", 1, "the web UI"),
+        ("table describe parts/a.parquet", 1, "omits Parquet"),
+        ("table describe - <parts/a.parquet", 1, "omits Parquet"),
+        ("table describe parts", 1, "omits Parquet"),
+        ("table describe a.xlsx", 1, "omits Excel"),
+        ("result open study answer --export answer.xlsx", 2, "omits Excel"),
+        (describe_phones, 1, "omits phone numbers"),
+        (
+            &encrypt("phones.csv --table phones.json --leave-out"),
+            1,
+            "omits phone numbers",
+        ),
+    ] {
+        let said = person.paste(&format!("./cgs {line}")).expect_exit(code);
+        assert_in_order(&said, &[omitted, INSTALL_FULL]);
+    }
+    assert!(!scratch.path().join("out.age").exists());
+
+    // Any file can be encrypted as it is, but the full build would have checked this file's columns.
+    let said = person.paste(&format!("./cgs {}", encrypt("a.dat"))).expect_exit(0);
+    assert_in_order(&said, &["warning: could not check the columns", "omits Parquet"]);
+}
+
+#[test]
+#[ignore = "needs CGS_DEMO_BIN"]
+fn demo_build_describes_other_keys_like_the_full_build() {
+    let scratch = tempfile::tempdir().unwrap();
+    let person = user_of_demo_build(scratch.path());
+    let mut rows = vec!["email,phone,phone_hash".to_owned()];
+    rows.extend((10..50).map(|row| format!("p{row}@ada.example,+1 202 555 01{row},{row:a>64}")));
+    fs::write(scratch.path().join("people.csv"), rows.join("\n")).unwrap();
+    for (key, code) in [
+        ("email", 0),
+        ("phone_hash --region US", 0),
+        ("phone_hash --region XX", 1),
+    ] {
+        let line = format!("table describe people.csv --data ada/people --person {key}");
+        let described = person.paste(&format!("./cgs {line}")).expect_exit(code);
+        assert_eq!(described, person.run_line(&line).expect_exit(code));
+    }
+}
+
 #[test]
 fn demo_summary_fits_on_one_screen() {
     let scratch = tempfile::tempdir().unwrap();
-    let said = run_demo(scratch.path(), &["demo"]);
+    let person = user_of(Path::new(CGS), scratch.path());
+    let output = person.paste(&isolated("./cgs demo"));
+    let said = output.out.clone();
+    output.expect_exit(0);
     let story = [
         "without a trusted execution environment",
         "starts a strict service",
@@ -100,7 +199,7 @@ fn demo_summary_fits_on_one_screen() {
         "403 ContractDisabled",
         "Ledger verified",
         "What to try next",
-        "cgs dev",
+        "./cgs dev",
     ];
     assert_in_order(&said, &story);
     assert!(said.lines().count() < 50, "{said}");
