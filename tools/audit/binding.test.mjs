@@ -15,12 +15,14 @@ import { NODES_INFO, PREVIOUS_IDENTITY, SERVICE_INFO } from "./tables.mjs";
 const EVIDENCE = { quote: CONTAINER.evidence, endorsements: CONTAINER.endorsements, uvm_endorsements: CONTAINER.uvm_endorsements };
 const REPORT = Buffer.from(EVIDENCE.quote, "base64");
 const NODE = REPORT.toString("hex", 0x50, 0x70);
+/** @type {import("./origins.mjs").Program} */
 const PROGRAM = { kind: "container", hostData: REPORT.toString("hex", 0xc0, 0xe0), minimumSvn: 100 };
 
 test("a node must match the program, processor model and firmware of a bound key", () => {
   const image = { kind: "image", measurement: REPORT.toString("hex", 0x90, 0xc0), hostData: PROGRAM.hostData };
   const unendorsed = { ...EVIDENCE, uvm_endorsements: undefined };
-  for (const [{ id = NODE, evidence = EVIDENCE, ...binding }, expected] of [
+  /** @type {[Record<string, unknown>, RegExp][]} */
+  const cases = [
     [{}, /^$/],
     [{ program: image, evidence: unendorsed }, /^$/],
     [{ program: BINDING.program, evidence: unendorsed }, /it runs launch measurement/],
@@ -31,7 +33,8 @@ test("a node must match the program, processor model and firmware of a bound key
     [{ minimumTcb: { "00a00f11": "00000000000000ff" } }, /its firmware/],
     [{ id: "other" }, /does not bind its key/],
     [{ evidence: { format: "Insecure_Virtual" } }, /evidence is invalid/],
-  ]) {
+  ];
+  for (const [{ id = NODE, evidence = EVIDENCE, ...binding }, expected] of cases) {
     const entry = entryOf([[NODES_INFO, id, { status: "Pending", quote_info: evidence }]]);
     assert.match(differencesOf(checkBoundNodes, entry, openService({ ...BINDING, program: PROGRAM, ...binding })), expected);
   }

@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Releases that the parties of a contract had not allowed are named, and others are not.
 
 import assert from "node:assert/strict";

@@ -1,3 +1,4 @@
+// @ts-nocheck
 // A transaction that decides a proposal: the writes that must follow from the state before it.
 //
 // The decided request is in `cose_history` of the same transaction:

@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Confidential virtual machines of Azure on AMD SEV-SNP. A paravisor below the guest has a virtual TPM: the report of the processor
 // binds the key of that TPM, and the TPM signs a quote of the registers into which the boot of the guest was measured.
 //

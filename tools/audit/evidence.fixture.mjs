@@ -16,7 +16,7 @@ const POLICY = "public:ccf.gov.policies.cleanroom-trial";
 const DELEGATES = "public:policies.cleanroom-delegates-trial";
 export const read = (name) => readFileSync(new URL(name, DATA));
 
-const recording = JSON.parse(read("caci/encryption/attestation.json")).report.snpCACI;
+const recording = JSON.parse(read("caci/encryption/attestation.json").toString()).report.snpCACI;
 export const { attestation: evidence, uvmEndorsements } = recording;
 export const CONTAINER = { evidence, endorsements: recording.platformCertificates, uvm_endorsements: uvmEndorsements };
 // From the records that a service has written about it.
@@ -42,6 +42,7 @@ export function audit(given) {
   const folder = mkdtempSync(join(directory, "case-"));
   writeFileSync(join(folder, `${digest}.json`), text ?? JSON.stringify({ kind, attestation }));
   const state = new State();
+  /** @type {[string, string][]} */
   const claims = Object.entries(policy).map(([claim, values]) => [binaryOf(claim), binaryOf(JSON.stringify(values))]);
   state.apply(1, new Map([[POLICY, new Map(claims)]]));
   const stored = { delegateType: "secrets", delegateId: "key", claims: delegate };

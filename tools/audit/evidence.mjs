@@ -1,3 +1,4 @@
+// @ts-nocheck
 // The attestation evidence of clean rooms, in files that `cgs contract evidence` has written. For each release and charge, that of
 // the clean room must have the digest in the record, must verify up to the root of the processor's maker, and must prove what the
 // policy of that moment demanded.

@@ -1,23 +1,35 @@
-// Tests with outside samples of evidence (`tests/outside-samples`). Set `CGS_SAMPLES` to their directory, and name this
-// file in `node --test`.
+// Tests with evidence of virtual machines and of each processor family. They use the outside samples in `CGS_SAMPLES`
+// (`tests/outside-samples`), or simulated evidence if that variable is empty. Name this file in `node --test`.
 
 import assert from "node:assert/strict";
+import { createPublicKey } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
-import { CONTAINER, audit, uvmEndorsements } from "./evidence.fixture.mjs";
+import { FAMILIES } from "./evidence-report.mjs";
+import { CONTAINER, audit, read as readFixture, uvmEndorsements } from "./evidence.fixture.mjs";
 import { sha256 } from "./ledger.mjs";
 
-const read = (name) => readFileSync(join(process.env.CGS_SAMPLES, "attestation", name));
+const SAMPLES = process.env.CGS_SAMPLES;
+const read = (name) => (SAMPLES ? readFileSync(join(SAMPLES, "attestation", name)) : readFixture(`simulated/${name}`));
 
-const MACHINE = JSON.parse(read("cvm/encryption/attestation.json")).report.snpCvm;
+// Makes this process accept the simulated root key, which all simulated families share, for one family.
+function trustSimulated(family) {
+  const key = createPublicKey(readFixture("simulated/root_privk.pem")).export({ type: "spki", format: "der" });
+  FAMILIES[sha256(key).toString("hex")] = Object.values(FAMILIES).find(({ name }) => name === family);
+}
+
+const MACHINE = JSON.parse(read("cvm/encryption/attestation.json").toString()).report.snpCvm;
 // From the records that a service has written about it.
 const OF_MACHINE = "a9313e161b331c37e43d9195bc6672ad40f52737ec6f38622b26f554f5559aae";
+// The same digest for the simulated machine, which changes if that machine is recorded again.
+const OF_SIMULATED_MACHINE = "895ec763c2536105d6a40aa8519296ff0087586a61b6b73b394d5ada26b4f20d";
 
-test("genuine evidence of a virtual machine verifies", () => {
+test("evidence of a virtual machine verifies unless it is changed", () => {
+  trustSimulated("Milan");
   const policy = { pcr4: [MACHINE.evidence.pcrs[4]], "paravisor-guestsvn": [9], "machine-nonce-bound": [true] };
-  const given = { kind: "snp-cvm", attestation: MACHINE, digest: OF_MACHINE, policy };
+  const given = { kind: "snp-cvm", attestation: MACHINE, digest: SAMPLES ? OF_MACHINE : OF_SIMULATED_MACHINE, policy };
   const { fault, releases, claimsNotCompared } = audit(given);
   assert.equal(fault, "");
   assert.equal(releases, 1);
@@ -33,7 +45,9 @@ test("genuine evidence of a virtual machine verifies", () => {
 });
 
 test("processors of all families and keys are known", () => {
-  for (const name of ["genoa/", "reports/turin-", "vlek/"]) {
+  const names = { Genoa: "genoa/", Turin: SAMPLES ? "reports/turin-" : "turin/", Milan: "vlek/" };
+  for (const [family, name] of Object.entries(names)) {
+    trustSimulated(family);
     const report = read(`${name}report.bin`);
     const attestation = { evidence: report.toString("base64"), endorsements: read(`${name}chain.pem`).toString("base64") };
     const digest = sha256("snp-caci\0", sha256(report.subarray(0, 672))).toString("hex");
@@ -45,9 +59,10 @@ test("processors of all families and keys are known", () => {
 });
 
 test("a certificate for a processor of the latest family is read", () => {
+  trustSimulated("Turin");
   const report = Buffer.alloc(1184);
   report[0] = 3;
-  report[0x187] = 9;
+  report.set(SAMPLES ? [0, 0, 0, 0, 0, 0, 0, 9] : read("turin/report.bin").subarray(0x180, 0x188), 0x180);
   report.set([0x1a, 0x02], 0x188);
   const endorsements = read("turin/chain.pem").toString("base64");
   const faultOf = () => audit({ attestation: { evidence: report.toString("base64"), endorsements } }).fault;
@@ -57,10 +72,11 @@ test("a certificate for a processor of the latest family is read", () => {
 });
 
 test("the chain of another processor does not verify", () => {
-  const faultOf = (name) => {
+  const faultOf = (name, family) => {
+    trustSimulated(family);
     const endorsements = read(`${name}/chain.pem`).toString("base64");
     return audit({ attestation: { ...CONTAINER, endorsements } }).fault;
   };
-  assert.match(faultOf("milan-v2"), /for the firmware|for another processor/);
-  assert.match(faultOf("genoa"), /below the root for Genoa/);
+  assert.match(faultOf("milan-v2", "Milan"), /for the firmware|for another processor/);
+  assert.match(faultOf("genoa", "Genoa"), /below the root for Genoa/);
 });

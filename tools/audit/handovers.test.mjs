@@ -25,7 +25,8 @@ const NEW_IDENTITY = entryOf([serviceRow(SECOND), [NODES_INFO, "second", {}]]);
 
 const audit = (...given) => differencesOf((entry, state, report) => assert.ok(isServiceKeyStep({ entry, state, report })), ...given);
 
-function approval(state, member, { origin = SUCCESSOR, custody = tipOf(state).head, rows = [], ...signing } = {}) {
+function approval(state, member, options) {
+  const { origin = SUCCESSOR, custody = tipOf(state).head, rows = [], ...signing } = options ?? {};
   return entryOf([[KEY_APPROVALS, `1.${member}`, signApproval(member, { origin, custody }, signing)], ...rows]);
 }
 
@@ -45,7 +46,8 @@ function handedOver() {
 
 test("an approval must be the member's signature for this copy of the service", () => {
   const state = openService();
-  for (const [options, expected] of [
+  /** @type {[object, RegExp][]} */
+  const cases = [
     [{}, /^$/],
     [{ signer: "birch" }, /signature of member ada/],
     [{ type: "ack" }, /of type ack/],
@@ -54,20 +56,23 @@ test("an approval must be the member's signature for this copy of the service", 
     [{ at: NOW + 400 * 86_400 }, /^$/],
     [{ at: NOW + 400 * 86_400 + 1 }, /recovery drill/],
     [{ rows: [CLAIM] }, /snp.measurements/],
-  ]) {
+  ];
+  for (const [options, expected] of cases) {
     assert.match(audit(approval(state, "ada", options), state), expected);
   }
 });
 
 test("a service that is not ready accepts no approval of a successor", () => {
-  for (const [row, expected] of [
+  /** @type {[unknown[], RegExp][]} */
+  const cases = [
     [[MEMBERS_INFO, "ada", { status: "Active", member_data: { isOperator: true } }], /without a vote/],
     [[FORMAT, ONLY, 3], /format level 4/],
     [[REHEARSALS, "birch", { at: NOW, key: "previous" }], /recovery drill/],
     [[RESUME_WITNESSES, "birch", { counter: 1 }], /last restart/],
     [[MEMBERS_KEYS, "cedar", openService().get(MEMBERS_KEYS, "ada")], /same recovery key/],
     [[OPEN_PROPOSALS, "id", ONLY], /still open/],
-  ]) {
+  ];
+  for (const [row, expected] of cases) {
     const state = commit(openService(), entryOf([row]));
     assert.match(audit(approval(state, "ada"), state), expected);
   }
@@ -143,13 +148,15 @@ test("a handover needs no confirmation, but does not replace the confirmation of
   const recovery = [RECOVERIES, "1", { createTransactionId: "4.20" }];
   const handover = [RECOVERIES, "2", { createTransactionId: "6.100", handover: true }];
   const confirmed = (createTransactionId) => [RECOVERY_CONFIRMATIONS, "ada", { createTransactionId }];
-  for (const [rows, expected] of [
+  /** @type {[unknown[][], RegExp][]} */
+  const cases = [
     [[], /^$/],
     [[recovery], /before member ada had signed/],
     [[recovery, confirmed("2.9")], /before member ada had signed/],
     [[recovery, confirmed("4.20")], /^$/],
     [[recovery, confirmed("6.100")], /^$/],
-  ]) {
+  ];
+  for (const [rows, expected] of cases) {
     const state = commit(openService(), entryOf([...contract, handover, ...rows]));
     assert.match(differencesOf(checkConsent, entryOf([[RESULT_STEPS, "study", {}]]), state), expected);
   }

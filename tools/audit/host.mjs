@@ -1,3 +1,4 @@
+// @ts-nocheck
 // The host functions behind the globals of a script (globals.js): tables with their permissions, certificates, random numbers.
 //
 // Which tables a script may use (CCF, read and write restrictions):

@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Certificates that `apply` requests from the service. They have random parts, so they are taken from the ledger.
 //
 // A certificate is accepted if the transaction wrote it, it is for the requested key (the service's own, or that of the

@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Runs that a job's approval does not cover are reported, and other runs are listed.
 
 import assert from "node:assert/strict";

@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Certificates, recovery keys and spare keys that members replace themselves, without a vote.
 //
 // The payload of the request is a second message, which the new key has signed over the statement: service, member, number

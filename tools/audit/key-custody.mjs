@@ -22,7 +22,7 @@ const MINIMUM_TCB = new Map([
 
 /**
  * Returns the custody of the least protected key, and of each key. Consecutive transferable keys are listed once.
- * @param {import("./key-history.mjs").ServiceKey[]} history Keys with verified origins, oldest first.
+ * @param {Omit<import("./key-history.mjs").ServiceKey, "seqno">[]} history Keys with verified origins, oldest first.
  * @param {import("./protection.mjs").Protection} protection
  */
 export function assessKeys(history, protection) {

@@ -47,14 +47,16 @@ test("copied, misplaced and unlinked origins are invalid", () => {
 
 test("a key counts as bound only for a trusted program on recent firmware", () => {
   const container = (hostData) => ({ program: { kind: "container", hostData, minimumSvn: 100 } });
-  for (const [changes, expected] of [
+  /** @type {[object, string][]} */
+  const cases = [
     [{}, "bound"],
     [container(POLICY), "bound"],
     [container(ALLOW_ALL), "unproven"],
     [{ program: { ...BINDING.program, measurement: "other", hostData: POLICY } }, "unproven"],
     [{ minimumTcb: { "00a00f11": "dc17000000000004" } }, "unproven"],
     [{ minimumTcb: { ...BINDING.minimumTcb, "00000000": "ffffffffffffffff" } }, "unproven"],
-  ]) {
+  ];
+  for (const [changes, expected] of cases) {
     const key = { entry: 2, origin: { ...FOUNDING, binding: { ...BINDING, ...changes } } };
     assert.equal(assessKeys([key], TRUSTED).serviceKey, expected, JSON.stringify(changes));
   }

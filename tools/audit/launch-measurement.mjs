@@ -1,3 +1,4 @@
+// @ts-nocheck
 // The launch measurement of an SEV-SNP guest that QEMU boots directly from a kernel.
 //
 // Sources: AMD 56860, "SEV Secure Nested Paging Firmware ABI Specification" (SNP_LAUNCH_UPDATE, PAGE_INFO); AMD 24593, volume 2,

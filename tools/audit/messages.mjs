@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Equivalent error texts.
 //
 // Texts of scripts and host functions must be equal. Texts of the engine differ between V8 (here) and QuickJS (in the

@@ -74,6 +74,7 @@ function verifyGuest(evidence) {
     const endorsed = typeof evidence.uvm_endorsements === "string" ? verifyEndorsement(bytes("uvm_endorsements"), measurement) : {};
     // Anyone can sign an endorsement, so only Microsoft's can replace the measurement.
     const isContainer = endorsed.did === AZURE_ISSUER && endorsed.feed === AZURE_FEED && /^\d+$/.test(endorsed.svn);
+    /** @type {import("./origins.mjs").Program} */
     const program = isContainer
       ? { kind: "container", hostData, minimumSvn: Number(endorsed.svn) }
       : { kind: "image", measurement, hostData };

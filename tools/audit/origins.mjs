@@ -75,10 +75,15 @@ function parseEvidence({ quote, endorsements, uvm_endorsements: utility }) {
   return optional(parseText)(utility) === null ? evidence : { ...evidence, uvm_endorsements: utility };
 }
 
-// An unknown field could restrict or extend the statement, so it is refused.
+/**
+ * An unknown field could restrict or extend the statement, so it is refused.
+ * @template T
+ * @param {any} value
+ * @param {{ [Name in keyof T]: (field: any) => T[Name] }} parsers
+ */
 function parseFields(value, parsers) {
   check(isObject(value) && Object.keys(value).every((name) => Object.hasOwn(parsers, name)), "it is malformed or has an unknown field");
-  return Object.fromEntries(Object.entries(parsers).map(([name, parse]) => [name, parse(value[name])]));
+  return /** @type {T} */ (Object.fromEntries(Object.entries(parsers).map(([name, parse]) => [name, parse(value[name])])));
 }
 
 function parseText(value) {

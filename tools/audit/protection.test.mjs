@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Launch measurements equal those of other tools, and neither evidence nor a join policy is overrated.
 
 import assert from "node:assert/strict";

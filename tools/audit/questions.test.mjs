@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Answers without a charge, charges without a question and second answers are named.
 
 import assert from "node:assert/strict";

@@ -1,3 +1,4 @@
+// @ts-nocheck
 // `Math.random` as scripts of governance see it: xoshiro256** (https://prng.di.unimi.it), whose four words are the
 // SHA-256 of the seed, each read as u64 LE; a number is the upper 53 bits of a step, divided by 2^53.
 

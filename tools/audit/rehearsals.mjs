@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Rehearsals of a recovery: a member has proven that it can open its recovery share, and everybody got new ones.
 //
 //   cgs.recovery_share_proofs   what a proof must be the preimage of, since the shares were issued

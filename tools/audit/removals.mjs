@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Drafts and secrets that were removed: by a member or user who could, and neither accepted nor proposed.
 //
 // A draft is removed together with a record of who did it, in the same table that names the author of each draft. A deleted

@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Open proposals that the service decides again after a change of membership, roles or constitution, without a request.
 // The transaction repeats the record of the request that caused the change. Its member may have left by then, so the
 // signature was verified at the first record.

@@ -1,3 +1,4 @@
+// @ts-nocheck
 // The signed requests that a transaction decided on.
 
 import { isSignedBy, parseRequest, withPayload } from "./cose.mjs";

@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Results of clean rooms: who may decide about them, and whether the reviewers have signed what is recorded.
 //
 // A contract can demand that results leave only after reviewers have approved them (terms.results). Each step of a result

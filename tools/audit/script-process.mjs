@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Runs scripts of the ledger in another process, which is replaced once it has become large: Node.js never frees a module
 // that was evaluated in a realm of its own.
 //

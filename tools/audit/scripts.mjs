@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Runs one function of one module in a realm of its own.
 //
 // Scripts come from parties that distrust each other, audited ones included. A realm of `node:vm` alone does not contain

@@ -11,6 +11,7 @@ import { FORMAT, MEMBERS_CERTS, MEMBERS_INFO, MEMBERS_KEYS, REHEARSALS, SERVICE_
 export const NOW = 1_800_000_000;
 export const NO_WRITES = { tables: new Map() };
 export const [FIRST, SECOND] = [newIdentity(), newIdentity()];
+/** @satisfies {import("./origins.mjs").Binding} */
 export const BINDING = {
   program: { kind: "image", measurement: "ab".repeat(48), hostData: "00".repeat(32) },
   minimumTcb: { "00a00f11": "db18000000000004" },

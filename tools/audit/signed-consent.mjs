@@ -77,7 +77,7 @@ function changesTo(table, entry) {
 
 function payloadOf(request) {
   try {
-    return JSON.parse(parseRequest(Buffer.from(request, "base64")).payload);
+    return JSON.parse(String(parseRequest(Buffer.from(request, "base64")).payload));
   } catch {
     return undefined;
   }

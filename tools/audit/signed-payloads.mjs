@@ -1,3 +1,4 @@
+// @ts-nocheck
 // Messages that members sign for the application, such as questions and ballots on user documents.
 
 import { X509Certificate } from "node:crypto";

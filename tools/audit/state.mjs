@@ -1,3 +1,4 @@
+// @ts-nocheck
 // The public tables as of one transaction, and an uncommitted transaction on top of them.
 //
 // Keys and values are binary strings, see ledger.mjs.

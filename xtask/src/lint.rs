@@ -1,10 +1,11 @@
 //! `cargo xtask lint`: runs rustfmt, clippy, rustdoc, the project's own rules and the manual's checks. Also runs ruff
-//! and mypy on the Python scripts and javac on the Java classes, and validates the Kubernetes manifests.
+//! and mypy on Python, tsc on JavaScript and TypeScript and javac on Java, and validates the Kubernetes manifests.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
-use crate::places::{cargo, repository, target};
+use crate::places::{cargo, install_once, repository, succeed, target};
 use crate::report::Report;
 use crate::{Result, binaries, book, packages, python, tidy, tools};
 
@@ -14,47 +15,86 @@ const RERUN_COMMAND: &str = "cargo xtask lint";
 /// URLs are allowed, because doc comments on commands double as CLI help.
 const RUSTDOC_FLAGS: &str = "-D warnings -A rustdoc::private-intra-doc-links -A rustdoc::bare_urls";
 
-/// Runs the lint checks, and returns `true` if they all pass. Unless `compiles` is set, rustdoc is skipped and clippy is
-/// left to `cargo xtask test`.
+/// The folders of Python scripts outside the packages. Each has its own `ruff.toml`.
+const SCRIPT_FOLDERS: [&str; 8] = [
+    "apps/toolkit/src/python",
+    "tests/alarms",
+    "tests/browser",
+    "tests/clouds",
+    "tests/cluster",
+    "tests/guest",
+    "tests/kubernetes",
+    "tools/hardware-check",
+];
+/// The package whose lock file pins tsc and the types of Node.js.
+const TYPESCRIPT_SDK: &str = "packages/typescript";
+
+/// The interpreter of the environment that contains the Python linters.
+static PYTHON: LazyLock<std::result::Result<PathBuf, String>> =
+    LazyLock::new(|| python::environment().map_err(|why| why.to_string()));
+
+type Group = fn(&mut Report) -> Result<()>;
+
+/// The checks that need no build. They are ordered by their cost on a new machine, which includes installing the tools.
+const GROUPS: [Group; 9] = [
+    check_rust_format,
+    check_project_rules,
+    check_javascript,
+    |report| with_python(report, "ruff", check_python_style),
+    check_workflows,
+    book::check,
+    |report| with_python(report, "kubernetes-validate", check_manifests),
+    |report| with_python(report, "mypy", check_python_types),
+    check_java,
+];
+
+/// Runs the lint checks, and returns `true` if they all pass. Unless `compiles` is set, rustdoc is skipped, clippy is
+/// left to `cargo xtask test`, and the run stops after the first group that fails.
 pub(crate) fn run(compiles: bool) -> Result<bool> {
-    let mut report = Report::default();
-    // Install the Python environment while the compiler runs.
-    let python = std::thread::spawn(|| python::environment().map_err(|why| why.to_string()));
+    // The scope waits for the installation after the summary is printed, so that pip never outlives its lock.
+    std::thread::scope(|scope| {
+        scope.spawn(|| LazyLock::force(&PYTHON));
+        let mut report = Report::default();
+        for group in GROUPS {
+            if !compiles && report.has_failed() {
+                report.skip("the remaining lints", "an earlier lint failed");
+                break;
+            }
+            group(&mut report)?;
+        }
+        if compiles {
+            compilers(&mut report)?;
+        } else {
+            report.skip("rustdoc", "needs a separate build: run `cargo xtask lint`");
+        }
+        Ok(report.finish())
+    })
+}
+
+fn check_rust_format(report: &mut Report) -> Result<()> {
     report.check("rustfmt", "cargo fmt --all", cargo().args(["fmt", "--all", "--check"]))?;
     let loadgen = ["fmt", "--manifest-path", "bench/loadgen/Cargo.toml", "--check"];
-    report.check("rustfmt of the load generator", RERUN_COMMAND, cargo().args(loadgen))?;
-    if compiles {
-        compilers(&mut report)?;
-    } else {
-        report.skip("rustdoc", "needs a separate build: run `cargo xtask lint`");
-    }
+    report.check("rustfmt of the load generator", RERUN_COMMAND, cargo().args(loadgen))
+}
+
+fn check_project_rules(report: &mut Report) -> Result<()> {
     report.complaints("tidy: the project's own rules", RERUN_COMMAND, tidy::complaints)?;
     report.complaints(
         "dependencies of the attested binaries",
         RERUN_COMMAND,
         binaries::complaints,
-    )?;
-    book::check(&mut report)?;
-    check_workflows(&mut report)?;
-    match python
-        .join()
-        .map_err(|_| "the thread that installs Python's packages panicked")?
-    {
-        Ok(python) => {
-            check_scripts(&mut report, &python)?;
-            packages::check(&mut report, &python)?;
-            check_manifests(&mut report, &python)?;
-            check_java(&mut report)?;
-        }
-        Err(err) => {
-            report.missing_tool("Python packages", &err, RERUN_COMMAND);
-            report.skip(
-                "ruff, mypy, tsc, javac and kubernetes-validate",
-                "needs Python packages",
-            );
+    )
+}
+
+fn with_python(report: &mut Report, tool: &str, check: fn(&mut Report, &Path) -> Result<()>) -> Result<()> {
+    match &*PYTHON {
+        Ok(python) => check(report, python),
+        Err(why) => {
+            report.missing_tool(tool, why, RERUN_COMMAND);
+            report.skip(tool, "needs Python packages");
+            Ok(())
         }
     }
-    Ok(report.finish())
 }
 
 fn compilers(report: &mut Report) -> Result<()> {
@@ -84,32 +124,58 @@ fn compilers(report: &mut Report) -> Result<()> {
     report.check("rustdoc", RERUN_COMMAND, &mut doc)
 }
 
-/// Runs format, lint and type checks on the Python scripts outside the packages.
-fn check_scripts(report: &mut Report, python: &Path) -> Result<()> {
-    for folder in [
-        "apps/toolkit/src/python",
-        "tests/alarms",
-        "tests/browser",
-        "tests/clouds",
-        "tests/cluster",
-        "tests/guest",
-        "tests/kubernetes",
-        "tools/hardware-check",
-    ] {
-        let tool = |words: &[&str]| python::tool(python, &repository().join(folder), words);
-        let format = format!("ruff format {folder}");
-        report.check(&format, &format, &mut tool(&["ruff", "format", "--check", "."]))?;
-        report.check(
-            &format!("ruff {folder}"),
-            RERUN_COMMAND,
-            &mut tool(&["ruff", "check", "."]),
-        )?;
-        report.check(
-            &format!("mypy {folder}"),
-            RERUN_COMMAND,
-            &mut tool(&["mypy", "--strict", "."]),
-        )?;
+/// Type-checks the TypeScript SDK and the independent audit.
+fn check_javascript(report: &mut Report) -> Result<()> {
+    let modules = match install_typescript() {
+        Ok(modules) => modules,
+        Err(why) => {
+            report.missing_tool("tsc", &why.to_string(), RERUN_COMMAND);
+            report.skip("tsc", "needs Node.js");
+            return Ok(());
+        }
+    };
+    for project in [TYPESCRIPT_SDK, "tools/audit"] {
+        let mut tsc = Command::new(modules.join(".bin/tsc"));
+        tsc.current_dir(repository()).args(["--noEmit", "--project", project]);
+        tsc.arg("--typeRoots").arg(modules.join("@types"));
+        report.check(&format!("tsc {project}"), RERUN_COMMAND, &mut tsc)?;
     }
+    Ok(())
+}
+
+/// Installs the SDK's development dependencies under `target/`, and returns their `node_modules` directory.
+fn install_typescript() -> Result<PathBuf> {
+    let sdk = repository().join(TYPESCRIPT_SDK);
+    let directory = target().join("typescript");
+    let lock = std::fs::read_to_string(sdk.join("package-lock.json"))?;
+    install_once(&directory, &lock, || {
+        std::fs::create_dir_all(&directory)?;
+        for file in ["package.json", "package-lock.json"] {
+            std::fs::copy(sdk.join(file), directory.join(file))?;
+        }
+        let mut npm = Command::new("npm");
+        npm.args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]);
+        succeed(npm.current_dir(&directory))
+    })?;
+    Ok(directory.join("node_modules"))
+}
+
+fn check_python_types(report: &mut Report, python: &Path) -> Result<()> {
+    packages::check(report, python)?;
+    for folder in SCRIPT_FOLDERS {
+        let mut mypy = python::tool(python, &repository().join(folder), &["mypy", "--strict", "."]);
+        report.check(&format!("mypy {folder}"), RERUN_COMMAND, &mut mypy)?;
+    }
+    Ok(())
+}
+
+/// Runs ruff, which applies the nearest `ruff.toml` to each file.
+fn check_python_style(report: &mut Report, python: &Path) -> Result<()> {
+    let paths = [SCRIPT_FOLDERS.as_slice(), &packages::PYTHON_SOURCES].concat();
+    let tool = |words: &[&str]| python::tool(python, &repository(), &[words, &paths].concat());
+    let again = format!("ruff format {}", paths.join(" "));
+    report.check("ruff format", &again, &mut tool(&["ruff", "format", "--check"]))?;
+    report.check("ruff", RERUN_COMMAND, &mut tool(&["ruff", "check"]))?;
     // In `tests/interop`, check only `entra.py`, because the other scripts there do not follow the lint rules.
     let tool = |words: &[&str]| python::tool(python, &repository().join("tests/interop"), words);
     let rules = ["--config", "../browser/ruff.toml", "entra.py"];

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use crate::Result;
-use crate::places::{repository, target};
+use crate::places::repository;
 use crate::report::Report;
 
 /// The script that builds all packages.
@@ -15,6 +15,19 @@ const NOT_FETCHED: i32 = 75;
 const RERUN_COMMAND: &str = "cargo xtask lint";
 /// The script that writes the packages' API reference page. With `--check`, it verifies that the page is up to date.
 const REFERENCE_SCRIPT: &str = "packages/reference.py";
+
+/// The Python sources of the packages, their examples, tests and benchmarks.
+pub(crate) const PYTHON_SOURCES: [&str; 9] = [
+    "packages",
+    "examples",
+    "tests/packages",
+    "tests/workloads",
+    "bench/answers.py",
+    "bench/jobs.py",
+    "bench/spark.py",
+    "bench/spark_queries.py",
+    "bench/spark_usage.py",
+];
 
 /// The mypy runs, as (working directory, arguments, directory of additional modules to import).
 const MYPY_TARGETS: [(&str, &[&str], &str); 13] = [
@@ -83,7 +96,7 @@ fn version_in(release: &str) -> Result<String> {
 /// Builds the packages for a release, and returns their paths. If a registry is unreachable, passes a notice to
 /// `skip` and returns no paths.
 pub(crate) fn build(directory: &Path, release: &str, skip: impl FnOnce(&str) -> Result<()>) -> Result<Vec<PathBuf>> {
-    let built = run(&[], directory, &version_in(release)?)?;
+    let built = run(directory, &version_in(release)?)?;
     if built.status.code() == Some(NOT_FETCHED) {
         skip(&format!(
             "skipped: the packages for Python and Node.js, whose tools could not be fetched: {}",
@@ -98,54 +111,22 @@ pub(crate) fn build(directory: &Path, release: &str, skip: impl FnOnce(&str) -> 
     Ok(paths.lines().map(PathBuf::from).collect())
 }
 
-/// Runs format, lint and type checks on the packages, the examples and their tests.
+/// Checks the packages' API reference page, and the types of the Python packages, the examples and their tests.
 pub(crate) fn check(report: &mut Report, python: &Path) -> Result<()> {
-    let folders = [
-        "packages",
-        "examples",
-        "tests/packages",
-        "tests/workloads",
-        "bench/answers.py",
-        "bench/jobs.py",
-        "bench/spark.py",
-        "bench/spark_queries.py",
-        "bench/spark_usage.py",
-    ];
-    let tool = |words: &[&str]| crate::python::tool(python, &repository(), words);
-    let format = format!("ruff format {}", folders.join(" "));
-    report.check(&format, &format, tool(&["ruff", "format", "--check"]).args(folders))?;
-    report.check(
-        "ruff of the packages",
-        RERUN_COMMAND,
-        tool(&["ruff", "check"]).args(folders),
-    )?;
-    for (folder, arguments, imported) in MYPY_TARGETS {
-        let mut command = tool(&["mypy", "--strict"]);
-        command.current_dir(repository().join(folder)).args(arguments);
-        if !imported.is_empty() {
-            command.env("MYPYPATH", repository().join(imported));
-        }
-        report.check(&format!("mypy {folder}"), RERUN_COMMAND, &mut command)?;
-    }
     report.check(
         "the page of the packages' methods",
         "cargo xtask docs",
         reference().arg("--check"),
     )?;
-    let scratch = target().join("packages/lint");
-    let compiled = run(&["--only", "typescript"], &scratch, "0.0.0")?;
-    let said = String::from_utf8_lossy(&compiled.stderr).trim().to_owned();
-    if compiled.status.code() == Some(NOT_FETCHED) {
-        report.missing_tool("tsc", &said, RERUN_COMMAND);
-        report.skip("tsc --strict packages/typescript", "needs tsc");
-        return Ok(());
+    for (folder, arguments, imported) in MYPY_TARGETS {
+        let mut command = crate::python::tool(python, &repository().join(folder), &["mypy", "--strict"]);
+        command.args(arguments);
+        if !imported.is_empty() {
+            command.env("MYPYPATH", repository().join(imported));
+        }
+        report.check(&format!("mypy {folder}"), RERUN_COMMAND, &mut command)?;
     }
-    let faults = if compiled.status.success() {
-        Vec::new()
-    } else {
-        vec![said]
-    };
-    report.complaints("tsc --strict packages/typescript", RERUN_COMMAND, || Ok(faults))
+    Ok(())
 }
 
 /// Returns the command that writes the packages' API reference page.
@@ -155,9 +136,9 @@ pub(crate) fn reference() -> Command {
     command
 }
 
-fn run(options: &[&str], directory: &Path, version: &str) -> Result<Output> {
+fn run(directory: &Path, version: &str) -> Result<Output> {
     let mut command = Command::new("python3");
-    command.current_dir(repository()).arg(BUILD_SCRIPT).args(options);
+    command.current_dir(repository()).arg(BUILD_SCRIPT);
     command.arg("--to").arg(directory).args(["--version", version]);
     command
         .output()
