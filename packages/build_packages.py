@@ -7,12 +7,16 @@ The same sources give the same files. `pip` and `npm` fetch the tools, in the ve
 from __future__ import annotations
 
 import argparse
+import base64
+import hashlib
 import os
 import re
 import shutil
+import stat
 import subprocess
 import sys
 import tempfile
+import zipfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -102,6 +106,45 @@ def jobs(to: Path, version: str | None = None) -> Path:
     return wheel(to, version, "jobs")
 
 
+def binary_wheel_files(binary: Path, notices: Path, version: str, tag: str) -> dict[str, bytes]:
+    """Returns the contents of the wheel that installs `binary` as the `cgs` command."""
+    # The SDK would take a distribution called `cgs` for an outdated copy of itself.
+    info = f"cgs_cli-{version}.dist-info"
+    metadata = (
+        "Metadata-Version: 2.4\n"
+        "Name: cgs-cli\n"
+        f"Version: {version}\n"
+        "Summary: The cgs command: multi-party governance and key release for data clean rooms\n"
+        "License-File: LICENSE\n"
+        "License-File: notices.txt\n"
+        "Classifier: Private :: Do Not Upload\n"
+    )
+    files = {
+        f"cgs_cli-{version}.data/scripts/cgs": binary.read_bytes(),
+        f"{info}/licenses/LICENSE": LICENSE.read_bytes(),
+        f"{info}/licenses/notices.txt": notices.read_bytes(),
+        f"{info}/METADATA": metadata.encode(),
+        f"{info}/WHEEL": f"Wheel-Version: 1.0\nGenerator: cgs\nRoot-Is-Purelib: false\nTag: {tag}\n".encode(),
+    }
+    record = ""
+    for name, content in files.items():
+        digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=").decode()
+        record += f"{name},sha256={digest},{len(content)}\n"
+    return files | {f"{info}/RECORD": f"{record}{info}/RECORD,,\n".encode()}
+
+
+def write_wheel(path: Path, files: dict[str, bytes], compression: int) -> Path:
+    """Writes a wheel whose entries have fixed times and permissions, and returns its path."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with zipfile.ZipFile(path, "w") as archive:
+        for name, content in files.items():
+            entry = zipfile.ZipInfo(name, date_time=(1980, 1, 1, 0, 0, 0))
+            # pip ignores the executable bits unless the mode also marks a regular file.
+            entry.external_attr = (stat.S_IFREG | (0o755 if ".data/scripts/" in name else 0o644)) << 16
+            archive.writestr(entry, content, zipfile.ZIP_DEFLATED, compression)
+    return path
+
+
 def tarball(to: Path, version: str | None = None) -> Path:
     """Compiles the package for Node.js with all checks of TypeScript, and returns its path."""
     with tempfile.TemporaryDirectory() as scratch:
@@ -135,8 +178,20 @@ def main() -> int:
     parser.add_argument("--to", type=Path, required=True, help="output directory")
     parser.add_argument("--version", help="version to give the packages [default: from their manifests]")
     parser.add_argument("--only", choices=makers, help="build only this package")
+    binary = parser.add_argument_group("the cgs binary's wheel, as built by `cargo xtask dist --only wheel`")
+    binary.add_argument("--binary", type=Path, help="package this binary instead of the libraries")
+    binary.add_argument("--notices", type=Path, help="file with the licences of the binary's libraries")
+    binary.add_argument("--platform", help="platform tag, such as manylinux_2_34_x86_64")
+    binary.add_argument("--compression", type=int, choices=range(10), default=6, help="zlib level [default: 6]")
     options = parser.parse_args()
     to = options.to.resolve()
+    if options.binary:
+        if options.only or not (options.version and options.notices and options.platform):
+            parser.error("--binary requires --version, --notices and --platform, and excludes --only")
+        tag = f"py3-none-{options.platform}"
+        files = binary_wheel_files(options.binary, options.notices, options.version, tag)
+        print(write_wheel(to / f"cgs_cli-{options.version}-{tag}.whl", files, options.compression))
+        return 0
     try:
         for name, make in makers.items():
             if options.only in {None, name}:

@@ -3,6 +3,8 @@
 mod archive;
 mod build;
 mod bundled;
+mod check;
+mod checksums;
 mod debian;
 mod elf;
 mod guest;
@@ -13,6 +15,9 @@ mod notices;
 mod pins;
 mod sbom;
 mod system;
+#[cfg(test)]
+mod testing;
+mod wheel;
 
 use std::{
     fs::Permissions,
@@ -28,15 +33,14 @@ use crate::{
     places::{remove_directory, repository, target},
 };
 use build::toolchain;
+use check::ReproducibilityCheck;
+use checksums::Checksums;
 use guest::Role;
 use image::{
     Image,
     python::{JOB_RUNNER, PythonWorkload, QUERY_ENGINE, SPARK_RUNNER},
 };
 use json::Json;
-
-/// Name of the file that lists the SHA-256 digest of every package, for `sha256sum --check`.
-const DIGESTS_FILE: &str = "SHA256SUMS";
 
 const IMAGE_SUFFIX: &str = ".oci.tar";
 
@@ -50,12 +54,15 @@ enum Selection {
     Guests(&'static [Role]),
     /// The container images that the Kubernetes manifests use.
     Kubernetes,
+    /// The `cgs` binary and the wheel that contains it.
+    Wheel,
 }
 
 impl Selection {
     fn binaries(self) -> Vec<Binary> {
         match self {
             Self::Everything => Binary::ALL.into(),
+            Self::Wheel => vec![Binary::Full],
             Self::Kubernetes => vec![Binary::Node, Binary::Sidecar],
             Self::Guests(roles) => {
                 let is_needed =
@@ -63,6 +70,15 @@ impl Selection {
                 Binary::ATTESTED.into_iter().filter(is_needed).collect()
             }
         }
+    }
+
+    fn default_directory(self) -> PathBuf {
+        target().join(match self {
+            Self::Everything => "dist/packages",
+            Self::Guests(_) => "dist/guests",
+            Self::Kubernetes => "dist/kubernetes",
+            Self::Wheel => "dist/wheel",
+        })
     }
 
     /// Writes the selected packages and their digests to a directory, using the binaries beside `full`. `lock` lists
@@ -79,6 +95,10 @@ impl Selection {
             }
             Self::Everything => pack(full, directory, release)?,
             Self::Guests(roles) => write_guests(roles)?,
+            Self::Wheel => {
+                let [plain, notices] = write_binary(Binary::Full, full, directory, release)?;
+                vec![wheel::write(&plain, &notices, directory, release)?, plain, notices]
+            }
             Self::Kubernetes => {
                 let mut images = Vec::from_iter(JOB_RUNNER.image(&JOB_RUNNER.requirements(), release)?);
                 images.extend(SPARK_RUNNER.image(&SPARK_RUNNER.requirements(), release)?);
@@ -90,12 +110,8 @@ impl Selection {
                 write_images(&images, directory, release)?
             }
         };
-        let mut sums = String::new();
-        for package in &packages {
-            let name = package.file_name().unwrap_or_default().display();
-            sums += &format!("{}  {name}\n", digest(package)?);
-        }
-        std::fs::write(directory.join(DIGESTS_FILE), sums)?;
+        let list = Checksums::from_packages(&packages)?;
+        std::fs::write(directory.join(checksums::FILE_NAME), list.to_string())?;
         Ok(packages)
     }
 }
@@ -104,6 +120,7 @@ impl Selection {
 struct Options {
     selection: Selection,
     check: bool,
+    against: Option<PathBuf>,
     check_directory: Option<PathBuf>,
     binary: Option<PathBuf>,
     output_directory: Option<PathBuf>,
@@ -117,6 +134,7 @@ impl Options {
         while let Some(word) = words.next() {
             match word {
                 "--check" => options.check = true,
+                "--against" => options.against = Some(std::path::absolute(words.next()?).ok()?),
                 "--in" => options.check_directory = Some(std::path::absolute(words.next()?).ok()?),
                 "--binary" => options.binary = Some(std::path::absolute(words.next()?).ok()?),
                 "--to" => options.output_directory = Some(std::path::absolute(words.next()?).ok()?),
@@ -128,6 +146,7 @@ impl Options {
                         "clean-room-guest" => Selection::Guests(&[Role::CleanRoom]),
                         "jobs-guest" => Selection::Guests(&[Role::Jobs]),
                         "kubernetes" => Selection::Kubernetes,
+                        "wheel" => Selection::Wheel,
                         _ => return None,
                     };
                 }
@@ -137,7 +156,7 @@ impl Options {
         let is_consistent = if options.check {
             options.binary.is_none() && options.output_directory.is_none()
         } else {
-            options.check_directory.is_none()
+            options.check_directory.is_none() && options.against.is_none()
         };
         let takes_requirements = matches!(options.selection, Selection::Guests(roles) if roles.contains(&Role::Jobs));
         (is_consistent && (takes_requirements || options.requirements.is_none())).then_some(options)
@@ -149,8 +168,7 @@ impl Options {
     }
 }
 
-/// Builds the packages. With `--check`, builds them twice in different directories and compares the results. Returns
-/// `true` if the build succeeds and any comparison matches.
+/// Builds the packages. Returns `true` if the build succeeds and, with `--check`, is reproducible.
 pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let is_strict = words.contains(&STRICT);
     let words: Vec<&str> = words.iter().copied().filter(|word| *word != STRICT).collect();
@@ -164,7 +182,7 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         ["--update-pins"] => return pins::update(),
         words => Options::parse(words).ok_or(crate::USAGE)?,
     };
-    if options.selection != Selection::Everything && std::env::consts::ARCH != "x86_64" {
+    if matches!(options.selection, Selection::Guests(_) | Selection::Kubernetes) && std::env::consts::ARCH != "x86_64" {
         return Err(format!(
             "these images are built on x86_64 only, not on {}",
             std::env::consts::ARCH
@@ -177,11 +195,12 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         return Err(format!("--requirements: {} is not a file", lock.display()).into());
     }
     // The images are built last, so report a missing program before the long compilation.
-    if !matches!(options.selection, Selection::Guests(_)) && std::env::consts::ARCH == "x86_64" {
+    if matches!(options.selection, Selection::Everything | Selection::Kubernetes) && std::env::consts::ARCH == "x86_64"
+    {
         JOB_RUNNER.program_packages(&system::System::Installed)?;
     }
     if options.check {
-        check_reproducible(options.selection, &lock, &options.scratch_directory(), is_strict)
+        check_reproducible(&options, &lock, is_strict)
     } else {
         package_once(options, &lock, is_strict)
     }
@@ -190,19 +209,20 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
 fn package_once(options: Options, lock: &Path, is_strict: bool) -> Result<bool> {
     let binary = &match options.binary {
         Some(binary) => binary,
-        None => build_binaries(options.selection, &repository(), &target().join("dist"))?,
+        None => {
+            let epoch = Release::from_last_commit()?.epoch;
+            build_binaries(options.selection, &repository(), &target().join("dist"), epoch)?
+        }
     };
     // A directory that the user chose may contain other files, so only the default directories are emptied.
-    let directory = match (options.output_directory, options.selection) {
-        (Some(directory), _) => directory,
-        (None, Selection::Everything) => cleared(target().join("dist/packages"))?,
-        (None, Selection::Guests(_)) => cleared(target().join("dist/guests"))?,
-        (None, Selection::Kubernetes) => cleared(target().join("dist/kubernetes"))?,
+    let directory = match options.output_directory {
+        Some(directory) => directory,
+        None => cleared(options.selection.default_directory())?,
     };
     let release = Release::from_working_tree()?.strict(is_strict);
     let packages = options.selection.pack(binary, lock, &directory, &release)?;
     println!("{}:", directory.display());
-    print!("{}", std::fs::read_to_string(directory.join(DIGESTS_FILE))?);
+    print!("{}", std::fs::read_to_string(directory.join(checksums::FILE_NAME))?);
     if options.selection != Selection::Everything {
         println!("built by {}", toolchain()?);
         return Ok(true);
@@ -220,8 +240,8 @@ fn package_once(options: Options, lock: &Path, is_strict: bool) -> Result<bool> 
 }
 
 /// Builds the selected binaries, and returns the path of `cgs` in their directory.
-fn build_binaries(selection: Selection, source: &Path, target: &Path) -> Result<PathBuf> {
-    build::build(&selection.binaries(), source, target)?;
+fn build_binaries(selection: Selection, source: &Path, target: &Path, epoch: i64) -> Result<PathBuf> {
+    build::build(&selection.binaries(), source, target, epoch)?;
     Ok(target.join(Binary::Full.name()))
 }
 
@@ -245,31 +265,33 @@ fn build_workload_image(workload: &'static PythonWorkload, requirements: &Path, 
     Ok(true)
 }
 
-/// Builds the packages from the last commit in two directories whose paths differ in length and depth, and compares
-/// their digests.
-fn check_reproducible(selection: Selection, lock: &Path, directory: &Path, is_strict: bool) -> Result<bool> {
+/// Checks that the packages of the last commit are reproducible.
+fn check_reproducible(options: &Options, lock: &Path, is_strict: bool) -> Result<bool> {
     let release = Release::from_last_commit()?.strict(is_strict);
-    let mut results = Vec::new();
-    for place in ["first", "second/one-that-lies-deeper"] {
-        let place = cleared(directory.join(place))?;
-        build::export(&place)?;
-        let packages = place.join("packages");
-        let binary = build_binaries(selection, &place, &place.join("target"))?;
-        selection.pack(&binary, lock, &packages, &release)?;
-        let digests = std::fs::read_to_string(packages.join(DIGESTS_FILE))?;
-        println!("{}:\n{digests}", packages.display());
-        results.push(digests);
-    }
-    let same = results.windows(2).all(|two| two.first() == two.last());
-    println!(
-        "{}, built by {}",
-        if same { "identical" } else { "DIFFERENT" },
-        toolchain()?
-    );
-    if same {
-        std::fs::remove_dir_all(directory)?;
-    }
-    Ok(same)
+    let check = ReproducibilityCheck {
+        against: options.against.clone(),
+        scratch: options.scratch_directory(),
+        output: options.selection.default_directory(),
+    };
+    // Only the binaries are built from the exported commit, and the working tree can change while they compile.
+    let report_local_changes = || {
+        if !release.has_local_changes()? {
+            return Ok(());
+        }
+        release.deviate(&format!(
+            "the working tree differs from commit {}, and provides the packages' scripts and other files",
+            release.commit
+        ))
+    };
+    let is_same = check.run(&release.version, |place, packages| {
+        report_local_changes()?;
+        build::export(&release.commit, place)?;
+        let binary = build_binaries(options.selection, place, &place.join("target"), release.epoch)?;
+        options.selection.pack(&binary, lock, packages, &release)?;
+        report_local_changes()
+    })?;
+    println!("built by {}", toolchain()?);
+    Ok(is_same)
 }
 
 /// Writes all packages except the guest images to a directory. `cgs-node` and `cgs-sidecar` must be beside the `full`
@@ -278,18 +300,17 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
     let mut packages = Vec::new();
     let mut images = Vec::new();
     for binary in [Binary::Full, Binary::Node, Binary::Sidecar] {
-        let [plain, notices, materials] =
-            ["", ".notices.txt", ".cdx.json"].map(|end| directory.join(release.file(binary.name(), end)));
+        let materials = directory.join(release.file(binary.name(), ".cdx.json"));
         let built = match binary {
             Binary::Full => full.to_path_buf(),
             _ => full.with_file_name(binary.name()),
         };
-        std::fs::copy(&built, &plain).map_err(|error| format!("{}: {error}", built.display()))?;
-        set_mode(&plain, 0o755)?;
-        let licences = notices::notices(binary)?;
-        std::fs::write(&notices, &licences)?;
+        let [plain, notices] = write_binary(binary, &built, directory, release)?;
+        if binary == Binary::Full {
+            packages.push(wheel::write(&plain, &notices, directory, release)?);
+        }
         let mut image = image::service::image(binary, &plain)?;
-        image.add_notices(&licences);
+        image.add_notices(&std::fs::read_to_string(&notices)?);
         let mut described = vec![image];
         if binary == Binary::Full && release.is_for_clean_rooms() {
             for workload in [&QUERY_ENGINE, &JOB_RUNNER, &SPARK_RUNNER] {
@@ -319,6 +340,17 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
         release.deviate(why)
     })?);
     Ok(packages)
+}
+
+/// Writes a copy of a binary and its licence notices to a directory, and returns both paths.
+fn write_binary(binary: Binary, built: &Path, directory: &Path, release: &Release) -> Result<[PathBuf; 2]> {
+    let [plain, notices] = ["", ".notices.txt"].map(|end| directory.join(release.file(binary.name(), end)));
+    // `fs::copy` would empty the binary if it is already in its place.
+    let content = std::fs::read(built).map_err(|error| format!("{}: {error}", built.display()))?;
+    std::fs::write(&plain, content)?;
+    set_mode(&plain, 0o755)?;
+    std::fs::write(&notices, notices::notices(binary)?)?;
+    Ok([plain, notices])
 }
 
 /// Writes each image's archive to a directory, and returns their paths.
@@ -365,6 +397,8 @@ fn command_output(command: &mut Command) -> Result<String> {
 
 /// Metadata about the commit from which the packages are built.
 struct Release {
+    /// The full ID of the commit. `HEAD` is resolved once, because it can move during a build.
+    commit: String,
     /// The project version, followed by the commit's time and hash, so that a later commit has a higher version.
     version: String,
     /// The architecture in Debian's naming, which OCI also uses.
@@ -380,24 +414,37 @@ struct Release {
 impl Release {
     /// Describes the last commit, adding `.modified` to the version if the working tree has changes.
     fn from_working_tree() -> Result<Self> {
-        Self::new(&["--dirty=.modified"])
+        let mut release = Self::from_last_commit()?;
+        if release.has_local_changes()? {
+            release.version += ".modified";
+        }
+        Ok(release)
     }
 
     fn from_last_commit() -> Result<Self> {
-        Self::new(&[])
-    }
-
-    fn new(describe: &[&str]) -> Result<Self> {
-        let commit = git(&[&["describe", "--always", "--exclude=*", "--abbrev=9"], describe].concat())?;
-        let time = git(&["log", "-1", "--date=format-local:%Y%m%d%H%M", "--format=%cd"])?;
-        let number = env!("CARGO_PKG_VERSION");
+        let commit = git(&["rev-parse", "HEAD"])?;
+        let show = |format| {
+            git(&[
+                "log",
+                "-1",
+                "--abbrev=9",
+                "--date=format-local:%Y%m%d%H%M",
+                format,
+                &commit,
+            ])
+        };
         Ok(Self {
-            version: format!("{number}+{time}.{commit}"),
+            version: format!("{}+{}", env!("CARGO_PKG_VERSION"), show("--format=%cd.%h")?),
             architecture: architecture(std::env::consts::ARCH)?,
-            epoch: git(&["log", "-1", "--format=%ct"])?.parse()?,
-            maintainer: git(&["log", "-1", "--format=%an <%ae>"])?,
+            epoch: show("--format=%ct")?.parse()?,
+            maintainer: show("--format=%an <%ae>")?,
+            commit,
             is_strict: false,
         })
+    }
+
+    fn has_local_changes(&self) -> Result<bool> {
+        Ok(!git(&["diff", "--name-only", &self.commit, "--"])?.is_empty())
     }
 
     fn strict(self, is_strict: bool) -> Self {
@@ -456,7 +503,7 @@ fn set_mode(file: &Path, mode: u32) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{testing::sample_release, *};
 
     #[test]
     fn digest_returns_sha256_of_file() {
@@ -484,11 +531,18 @@ mod tests {
             [Binary::Sidecar, Binary::Init]
         );
         assert_eq!(binaries(&["--only", "kubernetes"]), [Binary::Node, Binary::Sidecar]);
+        assert_eq!(
+            binaries(&["--only", "wheel", "--check", "--against", "sums"]),
+            [Binary::Full]
+        );
         assert_eq!(binaries(&[]), Binary::ALL);
         for invalid in [
             "--only",
             "--only kernel",
             "--in here",
+            "--against sums",
+            "--check --against",
+            "--check --against sums --binary cgs",
             "--requirements lock.txt",
             "--only node-guest --requirements lock.txt",
             "--check --binary cgs",
@@ -509,22 +563,29 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs git"]
+    fn version_ends_with_the_time_and_id_of_the_commit() {
+        let release = Release::from_last_commit().unwrap();
+        let (time, id) = release.version.split_once('+').unwrap().1.split_once('.').unwrap();
+        let timestamp = json::timestamp(release.epoch).unwrap().replace(['-', 'T', ':'], "");
+        assert_eq!(time, &timestamp[..12]);
+        assert!(id.len() >= 9 && release.commit.starts_with(id), "{id}");
+    }
+
+    #[test]
+    #[ignore = "needs Debian's Python"]
     fn only_a_strict_build_fails_without_the_libraries_of_an_image() {
         let missing = Path::new("/nowhere/requirements.txt");
-        let release = Release::from_last_commit().unwrap();
+        let release = sample_release();
         assert!(JOB_RUNNER.image(missing, &release).unwrap().is_none());
         assert!(JOB_RUNNER.image(missing, &release.strict(true)).is_err());
     }
 
     #[test]
     fn package_names_include_version_and_architecture() {
-        let version = "0.1.0+202601020304.abcdef012".to_owned();
         let release = Release {
-            version,
             architecture: "arm64",
-            epoch: 0,
-            maintainer: String::new(),
-            is_strict: false,
+            ..sample_release()
         };
         assert_eq!(
             release.file("cgs", ".oci.tar"),

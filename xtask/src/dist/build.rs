@@ -45,13 +45,13 @@ const NOT_VERIFIED: i32 = 14;
 /// The source file that defines the digest by which test builds recognise the simulated CPU's root key.
 const SIMULATED_ROOT_SOURCE: &str = "crates/attestation/src/snp/processor.rs";
 
-/// Exports the files of the last commit to a new directory.
-pub(super) fn export(place: &Path) -> Result<()> {
+/// Exports the files of a commit to a new directory.
+pub(super) fn export(commit: &str, place: &Path) -> Result<()> {
     std::fs::create_dir_all(place)?;
     let mut git = Command::new("git");
     let mut archive = git
         .current_dir(repository())
-        .args(["archive", "--format=tar", "HEAD"])
+        .args(["archive", "--format=tar", commit])
         .stdout(Stdio::piped())
         .spawn()?;
     let files = archive.stdout.take().ok_or("git archive has no output")?;
@@ -59,20 +59,20 @@ pub(super) fn export(place: &Path) -> Result<()> {
     if archive.wait()?.success() && unpacked.success() {
         Ok(())
     } else {
-        Err("the files of the last commit could not be unpacked".into())
+        Err(format!("the files of commit {commit} could not be unpacked").into())
     }
 }
 
 /// Builds `selected` from the sources in `source`. The stripped binaries are written to `target`, and the versions with
-/// symbols to its `dist` subdirectory.
-pub(super) fn build(selected: &[Binary], source: &Path, target: &Path) -> Result<()> {
+/// symbols to its `dist` subdirectory. `epoch` is the commit time.
+pub(super) fn build(selected: &[Binary], source: &Path, target: &Path, epoch: i64) -> Result<()> {
     compiler::require_release_version(&rustc_version()?)?;
     let complaints = binaries::complaints()?;
     if !complaints.is_empty() {
         return Err(complaints.join("\n").into());
     }
     for group in selected.chunk_by(|one, other| one.selection() == other.selection()) {
-        compile(group, source, target)?;
+        compile(group, source, target, epoch)?;
     }
     for &binary in selected {
         strip(binary, target)?;
@@ -86,7 +86,7 @@ pub(super) fn build(selected: &[Binary], source: &Path, target: &Path) -> Result
 }
 
 /// Compiles binaries that have the same selection of packages.
-fn compile(group: &[Binary], source: &Path, target: &Path) -> Result<()> {
+fn compile(group: &[Binary], source: &Path, target: &Path, epoch: i64) -> Result<()> {
     let names = path_remappings(source, target)?;
     let rust: Vec<String> = names
         .iter()
@@ -120,7 +120,7 @@ fn compile(group: &[Binary], source: &Path, target: &Path) -> Result<()> {
         .env("CARGO_ENCODED_RUSTFLAGS", rust.join("\u{1f}"))
         .env("CFLAGS", c.join(" "))
         .env("CXXFLAGS", c.join(" "))
-        .env("SOURCE_DATE_EPOCH", commit_time()?)
+        .env("SOURCE_DATE_EPOCH", epoch.to_string())
         .env("CARGO_INCREMENTAL", "0")
         .env("ZERO_AR_DATE", "1")
         .env("LC_ALL", "C")
@@ -223,15 +223,6 @@ fn path_remappings(source: &Path, target: &Path) -> Result<Vec<(String, &'static
         names.push((path, name));
     }
     Ok(names)
-}
-
-/// Returns the time of the last commit, in seconds since the Unix epoch.
-fn commit_time() -> Result<String> {
-    command_output(
-        Command::new("git")
-            .current_dir(repository())
-            .args(["log", "-1", "--format=%ct"]),
-    )
 }
 
 pub(super) fn toolchain() -> Result<String> {

@@ -140,30 +140,14 @@ fn write_control_files(directory: &Path, size: u64, depends: &str, release: &Rel
 mod tests {
     use std::path::PathBuf;
 
-    use super::{super::digest, *};
-
-    /// A temporary directory that is removed on drop.
-    struct Folder(PathBuf);
-
-    impl Folder {
-        fn new(name: &str) -> Self {
-            let folder = std::env::temp_dir().join(format!("xtask-{name}-{}", std::process::id()));
-            fs::create_dir_all(&folder).unwrap();
-            Self(folder)
-        }
-    }
-
-    impl Drop for Folder {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
-    }
+    use super::*;
+    use crate::dist::testing::{TemporaryDirectory, assert_same_content};
 
     #[test]
-    #[ignore = "needs CGS_BIN, dpkg-deb"]
+    #[ignore = "needs CGS_BIN, dpkg-deb, git"]
     fn package_contains_binary_manual_completions_and_unit() {
         let binary = PathBuf::from(std::env::var_os("CGS_BIN").expect("CGS_BIN is not set"));
-        let folder = Folder::new("package");
+        let folder = TemporaryDirectory::new("package");
         let tree = folder.0.join("tree");
         let package = folder.0.join("cgs.deb");
         let again = folder.0.join("again.deb");
@@ -173,7 +157,7 @@ mod tests {
         archive(&tree, &binary, &package, &release, "none").unwrap();
         fs::remove_dir_all(tree.join("DEBIAN")).unwrap();
         archive(&tree, &binary, &again, &release, "none").unwrap();
-        assert_eq!(digest(&package).unwrap(), digest(&again).unwrap());
+        assert_same_content(&package, &again);
         let list = command_output(Command::new("dpkg-deb").arg("--contents").arg(&package)).unwrap();
         let has =
             |line: &str, end: &str| line.starts_with("-rw") && line.contains(" root/root ") && line.ends_with(end);
@@ -196,15 +180,15 @@ mod tests {
             control.contains("\nDepends: libc6 (>= 2.") && !control.contains("@depends@"),
             "{control}"
         );
-        assert_eq!(digest(&tree.join("usr/bin/cgs")).unwrap(), digest(&binary).unwrap());
-        assert_eq!(digest(&tree.join("usr/bin/cgs-node")).unwrap(), digest(node).unwrap());
+        assert_same_content(&tree.join("usr/bin/cgs"), &binary);
+        assert_same_content(&tree.join("usr/bin/cgs-node"), node);
     }
 
     /// An upgrade must not wait for the nodes, because dpkg holds its lock meanwhile and a node may read its whole
     /// ledger before it is ready.
     #[test]
     fn upgrade_starts_stopped_nodes_without_waiting() {
-        let Folder(folder) = &Folder::new("scripts");
+        let TemporaryDirectory(folder) = &TemporaryDirectory::new("scripts");
         let run = folder.join("run");
         let log = folder.join("log");
         fs::create_dir_all(run.join("systemd/system")).unwrap();
@@ -272,7 +256,7 @@ mod tests {
     #[test]
     #[ignore = "needs systemd-analyze"]
     fn units_are_valid_and_node_unit_is_confined() {
-        let Folder(tree) = &Folder::new("unit");
+        let TemporaryDirectory(tree) = &TemporaryDirectory::new("unit");
         let units = [
             "systemd/cgs-agent.service",
             "systemd/cgs-desk.service",

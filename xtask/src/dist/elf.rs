@@ -12,6 +12,8 @@ const MAX_GLIBC_VERSION: [u32; 2] = [2, 34];
 /// The shared libraries and symbol versions that an ELF binary requires.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct ElfRequirements {
+    /// The file format as objdump reports it, such as `elf64-x86-64`.
+    format: String,
     libraries: Vec<String>,
     /// The highest required version for each symbol family, such as `GLIBC` and `GCC`.
     versions: BTreeMap<String, Vec<u32>>,
@@ -27,6 +29,7 @@ impl ElfRequirements {
         let mut needs = Self::default();
         for line in text.lines() {
             match line.split_whitespace().collect::<Vec<_>>().as_slice() {
+                [.., "file", "format", format] => (*format).clone_into(&mut needs.format),
                 ["NEEDED", library] => needs.libraries.push((*library).to_owned()),
                 // A symbol version line has four columns: hash, flags, index and name.
                 [hash, _, _, symbols] if hash.starts_with("0x") && symbols.contains('_') => needs.add(symbols)?,
@@ -67,16 +70,28 @@ impl ElfRequirements {
         }
     }
 
+    /// Returns the platform tag of a wheel that contains the binary (PEP 600). A binary that `dist` did not build can need
+    /// a newer glibc than the releases do.
+    pub(super) fn wheel_platform(&self) -> Result<String> {
+        if let Some(library) = self.libraries.iter().find(|library| base_package(library).is_none()) {
+            return Err(format!("a wheel can rely only on glibc and libgcc, but the binary needs {library}").into());
+        }
+        let architecture = match self.format.as_str() {
+            "elf64-x86-64" => "x86_64",
+            "elf64-littleaarch64" => "aarch64",
+            other => return Err(format!("wheels are built for x86_64 and aarch64 only, not for {other}").into()),
+        };
+        let needed = self.versions.get("GLIBC").and_then(|version| version.first_chunk());
+        let [major, minor] = needed.copied().unwrap_or_default().max(MAX_GLIBC_VERSION);
+        Ok(format!("manylinux_{major}_{minor}_{architecture}"))
+    }
+
     /// Returns the `Depends` field for the Debian package.
     pub(super) fn debian(&self) -> Result<String> {
         let mut packages = BTreeMap::new();
         for library in &self.libraries {
-            let (package, family) = match library.split('.').next().unwrap_or_default() {
-                "libc" | "libm" | "libdl" | "libpthread" | "librt" => ("libc6", "GLIBC"),
-                loader if loader.starts_with("ld-linux") => ("libc6", "GLIBC"),
-                "libgcc_s" => ("libgcc-s1", "GCC"),
-                _ => return Err(format!("the Debian package of {library} is not known").into()),
-            };
+            let (package, family) =
+                base_package(library).ok_or_else(|| format!("the Debian package of {library} is not known"))?;
             packages.insert(package, family);
         }
         let depends = packages
@@ -96,6 +111,16 @@ pub(super) fn needed_libraries(binary: &Path) -> Result<Vec<String>> {
     Ok(names.map(|name| name.trim().to_owned()).collect())
 }
 
+/// Returns the Debian package and the symbol family of a library that every supported system has.
+fn base_package(library: &str) -> Option<(&'static str, &'static str)> {
+    match library.split('.').next()? {
+        "libc" | "libm" | "libdl" | "libpthread" | "librt" => Some(("libc6", "GLIBC")),
+        loader if loader.starts_with("ld-linux") => Some(("libc6", "GLIBC")),
+        "libgcc_s" => Some(("libgcc-s1", "GCC")),
+        _ => None,
+    }
+}
+
 fn private_headers(binary: &Path) -> Result<String> {
     let mut objdump = Command::new("objdump");
     command_output(objdump.env("LC_ALL", "C").arg("--private-headers").arg(binary))
@@ -110,6 +135,8 @@ mod tests {
     use super::*;
 
     const HEADERS: &str = "
+cgs:     file format elf64-x86-64
+
 Program Header:
     LOAD off    0x0000000000000000 vaddr 0x0000000000000000 paddr 0x0000000000000000 align 2**12
 
@@ -144,6 +171,16 @@ Version References:
                 .to_string()
                 .contains("libssl.so.3")
         );
+    }
+
+    #[test]
+    fn wheel_platform_follows_the_binary() {
+        let platform = |from, to| ElfRequirements::parse(&HEADERS.replace(from, to))?.wheel_platform();
+        assert_eq!(platform("2.34", "2.17").unwrap(), "manylinux_2_34_x86_64");
+        assert_eq!(platform("2.9", "2.35").unwrap(), "manylinux_2_35_x86_64");
+        assert_eq!(platform("x86-64", "littleaarch64").unwrap(), "manylinux_2_34_aarch64");
+        assert!(platform("elf64-x86-64", "elf32-i386").is_err());
+        assert!(platform("libm.so.6", "libssl.so.3").is_err());
     }
 
     #[test]

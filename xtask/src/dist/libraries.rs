@@ -185,6 +185,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs dpkg-deb"]
     fn shared_libraries_resolve_to_debian_packages() {
         let packages = packages_of([std::env::current_exe().unwrap().as_path()]).unwrap();
         let libc = packages.iter().find(|package| package.name == "libc6").unwrap();

@@ -91,6 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs cargo fetch"]
     fn notices_include_libraries_bundled_in_crates() {
         let text = notices(Binary::Full).unwrap();
         assert!(text.starts_with("MIT License"));
@@ -101,6 +102,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs cargo fetch"]
     fn sidecar_notices_omit_the_script_engine() {
         let text = notices(Binary::Sidecar).unwrap();
         assert!(text.contains("The OpenSSL Project") && !text.contains("Fabrice Bellard"));

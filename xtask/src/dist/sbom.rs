@@ -162,7 +162,7 @@ fn binary_component(binary: Binary, reference: &str, digest: &str, release: &Rel
 /// Returns `cargo tree` output for the crates linked into the binary. Each line contains the depth, package, licence
 /// and repository.
 pub(super) fn tree(binary: Binary) -> Result<String> {
-    binary.tree(&["--offline", "--prefix=depth", "--format= {p}|{l}|{r}"])
+    binary.tree(&["--prefix=depth", "--format= {p}|{l}|{r}"])
 }
 
 /// Parses `cargo tree` output into the registry crates, keyed by package URL, and their dependency graph. This
@@ -321,7 +321,7 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-    use crate::dist::image;
+    use crate::dist::{image, testing::sample_release};
 
     const TREE: &str = "0 cgs v0.1.0 (/src/crates/cgs)|MIT|\n\
 1 node v0.1.0 (/src/crates/node)|MIT|\n\
@@ -360,6 +360,7 @@ mod tests {
 
     /// Guards against a bundled C library being missing from the SBOM.
     #[test]
+    #[ignore = "needs cargo fetch"]
     fn native_libraries_are_listed() {
         let (crates, _) = crates(&tree(Binary::Full).unwrap());
         assert!(crates.len() > 100, "{}", crates.len());
@@ -380,10 +381,10 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs CGS_PYTHON"]
+    #[ignore = "needs CGS_PYTHON, ca-certificates"]
     fn sbom_is_valid_cyclonedx() {
         let binary = std::env::current_exe().unwrap();
-        let release = Release::from_last_commit().unwrap();
+        let release = sample_release();
         let file = std::env::temp_dir().join(format!("xtask-sbom-{}.json", std::process::id()));
         let mut image = image::service::image(Binary::Full, &binary).unwrap();
         image.wheels.push(Wheel {

@@ -230,6 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs ca-certificates"]
     fn ca_certificates_exclude_documentation_examples() {
         let authorities = System::Installed.ca_certificates().unwrap();
         assert!(authorities.files.len() > 50, "{}", authorities.files.len());

@@ -1,4 +1,5 @@
 use super::*;
+use crate::dist::testing::sample_release;
 
 /// A temporary directory with stand-alone executables in place of the cgs binaries. It is removed on drop.
 struct Binaries(PathBuf);
@@ -43,6 +44,7 @@ impl Drop for Binaries {
 }
 
 #[test]
+#[ignore = "needs ca-certificates"]
 fn initramfs_depends_only_on_file_contents() {
     let [one, other] = ["guest-one", "guest-other"].map(Binaries::new);
     let node = other.0.join("cgs-node");
@@ -98,7 +100,7 @@ fn manifest_lists_the_digest_of_every_part() {
     image.programs = vec![(Binary::Init, "11".into()), (Binary::Sidecar, "22".into())];
     let pins = pins::read().unwrap();
     let pin = pins.iter().find(|pin| pin.name == firmware::PACKAGE).unwrap();
-    let release = Release::from_last_commit().unwrap();
+    let release = sample_release();
     let paths = files.each_ref().map(PathBuf::as_path);
     let written = manifest(Role::CleanRoom, paths, &image, [pin].into_iter(), &release).unwrap();
     let [firmware, kernel, initrd] = files.map(|file| digest(&file).unwrap());

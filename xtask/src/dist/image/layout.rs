@@ -1,9 +1,6 @@
 //! Writes OCI image layouts, including the index that `docker save` writes.
 
-use std::{
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::path::{Path, PathBuf};
 
 use super::{DATA, Image, USER, compress};
 use crate::{
@@ -11,10 +8,9 @@ use crate::{
     dist::{
         Release,
         archive::Tree,
-        command_output, digest,
+        digest,
         json::{Json, timestamp},
     },
-    places::repository,
 };
 
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
@@ -113,16 +109,11 @@ impl Image {
 
     /// Returns the OCI labels that registries and tools display for the image.
     fn labels(&self, release: &Release) -> Result<Json> {
-        let revision = command_output(
-            Command::new("git")
-                .current_dir(repository())
-                .args(["rev-parse", "HEAD"]),
-        )?;
         Ok(Json::object([
             ("org.opencontainers.image.created", timestamp(release.epoch)?.into()),
             ("org.opencontainers.image.description", self.description.into()),
             ("org.opencontainers.image.licenses", env!("CARGO_PKG_LICENSE").into()),
-            ("org.opencontainers.image.revision", revision.into()),
+            ("org.opencontainers.image.revision", release.commit.as_str().into()),
             ("org.opencontainers.image.title", self.name.into()),
             ("org.opencontainers.image.version", release.version.as_str().into()),
         ]))

@@ -10,7 +10,11 @@ use std::{
 };
 
 use super::*;
-use crate::{bubblewrap, debian, tools::UMOCI};
+use crate::{
+    bubblewrap, debian,
+    dist::testing::{TemporaryDirectory, assert_same_content, sample_release},
+    tools::UMOCI,
+};
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -19,24 +23,6 @@ const NOT_VERIFIABLE: i32 = 12;
 
 /// Exit code of `cgs service verify` when the node runs a different binary than expected.
 const NOT_AS_EXPECTED: i32 = 13;
-
-/// A temporary directory that is removed on drop.
-struct Temporary(PathBuf);
-
-impl Temporary {
-    fn new(name: &str) -> Self {
-        let directory = std::env::temp_dir().join(format!("xtask-{name}-{}", std::process::id()));
-        fs::create_dir_all(&directory).unwrap();
-        Self(directory)
-    }
-}
-
-impl Drop for Temporary {
-    fn drop(&mut self) {
-        // Ignore errors, because the test has finished and nothing depends on the files.
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
 
 struct KillOnDrop(Child);
 
@@ -49,12 +35,13 @@ impl Drop for KillOnDrop {
 }
 
 #[test]
+#[ignore = "needs ca-certificates"]
 fn images_of_same_binary_are_identical() {
-    let directory = Temporary::new("equal-images");
+    let directory = TemporaryDirectory::new("equal-images");
     let images = ["one.tar", "other.tar"].map(|name| directory.0.join(name));
     for image in &images {
         let made = service::image(Binary::Full, Path::new("/bin/true")).unwrap();
-        made.write(image, &Release::from_last_commit().unwrap()).unwrap();
+        made.write(image, &sample_release()).unwrap();
     }
     let [one, other] = images.map(|image| digest(&image).unwrap());
     assert_eq!(one, other);
@@ -95,7 +82,7 @@ fn engine_image(wheels: &[PathBuf], directory: &Path, sources: &[(String, PathBu
 #[test]
 #[ignore = "needs Debian's Python"]
 fn query_engine_image_depends_only_on_package_contents() {
-    let directory = Temporary::new("answers-image");
+    let directory = TemporaryDirectory::new("answers-image");
     let module = ("library/__init__.py", "answer = 42");
     let other = ("library/a.py", "");
     let compiled = ("library/__pycache__/a.cpython-311.pyc", "x");
@@ -138,7 +125,7 @@ fn query_engine_image_depends_only_on_package_contents() {
 fn query_engine_image_runs_its_entry_point() {
     let bwrap = std::env::var_os(bubblewrap::VARIABLE).expect(bubblewrap::VARIABLE);
     let version = System::Installed.python_version().unwrap();
-    let directory = Temporary::new("answers-entry-point");
+    let directory = TemporaryDirectory::new("answers-entry-point");
     let main = directory.0.join("main.py");
     fs::write(&main, "import json, library; print(json.dumps(library.answer))").unwrap();
     let wheels = [wheel(
@@ -168,7 +155,7 @@ fn query_engine_image_runs_its_entry_point() {
 #[test]
 #[ignore = "needs Debian's Python"]
 fn bytecode_does_not_depend_on_where_or_when_it_is_compiled() {
-    let directory = Temporary::new("bytecode");
+    let directory = TemporaryDirectory::new("bytecode");
     let compile = |name: &str, age: u64| {
         let place = directory.0.join(name);
         fs::create_dir_all(&place).unwrap();
@@ -199,6 +186,7 @@ fn comments_and_options_are_not_counted_as_pins() {
 }
 
 #[test]
+#[ignore = "needs ca-certificates"]
 fn image_identifies_distribution_for_scanners() {
     let file = |name: &str, release: &str| release_file(&(name.into(), release.into()));
     assert_eq!(file("debian", "12"), Some(("etc/debian_version", "12\n".into())));
@@ -208,7 +196,7 @@ fn image_identifies_distribution_for_scanners() {
     );
     let system = System::Installed.ca_certificates().unwrap().distribution;
     let (path, text) = file(&system.0, &system.1).unwrap();
-    let directory = Temporary::new("release-file");
+    let directory = TemporaryDirectory::new("release-file");
     let layer = directory.0.join("layer.tar");
     let image = service::image(Binary::Full, Path::new("/bin/true")).unwrap();
     image.files.write(&layer, 0).unwrap();
@@ -276,7 +264,7 @@ fn build_and_unpack(kind: Binary, binary: &Path, umoci: &Path, directory: &Path)
     let root = directory.join("root");
     command_output(Command::new("strip").arg("-o").arg(&stripped).arg(binary)).unwrap();
     let made = service::image(kind, &stripped).unwrap();
-    made.write(&image, &Release::from_last_commit().unwrap()).unwrap();
+    made.write(&image, &sample_release()).unwrap();
     fs::create_dir_all(&layout).unwrap();
     command_output(Command::new("tar").arg("-xf").arg(&image).arg("-C").arg(&layout)).unwrap();
     let mut unpack = Command::new(umoci);
@@ -287,19 +275,16 @@ fn build_and_unpack(kind: Binary, binary: &Path, umoci: &Path, directory: &Path)
         unpack.arg("--rootless");
     }
     command_output(unpack.arg(&root)).unwrap();
-    assert_eq!(
-        digest(&root.join(service::PROGRAM)).unwrap(),
-        digest(&stripped).unwrap()
-    );
+    assert_same_content(&root.join(service::PROGRAM), &stripped);
     root
 }
 
 #[test]
-#[ignore = "needs CGS_BIN, CGS_NODE_BIN, CGS_SIDECAR_BIN, bubblewrap, umoci, user namespaces"]
+#[ignore = "needs CGS_BIN, CGS_NODE_BIN, CGS_SIDECAR_BIN, bubblewrap, ca-certificates, umoci, user namespaces"]
 fn unpacked_image_runs_node_on_read_only_root() {
     let tools = ["CGS_BIN", bubblewrap::VARIABLE, UMOCI];
     let [binary, bwrap, umoci] = tools.map(|tool| PathBuf::from(std::env::var_os(tool).expect(tool)));
-    let directory = Temporary::new("unpacked-image");
+    let directory = TemporaryDirectory::new("unpacked-image");
     let root = build_and_unpack(Binary::Full, &binary, &umoci, &directory.0);
     let [node_root, sidecar_root] =
         [(Binary::Node, "CGS_NODE_BIN"), (Binary::Sidecar, "CGS_SIDECAR_BIN")].map(|(kind, variable)| {

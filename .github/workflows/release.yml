@@ -1,0 +1,77 @@
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions: {}
+
+jobs:
+  # This job runs the dependencies' build scripts, so it cannot write to the repository. It restores no cache.
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    permissions:
+      contents: read
+    container:
+      # The container images take their libraries, Python and Java from Debian 12's packages.
+      image: rust:1.95.0-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - name: Install the prerequisites
+        run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends \
+            bubblewrap build-essential ca-certificates git openjdk-17-jre-headless python3-pip python3-venv xz-utils
+          rustup toolchain install 1.95.0 --no-self-update --profile minimal
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          cargo fetch --locked
+      - name: Check that the tag matches the version
+        run: |
+          version=$(cargo pkgid --package cgs | sed 's/.*[#@]//')
+          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+            echo "The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version." >&2
+            exit 1
+          fi
+      - run: cargo xtask dist --strict
+      - name: Run the demo from the wheel
+        run: |
+          python3 -m venv target/wheel-demo
+          target/wheel-demo/bin/pip install --no-index target/dist/packages/cgs_cli-*.whl
+          target/wheel-demo/bin/cgs demo --fast
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: target/dist/packages
+          if-no-files-found: error
+          compression-level: 0
+          retention-days: 7
+
+  attach:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+          path: packages
+      - name: Attach the packages to a draft release
+        env:
+          GH_REPO: ${{ github.repository }}
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "cgs ${GITHUB_REF_NAME#v}" \
+            --notes "See CHANGELOG.md for the changes, and docs/start/install.md to install and verify the packages." \
+            packages/*
+          # GitHub can rename files with special characters, so check what users will download.
+          gh release download "$GITHUB_REF_NAME" --dir attached
+          cd attached
+          sha256sum --check --strict SHA256SUMS

@@ -1,0 +1,110 @@
+//! Builds the Python wheel that installs the `cgs` binary.
+
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use super::{Release, command_output, elf::ElfRequirements};
+use crate::{Result, places::repository};
+
+/// Writes the wheel to `directory`, and returns its path. The file `notices` has the licences of the binary's libraries.
+pub(super) fn write(binary: &Path, notices: &Path, directory: &Path, release: &Release) -> Result<PathBuf> {
+    command_output(&mut build_command(binary, notices, directory, release)?).map(PathBuf::from)
+}
+
+fn build_command(binary: &Path, notices: &Path, directory: &Path, release: &Release) -> Result<Command> {
+    let platform = ElfRequirements::from_binary(binary)?.wheel_platform()?;
+    let mut python = Command::new("python3");
+    python.arg(repository().join("packages/build_packages.py"));
+    python.args(["--version", &release.version, "--platform", &platform]);
+    python.arg("--binary").arg(binary).arg("--notices").arg(notices);
+    python.arg("--to").arg(directory);
+    Ok(python)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        fs::{self, File},
+        time::{Duration, SystemTime},
+    };
+
+    use super::*;
+    use crate::dist::{
+        set_mode,
+        testing::{TemporaryDirectory, assert_same_content, sample_release},
+    };
+
+    /// pip does not verify a wheel's `RECORD`, but other installers do.
+    const VERIFY: &str = "\
+import base64, hashlib, importlib.metadata, sys, zipfile
+wheel = zipfile.ZipFile(sys.argv[1])
+(package,) = importlib.metadata.distributions(path=[sys.argv[1]])
+assert [str(file) for file in package.files] == wheel.namelist()
+for file in package.files[:-1]:
+    content = file.read_binary()
+    assert base64.urlsafe_b64decode(file.hash.value + '=') == hashlib.new(file.hash.mode, content).digest(), file
+    assert file.size == len(content), file
+assert {entry.date_time for entry in wheel.infolist()} == {(1980, 1, 1, 0, 0, 0)}
+assert 'Private :: Do Not Upload' in package.metadata.get_all('Classifier')
+print(*(package.read_text(f'licenses/{name}') for name in package.metadata.get_all('License-File')))
+";
+
+    #[test]
+    #[ignore = "needs Python"]
+    fn wheel_is_reproducible_and_lists_its_files_and_licences() {
+        let TemporaryDirectory(directory) = &TemporaryDirectory::new("equal-wheels");
+        let [one, other] = [("one", 0o755, 0), ("other", 0o600, 1000)].map(|(name, mode, age)| {
+            let [binary, notices, output] = ["bin", "txt", "out"].map(|end| directory.join(name).with_extension(end));
+            fs::copy("/bin/true", &binary).unwrap();
+            set_mode(&binary, mode).unwrap();
+            let time = SystemTime::now() - Duration::from_secs(age);
+            File::open(&binary).unwrap().set_modified(time).unwrap();
+            fs::write(&notices, "Other authors").unwrap();
+            write(&binary, &notices, &output, &sample_release()).unwrap()
+        });
+        assert_same_content(&one, &other);
+        let licences = command_output(Command::new("python3").args(["-c", VERIFY]).arg(one)).unwrap();
+        assert!(
+            licences.starts_with("MIT License") && licences.ends_with("Other authors"),
+            "{licences}"
+        );
+    }
+
+    #[test]
+    #[ignore = "needs CGS_BIN, CGS_PYTHON"]
+    fn installed_wheel_runs_the_demo_without_rust() {
+        let [binary, python] = ["CGS_BIN", "CGS_PYTHON"].map(|name| PathBuf::from(std::env::var_os(name).expect(name)));
+        let TemporaryDirectory(directory) = &TemporaryDirectory::new("installed-wheel");
+        let mut build = build_command(&binary, &repository().join("LICENSE"), directory, &sample_release()).unwrap();
+        let wheel = command_output(build.arg("--compression=0")).unwrap();
+        let environment = directory.join("venv");
+        command_output(
+            Command::new(&python)
+                .args(["-m", "venv", "--without-pip"])
+                .arg(&environment),
+        )
+        .unwrap();
+        let mut pip = Command::new(&python);
+        pip.args(["-m", "pip", "--isolated", "--python"]).arg(&environment);
+        command_output(pip.args(["install", "--no-index", &wheel])).unwrap();
+        assert_same_content(&environment.join("bin/cgs"), &binary);
+
+        let run = |program: &str, arguments: &[&str]| {
+            let mut command = Command::new(program);
+            command.env_clear().env("PATH", environment.join("bin"));
+            command.envs([("HOME", directory), ("TMPDIR", directory)]);
+            command_output(command.current_dir(directory).args(arguments)).unwrap()
+        };
+        let demo = run("cgs", &["demo", "--fast"]);
+        assert!(demo.contains("transactions"), "{demo}");
+
+        // The SDK owns the module `cgs`, and takes a distribution called `cgs` for an outdated copy of itself.
+        let list = "import os, sysconfig; print(*os.listdir(sysconfig.get_path('purelib')))";
+        assert_eq!(
+            run("python", &["-c", list]),
+            format!("cgs_cli-{}.dist-info", sample_release().version)
+        );
+    }
+}
