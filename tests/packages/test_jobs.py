@@ -183,6 +183,9 @@ def wait_for(find: Callable[[], T], pause: float = 0.05) -> T:
     while not (found := find()):
         assert time.monotonic() < deadline
         time.sleep(pause)
+        # Most probes start a command or scan /proc, which slows down the work that the test is waiting for.
+        if pause < 1:
+            pause *= 1.3
     return found
 
 

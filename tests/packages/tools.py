@@ -36,7 +36,7 @@ import duckdb, pandas, pyarrow.parquet, sklearn.ensemble, sklearn.linear_model, 
 import matplotlib.backends.backend_agg, matplotlib.pyplot
 """
 ML_IMPORTS = "import onnxruntime, tokenizers, xgboost"
-SPARK_IMPORTS = "import pyspark.daemon, pyspark.sql.functions, pyspark.worker"
+SPARK_IMPORTS = "import cryptography.x509, pyspark.daemon, pyspark.sql.functions, pyspark.worker"
 RELEASE = "0.1.0+202601020304.abcdef012"
 """A version as `cargo xtask dist` gives it."""
 LIMIT = 120
@@ -89,8 +89,7 @@ def installed() -> Installed:
         fcntl.flock(lock, fcntl.LOCK_EX)
         ml_python()
         python = environment()
-        sources = sorted(file for file in (REPOSITORY / "packages").rglob("*") if file.is_file())
-        known = [f"{file} {file.stat().st_mtime_ns}" for file in sources if "__pycache__" not in file.parts]
+        known = [f"{file} {file.stat().st_mtime_ns}" for file in package_sources()]
         stamp = "\n".join([RELEASE, *known])
         node = TARGET / "node"
         file = TARGET / "built"
@@ -98,6 +97,14 @@ def installed() -> Installed:
             install(python, node)
             file.write_text(stamp)
     return Installed(python, node)
+
+
+def package_sources() -> list[Path]:
+    """Returns the files from which `install` builds the packages."""
+    root = REPOSITORY / "packages"
+    files = (file for name in ("python", "answers", "typescript") for file in (root / name).rglob("*"))
+    sources = (file for file in files if {"__pycache__", "tests"}.isdisjoint(file.relative_to(root).parts))
+    return [root / "build_packages.py", *sorted(filter(Path.is_file, sources))]
 
 
 def install(python: Path, node: Path) -> None:
@@ -127,6 +134,7 @@ def environment() -> Path:
     if not stamp.exists() or stamp.read_text() != repr(SCIENCE):
         print(f"installing {', '.join(SCIENCE)} in {directory}", flush=True)
         make_environment(directory, list(SCIENCE), standard_python())
+        share_bytecode(directory)
         stamp.write_text(repr(SCIENCE))
     return python
 
@@ -161,8 +169,15 @@ def job_environment(name: str, imports: str, base: Path | None) -> Path:
             make_environment(directory, [*formats, "--require-hashes", "-r", str(requirements)], base)
             # A job's sandbox has no bytecode cache, so compile the modules that the tests' scripts import in place.
             run([python, "-c", imports], directory, {"PYTHONPYCACHEPREFIX": "", "MPLCONFIGDIR": str(directory)})
+            share_bytecode(directory)
             shutil.copyfile(requirements, stamp)
     return python
+
+
+def share_bytecode(directory: Path) -> None:
+    """Copies an environment's bytecode to the cache, which is the only place where Python looks outside a sandbox."""
+    for compiled in (directory / "lib").rglob("__pycache__"):
+        shutil.copytree(compiled, f"{COMPILED['PYTHONPYCACHEPREFIX']}{compiled.parent}", dirs_exist_ok=True)
 
 
 def make_environment(directory: Path, packages: list[str], base: Path | None) -> None:
@@ -170,7 +185,10 @@ def make_environment(directory: Path, packages: list[str], base: Path | None) ->
     run([sys.executable, "-m", "venv", "--clear", "--without-pip", directory], REPOSITORY)
     if base:
         shutil.copytree(base.parents[1] / "lib", directory / "lib", copy_function=os.link, dirs_exist_ok=True)
-    done = start([*pip(directory / "bin/python"), *packages], directory, {})
+    # pip packs PySpark's jars, which are already compressed, into a wheel that it unpacks immediately.
+    build_options = directory / "setuptools.cfg"
+    build_options.write_text("[bdist_wheel]\ncompression = stored\n")
+    done = start([*pip(directory / "bin/python"), *packages], directory, {"DIST_EXTRA_CONFIG": str(build_options)})
     said, _ = done.communicate()
     if done.returncode:
         raise UnreachableError(said)
