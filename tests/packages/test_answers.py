@@ -1,4 +1,4 @@
-"""The program that answers questions: its own tests, and a contract from its tables to an approved answer."""
+"""The program that answers questions: a contract from its tables to an approved answer."""
 
 from __future__ import annotations
 
@@ -46,11 +46,6 @@ ada.ask("trial", "wards", id="by-room-run")
 while any(question.state == "Asked" for question in ada.questions("trial")):
     time.sleep(0.2)
 """
-
-
-def test_the_parts_of_the_program(installed: tools.Installed, tmp_path: Path) -> None:
-    package = tools.REPOSITORY / "packages/answers"
-    tools.run([installed.python, "-m", "pytest", "-q", "-p", "no:cacheprovider", package], tmp_path)
 
 
 def public_records(ledger: Path, question: str) -> list[tuple[str, str, int]]:

@@ -39,8 +39,12 @@ globalThis.fetch = http.request = http.get = https.request = https.get = refuse;
 syncBuiltinESMExports();
 """
 
+RUNTIMES = [
+    pytest.param(name, marks=() if name == "node" else pytest.mark.javascript_runtimes) for name in tools.JAVASCRIPT
+]
 
-@pytest.fixture(params=["python", *tools.JAVASCRIPT])
+
+@pytest.fixture(params=["python", *RUNTIMES])
 def language(request: pytest.FixtureRequest) -> str:
     """Runs a test in Python, and in each runtime for JavaScript."""
     return str(request.param)

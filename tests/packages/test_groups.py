@@ -16,6 +16,8 @@ from test_jobs import REFUSED, suspended, wait_for
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+pytestmark = pytest.mark.spark
+
 SUM = """\
 import cgs_job, contextlib, os, signal
 

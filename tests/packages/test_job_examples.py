@@ -1,4 +1,4 @@
-"""The job runner's own tests, the tutorial on jobs, and the examples in `examples/jobs`."""
+"""The tutorial on jobs and the examples in `examples/jobs`."""
 
 from __future__ import annotations
 
@@ -59,13 +59,6 @@ def run_example(name: str, directory: Path, *arguments: str) -> tuple[Path, str]
     output = tools.run([EXAMPLES / name / "run.sh", *arguments], directory, {"TMPDIR": str(directory)})
     [result] = directory.glob("*/result")
     return result.parent, output
-
-
-def test_runner_and_sandbox(installed: tools.Installed, tmp_path: Path) -> None:
-    package = tools.REPOSITORY / "packages/jobs"
-    # `cargo xtask seeds` runs the tests that start Spark.
-    without_spark = f"--ignore={package}/tests/test_spark_scripts.py"
-    tools.run([installed.python, "-m", "pytest", "-q", "-p", "no:cacheprovider", without_spark, package], tmp_path)
 
 
 @pytest.mark.usefixtures("installed")
@@ -134,6 +127,7 @@ def test_overlap_report_leaves_out_small_groups(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("installed")
+@pytest.mark.machine_learning
 def test_training_equals_plain_xgboost_and_only_the_insurer_gets_the_model(tmp_path: Path) -> None:
     directory, _ = run_example("training", tmp_path)
     labels, risks, received = json.loads(tools.run([tools.ml_python(), "-c", PLAIN_TRAINING], directory))
@@ -154,6 +148,8 @@ def test_training_equals_plain_xgboost_and_only_the_insurer_gets_the_model(tmp_p
 
 
 @pytest.mark.usefixtures("installed")
+@pytest.mark.machine_learning
+@pytest.mark.onnx
 def test_onnx_scoring_gives_the_same_files_when_tried_and_run(tmp_path: Path) -> None:
     directory, _ = run_example("scoring", tmp_path, os.environ["CGS_ONNX_MODEL"])
     assert read_outputs(directory / "result") == read_outputs(directory / "tried")

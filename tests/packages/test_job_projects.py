@@ -182,6 +182,7 @@ def test_own_lock_gives_exactly_its_packages(ada: Author, tmp_path: Path) -> Non
     assert "imports were not checked" in ada.cgs(propose, 0, **settings)
 
 
+@pytest.mark.spark
 def test_shipped_module_lists_match_the_locks() -> None:
     package = tools.REPOSITORY / "packages/jobs"
     installed = {}

@@ -162,6 +162,7 @@ def test_patient_scores_reach_only_one_party(study: Study) -> None:
     assert (opened.ada / "stdout.txt").read_text() == "scored 2600 patients\n"
 
 
+@pytest.mark.machine_learning
 def test_large_model_from_one_job_is_applied_in_another(study: Study) -> None:
     trained = study.run(WORKLOADS / "forest.py", f"{CLAIMS} --store host --private-output forest.joblib=birch:2MiB")
     model = trained.private("forest.joblib")
@@ -183,6 +184,7 @@ def test_sql_joins_csv_and_parquet_directories(study: Study, installed: tools.In
     assert read_numbers(opened.shared("result.csv")) == {"2025": sum(range(0, 100, 2)), "2026": sum(range(1, 100, 2))}
 
 
+@pytest.mark.machine_learning
 def test_project_of_eleven_files_trains_a_private_credit_model(study: Study, tmp_path: Path) -> None:
     generator = random.Random(1)
     project = shutil.copytree(WORKLOADS / "credit", tmp_path / "credit")
@@ -228,6 +230,8 @@ def test_notebook_writes_a_private_table_and_publishes_no_saved_output(study: St
 
 
 @pytest.mark.usefixtures("installed")
+@pytest.mark.machine_learning
+@pytest.mark.pytorch
 def test_custom_lock_trains_a_private_pytorch_model_on_image_directories(tmp_path: Path) -> None:
     generator = random.Random(1)
     for name in ("scans", "photos"):

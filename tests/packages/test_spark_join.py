@@ -34,6 +34,7 @@ duckdb.sql(sys.argv[1].replace(":age", "50")).write_csv("expected.csv")
 """
 
 
+@pytest.mark.spark
 @pytest.mark.usefixtures("spark_timeouts")
 def test_join_equals_duckdb_and_is_reviewed_and_has_a_statement(tmp_path: Path) -> None:
     tools.run([tools.spark_python(), "-c", WRITE_TABLES_AND_RESULT, QUERY], tmp_path)

@@ -1,9 +1,11 @@
 import hashlib
 import io
 import json
+import os
 import tarfile
 import textwrap
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 from cgs.testing import FakeCleanRoom
@@ -12,6 +14,10 @@ from fake_study import ROWS, Setup
 from cgs_jobs.execution import execute
 from cgs_jobs.model import Limits, RunRecord, Script
 from cgs_jobs.self_test import open_sandbox
+
+# `cargo xtask test` can install bubblewrap outside the PATH.
+if "CGS_BWRAP" in os.environ:
+    os.environ["PATH"] += f":{Path(os.environ['CGS_BWRAP']).parent}"
 
 
 @dataclass

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crypto::Certificate;
@@ -10,9 +9,7 @@ use reqwest::Method;
 use reqwest::tls::TlsInfo;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use suites::{
-    API_VERSION, Consortium, KeyFolder, Node, Result, Settings, action, cgs_binary, python, repository, run, scratch,
-};
+use suites::{API_VERSION, Consortium, KeyFolder, Node, Result, Settings, action, scratch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -411,19 +408,5 @@ async fn last_node_cannot_be_removed() -> Result<()> {
         .await?
         .json()?;
     assert_eq!(nodes["value"][0]["status"], "Trusted");
-    Ok(())
-}
-
-/// Runs `tests/alarms`, which loads the alert rules into Prometheus and has it monitor real nodes.
-#[test]
-#[ignore = "needs Prometheus"]
-fn each_outage_fires_only_its_own_alert() -> Result<()> {
-    let mut command = Command::new(python());
-    command
-        .args(["-m", "pytest", "-q", "--tb=short", "-rs", "-p", "no:cacheprovider"])
-        .arg(repository().join("tests/alarms"))
-        .env("CGS_BIN", cgs_binary())
-        .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
-    print!("{}", run(&mut command)?.expect_success("tests/alarms")?);
     Ok(())
 }

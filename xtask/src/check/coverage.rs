@@ -22,7 +22,10 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("apps/agent/", &["agent::", "agent_server::"]),
     ("apps/audit/", &["audit::"]),
     ("apps/cli/", COMMANDS),
-    ("apps/cli/src/commands/analysis", &["packages::query_engine_"]),
+    (
+        "apps/cli/src/commands/analysis",
+        &["packages::query_engine_with_service"],
+    ),
     ("apps/operations/", COMMANDS),
     ("apps/operations/src/consortium/", &["command_line::consortium::"]),
     (
@@ -34,25 +37,26 @@ const END_TO_END: &[(&str, &[&str])] = &[
         &["command_line::recovery::", "command_line::recovery_drill::"],
     ),
     ("apps/toolkit/", COMMANDS),
-    ("apps/toolkit/src/dry_run", &["packages::query_engine_"]),
-    ("apps/toolkit/src/sql_translator.rs", &["packages::query_engine_"]),
+    ("apps/toolkit/src/dry_run", &["packages::query_engine_with_service"]),
+    (
+        "apps/toolkit/src/sql_translator.rs",
+        &["packages::query_engine_with_service"],
+    ),
     ("apps/web-desk/", &["desk::"]),
     (
         "apps/web-ui/",
         &[
             "command_line::ui::",
             "command_line::strict::interfaces::",
-            "browser::web_ui_passes_",
+            "browser::web_ui",
+            "browser::accessibility",
         ],
     ),
     ("apps/workflows/", COMMANDS),
-    ("apps/workflows/src/analyses", &["packages::query_engine_"]),
-    ("apps/workflows/src/answers", &["packages::query_engine_"]),
+    ("apps/workflows/src/analyses", &["packages::query_engine_with_service"]),
+    ("apps/workflows/src/answers", &["packages::query_engine_with_service"]),
     ("apps/workflows/src/consortium", &["command_line::consortium::"]),
-    (
-        "apps/workflows/src/jobs",
-        &["packages::jobs_", "packages::members_use_jobs_"],
-    ),
+    ("apps/workflows/src/jobs", &["packages::job_commands"]),
     ("apps/workflows/src/log.rs", &["log::"]),
     ("apps/workflows/src/owner_store.rs", &["owners::"]),
     ("apps/workflows/src/pods.rs", &["pods::"]),
@@ -71,25 +75,26 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("crates/sidecar/", &["command_line::room::"]),
     (
         "packages/answers/",
-        &["packages::query_engine_", "packages::sql_translator_"],
+        &["packages::query_engine", "packages::sql_translator"],
     ),
-    ("packages/jobs/", &["packages::job_runner_", "packages::groups_"]),
-    ("packages/python/", &["packages::in_memory_", "packages::workloads_"]),
-    ("packages/sql/", &["packages::sql_translator_"]),
-    (
-        "packages/typescript/",
-        &["packages::in_memory_", "packages::workloads_"],
-    ),
+    ("packages/jobs/", &["packages::job_runner", "packages::runner_groups"]),
+    ("packages/python/", &["packages::sdk"]),
+    ("packages/sql/", &["packages::sql_translator"]),
+    ("packages/typescript/", &["packages::sdk"]),
     ("service/application/", COMMANDS),
     ("service/application/", &["access::", "releases::"]),
     ("service/governance/", COMMANDS),
     ("service/node/", COMMANDS),
+    ("tests/alarms/", &["admin::alerts"]),
     ("tests/cluster/", &["nodes::"]),
     ("tests/data/access.tsv", &["access::"]),
     ("tests/data/agent-api.txt", &["agent::"]),
     ("tests/data/member-removed.tar.xz", &["recompute::"]),
     ("tests/data/released/", &["recompute::"]),
-    ("tests/workloads/", &["packages::public_workloads_"]),
+    (
+        "tests/workloads/",
+        &["packages::job_examples", "packages::machine_learning"],
+    ),
     ("tools/audit/", &["recompute::"]),
 ];
 
@@ -98,7 +103,7 @@ const COMMAND_DIRECTORY: &str = "apps/cli/src/commands/";
 /// The tests of each command module, apart from a test module with the same name.
 const COMMAND_TESTS: &[(&str, &[&str])] = &[
     ("agent", &["agent_server::"]),
-    ("analysis", &["packages::query_engine_"]),
+    ("analysis", &["packages::query_engine_with_service"]),
     ("audit", &["audit::"]),
     ("ca", &["command_line::application::"]),
     ("ca_bundle", &["command_line::service::"]),
@@ -113,12 +118,12 @@ const COMMAND_TESTS: &[(&str, &[&str])] = &[
             "command_line::tables::",
         ],
     ),
-    ("dev", &["packages::workloads_get_"]),
+    ("dev", &["packages::sdk"]),
     ("document", &["command_line::editing::", "command_line::texts::"]),
     ("event", &["command_line::application::"]),
     ("inbox", &["command_line::orientation::"]),
     ("invitation", &["command_line::governance::"]),
-    ("job", &["packages::jobs_"]),
+    ("job", &["packages::job_commands"]),
     ("join", &["command_line::pilot::"]),
     ("jwt_issuer", &["command_line::service::"]),
     ("key_release", &["command_line::room::"]),
@@ -139,7 +144,7 @@ const COMMAND_TESTS: &[(&str, &[&str])] = &[
     ("policy", &["command_line::trusted_host::"]),
     ("profile", &["command_line::orientation::"]),
     ("proposal", &["command_line::reading::"]),
-    ("question", &["packages::question_"]),
+    ("question", &["packages::sdk"]),
     ("receipt", &["command_line::flow::"]),
     ("reference", &["command_line::offline::"]),
     ("result", &["results::"]),
@@ -262,7 +267,7 @@ mod tests {
             ("tests/data/access.tsv", "access::routes"),
             ("apps/workflows/src/terms.rs", "command_line::terms::are_shown"),
             ("crates/cgs/tests/command_line/pin.rs", "command_line::pin::moves"),
-            ("packages/answers/src/answers/noise.py", "packages::query_engine_passes"),
+            ("packages/answers/src/answers/noise.py", "packages::query_engine"),
             ("tests/browser/harness.py", "browser::pages"),
             ("tests/suites/tests/rekey/strict.rs", "rekey::strict::rekeys"),
             ("tools/audit/custody.mjs", "recompute::decisions"),
@@ -291,7 +296,7 @@ mod tests {
             (COMMAND_LINE, Some((module, _))) => {
                 read("crates/cgs/tests/command_line/main.rs").contains(&format!("mod {module};"))
             }
-            _ => read(&format!("tests/suites/tests/{suite}.rs")).contains(&format!("fn {rest}")),
+            _ => crate::pytest::RUNS.iter().any(|run| run.name.starts_with(prefix)),
         }
     }
 

@@ -7,16 +7,9 @@ use suites::{Result, python, repository, run};
 fn script(words: &[&str]) -> Result<String> {
     let mut command = Command::new(python());
     command.current_dir(repository().join("tests/cluster")).args(words);
-    // Do not load other packages' pytest plugins, which would only slow the run down.
-    command.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
     let said = run(&mut command)?.expect_success(&words.join(" "))?;
     print!("{said}");
     Ok(said)
-}
-
-#[test]
-fn each_cluster_check_detects_its_fault() -> Result<()> {
-    script(&["-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider"]).map(drop)
 }
 
 /// Injects node failures while writers, readers, clean rooms, a sidecar and CLI clients keep running.
