@@ -240,6 +240,7 @@ fn d43_member_activates_with_spare_key_and_replaces_it_when_lost() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn unusable_and_foreign_certificates_are_refused() {
     let (_scratch, _node, founder) = open_service();
     let rsa = KeyParts::from_pem(&generate_rsa_pair().unwrap().0)

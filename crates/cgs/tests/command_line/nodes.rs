@@ -44,6 +44,7 @@ fn replacing_only_node_loses_no_data() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn restarted_node_of_a_cluster_serves_an_added_name() {
     let (scratch, first, me) = open_service();
     let mut second = Node::join(scratch.path(), "second", &first);

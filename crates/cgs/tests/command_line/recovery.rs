@@ -563,6 +563,7 @@ fn assert_new_profile_needs_review(login: &str) {
 
 /// The host recovers the service a second time, from a backup that lacks the absent member's rollback statement.
 #[test]
+#[ignore = "needs curl"]
 fn d57_host_cannot_erase_accepted_rollback() {
     let (scratch, mut node, me) = open_service();
     let ada = me.with_member("ada");

@@ -68,6 +68,7 @@ fn older_ledger_cannot_reinstate_a_removed_operator() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn keys_renewed_after_backup_are_reported_and_previous_keys_recover() {
     let (scratch, mut node, me) = open_service_with(|configuration| {
         let names = configuration["node_certificate"]["subject_alt_names"].as_array_mut();

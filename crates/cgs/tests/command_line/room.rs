@@ -53,6 +53,7 @@ fn assert_contains(said: &str, parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn clean_room_starts_its_workload_once_nothing_is_missing() {
     let (_scratch, _node, person) = open_service();
     person.write("trial.json", &json!({ "purpose": "testing" }));

@@ -66,6 +66,7 @@ fn wait_until(mut is_true: impl FnMut() -> bool) {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn strict_service_replaces_the_founders_keys_and_rotates_the_pod_authority_by_vote() {
     let (_scratch, node, founder) = open_service_with(|config| config["command"]["start"]["strict"] = true.into());
     let [tokens, signing] = generate_keys(&founder);

@@ -37,6 +37,7 @@ fn request_secret(node: &Node, person: &TestUser, key_file: &str, id: &str) -> R
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn trusted_host_receives_only_allowed_secrets_and_every_view_names_its_operator() {
     let (_scratch, node, person) = open_service();
     person.write("trial.json", &json!({ "purpose": "testing" }));

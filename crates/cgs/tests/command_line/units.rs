@@ -21,7 +21,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{CGS, Node, TestUser, free_port};
+use crate::support::{CGS, Node, ROOT_CERTIFICATES, TestUser, free_port};
 
 const UNITS: [&str; 3] = [
     "systemd/cgs-agent.service",
@@ -69,7 +69,7 @@ impl Unit {
             .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin")
             .env("HOME", home)
             .env("LANG", "C.UTF-8")
-            .env("AWS_LC_SYS_NO_JITTER_ENTROPY", "1")
+            .env("SSL_CERT_FILE", ROOT_CERTIFICATES)
             .stdin(Stdio::null());
         command
     }

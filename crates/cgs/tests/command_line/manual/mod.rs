@@ -18,7 +18,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::support::{CGS, write_keys};
+use crate::support::{CGS, ROOT_CERTIFICATES, write_keys};
 
 /// `unshare` options that run as root in new namespaces, where all processes are killed when the first process exits.
 const UNSHARE: [&str; 7] = [
@@ -52,7 +52,7 @@ macro_rules! pages {
         const PAGES: &[&str] = &[$($file),+];
         $(
             #[test]
-            #[ignore = "needs user namespaces"]
+            #[ignore = "needs user namespaces, curl, jq, openssl, Python, Node.js"]
             fn $name() {
                 run_page($file);
             }
@@ -106,8 +106,16 @@ fn run(script: &str, directory: &Path, said: &File) -> bool {
     command
         .env("project", project())
         .env("world", directory)
+        .env("HOME", directory)
+        .env("SSL_CERT_FILE", ROOT_CERTIFICATES)
         .env("TMPDIR", directory);
-    for variable in ["CGS_PROFILE", "CGS_PROFILE_DIR", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR"] {
+    for variable in [
+        "CGS_PROFILE",
+        "CGS_PROFILE_DIR",
+        "SSL_CERT_DIR",
+        "XDG_CONFIG_HOME",
+        "XDG_RUNTIME_DIR",
+    ] {
         command.env_remove(variable);
     }
     command

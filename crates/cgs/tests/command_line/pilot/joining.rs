@@ -218,7 +218,7 @@ fn install_image(organisation: &Organisation) -> String {
 }
 
 #[test]
-#[ignore = "needs CGS_SIMULATED_GUEST_BIN, user namespaces, /dev/fuse"]
+#[ignore = "needs CGS_SIMULATED_GUEST_BIN, user namespaces, /dev/fuse, openssl"]
 fn only_the_start_of_the_node_differs_in_a_tee() {
     let helio = Organisation::new();
     let measurement = install_image(&helio);

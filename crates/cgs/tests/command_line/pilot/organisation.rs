@@ -1,13 +1,15 @@
 //! An organisation that shares no files with the others, and can answer prompts.
 
-use std::{fs, ops::Deref};
+use std::{
+    fs,
+    io::{self, Write as _},
+    ops::Deref,
+};
 
 use crypto::shell_word;
 use tempfile::TempDir;
 
 use crate::support::{CommandOutput, TestUser};
-
-const ON_TERMINAL: &str = "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
 
 pub(super) struct Organisation {
     user: TestUser,
@@ -25,11 +27,14 @@ impl Organisation {
 
     /// Runs a shell command on a terminal, and types one line for each answer.
     pub(super) fn answer(&self, command: &str, answers: &[&str]) -> CommandOutput {
-        self.paste(&format!(
-            "echo '{}' | HOME=$PWD timeout 120 python3 -c '{ON_TERMINAL}' sh -c {}",
-            answers.join("\n"),
+        // The pipe stays open, because `script` otherwise waits up to two seconds for unread input to be read.
+        let (input, mut keyboard) = io::pipe().unwrap();
+        writeln!(keyboard, "{}", answers.join("\n")).unwrap();
+        let mut shell = self.shell(&format!(
+            "HOME=$PWD SHELL=/bin/sh timeout 120 script --quiet --return --command {} /dev/null",
             shell_word(command)
-        ))
+        ));
+        CommandOutput::capture(shell.stdin(input))
     }
 
     pub(super) fn send(&self, file: &str, to: &Self) {

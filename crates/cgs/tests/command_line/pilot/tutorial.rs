@@ -115,6 +115,7 @@ fn page() -> String {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn pilot_takes_20_commands_6_files_and_4_waits() {
     assert!(page().split_whitespace().count() <= 2500);
     let pilot = Pilot::follow(&page());
@@ -149,6 +150,7 @@ fn pilot_takes_20_commands_6_files_and_4_waits() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn partners_can_act_in_the_other_order() {
     let page = page();
     let (before, rest) = page.split_once("## 3.").unwrap();
@@ -157,6 +159,7 @@ fn partners_can_act_in_the_other_order() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn inline_result_is_withheld_until_approved_and_can_be_rejected() {
     let pilot = Pilot::follow(page().split_once("## 5.").unwrap().0);
     let [helio, ada, birch] = [PROVIDER, "ada", "birch"].map(|name| &pilot.homes[name]);

@@ -10,8 +10,8 @@ use client::custody::Risk;
 use serde_json::{Value, json};
 
 use super::{Consortium, succeed};
-use crate::support::Node;
-use servers::{Client, Interface, Response, Server};
+use crate::support::{Node, http::Response};
+use servers::{Client, Interface, Server};
 
 const SECRET: &str = "synthetic-secret-of-birch";
 

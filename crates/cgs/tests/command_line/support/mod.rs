@@ -14,18 +14,16 @@
 
 pub mod clean_room;
 mod guest;
+pub mod http;
 #[path = "../../../../../tests/suites/src/ports.rs"]
 mod ports;
 pub mod recorder;
 pub mod shell;
 
 use std::{
-    collections::BTreeMap,
-    ffi::OsString,
-    fs::{self, Permissions},
+    fs::{self, File},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
@@ -34,6 +32,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 pub const CGS: &str = env!("CARGO_BIN_EXE_cgs");
+/// Replaces the system's root certificates, which a minimal system lacks. No test server has this certificate.
+pub const ROOT_CERTIFICATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/key-files/member.pem");
+/// Cached member keys are replaced long before their certificates expire.
+const MAX_KEY_AGE: Duration = Duration::from_secs(24 * 60 * 60);
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
@@ -44,7 +46,7 @@ pub struct CommandOutput {
 }
 
 impl CommandOutput {
-    fn capture(command: &mut Command) -> Self {
+    pub fn capture(command: &mut Command) -> Self {
         let output = command.output().unwrap();
         Self {
             code: output.status.code().unwrap_or(-1),
@@ -95,16 +97,26 @@ impl TestUser {
         command
     }
 
-    /// Sets `command`'s environment so that it uses this user's profiles by default.
+    /// Sets `command`'s environment so that it uses this user's profiles by default, and keeps its files in the
+    /// test's directory.
     pub fn set_environment(&self, command: &mut Command) {
         command
             .env_remove("CGS_PROFILE")
             .env_remove("CGS_PROFILE_DIR")
+            .env_remove("SSL_CERT_DIR")
+            .env("SSL_CERT_FILE", ROOT_CERTIFICATES)
+            .env("HOME", &self.configuration)
+            .env("TMPDIR", &self.directory)
             .env("XDG_CONFIG_HOME", &self.configuration);
     }
 
     /// Runs a command line in a shell, as if the user had pasted it from a command's output.
     pub fn paste(&self, line: &str) -> CommandOutput {
+        CommandOutput::capture(&mut self.shell(line))
+    }
+
+    /// Returns a shell that runs `line` with `cgs` on the `PATH`.
+    pub fn shell(&self, line: &str) -> Command {
         let path = format!(
             "{}:{}",
             Path::new(CGS).parent().unwrap().display(),
@@ -117,7 +129,7 @@ impl TestUser {
             .env("PATH", path)
             .stdin(Stdio::null());
         self.set_environment(&mut shell);
-        CommandOutput::capture(&mut shell)
+        shell
     }
 
     pub fn cgs(&self, arguments: &[&str]) -> CommandOutput {
@@ -331,7 +343,7 @@ impl Node {
     /// Waits until the node responds and reports a service status that starts with `status`.
     pub fn wait_for_status(&mut self, status: &str) {
         let started = Instant::now();
-        while std::net::TcpStream::connect(self.url.trim_start_matches("https://")).is_err() || !self.reports(status) {
+        while !self.reports(status) {
             let ended = self.child.as_mut().unwrap().try_wait().unwrap();
             assert!(
                 ended.is_none() && started.elapsed() < START_TIMEOUT,
@@ -342,19 +354,11 @@ impl Node {
         }
     }
 
-    /// Returns whether the node reports this service status. Uses curl, which needs a tenth of the CPU time of
-    /// `cgs` and so competes less with the starting node.
+    /// Returns whether the node reports this service status.
     fn reports(&self, status: &str) -> bool {
-        if !self.directory.join("service_cert.pem").exists() {
-            return false;
-        }
-        let network = format!("{}/node/network", self.url);
-        let mut curl = Command::new("curl");
-        let answer = curl
-            .args(["--silent", "--insecure", "--max-time", "20", &network])
-            .output()
-            .unwrap();
-        String::from_utf8_lossy(&answer.stdout).contains(&format!(r#""service_status":"{status}"#))
+        let expected = format!(r#""service_status":"{status}"#);
+        self.directory.join("service_cert.pem").exists()
+            && http::get(&self.url, "/node/network").is_ok_and(|response| response.text.contains(&expected))
     }
 
     /// Waits for the node to exit on its own, and returns its exit code.
@@ -397,37 +401,28 @@ impl Drop for Node {
     }
 }
 
-/// The name, content and permissions of a file.
-type KeyFile = (OsString, Vec<u8>, Permissions);
-
-/// Writes the files that `cgs member keygen NAME` produces. Keys are cached by name and shared between tests, because
-/// they are slow to generate.
+/// Writes the files that `cgs member keygen NAME` produces. They are slow to generate, so all test processes share one
+/// set for each name, until `cgs` is rebuilt.
 pub fn write_keys(name: &str, directory: &Path) {
-    static KEYS: Mutex<BTreeMap<String, Vec<KeyFile>>> = Mutex::new(BTreeMap::new());
-    let mut keys = KEYS.lock().unwrap();
-    let files: &[KeyFile] = keys.entry(name.to_owned()).or_insert_with(|| generate_keys(name));
-    for (name, content, permissions) in files {
-        let file = directory.join(name);
-        fs::write(&file, content).unwrap();
-        fs::set_permissions(file, permissions.clone()).unwrap();
+    let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("member-keys").join(name);
+    fs::create_dir_all(&cache).unwrap();
+    let lock = File::open(&cache).unwrap();
+    lock.lock().unwrap();
+    let keys = cache.join("keys");
+    let age = |path: &Path| path.metadata().ok()?.modified().ok()?.elapsed().ok();
+    let limit = age(CGS.as_ref()).unwrap_or_default().min(MAX_KEY_AGE);
+    if age(&keys).is_none_or(|age| age > limit) {
+        // Renaming ensures that an interrupted run leaves no partial set.
+        let scratch = tempfile::tempdir_in(&cache).unwrap();
+        TestUser::new(scratch.path(), "nobody")
+            .run_line(&format!("member keygen {name} --dir new"))
+            .expect_exit(0);
+        let _ = fs::rename(&keys, scratch.path().join("old"));
+        fs::rename(scratch.path().join("new"), &keys).unwrap();
     }
-}
-
-fn generate_keys(name: &str) -> Vec<KeyFile> {
-    let scratch = tempfile::tempdir().unwrap();
-    TestUser::new(scratch.path(), "nobody")
-        .run_line(&format!("member keygen {name} --dir keys"))
-        .expect_exit(0);
-    let files = fs::read_dir(scratch.path().join("keys")).unwrap();
-    let read = |file: PathBuf| {
-        let permissions = fs::metadata(&file).unwrap().permissions();
-        (
-            file.file_name().unwrap().to_owned(),
-            fs::read(&file).unwrap(),
-            permissions,
-        )
-    };
-    files.map(|entry| read(entry.unwrap().path())).collect()
+    for file in fs::read_dir(keys).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), directory.join(file.file_name())).unwrap();
+    }
 }
 
 /// Starts a new, open service. Its founder is an active member, logged in with the profile `me`.

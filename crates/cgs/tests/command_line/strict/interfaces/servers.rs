@@ -1,14 +1,15 @@
-//! Runs a member's web UI, team portal and agent, and sends requests to them with curl.
+//! Runs a member's web UI, team portal and agent, and sends requests to them.
 
 #[path = "../../../../../../apps/web-desk/src/tests/company.rs"]
 #[expect(dead_code, reason = "the unit tests of the desk use all of it")]
 mod company;
 
 use std::{
+    cell::RefCell,
+    collections::BTreeMap,
     fs::{self, File},
-    os::unix::process::CommandExt,
     path::PathBuf,
-    process::{Child, Command},
+    process::Child,
     time::{Duration, Instant},
 };
 
@@ -16,7 +17,10 @@ use company::{CLIENT_ID, MockProvider};
 use serde_json::json;
 use tokio::runtime::Runtime;
 
-use crate::support::{TestUser, free_port};
+use crate::support::{
+    TestUser, free_port,
+    http::{self, Response},
+};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -30,7 +34,7 @@ pub(super) enum Interface {
 /// A running interface, which is killed on drop.
 pub(super) struct Server {
     pub(super) interface: Interface,
-    origin: String,
+    pub(super) origin: String,
     directory: PathBuf,
     process: Child,
     provider: Option<(MockProvider, Runtime)>,
@@ -39,16 +43,7 @@ pub(super) struct Server {
 /// A client of a server, with its own cookies.
 pub(super) struct Client {
     origin: String,
-    cookies: PathBuf,
-    /// The operating system user that sends the requests, if it differs from the server's.
-    user: Option<u32>,
-}
-
-#[derive(Debug)]
-pub(super) struct Response {
-    pub(super) status: u16,
-    pub(super) location: String,
-    pub(super) text: String,
+    cookies: RefCell<BTreeMap<String, String>>,
 }
 
 impl Server {
@@ -93,17 +88,17 @@ impl Server {
         };
         server.wait_until(|| match interface {
             Interface::WebUi => server.log().contains("/ui/open?key="),
-            _ => server
-                .anonymous("nobody")
-                .curl("/ready", &[])
-                .is_some_and(|ready| ready.status == 200),
+            _ => http::get(&server.origin, "/ready").is_ok_and(|ready| ready.status == 200),
         });
         server
     }
 
     /// Returns a signed-in client. Only the portal distinguishes people, and the web UI signs in one client.
     pub(super) fn client(&self, person: &str) -> Client {
-        let client = self.anonymous(person);
+        let client = Client {
+            origin: self.origin.clone(),
+            cookies: RefCell::default(),
+        };
         if let Some((company, _)) = &self.provider {
             let back = company.sign_in(&client.get("/desk/sign-in?to=/ui").location, person);
             assert_eq!(client.get(&format!("/desk/callback?{back}")).location, "/ui");
@@ -111,14 +106,6 @@ impl Server {
             client.get(&format!("/ui/open?key={}", key.split_whitespace().next().unwrap()));
         }
         client
-    }
-
-    /// Returns a client that runs as the user `nobody`. Only root can use it.
-    pub(super) fn other_user(&self) -> Client {
-        Client {
-            user: Some(65_534),
-            ..self.anonymous("nobody")
-        }
     }
 
     pub(super) fn log(&self) -> String {
@@ -133,14 +120,6 @@ impl Server {
             std::thread::sleep(Duration::from_millis(20));
         }
     }
-
-    fn anonymous(&self, person: &str) -> Client {
-        Client {
-            origin: self.origin.clone(),
-            cookies: self.directory.join(format!("{person}.cookies")),
-            user: None,
-        }
-    }
 }
 
 impl Drop for Server {
@@ -152,68 +131,62 @@ impl Drop for Server {
 
 impl Client {
     pub(super) fn get(&self, path: &str) -> Response {
-        self.curl(path, &[]).unwrap()
+        self.send("GET", path, &[], "")
     }
 
     /// Submits a form of the web UI or the portal.
     pub(super) fn post(&self, path: &str, fields: &[(&str, &str)]) -> Response {
-        self.submit(path, "--data-urlencode", fields)
+        let encode = |(name, value): &(&str, &str)| {
+            let escapes: Vec<String> = value.bytes().map(|byte| format!("%{byte:02X}")).collect();
+            format!("{name}={}", escapes.concat())
+        };
+        let pairs: Vec<String> = fields.iter().map(encode).collect();
+        self.submit(path, "application/x-www-form-urlencoded", &pairs.join("&"))
     }
 
     /// Submits a form that can contain files. A value that starts with `@` is a file's path.
     pub(super) fn upload(&self, path: &str, fields: &[(&str, &str)]) -> Response {
-        self.submit(path, "--form", fields)
+        let mut body = String::new();
+        for (name, value) in fields {
+            body += &format!("--part\r\ncontent-disposition: form-data; name=\"{name}\"");
+            body += &match value.strip_prefix('@') {
+                Some(file) => format!(
+                    "; filename=\"{}\"\r\n\r\n{}\r\n",
+                    file.rsplit('/').next().unwrap(),
+                    fs::read_to_string(file).unwrap()
+                ),
+                None => format!("\r\n\r\n{value}\r\n"),
+            };
+        }
+        self.submit(
+            path,
+            "multipart/form-data; boundary=part",
+            &format!("{body}--part--\r\n"),
+        )
     }
 
     /// Calls the agent's API.
     pub(super) fn call(&self, method: &str, path: &str, body: &serde_json::Value, headers: &[&str]) -> Response {
-        let body = body.to_string();
-        let mut arguments = vec!["--request", method, "--data", &body];
-        for header in ["content-type: application/json"].iter().chain(headers) {
-            arguments.extend(["--header", header]);
-        }
-        self.curl(path, &arguments).unwrap()
+        let headers = [&["content-type: application/json"], headers].concat();
+        self.send(method, path, &headers, &body.to_string())
     }
 
-    fn submit(&self, path: &str, option: &str, fields: &[(&str, &str)]) -> Response {
+    fn submit(&self, path: &str, content_type: &str, body: &str) -> Response {
         let origin = format!("origin: {}", self.origin);
-        let fields: Vec<String> = fields.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        let mut arguments = vec!["--header", &origin, "--header", "expect:"];
-        for field in &fields {
-            arguments.extend([option, field]);
-        }
-        self.curl(path, &arguments).unwrap()
+        self.send("POST", path, &[&origin, &format!("content-type: {content_type}")], body)
     }
 
-    fn curl(&self, path: &str, arguments: &[&str]) -> Option<Response> {
-        let mut curl = Command::new("curl");
-        if let Some(user) = self.user {
-            curl.uid(user);
+    fn send(&self, method: &str, path: &str, headers: &[&str], body: &str) -> Response {
+        let mut cookies = self.cookies.borrow_mut();
+        let pairs: Vec<String> = cookies.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let cookie = (!pairs.is_empty()).then(|| format!("cookie: {}", pairs.join("; ")));
+        let headers = [headers, cookie.as_deref().as_slice()].concat();
+        let response = http::send(&self.origin, method, path, &headers, body).unwrap();
+        for (name, value) in response.cookies.iter().filter_map(|pair| pair.split_once('=')) {
+            cookies.insert(name.to_owned(), value.to_owned());
         }
-        curl.args(["--silent", "--insecure", "--include", "--globoff", "--max-time", "120"]);
-        curl.arg("--cookie")
-            .arg(&self.cookies)
-            .arg("--cookie-jar")
-            .arg(&self.cookies);
-        let output = curl.arg(format!("{}{path}", self.origin)).args(arguments).output();
-        let output = String::from_utf8(output.unwrap().stdout).unwrap();
-        let (head, text) = output.split_once("\r\n\r\n")?;
-        let location = head.lines().find_map(|line| line.strip_prefix("location: "));
-        Some(Response {
-            status: head.split(' ').nth(1)?.parse().ok()?,
-            location: location.unwrap_or_default().to_owned(),
-            text: text.to_owned(),
-        })
-    }
-}
-
-impl Response {
-    /// Returns the value of the first form field called `name`.
-    #[track_caller]
-    pub(super) fn field(&self, name: &str) -> &str {
-        let rest = self.text.split_once(&format!("name=\"{name}\" value=\""));
-        let (_, rest) = rest.unwrap_or_else(|| panic!("no field {name} in {self:#?}"));
-        rest.split('"').next().unwrap()
+        cookies.retain(|_, value| !value.is_empty());
+        response
     }
 }
 
