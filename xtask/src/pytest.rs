@@ -174,7 +174,7 @@ pub(crate) const RUNS: &[Run] = &[
     },
     Run {
         name: "packages::query_engine_with_service",
-        needs: &["Node.js"],
+        needs: &["Node.js", "curl"],
         directory: "tests/packages",
         files: Files::Only(&["test_answers.py"]),
         ..DEFAULT
