@@ -191,7 +191,7 @@ def main() -> None:
         finally:
             trial.keep()
     else:
-        archives = sorted(RELEASED.glob("*.tar.xz"))
+        archives = sorted(RELEASED.glob("*-three-nodes.tar.xz"))
         assert archives, f"{RELEASED} contains no archives"
         for file in archives:
             service = Service(Network(MACHINES + 1), scratch("cluster-upgrade"))

@@ -32,6 +32,7 @@ mod reading;
 mod recovery;
 mod recovery_drill;
 mod recovery_members;
+mod released;
 mod restart;
 mod resume;
 mod room;

@@ -6,7 +6,7 @@ use std::process::Command;
 use crypto::Certificate;
 use suites::chunks::{self, Entry};
 use suites::secrets::LedgerSecrets;
-use suites::{Consortium, KeyFolder, Node, ReadableState, Result, Settings, run, scratch};
+use suites::{Consortium, KeyFolder, Node, ReadableState, Result, Settings, repository, run, scratch};
 use time::OffsetDateTime;
 
 /// Requests whose responses differ after a recovery. The proposal list changes because the recovery proposal replaces
@@ -15,21 +15,23 @@ const CHANGED: [&str; 2] = ["GET /gov/members/proposals", "GET /gov/service/join
 
 /// The variable that tells a child process of [`run_at_archive_date`] which version to test.
 const RELEASE_VARIABLE: &str = "CGS_ARCHIVED_RELEASE";
+const ARCHIVES: &str = "tests/data/released";
 const ARCHIVE_SUFFIX: &str = ".tar.xz";
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 
 /// Returns the path of the archived node directory from the given software version.
 fn archive_path(release: &str) -> PathBuf {
-    outside_samples::path("compat").join(format!("{release}{ARCHIVE_SUFFIX}"))
+    repository().join(ARCHIVES).join(format!("{release}{ARCHIVE_SUFFIX}"))
 }
 
 /// Returns every software version that has an archived node directory.
 fn archived_releases() -> Result<Vec<String>> {
     let mut releases = Vec::new();
-    for file in std::fs::read_dir(outside_samples::path("compat"))? {
+    for file in std::fs::read_dir(repository().join(ARCHIVES))? {
         let name = file?.file_name();
         releases.extend(name.to_string_lossy().strip_suffix(ARCHIVE_SUFFIX).map(str::to_owned));
     }
+    releases.retain(|release| !release.ends_with("-three-nodes"));
     releases.sort();
     Ok(releases)
 }
@@ -83,7 +85,7 @@ fn unpack(archive: &Path, name: &str) -> Result<PathBuf> {
 /// Starts the current binary on node directories that older versions wrote. All of the directories are intact, as they
 /// are after a software upgrade, so no recovery is needed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs $CGS_SAMPLES/compat, libfaketime"]
+#[ignore = "needs libfaketime"]
 async fn services_from_older_versions_start_from_disk() -> Result<()> {
     let test = "services_from_older_versions_start_from_disk";
     run_at_archive_date(test, &archived_releases()?, check_start_from_disk).await
@@ -111,7 +113,7 @@ async fn check_start_from_disk(release: &str) -> Result<()> {
 
 /// An upgraded service replaces the ledger secret once, and does not claim to know who could read its earlier deposits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs $CGS_SAMPLES/compat, libfaketime"]
+#[ignore = "needs libfaketime"]
 async fn upgraded_service_rekeys_once_and_records_its_first_epoch() -> Result<()> {
     let test = "upgraded_service_rekeys_once_and_records_its_first_epoch";
     let releases = ["3f34a2b", "b4d24f8", "e77b2ae", "a5c58eb", "afc90b5"].map(str::to_owned);
@@ -153,7 +155,6 @@ async fn check_first_epoch(release: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs $CGS_SAMPLES/compat/3f34a2b.tar.xz"]
 async fn service_from_first_version_is_recovered_from_ledger() -> Result<()> {
     let stored = unpack(&archive_path("3f34a2b"), "drill-released")?;
     let keys = KeyFolder::existing(&stored.join("keys"));
