@@ -52,7 +52,7 @@ pub fn drive_with_executions(name: &str, run: fn(&[u8]), executions: u64) {
     execute_all(name, &corpus(name), run, executions, drop);
 }
 
-/// Like [`drive`], but adds inputs that cannot be stored in the repository to the corpus.
+/// Like [`drive`], but adds inputs that are stored elsewhere to the corpus.
 ///
 /// # Panics
 /// See [`drive`].

@@ -1,6 +1,7 @@
 //! Runs every fuzz target on its corpus and on mutations of it.
 
 use fuzz::{drive, drive_measured, drive_with_samples};
+use outside_samples::{Origin, test_each_origin};
 
 #[test]
 fn certificate() {
@@ -77,12 +78,12 @@ fn attestation_report() {
     drive("attestation-report", fuzz::attestation::report::run);
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn attestation_chain() {
+fn attestation_chain(origin: Origin) {
     use fuzz::attestation::chain::{run, samples};
-    drive_with_samples("attestation-chain", run, samples());
+    let target = origin.pick::<fn(&[u8])>(|data| run(Origin::Repository, data), |data| run(Origin::Outside, data));
+    drive_with_samples("attestation-chain", target, samples(origin));
 }
+test_each_origin!(attestation_chain);
 
 #[test]
 fn attestation_hcl() {

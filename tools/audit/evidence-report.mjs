@@ -21,7 +21,7 @@ const AMD = "1.3.6.1.4.1.3704.1.";
 // The families of processors by SHA-256 of the SubjectPublicKeyInfo of their root (ARK), which AMD's Key Distribution Service
 // returns last for `/vcek/v1/Milan/cert_chain`, `/vcek/v1/Genoa/cert_chain` and `/vcek/v1/Turin/cert_chain`. `cpuid` is that of
 // one of its processors, `idBytes` the length of their identifiers.
-const FAMILIES = {
+export const FAMILIES = {
   "9f056bee44377e29308cb5ffa895bdfb62d18881fa6bed8d6f075b0204089cb9": {
     name: "Milan",
     products: ["Milan"],

@@ -12,7 +12,8 @@
 
 use std::{path::PathBuf, process::Command, sync::LazyLock};
 
-use attestation::{Check, Trail, snp};
+use attestation::{Check, Document, Trail, snp};
+use outside_samples::{Origin, test_each_origin};
 use sev::{
     certs::snp::{Certificate, Chain, Verifiable as _, ca},
     firmware::guest::AttestationReport,
@@ -30,10 +31,16 @@ const IGNORED_BY_SEV: [std::ops::Range<usize>; 7] = [
     0x318..0x330,
     0x330..snp::SIZE,
 ];
-/// Names of the samples that consist of a certificate chain and a report.
-const SAMPLES: [&str; 3] = ["genoa", SEV_CRATE, "vlek"];
+/// The genuine container evidence in the repository.
+const CONTAINERS: [&str; 2] = ["caci/encryption/attestation.json", "caci/signing/attestation.json"];
 /// The version 2 Milan report in the package of the `sev` crate.
 const SEV_CRATE: &str = "sev";
+
+/// Returns the names of the samples that AMD has signed. Locating the `sev` crate's sample requires every dependency of
+/// the workspace, which plain `cargo test` does not download.
+fn samples(origin: Origin) -> Vec<&'static str> {
+    origin.pick(CONTAINERS.to_vec(), vec!["genoa", SEV_CRATE, "vlek"])
+}
 
 /// Returns the number of modifications to test per sample. `DIFFERENTIAL_CASES` overrides the default.
 fn cases() -> usize {
@@ -70,11 +77,19 @@ impl Evidence {
         if name == SEV_CRATE {
             return Self::sample_of_sev_crate();
         }
-        let pem = String::from_utf8(read(&format!("{name}/chain.pem"))).unwrap();
+        let (report, pem) = if CONTAINERS.contains(&name) {
+            let Document::Caci(evidence) = Document::from_json(&read(name)).unwrap() else {
+                unreachable!("{name} is container evidence")
+            };
+            (evidence.report, evidence.chain)
+        } else {
+            let pem = String::from_utf8(read(&format!("{name}/chain.pem"))).unwrap();
+            (read(&format!("{name}/report.bin")), pem)
+        };
         let chain = crypto::certificates_from_pem(&pem).unwrap();
         let chain: Vec<Vec<u8>> = chain.iter().map(|certificate| certificate.der().to_vec()).collect();
         Self {
-            report: read(&format!("{name}/report.bin")),
+            report,
             chain: chain.try_into().unwrap(),
         }
     }
@@ -126,10 +141,8 @@ impl Evidence {
     }
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn both_accept_genuine_reports_with_equal_fields() {
-    for name in SAMPLES {
+fn both_accept_genuine_reports_with_equal_fields(origin: Origin) {
+    for name in samples(origin) {
         let evidence = Evidence::sample(name);
         let ours = evidence.ours(&mut snp::ChainCache::new(0)).unwrap();
         let theirs = evidence.theirs().unwrap();
@@ -184,13 +197,12 @@ fn both_accept_genuine_reports_with_equal_fields() {
         }
     }
 }
+test_each_origin!(both_accept_genuine_reports_with_equal_fields);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn both_reject_modified_reports() {
+fn both_reject_modified_reports(origin: Origin) {
     let mut random = fastrand::Rng::with_seed(1);
     let mut believed_there = 0;
-    for name in SAMPLES {
+    for name in samples(origin) {
         let genuine = Evidence::sample(name);
         genuine.theirs().unwrap();
         let vek = Certificate::from_der(&genuine.chain[0]).unwrap();
@@ -217,12 +229,11 @@ fn both_reject_modified_reports() {
         "the places that only one of them looks at were tried"
     );
 }
+test_each_origin!(both_reject_modified_reports);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn both_reject_modified_chains() {
+fn both_reject_modified_chains(origin: Origin) {
     let mut random = fastrand::Rng::with_seed(2);
-    for name in SAMPLES {
+    for name in samples(origin) {
         let genuine = Evidence::sample(name);
         for which in 0..3 {
             for _ in 0..cases() / 25 {
@@ -242,6 +253,7 @@ fn both_reject_modified_chains() {
         }
     }
 }
+test_each_origin!(both_reject_modified_chains);
 
 /// Returns the byte range between a certificate's signed part and its 512-byte RSA signature.
 fn unsigned_part(certificate: &[u8]) -> std::ops::Range<usize> {
@@ -250,15 +262,14 @@ fn unsigned_part(certificate: &[u8]) -> std::ops::Range<usize> {
     8 + length..certificate.len() - 512
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn both_reject_mixed_evidence() {
-    for (ours, other) in [
+fn both_reject_mixed_evidence(origin: Origin) {
+    let outside = vec![
         ("genoa", SEV_CRATE),
         (SEV_CRATE, "vlek"),
         ("vlek", "genoa"),
         ("vlek", SEV_CRATE),
-    ] {
+    ];
+    for (ours, other) in origin.pick(vec![(CONTAINERS[0], "simulated")], outside) {
         let genuine = Evidence::sample(ours);
         let stranger = Evidence::sample(other);
         for which in 0..4 {
@@ -277,3 +288,4 @@ fn both_reject_mixed_evidence() {
         }
     }
 }
+test_each_origin!(both_reject_mixed_evidence);

@@ -234,6 +234,8 @@ impl Drop for ReportRequestDir {
 mod tests {
     use std::time::Duration;
 
+    use outside_samples::{Origin, test_each_origin};
+
     use super::*;
     use crate::table::tests::genuine;
 
@@ -348,12 +350,10 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    #[ignore = "needs $CGS_SAMPLES/attestation"]
-    async fn outdated_host_certificates_are_replaced() {
+    async fn outdated_host_certificates_are_replaced(origin: Origin) {
         let directory = tempfile::tempdir().unwrap();
         let kernel = || MockKernel {
-            table: genuine("milan-v2").0,
+            table: genuine(&origin.name("milan-v2")).0,
             ..MockKernel::for_sample("simulated")
         };
         let error = reports(directory.path())
@@ -378,6 +378,7 @@ mod tests {
             .verify(&obtained, &mut attestation::Trail::new())
             .unwrap();
     }
+    test_each_origin!(async outdated_host_certificates_are_replaced);
 
     #[tokio::test]
     async fn unexpected_kernel_content_is_reported() {

@@ -220,17 +220,37 @@ fn python_and_cgs_agree_on_ccf_ledgers() -> Result<()> {
 #[test]
 #[ignore = "needs $CGS_SAMPLES/ccf-ledgers/cose_flipflop_service"]
 fn python_and_cgs_reject_modified_ccf_ledger() -> Result<()> {
-    let directory = scratch("interop-changed")?;
-    let file = "ledger_15-46.committed";
     let genuine = outside_samples::path("ccf-ledgers/cose_flipflop_service/ledger");
+    check_modified_ledger(
+        &scratch("interop-changed")?,
+        &genuine,
+        ["ledger_1-14.committed", "ledger_15-46.committed"],
+    )
+}
+
+#[test]
+fn python_and_cgs_reject_modified_released_ledger() -> Result<()> {
+    let directory = scratch("interop-changed-release")?;
+    let archive = repository().join("tests/data/released/2401cc3.tar.xz");
+    run(Command::new("tar").arg("xJf").arg(archive).arg("-C").arg(&directory))?.expect_success("tar")?;
+    let genuine = directory.join("net/ledger");
+    with_each_ccf("ledger.py", &[&genuine])?;
+    check_modified_ledger(
+        &directory,
+        &genuine,
+        ["ledger_1-22.committed", "ledger_23-408.committed"],
+    )
+}
+
+/// Copies the first two chunks of a ledger below `directory`, and modifies the second.
+fn check_modified_ledger(directory: &Path, genuine: &Path, [first, file]: [&str; 2]) -> Result<()> {
     for place in [200, 9_000, 20_000] {
         let ledger = directory.join(place.to_string());
         // The samples may be read-only, so copy their contents without their permissions.
-        let first = "ledger_1-14.committed";
         std::fs::create_dir(&ledger)?;
         std::fs::write(ledger.join(first), std::fs::read(genuine.join(first))?)?;
         let mut bytes = std::fs::read(genuine.join(file))?;
-        bytes[place] ^= 0x10;
+        *bytes.get_mut(place).ok_or("the chunk is too short")? ^= 0x10;
         std::fs::write(ledger.join(file), bytes)?;
         let ours = run(Command::new(cgs_binary()).args(["ledger", "verify"]).arg(&ledger))?;
         assert!(

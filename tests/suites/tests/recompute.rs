@@ -171,20 +171,13 @@ fn assert_both_audits_pass(ledger: &Path, certificate: &Path) -> Result<()> {
 
 #[test]
 fn both_audits_accept_ledgers_from_older_versions() -> Result<()> {
-    audit_archives(&repository().join("tests/data/released"), "recompute-released")
-}
-
-#[test]
-#[ignore = "needs $CGS_SAMPLES/compat"]
-fn both_audits_agree_on_sample_ledgers() -> Result<()> {
-    audit_archives(&outside_samples::path("compat"), "recompute-samples")
-}
-
-fn audit_archives(folder: &Path, scratch_name: &str) -> Result<()> {
-    let directory = scratch(scratch_name)?;
+    let directory = scratch("recompute-released")?;
     let mut audited = HashSet::new();
-    for archive in std::fs::read_dir(folder)? {
+    for archive in std::fs::read_dir(repository().join("tests/data/released"))? {
         let archive = archive?.path();
+        if archive.ends_with("README.md") {
+            continue;
+        }
         let stored = directory.join(archive.file_name().unwrap_or_default());
         std::fs::create_dir(&stored)?;
         run(Command::new("tar").arg("xJf").arg(&archive).arg("-C").arg(&stored))?.expect_success("tar")?;
@@ -242,9 +235,18 @@ async fn failed_proposal_that_issued_certificate_is_recomputed() -> Result<()> {
 #[test]
 #[ignore = "needs $CGS_SAMPLES/attestation"]
 fn audit_verifies_evidence_of_other_machines() -> Result<()> {
+    test_evidence_audit(&outside_samples::path(""))
+}
+
+#[test]
+fn audit_verifies_evidence_of_simulated_machines() -> Result<()> {
+    test_evidence_audit(Path::new(""))
+}
+
+/// An empty path selects the simulated evidence in the repository.
+fn test_evidence_audit(samples: &Path) -> Result<()> {
     let mut node = Command::new("node");
     node.args(["--test", "tools/audit/evidence.samples.mjs"]);
-    node.current_dir(repository())
-        .env("CGS_SAMPLES", outside_samples::path(""));
+    node.current_dir(repository()).env("CGS_SAMPLES", samples);
     run(&mut node)?.expect_success("node --test").map(drop)
 }

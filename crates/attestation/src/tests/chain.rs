@@ -1,10 +1,11 @@
 //! Tests that invalid AMD certificate chains are rejected.
 
+use outside_samples::{Origin, test_each_origin};
 use rcgen::KeyUsagePurpose;
 
 use super::{
     forge::{ChipChainBuilder, report},
-    samples::{bare, bytes, failed_caci_check, reports, split, verify},
+    samples::{amd_signed, chain_pem, failed_caci_check, reports, split, verify},
 };
 use crate::{
     Check, Document, Trail,
@@ -37,11 +38,9 @@ fn pem(ders: &[Vec<u8>]) -> String {
         .collect()
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn every_modified_certificate_is_rejected() {
+fn every_modified_certificate_is_rejected(origin: Origin) {
     let mut random = fastrand::Rng::with_seed(2);
-    for (name, evidence) in reports() {
+    for (name, evidence) in reports(origin) {
         let genuine = ders(&evidence.chain);
         for (which, der) in genuine.iter().enumerate() {
             let found = |at: usize, bit: usize| {
@@ -49,7 +48,13 @@ fn every_modified_certificate_is_rejected() {
                 changed[which][at] ^= 1 << bit;
                 verify_chain(&pem(&changed)).expect_err("a changed certificate")
             };
-            // In each certificate, the signed part follows a four-byte header and the signature is the last 512 bytes.
+            // In each certificate, the signed part follows a four-byte header and the signature comes last.
+            let signature = x509_parser::parse_x509_certificate(der)
+                .unwrap()
+                .1
+                .signature_value
+                .data
+                .len();
             let signed = [Check::ChainChip, Check::ChainIntermediate, Check::ChainRootSignature][which];
             for at in 0..4 {
                 for bit in 0..8 {
@@ -61,12 +66,12 @@ fn every_modified_certificate_is_rejected() {
                 }
             }
             for _ in 0..6 {
-                let at = der.len() - 512 + random.usize(..512);
+                let at = der.len() - signature + random.usize(..signature);
                 let bit = random.usize(..8);
                 assert_eq!(found(at, bit), signed, "{name}, certificate {which}, signature at {at}");
             }
             for _ in 0..20 {
-                let at = 4 + random.usize(..der.len() - 516);
+                let at = 4 + random.usize(..der.len() - signature - 4);
                 let bit = random.usize(..8);
                 let allowed: &[Check] = match which {
                     2 => &[Check::ChainFormat, Check::ChainRoot, Check::ChainRootSignature],
@@ -82,12 +87,11 @@ fn every_modified_certificate_is_rejected() {
         }
     }
 }
+test_each_origin!(every_modified_certificate_is_rejected);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn certificate_with_modified_key_is_rejected() {
-    let genuine = ders(&bare("genoa").chain);
-    let certificates = crypto::certificates_from_pem(&bare("genoa").chain).unwrap();
+fn certificate_with_modified_key_is_rejected(origin: Origin) {
+    let genuine = ders(&amd_signed(origin).chain);
+    let certificates = crypto::certificates_from_pem(&amd_signed(origin).chain).unwrap();
     for (which, expected) in [
         (0, Check::ChainChip),
         (1, Check::ChainIntermediate),
@@ -107,11 +111,10 @@ fn certificate_with_modified_key_is_rejected() {
         assert!(found == expected || found == Check::ChainFormat, "{which}: {found}");
     }
 }
+test_each_origin!(certificate_with_modified_key_is_rejected);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn wrong_certificate_order_or_count_is_rejected() {
-    let genuine = split(&bare("genoa").chain);
+fn wrong_certificate_order_or_count_is_rejected(origin: Origin) {
+    let genuine = split(&amd_signed(origin).chain);
     let [chip, intermediate, root] = [0, 1, 2].map(|at| genuine[at].as_str());
     for (certificates, expected) in [
         (vec![], Check::ChainCount),
@@ -137,19 +140,17 @@ fn wrong_certificate_order_or_count_is_rejected() {
     }
     let text = verify(&Document::Caci(crate::Caci {
         chain: [chip, root].concat(),
-        ..bare("genoa")
+        ..amd_signed(origin)
     }));
     assert_eq!(
         text.unwrap_err().to_string(),
         "Expected 3 endorsement certificates but got 2"
     );
 }
+test_each_origin!(wrong_certificate_order_or_count_is_rejected);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn chain_mixing_families_or_key_types_is_rejected() {
-    let chains = ["genoa", "milan-v2", "turin", "vlek"]
-        .map(|name| String::from_utf8(bytes(&format!("{name}/chain.pem"))).unwrap());
+fn chain_mixing_families_or_key_types_is_rejected(origin: Origin) {
+    let chains = ["genoa", "milan-v2", "turin", "vlek"].map(|name| chain_pem(origin, name));
     for (from, other) in [(0, 1), (1, 2), (2, 0), (3, 1), (1, 3), (3, 0)] {
         let ours = split(&chains[from]);
         let theirs = split(&chains[other]);
@@ -158,15 +159,15 @@ fn chain_mixing_families_or_key_types_is_rejected() {
             mixed[which].clone_from(&theirs[which]);
             verify_chain(&mixed.concat())
         };
-        // Milan's VCEK and VLEK chains share the same root.
+        // Milan's VCEK and VLEK chains share the same root. The simulated roots differ only in their names.
         let same_family = from % 2 == 1 && other % 2 == 1;
         let root = if same_family {
             None
         } else {
-            Some(Check::ChainIntermediate)
+            Some(origin.pick(Check::ChainNames, Check::ChainIntermediate))
         };
         assert_eq!(mixed(2).err(), root, "the root of {other} for {from}");
-        let intermediate = if same_family {
+        let intermediate = if same_family || origin == Origin::Repository {
             Check::ChainChip
         } else {
             Check::ChainIntermediate
@@ -175,44 +176,42 @@ fn chain_mixing_families_or_key_types_is_rejected() {
         assert_eq!(mixed(0), Err(Check::ChainChip), "the chip of {other} for {from}");
     }
 }
+test_each_origin!(chain_mixing_families_or_key_types_is_rejected);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn forged_root_with_amd_names_is_rejected() {
+fn forged_root_with_amd_names_is_rejected(origin: Origin) {
     for family in Family::ALL {
         let chip = ChipChainBuilder::for_vcek(family).make();
-        let pem: String = chip.certificates.iter().map(crypto::Certificate::to_pem).collect();
+        let pem = chip.chain_pem();
         assert_eq!(verify_chain(&pem), Err(Check::ChainRoot), "{family}");
         let mut forged = report(family);
         chip.sign(&mut forged);
-        let found = failed_caci_check(&bare("genoa"), |changed| {
+        let found = failed_caci_check(&amd_signed(origin), |changed| {
             changed.chain.clone_from(&pem);
             changed.report = forged.to_vec();
         });
         assert_eq!(found, Some(Check::ChainRoot), "{family}");
-        // AMD's root did not sign the forged intermediate.
-        let amd = split(&genuine_chain_pem(family)).remove(2);
+        // The trusted root did not sign the forged intermediate.
+        let root = split(&family_chain_pem(origin, family)).remove(2);
         let certificates: Vec<String> = chip.certificates.iter().map(crypto::Certificate::to_pem).collect();
         assert_eq!(
-            verify_chain(&[&certificates[0], &certificates[1], &amd].map(String::as_str).concat()),
+            verify_chain(&[&certificates[0], &certificates[1], &root].map(String::as_str).concat()),
             Err(Check::ChainIntermediate)
         );
     }
 }
+test_each_origin!(forged_root_with_amd_names_is_rejected);
 
-fn genuine_chain_pem(family: Family) -> String {
+fn family_chain_pem(origin: Origin, family: Family) -> String {
     let name = if family == Family::Milan {
         "milan-v2".to_owned()
     } else {
         family.name().to_lowercase()
     };
-    String::from_utf8(bytes(&format!("{name}/chain.pem"))).unwrap()
+    chain_pem(origin, &name)
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn chain_with_non_certificate_content_is_rejected() {
-    let genuine = bare("genoa").chain;
+fn chain_with_non_certificate_content_is_rejected(origin: Origin) {
+    let genuine = amd_signed(origin).chain;
     let spaced = format!("\n{}\n\n", genuine.replace('\n', "\r\n"));
     assert!(verify_chain(&spaced).is_ok());
     assert!(
@@ -253,6 +252,7 @@ fn chain_with_non_certificate_content_is_rejected() {
     let cut = &genuine[..genuine.len() - 40];
     assert_eq!(verify_chain(cut).err(), Some(Check::ChainCount));
 }
+test_each_origin!(chain_with_non_certificate_content_is_rejected);
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
@@ -423,10 +423,8 @@ fn both_amd_chip_id_encodings_are_accepted() {
     }
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn chain_cache_is_keyed_by_certificates_and_evicts_oldest() {
-    let chains = ["genoa", "milan-v2", "vlek"].map(|name| bare(name).chain);
+fn chain_cache_is_keyed_by_certificates_and_evicts_oldest(origin: Origin) {
+    let chains = ["genoa", "milan-v2", "vlek"].map(|name| chain_pem(origin, name));
     let mut cache = ChainCache::new(2);
     assert!(cache.is_empty());
     let mut check = |chain: &str| cache.verify(chain, &mut Trail::new()).map(|_| cache.len());
@@ -449,3 +447,4 @@ fn chain_cache_is_keyed_by_certificates_and_evicts_oldest() {
     assert!(!cache.is_empty());
     assert!(ChainCache::new(0).verify(&chains[0], &mut Trail::new()).is_ok());
 }
+test_each_origin!(chain_cache_is_keyed_by_certificates_and_evicts_oldest);

@@ -1,6 +1,7 @@
 //! Tests for UVM endorsements, using modified copies of a genuine endorsement and endorsements from a test vendor.
 
 use coset::{CborSerializable as _, CoseSign1, Label, TaggedCborSerializable as _, cbor::value::Value};
+use outside_samples::{Origin, test_each_origin};
 use rcgen::{BasicConstraints, CustomExtension, IsCa, KeyUsagePurpose};
 
 use super::{
@@ -142,19 +143,16 @@ fn truncated_padded_or_oversized_endorsement_is_rejected() {
     assert_eq!(maker.verify(), Err(Check::UvmFormat));
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn endorsement_of_different_measurement_is_rejected() {
-    let mut other = bare("genoa");
+fn endorsement_of_different_measurement_is_rejected(origin: Origin) {
+    let mut other = bare(origin, "genoa");
     other.uvm_endorsements = Some(genuine());
     assert_eq!(failed_caci_check(&other, |_| ()), Some(Check::UvmMeasurement));
     assert!(verify(&genuine()).unwrap().check_measurement(&[0; 48]).is_err());
 }
+test_each_origin!(endorsement_of_different_measurement_is_rejected);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn d27_policy_decides_which_vendor_is_trusted() {
-    let mut evidence = bare("genoa");
+fn d27_policy_decides_which_vendor_is_trusted(origin: Origin) {
+    let mut evidence = bare(origin, "genoa");
     let mut maker = TestUvmVendor::new();
     maker.payload = payload(&hex::encode(&evidence.report[0x90..0xc0]), "103");
     maker.feed = Some("ContainerPlat-AMD-UVM".into());
@@ -169,6 +167,7 @@ fn d27_policy_decides_which_vendor_is_trusted() {
     maker.iss = Some(genuine.claims["uvm_endorsements-did"].as_str().unwrap().into());
     assert_eq!(maker.verify(), Err(Check::UvmIssuer));
 }
+test_each_origin!(d27_policy_decides_which_vendor_is_trusted);
 
 #[test]
 fn endorsement_headers_are_validated() {

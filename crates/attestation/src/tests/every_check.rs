@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use outside_samples::{Origin, test_each_origin};
+
 use super::{
     forge::{ChipChainBuilder, report},
-    samples::{bare, container, machine, split},
+    samples::{amd_signed, bare, container, machine, split},
 };
 use crate::{
     Caci, Check, Cvm, Document, Rejection, Result, Trail, Verifier, cvm,
@@ -13,7 +15,7 @@ use crate::{
 };
 
 /// Returns the rejection for evidence that fails `check` after passing all the checks before it.
-fn provoke_rejection(check: Check) -> Rejection {
+fn provoke_rejection(check: Check, origin: Origin) -> Rejection {
     match check {
         Check::DocumentFormat => Document::from_json(b"{}").unwrap_err(),
         Check::MinimumTcb => minimum().unwrap_err(),
@@ -36,8 +38,8 @@ fn provoke_rejection(check: Check) -> Rejection {
         _ if check.name().starts_with("token.") => super::verifier_token::provoke(check),
         _ if check.name().starts_with("statement.") => super::statement::provoke(check),
         _ if check.name().starts_with("receipt.") => super::statement::provoke(check),
-        _ if check.name().starts_with("chain.") => chain(check),
-        _ if check.name().starts_with("uvm.") => endorsement(check),
+        _ if check.name().starts_with("chain.") => chain(check, origin),
+        _ if check.name().starts_with("uvm.") => endorsement(check, origin),
         Check::CvmUserData => {
             let nested = serde_json::json!({"vtpm": Document::Cvm(machine()).to_json(), "userDataDocument": "e30="});
             let evidence = crate::Platform::SnpCvm.kind().parse(nested).unwrap();
@@ -76,10 +78,10 @@ fn minimum() -> Result<()> {
     proven.snp.unwrap().check_minimum(Tcb::new(Family::Milan, [0xff; 8]))
 }
 
-fn chain(check: Check) -> Rejection {
-    let parts = split(&bare("genoa").chain);
+fn chain(check: Check, origin: Origin) -> Rejection {
+    let parts = split(&amd_signed(origin).chain);
     let [chip, intermediate, root] = [0, 1, 2].map(|at| parts[at].as_str());
-    let other = split(&bare("milan-v2").chain);
+    let other = split(&bare(origin, "milan-v2").chain);
     let of = |chain: &[&str]| caci(|changed| changed.chain = chain.concat());
     match check {
         Check::ChainFormat => of(&["x"]),
@@ -103,7 +105,7 @@ fn forged_chain_rejection(maker: &ChipChainBuilder) -> Rejection {
     maker.make().chain(&mut Trail::new()).unwrap_err()
 }
 
-fn endorsement(check: Check) -> Rejection {
+fn endorsement(check: Check, origin: Origin) -> Rejection {
     let message = container("encryption").uvm_endorsements.unwrap();
     let change = |part: &[u8], offset: usize| {
         let at = message.windows(part.len()).position(|window| window == part).unwrap();
@@ -119,7 +121,7 @@ fn endorsement(check: Check) -> Rejection {
         Check::UvmPayload => super::makers::empty_payload_rejection(),
         _ => refuse(&Document::Caci(Caci {
             uvm_endorsements: Some(message),
-            ..bare("genoa")
+            ..bare(origin, "genoa")
         })),
     }
 }
@@ -166,11 +168,9 @@ fn paravisor_report_rejection(vmpl: u8, claims: &[u8]) -> Rejection {
     cvm::verify_with_report(&evidence, claims, snp, &mut Trail::new()).unwrap_err()
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn every_check_can_fail() {
+fn every_check_can_fail(origin: Origin) {
     for check in Check::ALL {
-        let rejection = provoke_rejection(*check);
+        let rejection = provoke_rejection(*check, origin);
         assert_eq!(rejection.check, *check);
         assert!(
             !rejection.expected.is_empty() && !rejection.found.is_empty(),
@@ -179,6 +179,7 @@ fn every_check_can_fail() {
         assert_ne!(rejection.expected, rejection.found, "{check}");
     }
 }
+test_each_origin!(every_check_can_fail);
 
 #[test]
 fn check_names_and_meanings_are_unique() {

@@ -1,5 +1,5 @@
 //! A test CPU vendor that mimics AMD's certificate structure with test keys. Tests call the verifier below the
-//! pinned-root check, which would otherwise reject every test chain.
+//! pinned-root check, which would otherwise reject every chain that is not under the simulated root.
 
 use crypto::{Certificate, Curve, SigningKey};
 use rcgen::{
@@ -29,6 +29,8 @@ pub(super) struct ChipChainBuilder {
     pub(super) intermediate_is_authority: bool,
     /// Path length constraint of the root certificate.
     pub(super) root_allows: u8,
+    /// Whether the root has the published key that test builds trust, instead of a new key.
+    pub(super) has_simulated_root: bool,
 }
 
 /// A test chip with its certificate chain and report signing key.
@@ -64,6 +66,7 @@ impl ChipChainBuilder {
             intermediate_usage: KeyUsagePurpose::KeyCertSign,
             intermediate_is_authority: true,
             root_allows: 1,
+            has_simulated_root: false,
         }
     }
 
@@ -85,9 +88,21 @@ impl ChipChainBuilder {
         self
     }
 
+    /// Makes the chain pass the pinned-root check of test builds.
+    pub(super) fn under_simulated_root(self) -> Self {
+        Self {
+            has_simulated_root: true,
+            ..self
+        }
+    }
+
     /// Issues the root, intermediate and chip certificates, in that order.
     pub(super) fn authorities(&self) -> (Authority, Authority, Authority) {
-        let root = Authority::root(&self.root, self.root_allows);
+        let mut root = Authority::root(&self.root, self.root_allows);
+        if self.has_simulated_root {
+            let pem = std::fs::read_to_string(outside_samples::evidence("simulated/root_privk.pem")).unwrap();
+            root = Authority::self_signed_with(root.params, SigningKey::from_pem(&pem).unwrap());
+        }
         let mut params = authority(&self.intermediate, self.intermediate_usage);
         if !self.intermediate_is_authority {
             params.is_ca = IsCa::ExplicitNoCa;
@@ -119,6 +134,10 @@ impl ChipChainBuilder {
 }
 
 impl Chip {
+    pub(super) fn chain_pem(&self) -> String {
+        self.certificates.iter().map(Certificate::to_pem).collect()
+    }
+
     /// Verifies the chip's certificate chain, skipping the pinned-root check.
     pub(super) fn chain(&self, trail: &mut Trail) -> Result<Chain> {
         Chain::verify_under_root(self.certificates.clone(), self.family, trail)
@@ -178,7 +197,11 @@ impl Authority {
     }
 
     pub(super) fn self_signed(params: CertificateParams) -> Self {
-        let (key, pair) = keys();
+        Self::self_signed_with(params, SigningKey::generate(Curve::P384).unwrap())
+    }
+
+    fn self_signed_with(params: CertificateParams, key: SigningKey) -> Self {
+        let pair = pair_of(&key);
         let certificate = Certificate::from_der(params.self_signed(&pair).unwrap().der()).unwrap();
         Self {
             certificate,

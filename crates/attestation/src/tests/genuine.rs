@@ -1,8 +1,9 @@
 //! Tests that genuine evidence is accepted and yields its known claims.
 
+use outside_samples::{Origin, test_each_origin};
 use serde_json::{Value, json};
 
-use super::samples::{CANNED, bare, bytes, container, genuine_machine, json, machine, reports, verify};
+use super::samples::{CANNED, bare, bytes, container, json, machine, machine_from, reports, verify};
 use crate::{
     Bound, Check, Claims, Document, Platform, Trail, Verifier, claims,
     snp::{Chain, ChipKey, Family},
@@ -40,7 +41,10 @@ fn all_report_versions_families_and_key_types_are_accepted() {
         ("turin", 5, Family::Turin, ChipKey::Vcek, "5100000004010101", "Turin"),
         ("vlek", 5, Family::Milan, ChipKey::Vlek, "de1d000000000004", "Milan"),
     ] {
-        let (_, mut evidence) = reports().into_iter().find(|(one, _)| *one == name).unwrap();
+        let (_, mut evidence) = reports(Origin::Outside)
+            .into_iter()
+            .find(|(one, _)| *one == name)
+            .unwrap();
         evidence.endorsed_tcb = Some(tcb.to_owned());
         let proven = verify(&Document::Caci(evidence)).unwrap_or_else(|why| panic!("{name}: {why}"));
         let snp = proven.snp.unwrap();
@@ -149,7 +153,7 @@ fn cvm_claims_contain_pcrs_and_paravisor_claims() {
     expected.extend(paravisor.as_object().unwrap().clone());
     expected.extend(processor.as_object().unwrap().clone());
     expected.insert("machine-report-known".into(), true.into());
-    let proven = verify(&Document::Cvm(genuine_machine())).unwrap();
+    let proven = verify(&Document::Cvm(machine_from(Origin::Outside))).unwrap();
     assert_eq!(proven.claims, expected);
     assert_eq!(proven.bound.check_key(&bytes("cvm/encryption/pub_key.pem")), Ok(()));
 }
@@ -216,13 +220,11 @@ fn assert_same(wire: &Value, platform: Platform, canned: &str) {
     );
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn passed_checks_match_declared_checks() {
+fn passed_checks_match_declared_checks(origin: Origin) {
     let mut documents: Vec<Document> = CANNED
         .iter()
         .map(|name| Document::from_json(&bytes(name)).unwrap())
-        .chain([Document::Caci(bare("genoa"))])
+        .chain([Document::Caci(bare(origin, "genoa"))])
         .collect();
     let mut with_tcb = container("encryption");
     with_tcb.endorsed_tcb = Some("db18000000000004".into());
@@ -241,20 +243,22 @@ fn passed_checks_match_declared_checks() {
         }
     }
 }
+test_each_origin!(passed_checks_match_declared_checks);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn d30_certificate_validity_dates_are_ignored() {
-    let certificate = crypto::certificates_from_pem(&bare("vlek").chain).unwrap().remove(0);
+fn d30_certificate_validity_dates_are_ignored(origin: Origin) {
+    let certificate = crypto::certificates_from_pem(&bare(origin, "vlek").chain)
+        .unwrap()
+        .remove(0);
     let message = container("encryption").uvm_endorsements.unwrap();
     let message = crypto::cose::Sign1::from_bytes(&message).unwrap();
     let signer = crypto::Certificate::from_der(message.x5chain().unwrap()[0]).unwrap();
     // Both documents must verify regardless of the date. The certificate of the UVM endorsement's signer has already
     // expired, and the VLEK certificate expires after it.
     assert!(signer.not_after() < certificate.not_after());
-    verify(&Document::Caci(bare("vlek"))).unwrap();
+    verify(&Document::Caci(bare(origin, "vlek"))).unwrap();
     verify(&Document::Caci(container("encryption"))).unwrap();
 }
+test_each_origin!(d30_certificate_validity_dates_are_ignored);
 
 #[test]
 fn d16_pcr_order_in_json_does_not_matter() {
@@ -277,7 +281,10 @@ fn d16_pcr_order_in_json_does_not_matter() {
 #[test]
 #[ignore = "needs $CGS_SAMPLES/attestation"]
 fn report_fields_have_their_documented_offsets() {
-    let snp = verify(&Document::Caci(bare("vlek"))).unwrap().snp.unwrap();
+    let snp = verify(&Document::Caci(bare(Origin::Outside, "vlek")))
+        .unwrap()
+        .snp
+        .unwrap();
     let report = &snp.report;
     assert_eq!(
         (report.guest_svn(), report.vmpl(), report.signature_algorithm()),

@@ -1,5 +1,6 @@
 //! Modifications of SEV-SNP reports in the field-by-field JSON of the guest components.
 
+use outside_samples::{Origin, test_each_origin};
 use serde_json::{Value, json};
 
 use super::{forge, samples};
@@ -9,7 +10,7 @@ use crate::{Check, Document, guest_components::from_guest_components, snp::Famil
 const SIGNED_BYTES: usize = 0x2a0;
 
 /// Splits a report into fields (AMD publication 56860, `ATTESTATION_REPORT`).
-fn to_fields(report: &[u8], family: Family) -> Value {
+pub(super) fn to_fields(report: &[u8], family: Family) -> Value {
     let bytes = |offset: usize, length: usize| &report[offset..offset + length];
     let word = |offset: usize| u32::from_le_bytes(bytes(offset, 4).try_into().unwrap());
     let long = |offset: usize| u64::from_le_bytes(bytes(offset, 8).try_into().unwrap());
@@ -89,13 +90,23 @@ fn modified_field_or_missing_vcek_is_rejected() {
     }
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn report_without_a_processor_certificate_is_rejected() {
-    let fields = to_fields(&samples::bare("genoa").report, Family::Genoa);
+fn report_without_a_processor_certificate_is_rejected(origin: Origin) {
+    let fields = to_fields(&samples::bare(origin, "genoa").report, Family::Genoa);
     for chain in [Value::Null, json!([{ "cert_type": "ASK", "data": [] }])] {
         let evidence = from_guest_components(json!({ "attestation_report": fields, "cert_chain": chain })).unwrap();
         let rejection = samples::verify(&Document::Caci(evidence)).unwrap_err();
         assert_eq!(rejection.check, Check::ChainCount);
     }
+}
+test_each_origin!(report_without_a_processor_certificate_is_rejected);
+
+#[test]
+fn lone_vcek_is_completed_with_built_in_authorities() {
+    let genuine = samples::container("encryption");
+    let chip = crypto::certificates_from_pem(&genuine.chain).unwrap().remove(0);
+    let evidence = from_guest_components(json!({
+        "attestation_report": to_fields(&genuine.report, Family::Milan),
+        "cert_chain": [{ "cert_type": "VCEK", "data": chip.der() }],
+    }));
+    samples::verify(&Document::Caci(evidence.unwrap())).unwrap();
 }

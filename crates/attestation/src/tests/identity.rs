@@ -2,6 +2,7 @@
 
 use coset::{CoseSign1, Label, TaggedCborSerializable as _, cbor::value::Value};
 use crypto::{Digest, sha256};
+use outside_samples::{Origin, test_each_origin};
 use serde_json::json;
 
 use super::{
@@ -21,10 +22,8 @@ fn expected_identity(platform: &str, statements: &[&[u8]]) -> Digest {
     sha256(&[platform.as_bytes(), &[0], &digests].concat())
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn d33_identity_is_digest_of_signed_parts() {
-    let genoa = bare("genoa");
+fn d33_identity_is_digest_of_signed_parts(origin: Origin) {
+    let genoa = bare(origin, "genoa");
     assert_eq!(
         identity(Document::Caci(genoa.clone())),
         expected_identity("snp-caci", &[&genoa.report[..672]])
@@ -44,6 +43,7 @@ fn d33_identity_is_digest_of_signed_parts() {
         expected_identity("snp-cvm", &statements)
     );
 }
+test_each_origin!(d33_identity_is_digest_of_signed_parts);
 
 #[test]
 fn d33_reencoded_container_evidence_keeps_identity() {
@@ -104,21 +104,20 @@ fn d33_reencoded_cvm_evidence_keeps_identity() {
     same("no report beside", &|changed| changed.snp_report = None);
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn d33_distinct_evidence_has_distinct_identity() {
+fn d33_distinct_evidence_has_distinct_identity(origin: Origin) {
     let mut unendorsed = container("encryption");
     unendorsed.uvm_endorsements = None;
     let documents = [
         Document::Caci(container("encryption")),
         Document::Caci(container("signing")),
         Document::Caci(unendorsed),
-        Document::Caci(bare("genoa")),
+        Document::Caci(bare(origin, "genoa")),
         Document::Cvm(machine()),
     ];
     let identities: std::collections::BTreeSet<Digest> = documents.into_iter().map(identity).collect();
     assert_eq!(identities.len(), 5);
 }
+test_each_origin!(d33_distinct_evidence_has_distinct_identity);
 
 #[test]
 fn d33_quotes_with_different_nonces_have_distinct_identity() {

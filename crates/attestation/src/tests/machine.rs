@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use crypto::{KeyParts, PeerPublicKey, SigningKey, sha256, sign_rs256};
+use outside_samples::{Origin, test_each_origin};
 
 use super::{
     forge::{self, Chip},
     samples::{aik_length, bare, bytes, container, failed_cvm_check, machine, one_in, verify},
 };
 use crate::{
-    Bound, Check, Document, TdxCvm, Trail, cvm,
+    Bound, Check, Cvm, Document, TdxCvm, Trail, cvm,
     simulated::TdxMachine,
     snp::{self, Family},
 };
@@ -265,21 +266,20 @@ fn cvm_evidence_parts_have_size_limits() {
     }
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn chain_from_other_chip_is_rejected() {
+fn chain_from_other_chip_is_rejected(origin: Origin) {
     for (name, expected) in [
         ("genoa", Check::ChainFamily),
         ("milan-v2", Check::ChainChipId),
         ("vlek", Check::ReportSigningKey),
     ] {
         assert_eq!(
-            failed_cvm_check(&machine(), |changed| changed.chain = bare(name).chain),
+            failed_cvm_check(&machine(), |changed| changed.chain = bare(origin, name).chain),
             Some(expected),
             "{name}"
         );
     }
 }
+test_each_origin!(chain_from_other_chip_is_rejected);
 
 /// A confidential VM built entirely from test keys, in which a test chip signs the paravisor's report.
 pub(super) struct TestCvm {
@@ -367,8 +367,8 @@ impl TestCvm {
         .concat()
     }
 
-    /// Returns this machine's evidence as a paravisor on Intel TDX would provide it.
-    pub(super) fn on_tdx(&self, processor: &TdxMachine) -> TdxCvm {
+    /// Wraps a processor's report and the runtime claims. `report_type` is 2 for SEV-SNP and 4 for TDX.
+    fn hcl_report(&self, report_type: u32, report: [u8; snp::SIZE]) -> Vec<u8> {
         let claims = self.claims.as_bytes();
         let size = |headers: usize| u32::try_from(headers + claims.len()).unwrap();
         let header = [
@@ -381,17 +381,22 @@ impl TestCvm {
             0,
             0,
         ];
-        let claims_header = [size(20), 1, 4, 1, size(0)];
+        let claims_header = [size(20), 1, report_type, 1, size(0)];
         let mut hcl_report = header.map(u32::to_le_bytes).concat();
-        hcl_report.extend([0; snp::SIZE]);
+        hcl_report.extend(report);
         hcl_report.extend(claims_header.map(u32::to_le_bytes).concat());
         hcl_report.extend(claims);
+        hcl_report
+    }
+
+    /// Returns this machine's evidence as a paravisor on Intel TDX would provide it.
+    pub(super) fn on_tdx(&self, processor: &TdxMachine) -> TdxCvm {
         let mut report_data = [0; 64];
-        report_data[..32].copy_from_slice(&sha256(claims));
+        report_data[..32].copy_from_slice(&sha256(self.claims.as_bytes()));
         let tdx = processor.evidence(&report_data).unwrap();
         TdxCvm {
             quote: self.quote(),
-            hcl_report,
+            hcl_report: self.hcl_report(4, [0; snp::SIZE]),
             td_quote: tdx.quote,
             aik_certificate: None,
             pcrs: self.pcrs.clone(),
@@ -416,6 +421,30 @@ impl TestCvm {
         };
         let verified = cvm::verify_with_report(&evidence, self.claims.as_bytes(), snp, &mut Trail::new());
         verified.map_err(|rejection| rejection.check)
+    }
+}
+
+/// Returns the evidence of a VM on the simulated processor, whose runtime claims bind `document`.
+pub(crate) fn machine_binding(document: &[u8]) -> Cvm {
+    let user_data = hex::encode_upper(crate::report_data_of(document, None));
+    let machine = TestCvm {
+        chip: forge::ChipChainBuilder::for_vcek(Family::Genoa)
+            .under_simulated_root()
+            .make(),
+        claims: format!(r#"{{"keys":[{}],"user-data":"{user_data}"}}"#, jwk("HCLAkPub")),
+        ..TestCvm::new()
+    };
+    let mut report = forge::report(Family::Genoa);
+    report[0x50..0x70].copy_from_slice(&sha256(machine.claims.as_bytes()));
+    machine.chip.sign(&mut report);
+    Cvm {
+        quote: machine.quote(),
+        hcl_report: machine.hcl_report(2, report),
+        snp_report: None,
+        aik_certificate: None,
+        chain: machine.chip.chain_pem(),
+        pcrs: machine.pcrs,
+        nonce: machine.nonce,
     }
 }
 

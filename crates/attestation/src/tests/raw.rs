@@ -1,6 +1,7 @@
 //! Tests for parsing evidence in the raw formats that machines and vendor tools produce.
 
 use base64::prelude::*;
+use outside_samples::{Origin, test_each_origin};
 use serde_json::{Value, json};
 
 use super::samples;
@@ -122,10 +123,8 @@ fn nitro_documents_and_gpu_reports_are_parsed_from_tool_output() {
     }
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn snp_certificates_are_accepted_in_any_format() {
-    let genuine = samples::bare("genoa");
+fn snp_certificates_are_accepted_in_any_format(origin: Origin) {
+    let genuine = samples::amd_signed(origin);
     let mut certificates = samples::split(&genuine.chain);
     let chip = crypto::Certificate::from_pem(&certificates[0]).unwrap();
     certificates.reverse();
@@ -157,11 +156,10 @@ fn snp_certificates_are_accepted_in_any_format() {
     let parsed = EvidenceKind::parse_report(hex::encode(part("evidence")).as_bytes(), &part("certificate"));
     assert_eq!(verify(&*parsed.unwrap()).unwrap().claims["gpu-driver"], "590.12");
 }
+test_each_origin!(snp_certificates_are_accepted_in_any_format);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn embedded_certificates_and_zero_padding_are_recognised() {
-    let genuine = samples::bare("genoa");
+fn embedded_certificates_and_zero_padding_are_recognised(origin: Origin) {
+    let genuine = samples::amd_signed(origin);
     let chip = crypto::Certificate::from_pem(&samples::split(&genuine.chain)[0]).unwrap();
     let report = BASE64_STANDARD.encode(&genuine.report);
     for object in [
@@ -179,6 +177,7 @@ fn embedded_certificates_and_zero_padding_are_recognised() {
     let followed = [&genuine.report[..], &[1]].concat();
     assert!(!EvidenceKind::is_report(&followed));
 }
+test_each_origin!(embedded_certificates_and_zero_padding_are_recognised);
 
 /// Converts the recorded confidential VM sample to the evidence format of the guest components.
 fn guest_machine(genuine: &Cvm) -> Value {
@@ -205,10 +204,18 @@ fn incomplete_cvm_evidence_is_not_parsed_as_bare_report() {
     assert!(refused.found.contains("platformCertificates"), "{refused}");
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation/cvm/encryption"]
-fn guest_components_evidence_verifies_as_cvm() {
-    let genuine = samples::genuine_machine();
+fn guest_components_evidence_verifies_as_cvm(origin: Origin) {
+    let genuine = samples::machine_from(origin);
+    let verify = |parsed: &dyn ParsedEvidence| match origin {
+        Origin::Outside => verify(parsed),
+        // This format has only the chip's certificate, and the simulated authorities are not built in.
+        Origin::Repository => {
+            let mut json = parsed.to_json();
+            let chip = json["platformCertificates"].as_str().unwrap();
+            json["platformCertificates"] = format!("{chip}{}", samples::split(&genuine.chain)[1..].concat()).into();
+            verify(&*parsed.platform().kind().parse(json).unwrap())
+        }
+    };
     let evidence = guest_machine(&genuine);
     let parsed = EvidenceKind::parse_raw(evidence.to_string().as_bytes(), None)
         .unwrap()
@@ -246,3 +253,4 @@ fn guest_components_evidence_verifies_as_cvm() {
     let refused = any_from_guest_components(odd, None).unwrap_err();
     assert!(refused.found.contains("register 3"), "{refused}");
 }
+test_each_origin!(guest_components_evidence_verifies_as_cvm);

@@ -1,10 +1,11 @@
 //! Tests that modified or forged SEV-SNP reports are rejected.
 
+use outside_samples::{Origin, test_each_origin};
 use proptest::prelude::*;
 
 use super::{
     forge::{ChipChainBuilder, report},
-    samples::{bare, container, failed_caci_check, one_in, reports, verify},
+    samples::{amd_signed, bare, container, failed_caci_check, one_in, reports, verify},
 };
 use crate::{
     Check, Document, Trail,
@@ -117,11 +118,9 @@ fn check_for_changed_model(report: &[u8], model: u8) -> Check {
     }
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn bit_flip_in_report_fails_check_for_its_field() {
+fn bit_flip_in_report_fails_check_for_its_field(origin: Origin) {
     let mut random = fastrand::Rng::with_seed(1);
-    for (number, (name, evidence)) in reports().into_iter().enumerate() {
+    for (number, (name, evidence)) in reports(origin).into_iter().enumerate() {
         let ends = FIELDS[..47].iter().skip(1).map(|(_, first, _)| *first).chain([SIZE]);
         for ((field, first, _), end) in FIELDS.iter().zip(ends) {
             // Spread the bits of each short field across the sample reports, and test only a sample of the bits in long
@@ -144,22 +143,20 @@ fn bit_flip_in_report_fails_check_for_its_field() {
         }
     }
 }
+test_each_origin!(bit_flip_in_report_fails_check_for_its_field);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn field_table_covers_every_byte_once() {
+fn field_table_covers_every_byte_once(origin: Origin) {
     let firsts: Vec<usize> = FIELDS[..47].iter().map(|(_, first, _)| *first).collect();
     assert!(firsts.is_sorted() && firsts[0] == 0 && firsts[46] < SIZE);
     for (name, first, check) in &FIELDS[47..] {
-        let bit = (0..8).find(|bit| expected_check(*first, *bit, &bare("genoa").report) == *check);
+        let bit = (0..8).find(|bit| expected_check(*first, *bit, &amd_signed(origin).report) == *check);
         assert!(bit.is_some(), "{name}");
     }
 }
+test_each_origin!(field_table_covers_every_byte_once);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn report_of_wrong_size_is_rejected() {
-    let genuine = bare("genoa");
+fn report_of_wrong_size_is_rejected(origin: Origin) {
+    let genuine = amd_signed(origin);
     for size in [0, 1, SIZE - 1, SIZE + 1, 2 * SIZE, 1 << 20] {
         assert_eq!(
             failed_caci_check(&genuine, |changed| changed.report.resize(size, 0)),
@@ -175,12 +172,11 @@ fn report_of_wrong_size_is_rejected() {
     .to_string();
     assert_eq!(text, "Input SEV-SNP attestation report is not of expected size 1184: 3");
 }
+test_each_origin!(report_of_wrong_size_is_rejected);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn report_with_other_chip_chain_is_rejected() {
-    let ours = bare("genoa");
-    let other = bare("milan-v2");
+fn report_with_other_chip_chain_is_rejected(origin: Origin) {
+    let ours = bare(origin, "genoa");
+    let other = bare(origin, "milan-v2");
     assert_eq!(
         failed_caci_check(&ours, |changed| changed.chain = other.chain.clone()),
         Some(Check::ChainFamily)
@@ -191,14 +187,15 @@ fn report_with_other_chip_chain_is_rejected() {
         Some(Check::ChainChipId)
     );
     assert_eq!(
-        failed_caci_check(&ours, |changed| changed.chain = bare("vlek").chain),
+        failed_caci_check(&ours, |changed| changed.chain = bare(origin, "vlek").chain),
         Some(Check::ReportSigningKey)
     );
     assert_eq!(
-        failed_caci_check(&bare("vlek"), |changed| changed.chain = other.chain.clone()),
+        failed_caci_check(&bare(origin, "vlek"), |changed| changed.chain = other.chain.clone()),
         Some(Check::ReportSigningKey)
     );
 }
+test_each_origin!(report_with_other_chip_chain_is_rejected);
 
 #[test]
 fn signature_from_other_report_of_same_chip_is_rejected() {
@@ -238,15 +235,13 @@ fn unendorsed_firmware_version_is_rejected() {
     }
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn signature_with_boundary_scalars_is_rejected() {
+fn signature_with_boundary_scalars_is_rejected(origin: Origin) {
     // The order of P-384, little-endian.
     let mut order =
         hex::decode("ffffffffffffffffffffffffffffffffffffffffffffffffc7634d81f4372ddf581a0db248b0a77aecec196accc52973")
             .unwrap();
     order.reverse();
-    let genuine = bare("genoa");
+    let genuine = amd_signed(origin);
     for number in [vec![0; 48], order.clone(), vec![0xff; 48]] {
         for at in [0x2a0, 0x2e8] {
             let found = failed_caci_check(&genuine, |changed| changed.report[at..at + 48].copy_from_slice(&number));
@@ -256,13 +251,12 @@ fn signature_with_boundary_scalars_is_rejected() {
     let found = failed_caci_check(&genuine, |changed| changed.report[0x2a0..0x330].fill(0));
     assert_eq!(found, Some(Check::ReportSignature), "a signature of zeros");
 }
+test_each_origin!(signature_with_boundary_scalars_is_rejected);
 
 /// Every ECDSA signature has a second valid form. AMD CPUs produce both forms, so both must be accepted, and the
 /// identity of evidence must not depend on the signature bytes or the signature claims.
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn both_ecdsa_signature_forms_prove_same_claims() {
-    let genuine = bare("genoa");
+fn both_ecdsa_signature_forms_prove_same_claims(origin: Origin) {
+    let genuine = amd_signed(origin);
     let mut other = genuine.clone();
     negate(&mut other.report[0x2e8..0x318]);
     let mut claims = [genuine, other].map(|evidence| verify(&Document::Caci(evidence)).unwrap().claims);
@@ -272,6 +266,7 @@ fn both_ecdsa_signature_forms_prove_same_claims() {
         .for_each(|claims| claims.retain(|name, _| name != "signature-s"));
     assert_eq!(claims[0], claims[1]);
 }
+test_each_origin!(both_ecdsa_signature_forms_prove_same_claims);
 
 /// Subtracts a little-endian number from the order of P-384.
 pub(super) fn negate(number: &mut [u8]) {
@@ -350,15 +345,14 @@ fn vlek_is_valid_for_any_chip() {
     assert_eq!(chip.verify(&mut own).unwrap_err().check, Check::ReportSigningKey);
 }
 
-proptest! {
-    #[test]
-    #[ignore = "needs $CGS_SAMPLES/attestation"]
-    fn random_report_is_rejected(mut bytes in prop::collection::vec(any::<u8>(), SIZE), version in 2..6_u8) {
-        let genuine = bare("genoa");
+fn random_report_is_rejected(origin: Origin) {
+    let genuine = amd_signed(origin);
+    proptest!(|(mut bytes in prop::collection::vec(any::<u8>(), SIZE), version in 2..6_u8)| {
         prop_assert!(failed_caci_check(&genuine, |changed| changed.report.clone_from(&bytes)).is_some());
         // A random report must still be rejected when its version and signature algorithm fields are valid.
         bytes[..4].copy_from_slice(&[version, 0, 0, 0]);
         bytes[0x34..0x38].copy_from_slice(&[1, 0, 0, 0]);
         prop_assert!(failed_caci_check(&genuine, |changed| changed.report.clone_from(&bytes)).is_some());
-    }
+    });
 }
+test_each_origin!(random_report_is_rejected);

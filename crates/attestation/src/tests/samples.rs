@@ -2,6 +2,7 @@
 
 use std::sync::{LazyLock, Mutex, PoisonError};
 
+use outside_samples::Origin;
 use serde_json::Value;
 
 use crate::{Caci, Check, Cvm, Document, Proven, Rejection, Trail, Verifier};
@@ -47,12 +48,7 @@ pub(super) fn container(name: &str) -> Caci {
 
 /// Returns the evidence of a simulated confidential VM.
 pub(crate) fn machine() -> Cvm {
-    read_machine("simulated/cvm/encryption/attestation.json")
-}
-
-/// Returns the evidence of a real confidential VM, which is an outside sample.
-pub(super) fn genuine_machine() -> Cvm {
-    read_machine("cvm/encryption/attestation.json")
+    machine_from(Origin::Repository)
 }
 
 /// Returns the length of the attestation key's certificate without its padding.
@@ -61,33 +57,50 @@ pub(super) fn aik_length(machine: &Cvm) -> usize {
     4 + usize::from(u16::from_be_bytes([der[2], der[3]]))
 }
 
-fn read_machine(name: &str) -> Cvm {
-    match Document::from_json(&bytes(name)).unwrap() {
+/// Returns the evidence of a simulated or real confidential VM.
+pub(super) fn machine_from(origin: Origin) -> Cvm {
+    match Document::from_json(&bytes(&origin.name("cvm/encryption/attestation.json"))).unwrap() {
         Document::Cvm(evidence) => evidence,
         other => panic!("{other:?}"),
     }
 }
 
 /// Returns a sample that has only a report and a chain. `name` is `genoa`, `vlek` or `milan-v2`. The report and the chain
-/// of `milan-v2` come from different processors, so they serve only as foreign parts.
-pub(super) fn bare(name: &str) -> Caci {
-    let chain = String::from_utf8(bytes(&format!("{name}/chain.pem"))).unwrap();
+/// of the outside `milan-v2` come from different processors, so they serve only as foreign parts.
+pub(super) fn bare(origin: Origin, name: &str) -> Caci {
     Caci {
-        report: bytes(&format!("{name}/report.bin")),
-        chain,
+        report: bytes(&origin.name(&format!("{name}/report.bin"))),
+        chain: chain_pem(origin, name),
         uvm_endorsements: None,
         endorsed_tcb: None,
     }
 }
 
-/// Returns every genuine report with its chain. The confidential VM sample contributes only its SEV-SNP report.
-pub(super) fn reports() -> Vec<(&'static str, Caci)> {
-    let below = genuine_machine();
+/// Returns the chain of `turin`, or of a [`bare`] sample.
+pub(super) fn chain_pem(origin: Origin, name: &str) -> String {
+    String::from_utf8(bytes(&origin.name(&format!("{name}/chain.pem")))).unwrap()
+}
+
+/// Returns a report with a chain that AMD has signed, and which the built-in authorities can therefore complete.
+pub(super) fn amd_signed(origin: Origin) -> Caci {
+    match origin {
+        Origin::Repository => Caci {
+            uvm_endorsements: None,
+            ..container("encryption")
+        },
+        Origin::Outside => bare(origin, "genoa"),
+    }
+}
+
+/// Returns every valid report with its chain. The confidential VM sample contributes only its SEV-SNP report.
+pub(super) fn reports(origin: Origin) -> Vec<(&'static str, Caci)> {
+    let below = machine_from(origin);
     let report = below.snp_report.unwrap();
     let chain = below.chain;
+    let turin = origin.pick("simulated/turin/", "reports/turin-");
     let turin = Caci {
-        report: bytes("reports/turin-report.bin"),
-        chain: String::from_utf8(bytes("reports/turin-chain.pem")).unwrap(),
+        report: bytes(&format!("{turin}report.bin")),
+        chain: String::from_utf8(bytes(&format!("{turin}chain.pem"))).unwrap(),
         uvm_endorsements: None,
         endorsed_tcb: None,
     };
@@ -103,9 +116,9 @@ pub(super) fn reports() -> Vec<(&'static str, Caci)> {
                 endorsed_tcb: None,
             },
         ),
-        ("genoa", bare("genoa")),
+        ("genoa", bare(origin, "genoa")),
         ("turin", turin),
-        ("vlek", bare("vlek")),
+        ("vlek", bare(origin, "vlek")),
     ]
 }
 

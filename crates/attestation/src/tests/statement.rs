@@ -4,7 +4,10 @@
 use std::{fs, path::PathBuf};
 
 use base64::prelude::*;
-use coset::{Header, HeaderBuilder, cbor::value::Value as Cbor, iana::HeaderParameter};
+use coset::{
+    CborSerializable as _, ContentType, CoseSign1, Header, HeaderBuilder, TaggedCborSerializable as _,
+    cbor::value::Value as Cbor, iana::HeaderParameter,
+};
 use serde_json::{Value, json};
 
 use crate::{
@@ -191,6 +194,21 @@ fn claims_are_parsed_in_several_encodings() {
     }
     let why = read(Cbor::from(NOW), &[seven], HeaderParameter::KidContext).unwrap_err();
     assert!(why.found.contains("critical"), "{why}");
+}
+
+#[test]
+fn legacy_hash_envelope_must_contain_digest_of_its_algorithm() {
+    let signed = Publisher::new(NOW).unwrap().sign(RELEASE).unwrap();
+    let mut message = CoseSign1::from_tagged_slice(&signed).unwrap();
+    message.protected.original_data = None;
+    message.protected.header.content_type = Some(ContentType::Text("application/json+cose-hash-v".into()));
+    let (sha_256, sha_384) = (-16, -43);
+    for (algorithm, expected) in [(sha_256, Some(RELEASE.digest)), (sha_384, None)] {
+        let envelope = Cbor::Array(vec![algorithm.into(), RELEASE.digest.into()]);
+        message.payload = Some(envelope.to_vec().unwrap());
+        let statement = Statement::from_bytes(&message.clone().to_tagged_vec().unwrap()).unwrap();
+        assert_eq!(statement.digest().as_deref(), expected);
+    }
 }
 
 /// Verification must cover every part of the message: the statement, its certificates, the receipt and the receipt's

@@ -1,6 +1,7 @@
 //! Tests for SEV-SNP report version 6, which adds extended firmware versions, and for newer, unknown versions.
 
 use crypto::Certificate;
+use outside_samples::{Origin, test_each_origin};
 
 use super::{
     forge::{Chip, ChipChainBuilder, report},
@@ -62,9 +63,7 @@ fn version_6_has_extended_firmware_versions() {
     }
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn known_fields_of_future_version_are_checked() {
+fn known_fields_of_future_version_are_checked(origin: Origin) {
     for family in Family::ALL {
         let chip = ChipChainBuilder::for_vcek(family).make();
         // Simulate the fields that a future report version might add, by setting bytes that are currently reserved.
@@ -87,7 +86,7 @@ fn known_fields_of_future_version_are_checked() {
             assert_eq!(refusal(&chip, other), Some(check), "{family}: {what}");
         }
     }
-    let genuine = bare("genoa");
+    let genuine = bare(origin, "genoa");
     for (what, at, value, check) in [
         ("debugging", 0x0a, 0x0b, Check::PolicyDebug),
         ("a migration agent", 0x0a, 0x07, Check::PolicyMigration),
@@ -101,6 +100,7 @@ fn known_fields_of_future_version_are_checked() {
         assert_eq!(found, Some(check), "{what}");
     }
 }
+test_each_origin!(known_fields_of_future_version_are_checked);
 
 #[test]
 fn policy_can_require_known_report_version() {
@@ -146,7 +146,7 @@ fn genuine_vlek_report_from_other_provider_is_accepted() {
         external_sample("reports/vlek-report.bin"),
         external_sample("reports/vlek.der"),
     );
-    let mut chain = crypto::certificates_from_pem(&bare("vlek").chain).unwrap();
+    let mut chain = crypto::certificates_from_pem(&bare(Origin::Outside, "vlek").chain).unwrap();
     chain[0] = Certificate::from_der(&chip).unwrap();
     let chain = chain.iter().map(Certificate::to_pem).collect();
     let evidence = Caci {

@@ -12,6 +12,7 @@ use std::{
 };
 
 use crate::support::{TestUser, clean_room::genuine};
+use outside_samples::{Origin, test_each_origin};
 use serde_json::{Value, json};
 
 /// A test user with a scratch directory for evidence files.
@@ -37,6 +38,11 @@ impl VerifyFixture {
     }
 }
 
+/// Returns the path of an outside sample or of its simulated counterpart.
+fn sample(origin: Origin, name: &str) -> String {
+    genuine(&origin.name(name))
+}
+
 fn outcomes(json: &Value) -> Vec<&str> {
     json["checks"]
         .as_array()
@@ -46,9 +52,7 @@ fn outcomes(json: &Value) -> Vec<&str> {
         .collect()
 }
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn genuine_evidence_verifies_in_every_format() {
+fn genuine_evidence_verifies_in_every_format(origin: Origin) {
     let place = VerifyFixture::new();
     let wire = {
         let mut canned: Value =
@@ -58,7 +62,7 @@ fn genuine_evidence_verifies_in_every_format() {
     };
     let machine = {
         let mut canned: Value =
-            serde_json::from_slice(&fs::read(genuine("cvm/encryption/attestation.json")).unwrap()).unwrap();
+            serde_json::from_slice(&fs::read(sample(origin, "cvm/encryption/attestation.json")).unwrap()).unwrap();
         canned["report"]["snpCvm"].take()
     };
     for (arguments, platform, claim) in [
@@ -67,7 +71,7 @@ fn genuine_evidence_verifies_in_every_format() {
             "snp-caci",
             "uvm_endorsements-feed",
         ),
-        (genuine("cvm/encryption/attestation.json"), "snp-cvm", "pcr23"),
+        (sample(origin, "cvm/encryption/attestation.json"), "snp-cvm", "pcr23"),
         (
             place.write("wire.json", wire.to_string()).to_owned(),
             "snp-caci",
@@ -79,12 +83,20 @@ fn genuine_evidence_verifies_in_every_format() {
             "pcr0",
         ),
         (
-            format!("{} --chain {}", genuine("genoa/report.bin"), genuine("genoa/chain.pem")),
+            format!(
+                "{} --chain {}",
+                sample(origin, "genoa/report.bin"),
+                sample(origin, "genoa/chain.pem")
+            ),
             "snp-caci",
             "x-ms-ver",
         ),
         (
-            format!("{} --chain {}", genuine("vlek/report.bin"), genuine("vlek/chain.pem")),
+            format!(
+                "{} --chain {}",
+                sample(origin, "vlek/report.bin"),
+                sample(origin, "vlek/chain.pem")
+            ),
             "snp-caci",
             "x-ms-ver",
         ),
@@ -103,10 +115,9 @@ fn genuine_evidence_verifies_in_every_format() {
         assert!(json.get("policy").is_none() && json.get("key").is_none());
     }
 }
+test_each_origin!(genuine_evidence_verifies_in_every_format);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn text_output_includes_checks_cpu_and_claims() {
+fn text_output_includes_checks_cpu_and_claims(origin: Origin) {
     let place = VerifyFixture::new();
     let evidence = genuine("caci/encryption/attestation.json");
     let brief = place.verify(&evidence).expect_exit(0);
@@ -134,25 +145,22 @@ fn text_output_includes_checks_cpu_and_claims() {
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
+    let provider = origin.pick("provider", "cc-eu-west-1.amazonaws.com");
     let lent = place.verify(&format!(
         "{} --chain {} --verbose",
-        genuine("vlek/report.bin"),
-        genuine("vlek/chain.pem")
+        sample(origin, "vlek/report.bin"),
+        sample(origin, "vlek/chain.pem")
     ));
-    assert!(
-        lent.expect_exit(0)
-            .contains("VLEK, issued to CN=cc-eu-west-1.amazonaws.com")
-    );
+    assert!(lent.expect_exit(0).contains(&format!("VLEK, issued to CN={provider}")));
 }
+test_each_origin!(text_output_includes_checks_cpu_and_claims);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn tdx_quote_collateral_is_fetched() {
+fn tdx_quote_collateral_is_fetched(origin: Origin) {
     let place = VerifyFixture::new();
     let machine = attestation::simulated::TdxMachine::new(1_800_000_000).unwrap();
     let quote = hex::encode(machine.evidence(&[7; 64]).unwrap().quote) + "\n";
     let quote = place.write("quote.hex", quote);
-    let with_certificates = format!("{quote} --chain {}", genuine("genoa/chain.pem"));
+    let with_certificates = format!("{quote} --chain {}", sample(origin, "genoa/chain.pem"));
     for arguments in [quote, &with_certificates] {
         let text = place.verify(arguments).expect_exit(1);
         assert!(text.contains("--collateral") && text.contains("https://"), "{text}");
@@ -180,15 +188,14 @@ fn tdx_quote_collateral_is_fetched() {
             .starts_with("GET /tdx/certification/v4/tcb?fmspc=")
     );
 }
+test_each_origin!(tdx_quote_collateral_is_fetched);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn failed_check_is_explained_and_stops_verification() {
+fn failed_check_is_explained_and_stops_verification(origin: Origin) {
     let place = VerifyFixture::new();
-    let mut report = fs::read(genuine("genoa/report.bin")).unwrap();
+    let mut report = fs::read(sample(origin, "genoa/report.bin")).unwrap();
     report[0x50] ^= 1;
     let changed = place.write("changed.bin", &report);
-    let arguments = format!("{changed} --chain {}", genuine("genoa/chain.pem"));
+    let arguments = format!("{changed} --chain {}", sample(origin, "genoa/chain.pem"));
     let text = place.verify(&arguments).expect_exit(14);
     assert!(
         text.contains("NOT VERIFIED: SEV-SNP: Chip certificate (VCEK) did not sign this attestation"),
@@ -205,7 +212,7 @@ fn failed_check_is_explained_and_stops_verification() {
     let json = place
         .verify(&format!(
             "{changed} --chain {} --output json",
-            genuine("vlek/chain.pem")
+            sample(origin, "vlek/chain.pem")
         ))
         .json(14);
     let failed: Vec<&Value> = json["checks"]
@@ -218,10 +225,9 @@ fn failed_check_is_explained_and_stops_verification() {
     assert!(self::outcomes(&json).ends_with(&["failed", "not reached", "not reached", "not reached", "not reached"]));
     assert!(json.get("claims").is_none() && json.get("processor").is_none());
 }
+test_each_origin!(failed_check_is_explained_and_stops_verification);
 
-#[test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-fn malformed_evidence_is_reported() {
+fn malformed_evidence_is_reported(origin: Origin) {
     let place = VerifyFixture::new();
     for (content, part) in [
         (&b"{}"[..], "missing field `evidence`"),
@@ -237,7 +243,7 @@ fn malformed_evidence_is_reported() {
             "{part}: {text}"
         );
     }
-    let bare = genuine("genoa/report.bin");
+    let bare = sample(origin, "genoa/report.bin");
     assert!(place.verify(&bare).expect_exit(1).contains("with --chain"));
     place.verify("missing.json").expect_exit(1);
     place.verify("").expect_exit(2);
@@ -250,6 +256,7 @@ fn malformed_evidence_is_reported() {
         "{text}"
     );
 }
+test_each_origin!(malformed_evidence_is_reported);
 
 #[test]
 fn a_policy_is_explained_claim_by_claim() {

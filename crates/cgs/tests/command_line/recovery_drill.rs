@@ -8,19 +8,20 @@
     reason = "a panic is the failure report of a test"
 )]
 
+#[path = "../../../ledger/tests/common/ccf.rs"]
+mod ccf;
 mod damage;
 
 use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{CommandOutput, Node, TestUser, copy, free_port, login, open_service};
+use crate::support::{CommandOutput, Node, TestUser, copy, free_port, http, login, open_service};
 use damage::{DAMAGES, Damage, DamagedCopy};
 
 /// A running service that was put back to an older disk, and has a backup of each of its two histories.
@@ -119,9 +120,8 @@ fn recover(member: &TestUser, from: &str) -> Result<Value, CommandOutput> {
     let shared = helper.run_line(&share);
     assert!([0, 6].contains(&shared.code), "{shared:#?}");
     node.wait_until_open();
-    let url = format!("{}/node/service/recoveries", node.url);
-    let response = Command::new("curl").args(["--silent", "--insecure", &url]).output();
-    let status: Value = serde_json::from_slice(&response.unwrap().stdout).unwrap();
+    let response = http::get(&node.url, "/node/service/recoveries").unwrap();
+    let status: Value = serde_json::from_str(&response.text).unwrap();
     Ok(status["recoveries"][0]["lastTransactionId"].clone())
 }
 
@@ -327,10 +327,35 @@ fn d60_ccf_ledgers_are_verified_but_not_recovered() {
                 .unwrap()
                 .success()
         );
-        user.run_line(&format!("ledger verify {name}")).expect_exit(0);
-        let (code, record) = drill(&user, name);
-        assert_eq!((code, &record["isRecoverable"]), (13, &json!(false)), "{record:#}");
-        let refused = recover(&user, name).unwrap_err().expect_exit(13);
-        assert!(refused.contains("not written by cgs"), "{refused}");
+        assert_verified_but_not_recovered(&user, name);
     }
+}
+
+#[test]
+fn d60_generated_ccf_ledgers_are_verified_but_not_recovered() {
+    let scratch = tempfile::tempdir().unwrap();
+    let user = TestUser::new(scratch.path(), "nobody");
+    for (name, version) in [("three", ccf::CcfVersion::Three), ("six", ccf::CcfVersion::Six)] {
+        let mut ledger = ccf::CcfLedger::create(version, crypto::Curve::P384);
+        ledger.open();
+        ledger.sign();
+        let directory = scratch.path().join(name);
+        fs::create_dir_all(directory.join("ledger")).unwrap();
+        // The header of an open chunk is zero.
+        fs::write(
+            directory.join("ledger/ledger_1"),
+            [vec![0; 8], ledger.entries.concat()].concat(),
+        )
+        .unwrap();
+        fs::write(directory.join("service_cert.pem"), ledger.certificate.to_pem()).unwrap();
+        assert_verified_but_not_recovered(&user, name);
+    }
+}
+
+fn assert_verified_but_not_recovered(user: &TestUser, name: &str) {
+    user.run_line(&format!("ledger verify {name}")).expect_exit(0);
+    let (code, record) = drill(user, name);
+    assert_eq!((code, &record["isRecoverable"]), (13, &json!(false)), "{record:#}");
+    let refused = recover(user, name).unwrap_err().expect_exit(13);
+    assert!(refused.contains("not written by cgs"), "{refused}");
 }

@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use attestation::{Document, Trail, Verifier};
 use evidence::{Certificates, Certified, CvmAgent, EvidenceError, FirstOf, Online, SkrAgent, Source};
+use outside_samples::{Origin, test_each_origin};
 use serde_json::{Value, json};
 
 use crate::{
@@ -200,11 +201,9 @@ async fn first_reachable_agent_is_used() {
 }
 
 /// Simulates a host that still provides certificates from before a firmware update.
-#[tokio::test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-async fn outdated_certificates_are_replaced() {
+async fn outdated_certificates_are_replaced(origin: Origin) {
     let genuine = [container(), machine()];
-    let old = String::from_utf8(genuine_chain("milan-v2")).unwrap();
+    let old = String::from_utf8(genuine_chain(&origin.name("milan-v2"))).unwrap();
     for (number, name) in ["caci", "simulated/cvm"].into_iter().enumerate() {
         let right = match Document::from_json(genuine[number].to_string().as_bytes()).unwrap() {
             Document::Caci(evidence) => evidence.chain,
@@ -237,6 +236,7 @@ async fn outdated_certificates_are_replaced() {
         assert_eq!(cache.requests().len(), 1, "the second time it is remembered");
     }
 }
+test_each_origin!(async outdated_certificates_are_replaced);
 
 fn genuine_chain(name: &str) -> Vec<u8> {
     genuine(&format!("{name}/chain.pem"))

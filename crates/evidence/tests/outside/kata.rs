@@ -1,9 +1,10 @@
-//! Tests the Kata guest evidence endpoint, using a mock that serves genuine reports in the guest components' JSON
+//! Tests the Kata guest evidence endpoint, using a mock that serves recorded reports in the guest components' JSON
 //! format.
 
 use attestation::{Document, Trail, Verifier, report_data_of};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use evidence::{EvidenceError, KataAgent, Source};
+use outside_samples::{Origin, test_each_origin};
 use serde_json::{Value, json};
 
 use crate::{
@@ -61,11 +62,10 @@ async fn ask(answer: &Value) -> (Result<Document, EvidenceError>, Server) {
     )
 }
 
-#[tokio::test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-async fn signed_report_is_rebuilt_from_json_fields() {
+async fn signed_report_is_rebuilt_from_json_fields(origin: Origin) {
     for (name, kinds) in [("genoa", ["VCEK", "ASK", "ARK"]), ("vlek", ["VLEK", "ASK", "ARK"])] {
-        let (document, server) = ask(&agent_response(name, kinds)).await;
+        let name = origin.name(name);
+        let (document, server) = ask(&agent_response(&name, kinds)).await;
         let Document::Caci(evidence) = document.unwrap() else {
             panic!("a report")
         };
@@ -83,20 +83,18 @@ async fn signed_report_is_rebuilt_from_json_fields() {
         );
     }
 }
+test_each_origin!(async signed_report_is_rebuilt_from_json_fields);
 
-#[tokio::test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-async fn evidence_without_certificates_is_accepted() {
-    let mut without = agent_response("genoa", ["VCEK", "ASK", "ARK"]);
+async fn evidence_without_certificates_is_accepted(origin: Origin) {
+    let mut without = agent_response(&origin.name("genoa"), ["VCEK", "ASK", "ARK"]);
     without["cert_chain"] = Value::Null;
     let (document, _server) = ask(&without).await;
     assert!(matches!(document.unwrap(), Document::Caci(evidence) if evidence.chain.is_empty()));
 }
+test_each_origin!(async evidence_without_certificates_is_accepted);
 
-#[tokio::test]
-#[ignore = "needs $CGS_SAMPLES/attestation"]
-async fn malformed_responses_are_reported() {
-    let mut short = agent_response("genoa", ["VCEK", "ASK", "ARK"]);
+async fn malformed_responses_are_reported(origin: Origin) {
+    let mut short = agent_response(&origin.name("genoa"), ["VCEK", "ASK", "ARK"]);
     short["attestation_report"]["measurement"] = json!([1]);
     let quote = json!({"quote": "AA==", "cc_eventlog": null});
     for (answer, expected) in [
@@ -110,6 +108,7 @@ async fn malformed_responses_are_reported() {
         );
     }
 }
+test_each_origin!(async malformed_responses_are_reported);
 
 #[tokio::test]
 async fn disabled_evidence_api_error_includes_fix() {

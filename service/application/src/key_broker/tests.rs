@@ -312,14 +312,23 @@ fn refused_handshake_reports_cause() {
 }
 
 #[test]
-#[ignore = "needs $CGS_SAMPLES/key-broker/evidence"]
 fn valid_evidence_from_another_session_fails_binding_check() {
-    let genuine = recording("evidence/snp-genoa");
+    let file = outside_samples::evidence("simulated/genoa/guest-components.json");
+    check_evidence_from_another_session(serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap());
+}
+
+#[test]
+#[ignore = "needs $CGS_SAMPLES/key-broker/evidence"]
+fn genuine_evidence_from_another_session_fails_binding_check() {
+    check_evidence_from_another_session(recording("evidence/snp-genoa"));
+}
+
+fn check_evidence_from_another_session(evidence: Value) {
     let mut tx = service_without_tee();
     let mut pod = Pod::new();
     let nonce = pod.begin(&mut tx, "snp").unwrap();
     let mut request = pod.request(&nonce);
-    request["tee-evidence"]["primary_evidence"] = genuine;
+    request["tee-evidence"]["primary_evidence"] = evidence;
     let why = pod.ask(&mut tx, attest, &[], &request).unwrap_err();
     assert!(why.message.contains("does not bind"), "{why}");
     request["tee-evidence"]["primary_evidence"]["attestation_report"]["vmpl"] = 1.into();

@@ -77,3 +77,9 @@ fn azure_container_clean_room_binds_a_nonce_without_an_agent() -> Result<()> {
         Ok(())
     })
 }
+
+/// This is not in the `sidecar` suite, because the shipped binaries reject the simulated processor.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn d28_simulated_vm_must_bind_nonce_when_policy_requires_it() -> Result<()> {
+    crate::sidecar::check_machine_must_bind_nonce("platforms-fresh", "simulated/cvm/encryption/attestation.json").await
+}

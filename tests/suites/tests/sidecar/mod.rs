@@ -363,10 +363,15 @@ async fn d28_recorded_evidence_is_refused_when_policy_requires_nonce() -> Result
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs $CGS_SAMPLES/attestation/cvm/encryption"]
 async fn d28_evidence_must_bind_nonce_when_policy_requires_it() -> Result<()> {
-    let world = World::start("sidecar-fresh").await?;
+    check_machine_must_bind_nonce("sidecar-fresh", "cvm/encryption/attestation.json").await
+}
+
+/// Checks that a VM's recorded evidence is refused, although the sidecar asks its agent to bind each new nonce.
+pub(crate) async fn check_machine_must_bind_nonce(name: &str, recording: &str) -> Result<()> {
+    let world = World::start(name).await?;
     world.allow("snp-caci", &json!({"container-nonce-bound": true})).await?;
     world.allow("snp-cvm", &json!({"machine-nonce-bound": true})).await?;
-    let file = outside_samples::evidence("cvm/encryption/attestation.json");
+    let file = outside_samples::evidence(recording);
     let genuine: Value = serde_json::from_slice(&std::fs::read(file)?)?;
     let agent = MockJsonServer::responding_with(&genuine["report"]["snpCvm"]).await?;
     let port = ["--cvm-agent-port", &agent.port.to_string()];

@@ -4,7 +4,10 @@ use crate::{
     policy::Policy,
     quote_nonce_of,
     simulated::{self, Gpu},
-    tests::samples::{external_sample, machine},
+    tests::{
+        machine::machine_binding,
+        samples::{external_sample, machine},
+    },
 };
 
 const KEY: &[u8] = b"a public key";
@@ -53,8 +56,24 @@ fn verify_as_bound(document: &str, gpus: Option<Gpus>, quoted: &[u8]) -> Result<
 #[ignore = "needs $CGS_SAMPLES/attestation/cvm/nested"]
 fn genuine_evidence_binds_key_through_its_document() {
     let sample: Value = serde_json::from_slice(&external_sample("cvm/nested/attestation.json")).unwrap();
+    check_binding_through_document(&sample, "pcr4", &json!("q2E0ay/lOjzmOOyxhvVYDbv3vVIp0mGAeumf2LzoGU4="));
+}
+
+#[test]
+fn simulated_evidence_binds_key_through_its_document() {
+    let key = "the bound key";
+    let mut document = document(0);
+    document["reportData"] = base64(report_data_of(key.as_bytes(), None));
+    let document = document.to_string();
+    let machine = machine_binding(document.as_bytes());
+    let evidence = json!({"vtpm": machine.to_json(), "userDataDocument": base64(document)});
+    let sample = json!({"publicKey": key, "report": {"snpCvm": evidence}});
+    check_binding_through_document(&sample, "pcr9", &base64(machine.pcrs[&9]));
+}
+
+fn check_binding_through_document(sample: &Value, register: &str, measurement: &Value) {
     let key = sample["publicKey"].as_str().unwrap().as_bytes();
-    let proven = verify(&sample).unwrap();
+    let proven = verify(sample).unwrap();
     assert_eq!(proven.bound.check_key(key), Ok(()));
     assert_eq!(proven.bound.check_key(KEY), Err(BindingError::UserData));
     let is_met = |policy: Value| {
@@ -62,9 +81,7 @@ fn genuine_evidence_binds_key_through_its_document() {
             .unwrap()
             .is_met(&proven.claims)
     };
-    assert!(is_met(
-        json!({"gpuCount": [0], "pcr4": ["q2E0ay/lOjzmOOyxhvVYDbv3vVIp0mGAeumf2LzoGU4="]})
-    ));
+    assert!(is_met(json!({"gpuCount": [0], register: [measurement]})));
     assert!(!is_met(json!({"gpuCount": [1]})) && !is_met(json!({"gpuSecureBoot": [true]})));
 
     let mut evidence = sample["report"]["snpCvm"].clone();
