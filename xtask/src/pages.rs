@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const DECISIONS: usize = 45;
 const DECISIONS_PAGE: &str = "docs/internals/decisions.md";
+const THREATS_PAGE: &str = "THREAT_MODEL.md";
 const COMMANDS_PAGE: &str = "docs/reference/commands.md";
 const SETTINGS_PAGE: &str = "docs/reference/configuration.md";
 /// Commands that are deliberately absent from the user documentation.
@@ -110,6 +111,7 @@ pub(crate) fn complaints(files: &BTreeMap<String, String>, tests: &BTreeSet<Stri
         check_reference_names(reference, files, &mut found);
     }
     check_variables(files, &mut found);
+    check_threats(files, &mut found);
     found
 }
 
@@ -224,12 +226,38 @@ fn variable_name(value: &str) -> Option<&str> {
 
 /// Checks that each `` `test:NAME` `` refers to an existing test.
 fn check_test_references(page: &str, text: &str, tests: &BTreeSet<String>, found: &mut Vec<String>) {
-    for named in text.split("`test:").skip(1).filter_map(|rest| rest.split('`').next()) {
-        let is_name = !named.is_empty() && named.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        if is_name && named != "NAME" && !tests.contains(named) {
-            found.push(format!("{page}: there is no test {named}"));
+    for named in cited_tests(text).filter(|named| !tests.contains(*named)) {
+        found.push(format!("{page}: there is no test {named}"));
+    }
+}
+
+fn cited_tests(text: &str) -> impl Iterator<Item = &str> {
+    let is_name =
+        |named: &str| !named.is_empty() && named.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    let cited = text.split("`test:").skip(1).filter_map(|rest| rest.split('`').next());
+    cited.filter(move |named| is_name(named) && *named != "NAME")
+}
+
+/// Checks that each threat with tests has one that runs without outside samples, and therefore in every clone.
+fn check_threats(files: &BTreeMap<String, String>, found: &mut Vec<String>) {
+    let sources = files.iter().filter(|(name, _)| name.ends_with(".rs"));
+    let need_samples: BTreeSet<&str> = sources.flat_map(|(_, text)| tests_needing_samples(text)).collect();
+    for (number, row) in (1..).zip(files.get(THREATS_PAGE).map_or("", String::as_str).lines()) {
+        let cited: BTreeSet<&str> = cited_tests(row).collect();
+        if row.starts_with('|') && !cited.is_empty() && cited.is_subset(&need_samples) {
+            found.push(format!(
+                "{THREATS_PAGE}:{number}: every test of this threat needs $CGS_SAMPLES: cite one with generated input"
+            ));
         }
     }
+}
+
+fn tests_needing_samples(source: &str) -> impl Iterator<Item = &str> {
+    source.split("#[ignore = \"").skip(1).filter_map(|rest| {
+        let (reason, item) = rest.split_once('"')?;
+        let (name, _) = item.split_once("fn ")?.1.split_once('(')?;
+        reason.contains("$CGS_SAMPLES").then_some(name)
+    })
 }
 
 /// Checks that each command in the manual is in a code block that specifies who runs it, or why it is not run. A test
@@ -420,6 +448,20 @@ mod tests {
             &mut found,
         );
         assert_eq!(found, ["a.md: there is no test gone"]);
+    }
+
+    #[test]
+    fn threat_needs_test_without_outside_samples() {
+        let source = [
+            "#[ignore = \"needs age, $CGS_SAMPLES/age\"]\nasync fn sampled() {}",
+            "#[ignore = \"needs age\"]\nfn generated() {}",
+        ]
+        .join("\n");
+        let page = "| `test:sampled`, `test:generated` |\n| `test:sampled` |\n| Not yet |\nSee `test:sampled`.";
+        let mut found = Vec::new();
+        check_threats(&files(&[("a.rs", &source), (THREATS_PAGE, page)]), &mut found);
+        assert_eq!(found.len(), 1, "{found:#?}");
+        assert!(found[0].starts_with("THREAT_MODEL.md:2:"), "{found:#?}");
     }
 
     #[test]
