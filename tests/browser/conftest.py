@@ -14,6 +14,10 @@ from watchdog import supervised
 LIMIT_SECONDS = 300.0
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "accessibility: checks every linked page with axe-core")
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_setup() -> Generator[None, None, None]:
     with supervised(LIMIT_SECONDS):

@@ -14,7 +14,11 @@ LOOKS = [(1440, "light", True), (1440, "dark", False), (1024, "light", False), (
 NARROWEST = 320
 OPEN_DETAILS = "document.querySelectorAll('details').forEach(d => { d.removeAttribute('name'); d.open = true; })"
 WIDER = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
-OTHER_RULES = "axe.run({resultTypes: ['violations'], rules: {'color-contrast': {enabled: false}}})"
+# Only the violations are returned, because Playwright is slow to transfer the other results.
+OTHER_RULES = """async () => {
+    const options = {resultTypes: ['violations'], selectors: false, rules: {'color-contrast': {enabled: false}}};
+    return (await axe.run(options)).violations;
+}"""
 
 # Marks each visible text whose colours, its own and those painted behind it, have not passed before.
 # Returns the number of marks.
@@ -47,7 +51,9 @@ MARK = r"""passed => {
 # Checks the contrast of the marked texts.
 CONTRAST = """async () => {
     axe.configure({rules: [{id: 'color-contrast', selector: '[data-unchecked]'}]});
-    const options = {runOnly: ['color-contrast'], resultTypes: ['violations', 'passes'], elementRef: true};
+    const options = {
+        runOnly: ['color-contrast'], resultTypes: ['violations', 'passes'], elementRef: true, selectors: false,
+    };
     const {violations, passes} = await axe.run(options);
     return {
         violations: violations.map(({impact, help, nodes}) => ({impact, help, nodes: nodes.map(({html}) => ({html}))})),
@@ -59,14 +65,19 @@ PASSED: set[str] = set()
 
 
 def faults(page: Page) -> list[str]:
-    """Opens all details, and returns the findings of axe-core in each look, and sideways scrolling on a phone."""
+    """Returns the findings of axe-core, and sideways scrolling on a phone."""
+    return accessibility_faults(page) + sideways_scrolling(page)
+
+
+def accessibility_faults(page: Page) -> list[str]:
+    """Opens all details, and returns the findings of axe-core in each look."""
     found: dict[str, None] = {}
     page.evaluate(OPEN_DETAILS)
     page.evaluate(AXE)
     for width, colours, all_rules in LOOKS:
         page.set_viewport_size({"width": width, "height": 844})
         page.emulate_media(color_scheme="dark" if colours == "dark" else "light")
-        violations: list[dict[str, Any]] = page.evaluate(OTHER_RULES)["violations"] if all_rules else []
+        violations: list[dict[str, Any]] = page.evaluate(OTHER_RULES) if all_rules else []
         if page.evaluate(MARK, list(PASSED)):
             contrast = page.evaluate(CONTRAST)
             violations += contrast["violations"]
@@ -74,10 +85,15 @@ def faults(page: Page) -> list[str]:
         for violation in violations:
             places = "; ".join(node["html"][:160] for node in violation["nodes"][:3])
             found.setdefault(f"axe, {violation['impact']}: {violation['help']}: {places} ({width}, {colours})")
-    page.set_viewport_size({"width": NARROWEST, "height": 844})
-    if (wider := page.evaluate(WIDER)) > 0:
-        found.setdefault(f"scrolls sideways by {wider} pixels at {NARROWEST}")
     return list(found)
+
+
+def sideways_scrolling(page: Page) -> list[str]:
+    """Opens all details, and returns a fault if the page is wider than the narrowest phone."""
+    page.evaluate(OPEN_DETAILS)
+    page.set_viewport_size({"width": NARROWEST, "height": 844})
+    wider = page.evaluate(WIDER)
+    return [f"scrolls sideways by {wider} pixels at {NARROWEST}"] if wider > 0 else []
 
 
 def kind(path: str) -> str:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import urllib.request
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from urllib.parse import urljoin
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
@@ -13,7 +14,7 @@ from playwright.sync_api import Browser, Page, expect
 import hostile
 import many
 from harness import Consortium, demonstration, processor_seconds, slowness
-from looks import faults, kind
+from looks import accessibility_faults, kind, sideways_scrolling
 
 CONTRACTS = 10_000
 TEXT = "Purpose. Falls are counted by district.\n\nDeletion. After 30 days."
@@ -58,7 +59,7 @@ def seconds(url: str) -> float:
 
 
 def look(page: Page, url: str) -> list[str]:
-    """Returns all faults of a page."""
+    """Returns all faults of a page, except those that axe-core finds."""
     answer = page.goto(url)
     assert answer
     if answer.status != 200:
@@ -72,7 +73,7 @@ def look(page: Page, url: str) -> list[str]:
         took = min(seconds(url) / slowness() for _ in range(2))
     if took > MAX_SECONDS:
         found.append(f"{took * 1000:.0f} ms")
-    return found + faults(page)
+    return found + sideways_scrolling(page)
 
 
 def export(page: Page, url: str) -> list[str]:
@@ -93,6 +94,30 @@ def export(page: Page, url: str) -> list[str]:
     return found
 
 
+def crawl(consortium: Consortium, browser: Browser, visit: Callable[[Page, str], list[str]]) -> None:
+    """Follows links to every kind of page. `visit` loads a page and returns its faults, of which there must be none."""
+    origin = consortium.page("ada-hospital").removesuffix("/ui")
+    page = browser.new_context().new_page()
+    errors: list[str] = []
+    page.on("console", lambda message: errors.append(message.text) if message.type == "error" else None)
+    page.on("pageerror", lambda error: errors.append(str(error)))
+    waiting, seen, kinds, found = list(BEGINNINGS), {"/ui"}, Counter[str](), []
+    while waiting:
+        path = waiting.pop(0)
+        if kinds[kind(path)] == VARIETY.get(kind(path), 1):
+            continue
+        kinds[kind(path)] += 1
+        found += [f"{path}: {fault}" for fault in visit(page, origin + path)]
+        found += [f"{path}: {error}" for error in errors]
+        errors.clear()
+        links = [link.split("#")[0] for link in page.evaluate(LINKS)]
+        new = [link for link in dict.fromkeys(links) if link.startswith("/ui") and link not in seen]
+        waiting += new
+        seen.update(new)
+    print(f"{kinds.total()} pages: {', '.join(sorted(kinds))}")
+    assert not found, "\n".join(["", *found])
+
+
 def test_texts_in_an_audit_report_are_text(consortium: Consortium, browser: Browser) -> None:
     """The report is read without the headers that protect the pages."""
     page = browser.new_context().new_page()
@@ -107,37 +132,27 @@ def test_texts_in_an_audit_report_are_text(consortium: Consortium, browser: Brow
 
 
 def test_pages_are_small_and_quick_and_texts_stay_text(crowded: Consortium, browser: Browser) -> None:
-    """Each is small, quick and accessible, loads without errors, and shows texts of others as text."""
-    start = crowded.page("ada-hospital")
-    origin = start.removesuffix("/ui")
-    page = browser.new_context().new_page()
-    errors: list[str] = []
-    page.on("console", lambda message: errors.append(message.text) if message.type == "error" else None)
-    page.on("pageerror", lambda error: errors.append(str(error)))
-    waiting, seen, kinds, found = (
-        list(BEGINNINGS),
-        {"/ui"},
-        Counter[str](),
-        [],
-    )
-    while waiting:
-        path = waiting.pop(0)
-        if kinds[kind(path)] == VARIETY.get(kind(path), 1):
-            continue
-        kinds[kind(path)] += 1
-        found += [f"{path}: {fault}" for fault in look(page, origin + path)]
-        found += [f"{path}: {error}" for error in errors]
-        errors.clear()
+    """Each is small and quick, fits a phone, loads without errors, and shows texts of others as text."""
+    exported: set[str] = set()
+
+    def visit(page: Page, url: str) -> list[str]:
+        found = look(page, url)
         for file in page.evaluate(FILES):
-            if not kinds[kind(file)]:
-                kinds[kind(file)] += 1
-                found += [f"{file}: {fault}" for fault in export(page, origin + file)]
-        links = [link.split("#")[0] for link in page.evaluate(LINKS)]
-        new = [link for link in dict.fromkeys(links) if link.startswith("/ui") and link not in seen]
-        waiting += new
-        seen.update(new)
-    print(f"{kinds.total()} pages: {', '.join(sorted(kinds))}")
-    assert not found, "\n".join(["", *found])
+            if kind(file) not in exported:
+                exported.add(kind(file))
+                found += [f"{file}: {fault}" for fault in export(page, urljoin(url, file))]
+        return found
+
+    crawl(crowded, browser, visit)
+
+
+@pytest.mark.accessibility
+def test_pages_are_accessible(crowded: Consortium, browser: Browser) -> None:
+    def visit(page: Page, url: str) -> list[str]:
+        page.goto(url)
+        return accessibility_faults(page)
+
+    crawl(crowded, browser, visit)
 
 
 def test_a_contract_is_found_among_ten_thousand(crowded: Consortium, browser: Browser) -> None:
