@@ -30,8 +30,8 @@ def sidecar_binary() -> Path:
 
 
 def scratch(name: str) -> Path:
-    """Creates an empty directory. Its files remain for inspection after a failure."""
-    directory = target() / "suites" / name
+    """Creates an empty directory in `CGS_SCRATCH`, or else in `target/suites`."""
+    directory = Path(os.environ.get("CGS_SCRATCH") or target() / "suites") / name
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     return directory.resolve()

@@ -17,8 +17,8 @@ pub fn action(name: &str, args: &Value) -> Value {
     json!({"name": name, "args": args})
 }
 
-/// Starts and opens a three-member service in `target/suites/NAME`. Returns that directory, the node and the
-/// consortium.
+/// Starts and opens a three-member service in the scratch directory `name`. Returns that directory, the node and
+/// the consortium.
 ///
 /// # Errors
 /// If the node does not start, or rejects a request.

@@ -40,7 +40,7 @@ pub struct World {
 }
 
 impl World {
-    /// Starts a node in `target/suites/NAME` and populates the service.
+    /// Starts a node in the scratch directory `name` and populates the service.
     ///
     /// # Errors
     /// If the service rejects a request.
