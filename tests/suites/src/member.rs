@@ -1,7 +1,6 @@
 //! Test members and their key files.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crypto::issue::{Validity, self_signed};
@@ -10,9 +9,6 @@ use crypto::{Certificate, Curve, SigningKey};
 use crate::Result;
 
 const MEMBER_NAMES: [&str; 3] = ["member0", "member1", "member2"];
-/// Each member's cached (public, private) key pair for encrypting recovery shares. Generating a pair takes about 100
-/// ms, so all services in a test binary reuse the same pairs.
-static SHARE_KEYS: [Mutex<Option<(String, String)>>; 3] = [const { Mutex::new(None) }; 3];
 
 /// A directory with `NAME_cert.pem` and `NAME_privk.pem` for each identity, in the layout that the conformance kit
 /// uses.
@@ -41,16 +37,9 @@ impl KeyFolder {
             let data = serde_json::json!({"tenantId": "11111111-1111-1111-1111-111111111111", "identifier": name});
             std::fs::write(path.join(format!("{name}_data.json")), data.to_string())?;
         }
-        for (name, kept) in MEMBER_NAMES.iter().zip(&SHARE_KEYS).take(holders) {
-            let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
-            if kept.is_none() {
-                let (public, private) = crypto::wrap::generate_rsa_pair()?;
-                *kept = Some((public, private.to_string()));
-            }
-            for (file, pem) in kept
-                .iter()
-                .flat_map(|(public, private)| [("pubk", public), ("privk", private)])
-            {
+        for name in MEMBER_NAMES.iter().take(holders) {
+            let (public, private) = cached_share_key(name)?;
+            for (file, pem) in [("pubk", public), ("privk", private)] {
                 std::fs::write(path.join(format!("{name}_enc_{file}.pem")), pem)?;
             }
         }
@@ -176,6 +165,22 @@ impl Member {
         pem.extend(std::fs::read(&self.certificate_file)?);
         Ok(pem)
     }
+}
+
+/// Returns a member's (public, private) key pair for encrypting recovery shares. Generating a pair takes about 100 ms,
+/// so all test processes share one file for each member, next to the test executable.
+fn cached_share_key(name: &str) -> Result<(String, String)> {
+    let path = std::env::current_exe()?.with_file_name(format!("{name}-share-key.json"));
+    let file = std::fs::File::options().create(true).append(true).open(&path)?;
+    file.lock()?;
+    // The file is empty at first, and incomplete if its writer was killed.
+    if let Ok(pair) = serde_json::from_slice(&std::fs::read(&path)?) {
+        return Ok(pair);
+    }
+    let (public, private) = crypto::wrap::generate_rsa_pair()?;
+    let pair = (public, private.to_string());
+    std::fs::write(&path, serde_json::to_vec(&pair)?)?;
+    Ok(pair)
 }
 
 fn now() -> i64 {
