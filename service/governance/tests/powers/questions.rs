@@ -18,12 +18,14 @@ use crate::{
 
 /// JavaScript appended to the constitution to evaluate a batch of proposals and list the action names.
 const BATCH_SCRIPT: &str = "
-export function ask(questions) {
-  return questions.map(([text, proposer, ballots, id, waiting]) => {
+export function ask(proposals) {
+  const shown = (decision) => (decision.wait === undefined ? decision : `Waits ${decision.wait.days} days`);
+  return proposals.flatMap(([text, questions]) => {
     const { valid, description } = validate(text);
-    const decided = (votes) => resolve(text, proposer, votes, id, waiting ?? undefined);
-    const shown = (decision) => (decision.wait === undefined ? decision : `Waits ${decision.wait.days} days`);
-    return ballots.map((votes) => (valid ? shown(decided(votes)) : `Refused: ${description}`));
+    return questions.map(([proposer, ballots, id, waiting]) => {
+      const decided = (votes) => resolve(text, proposer, votes, id, waiting ?? undefined);
+      return ballots.map((votes) => (valid ? shown(decided(votes)) : `Refused: ${description}`));
+    });
   });
 }
 export function names() {
@@ -58,22 +60,27 @@ pub(crate) fn ask(state: &State, questions: &[ProposalQuery<'_>]) -> Vec<Vec<Str
     let id = |name: &str| people().members[name].id.clone();
     let vote = |(name, yes): &(&str, bool)| json!({ "member_id": id(name), "vote": yes });
     let asked = |question: &ProposalQuery<'_>| {
-        let text = json!({ "actions": question.actions }).to_string();
         let votes: Vec<Vec<Value>> = question
             .votes
             .iter()
             .map(|votes| votes.iter().map(vote).collect())
             .collect();
         json!([
-            text,
             id(question.proposer),
             votes,
             question.id.unwrap_or(UNUSED_PROPOSAL_ID),
             question.waiting
         ])
     };
-    let asked: Vec<Value> = questions.iter().map(asked).collect();
-    asked
+    // Consecutive questions about one proposal share its text and its validation.
+    let proposals: Vec<Value> = questions
+        .chunk_by(|one, next| one.actions == next.actions)
+        .map(|group| {
+            let text = json!({ "actions": group[0].actions }).to_string();
+            json!([text, group.iter().map(asked).collect::<Value>()])
+        })
+        .collect();
+    proposals
         .chunks(BATCH_SIZE)
         .flat_map(|some| ask_some(state, json!(some)))
         .collect()
@@ -84,8 +91,8 @@ pub(crate) fn action_names() -> Vec<String> {
     call(&State::default(), "names", Vec::new())
 }
 
-fn ask_some(state: &State, questions: Value) -> Vec<Vec<String>> {
-    call(state, "ask", vec![questions])
+fn ask_some(state: &State, proposals: Value) -> Vec<Vec<String>> {
+    call(state, "ask", vec![proposals])
 }
 
 fn call<T: DeserializeOwned>(state: &State, function: &str, arguments: Vec<Value>) -> T {

@@ -5,6 +5,7 @@
 use std::{
     collections::BTreeSet,
     sync::{Mutex, OnceLock},
+    thread,
 };
 
 use serde_json::{Value, json};
@@ -224,7 +225,12 @@ fn acceptable(from: &Service, actor: &str, proposals: &[&'static Value]) -> Vec<
         waiting: None,
     };
     let questions: Vec<_> = proposals.iter().map(question).collect();
-    let answers = proposals.iter().zip(ask(&from.state, &questions));
+    let (first, second) = questions.split_at(questions.len() / 2);
+    let answers = thread::scope(|scope| {
+        let other = scope.spawn(|| ask(&from.state, second));
+        [ask(&from.state, first), other.join().unwrap()].concat()
+    });
+    let answers = proposals.iter().zip(answers);
     let accepted = answers.filter(|(_, answers)| answers.iter().any(|answer| answer == "Accepted"));
     accepted.map(|(actions, _)| *actions).collect()
 }
@@ -232,7 +238,10 @@ fn acceptable(from: &Service, actor: &str, proposals: &[&'static Value]) -> Vec<
 /// Returns the proposals that an operator can pass before the consortium is formed. The privilege escalation search
 /// tries them again in later states.
 fn preparations() -> Vec<&'static Value> {
-    acceptable(&phases()[0], "oper", &candidates())
+    static PREPARATIONS: OnceLock<Vec<&Value>> = OnceLock::new();
+    PREPARATIONS
+        .get_or_init(|| acceptable(&phases()[0], "oper", &candidates()))
+        .clone()
 }
 
 /// A proposal that was accepted and applied, with the resulting state.

@@ -59,13 +59,18 @@ pub(crate) struct TestEngine(Pool);
 
 pub(crate) static ENGINE: LazyLock<TestEngine> = LazyLock::new(|| {
     let program = std::env::current_exe().unwrap();
-    TestEngine(Pool::new(PoolOptions::new(program, [SCRIPT_HOST.into()])).unwrap())
+    let options = PoolOptions {
+        // Each of the two threads needs a host for the constitution, and another for the module of batched calls.
+        size: 4,
+        ..PoolOptions::new(program, [SCRIPT_HOST.into()])
+    };
+    TestEngine(Pool::new(options).unwrap())
 });
 
 impl Engine for TestEngine {
     fn run(
         &self,
-        who: &str,
+        _who: &str,
         call: &Call,
         tables: &mut dyn Tables,
         budget: &mut Budget,
@@ -81,7 +86,10 @@ impl Engine for TestEngine {
                 writes: Vec::new(),
                 effects: Vec::new(),
             }),
-            _ => self.0.run(who, call, tables, budget),
+            // The pool runs one script at a time for each caller, and both threads often act as the same member.
+            _ => self
+                .0
+                .run(&format!("{:?}", thread::current().id()), call, tables, budget),
         }
     }
 }

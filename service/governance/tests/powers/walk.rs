@@ -63,14 +63,13 @@ impl RowInPhase<'_> {
     /// complete procedure of proposal, ballots and `apply` runs. The operator is selected on every turn in a complete
     /// run (`is_complete`), and otherwise on every fourth turn, which is one phase of each row.
     fn check(&self, turn: usize) -> Vec<String> {
-        let mut findings = self.deviations(None);
         let is_removal = self.actions.to_string().contains("remove_member");
         let stages: &[&str] = if is_removal {
             &["before", "running", "over", "ended"]
         } else {
             &["over"]
         };
-        findings.extend(stages.iter().flat_map(|waiting| self.deviations(Some(waiting))));
+        let mut findings = self.deviations(stages);
         for (column, proposer) in PROPOSERS.into_iter().enumerate() {
             let who = self.row.who[column][self.phase];
             let checked = match who {
@@ -97,26 +96,31 @@ impl RowInPhase<'_> {
         )
     }
 
-    /// Returns the constitution's deviations from the table for each proposer and set of votes. `waiting` is the
-    /// progress of the decision's waiting period, or `None` for a service that does not support waiting periods.
-    fn deviations(&self, waiting: Option<&'static str>) -> Vec<String> {
+    /// Returns the constitution's deviations from the table for each proposer and set of votes. It tries a service that
+    /// does not support waiting periods, and each of these `stages` of the decision's waiting period.
+    fn deviations(&self, stages: &[&'static str]) -> Vec<String> {
+        let stages = [None].into_iter().chain(stages.iter().copied().map(Some));
         let proposers = PROPOSERS
             .iter()
             .enumerate()
             .map(|(column, name)| (*name, self.row.who[column][self.phase]));
         let each: Vec<_> = proposers
-            .map(|(name, who)| (name, who, self.cases(who, waiting)))
+            .flat_map(|(name, who)| {
+                stages
+                    .clone()
+                    .map(move |waiting| (name, who, waiting, self.cases(who, waiting)))
+            })
             .collect();
-        let question = |(proposer, _, cases): &(&'static str, RequiredVotes, Vec<Case>)| ProposalQuery {
+        let question = |(proposer, _, waiting, cases): &(&'static str, _, _, Vec<Case>)| ProposalQuery {
             actions: &self.actions,
             proposer,
             votes: cases.iter().map(|case| case.votes.clone()).collect(),
             id: None,
-            waiting,
+            waiting: *waiting,
         };
         let questions: Vec<ProposalQuery<'_>> = each.iter().map(question).collect();
         let mut findings = Vec::new();
-        for ((proposer, who, cases), answers) in each.iter().zip(ask(&self.service.state, &questions)) {
+        for ((proposer, who, waiting, cases), answers) in each.iter().zip(ask(&self.service.state, &questions)) {
             for (case, answer) in cases
                 .iter()
                 .zip(answers)
