@@ -48,7 +48,9 @@ pub fn last_sign_in(proxy: &Proxy) -> Result<(String, Request)> {
 async fn start_session(owner: &Owner, sign_in: &Request) -> Result<[String; 3]> {
     let api = Api::new(&owner.minio.url, &owner.minio.ca_file, None)?;
     let form = "application/x-www-form-urlencoded";
-    let session = api.send(reqwest::Method::POST, "/", form, sign_in.body.clone()).await?;
+    let session = api
+        .send(reqwest::Method::POST, "/", form, sign_in.body.to_vec())
+        .await?;
     let session = String::from_utf8(session.expect_status(200)?.body.into())?;
     let element = |name: &str| {
         let (_, rest) = session.split_once(&format!("<{name}>")).unwrap_or_default();

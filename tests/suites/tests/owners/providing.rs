@@ -22,7 +22,8 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
     let Scene { service, birch, .. } = scene;
     let folder = birch.home.join("invoices");
     fs::create_dir(&folder)?;
-    (0..PARTS).try_for_each(|part| fs::write(folder.join(format!("{part:04}.csv")), content(part)))?;
+    // As CSV files, the parts would have 17 million rows, whose columns each `provide` would check.
+    (0..PARTS).try_for_each(|part| fs::write(folder.join(format!("{part:04}.bin")), content(part)))?;
     let size: usize = (0..PARTS).map(|part| content(part).len()).sum();
     let provide = ["data", "provide", CONTRACT, "invoices"];
     birch.cgs(service, &provide)?;
@@ -76,7 +77,7 @@ pub async fn folder_needs_one_release_and_is_fetched_once(scene: &Scene) -> Resu
             .count()
     };
     let before = uploads();
-    fs::write(folder.join("0007.csv"), "changed")?;
+    fs::write(folder.join("0007.bin"), "changed")?;
     birch.cgs(service, &provide)?;
     assert_eq!(uploads() - before, 2, "the part and the index");
     assert_eq!(read(&room, "birch/invoices?part=7").await?, "changed");

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use reqwest::header::{CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderName, TRANSFER_ENCODING};
 use reqwest::{Certificate, Client};
 use suites::{Result, ServerCertificate, http_client, reserve_port};
@@ -21,7 +22,7 @@ pub struct Request {
     pub method: String,
     pub target: String,
     pub headers: HeaderMap,
-    pub body: Vec<u8>,
+    pub body: Bytes,
     /// The response's status code, once the proxy has one.
     pub status: Option<u16>,
 }
@@ -189,12 +190,12 @@ impl ProxyState {
     }
 
     /// Sends a request with its original `Host` header, which S3 signatures cover.
-    async fn forward(&self, request: Request) -> Result<(u16, HeaderMap, Vec<u8>)> {
+    async fn forward(&self, request: Request) -> Result<(u16, HeaderMap, Bytes)> {
         let url = format!("{}{}", self.server, request.target);
         let forwarded = self.client.request(request.method.parse()?, url);
         let response = forwarded.headers(request.headers).body(request.body).send().await?;
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
-        Ok((status, headers, response.bytes().await?.into()))
+        Ok((status, headers, response.bytes().await?))
     }
 }
 
@@ -210,10 +211,11 @@ async fn read_request(stream: &mut BufReader<TlsStream<TcpStream>>) -> Result<Re
         method: words.next().unwrap_or_default(),
         target: words.next().unwrap_or_default(),
         headers,
-        body: Vec::new(),
+        body: Bytes::new(),
         status: None,
     };
-    request.body = vec![0; request.header("content-length").unwrap_or("0").parse()?];
-    stream.read_exact(&mut request.body).await?;
+    let mut body = vec![0; request.header("content-length").unwrap_or("0").parse()?];
+    stream.read_exact(&mut body).await?;
+    request.body = body.into();
     Ok(request)
 }
