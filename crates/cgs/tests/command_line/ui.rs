@@ -92,9 +92,11 @@ fn form_token(page: &str) -> &str {
 
 /// Runs `cgs ui` for the duration of `work`, which receives the single-use login link.
 pub(crate) fn with_web_ui<T>(person: &TestUser, arguments: &[&str], work: impl FnOnce(&str) -> T) -> T {
+    let log = tempfile::NamedTempFile::new().unwrap();
     let mut serving = person
         .command(&[&["ui", "--no-browser"], arguments].concat())
         .stdout(Stdio::piped())
+        .stderr(log.reopen().unwrap())
         .spawn()
         .unwrap();
     let mut lines = BufReader::new(serving.stdout.take().unwrap())
@@ -106,6 +108,8 @@ pub(crate) fn with_web_ui<T>(person: &TestUser, arguments: &[&str], work: impl F
     }));
     serving.kill().unwrap();
     serving.wait().unwrap();
+    // The test harness shows this only if the test fails.
+    eprint!("{}", std::fs::read_to_string(log).unwrap());
     outcome.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
