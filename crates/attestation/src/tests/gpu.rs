@@ -110,6 +110,18 @@ fn gpu_report_is_bound_to_machine_key_or_nonce() {
 }
 
 #[test]
+fn policy_can_list_permitted_gpus() {
+    let claims = |gpu: &Gpu| verify(&*machine(&[gpu.evidence(&[7; 32]).unwrap()])).unwrap().claims;
+    let listed = gpu();
+    let policy = json!({
+        "tdx-gpu-ueid": [claims(&listed)["tdx-gpu-ueid"]], "tdx-mrtd": ["ab".repeat(48)], "tdx-tcb-status": ["UpToDate"],
+    });
+    let policy = Policy::from_json(policy.as_object().unwrap()).unwrap();
+    assert!(policy.is_met(&claims(&listed)));
+    assert!(!policy.is_met(&claims(&gpu())));
+}
+
+#[test]
 fn duplicate_gpu_is_rejected() {
     let gpu = gpu();
     let reports = [(); 2].map(|()| gpu.evidence(&[7; 32]).unwrap());
