@@ -321,6 +321,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs cargo fetch"]
     fn trust_anchor_feature_is_detected_in_the_resolved_features() {
         let full = Binary::Full.dependencies().unwrap();
         let expected = "cgs-node must not enable the feature attestation/simulated-roots".to_owned();
@@ -330,6 +331,7 @@ mod tests {
     /// If this test fails, find the dependency that enables the feature (`cargo tree -e features -i CRATE`), and add it
     /// to `xtask/features/Cargo.toml`.
     #[test]
+    #[ignore = "needs cargo fetch"]
     fn d129_attested_binaries_share_third_party_features_with_cgs() {
         let full = Binary::Full.dependencies().unwrap();
         for binary in Binary::ATTESTED {
@@ -342,6 +344,7 @@ mod tests {
 
     /// `cargo build` and `cargo run` unify the features of all default members.
     #[test]
+    #[ignore = "needs cargo fetch"]
     fn d119_default_members_add_no_test_feature_and_omit_no_library() {
         let linked = parse_dependencies(&cargo_tree(&LIST_OPTIONS).unwrap()).unwrap();
         let full = Binary::Full.dependencies().unwrap();

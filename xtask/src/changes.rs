@@ -3,12 +3,12 @@
 use std::process::Command;
 
 use crate::Result;
-use crate::places::{output, repository};
+use crate::places::{command_output, repository};
 
 /// Returns the files that differ from the upstream branch, or from HEAD if there is no upstream.
 pub(crate) fn unpushed() -> Result<Vec<String>> {
     let base = git(&["merge-base", "HEAD", "@{upstream}"]).unwrap_or_else(|_| "HEAD".into());
-    since(base.trim())
+    since(&base)
 }
 
 /// Returns the files that differ from a commit, including untracked files.
@@ -27,5 +27,5 @@ pub(crate) fn since(commit: &str) -> Result<Vec<String>> {
 }
 
 fn git(words: &[&str]) -> Result<String> {
-    output(Command::new("git").current_dir(repository()).args(words))
+    command_output(Command::new("git").current_dir(repository()).args(words))
 }

@@ -30,7 +30,7 @@ use crate::{
     Result,
     binaries::Binary,
     packages,
-    places::{remove_directory, repository, target},
+    places::{command_output, remove_directory, repository, target},
 };
 use build::toolchain;
 use check::ReproducibilityCheck;
@@ -382,17 +382,6 @@ fn measure(binary: &Path, images: &[Image], files: &[PathBuf], nodes: &str, rele
 fn digest(file: &Path) -> Result<String> {
     let line = command_output(Command::new("sha256sum").arg("--").arg(file))?;
     Ok(line.split(' ').next().unwrap_or_default().to_owned())
-}
-
-fn command_output(command: &mut Command) -> Result<String> {
-    let output = command
-        .output()
-        .map_err(|why| format!("{}: {why}", command.get_program().display()))?;
-    if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("{command:?} ended with {}: {}", output.status, why.trim()).into());
-    }
-    Ok(String::from_utf8(output.stdout)?.trim_end().to_owned())
 }
 
 /// Metadata about the commit from which the packages are built.

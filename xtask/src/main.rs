@@ -54,8 +54,8 @@ const USAGE: &str = "usage: cargo xtask check [PACKAGE|PATH]...
        cargo xtask book
        cargo xtask bench [--quick] [--only STEP,...] [--rounds N] [--seconds S] [--transactions N]
                          [--jemalloc | --dist] [--write]
-       cargo xtask dist [--only kubernetes|guests|node-guest|clean-room-guest|jobs-guest [--requirements FILE]]
-                        [--check [--in DIR] | [--binary FILE] [--to DIR]] [--strict]
+       cargo xtask dist [--only wheel|kubernetes|guests|node-guest|clean-room-guest|jobs-guest [--requirements FILE]]
+                        [--check [--against SHA256SUMS] [--in DIR] | [--binary FILE] [--to DIR]] [--strict]
        cargo xtask dist --only answers | --only jobs|spark [--requirements FILE] | --update-pins
        cargo xtask install-test
 
@@ -82,11 +82,12 @@ book          Build the manual with mdBook in target/book, and check its links
 bench         Compare a release build with a minimal server on the same stack. --dist measures the binaries that dist
               has built, and --write updates bench/README.md
 dist          Build reproducible binaries and their packages in target/dist/packages. --check builds the last commit
-              twice and compares the results, and --binary packages an existing cgs with the cgs-node, cgs-sidecar and
-              cgs-init beside it. --only builds only the guest images (in target/dist/guests), the images of the
-              Kubernetes manifests (in target/dist/kubernetes) or a workload's image. --requirements replaces the lock
-              file of the job runner's libraries. --strict fails instead of skipping a package or including locally
-              modified system files.
+              twice, and keeps the packages if they match. With --against, it builds once and compares the packages
+              with that list. --binary packages an existing cgs with the cgs-node, cgs-sidecar and cgs-init beside it.
+              --only builds only cgs and its wheel (in target/dist/wheel), the guest images (in target/dist/guests),
+              the images of the Kubernetes manifests (in target/dist/kubernetes) or a workload's image.
+              --requirements replaces the lock file of the job runner's libraries. --strict fails instead of skipping
+              a package or including locally modified files.
               --update-pins pins the current versions of the guest images' Debian packages
 install-test  Install the Debian package in a fresh system and run nodes under systemd. Needs root, and downloads
               100 MB once";

@@ -44,12 +44,15 @@ pub(crate) fn succeed(command: &mut Command) -> Result<()> {
 }
 
 /// Returns a command's standard output, or an error with its standard error if it fails.
-pub(crate) fn output(command: &mut Command) -> Result<String> {
-    let output = command.output().map_err(|why| format!("{command:?}: {why}"))?;
+pub(crate) fn command_output(command: &mut Command) -> Result<String> {
+    let output = command
+        .output()
+        .map_err(|why| format!("{}: {why}", command.get_program().display()))?;
     if !output.status.success() {
-        return Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
+        let why = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("{command:?} ended with {}: {}", output.status, why.trim()).into());
     }
-    Ok(String::from_utf8(output.stdout)?)
+    Ok(String::from_utf8(output.stdout)?.trim_end().to_owned())
 }
 
 /// Returns the path of a program on `PATH`.

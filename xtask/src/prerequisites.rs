@@ -18,8 +18,9 @@ use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
 /// `#[ignore = "needs …"]`.
 const SAMPLES: &str = "$CGS_SAMPLES/";
 
-/// Environment variables that `cargo xtask test` always sets for the tests.
-const VARIABLES: [&str; 6] = [
+/// What `cargo xtask test` always provides: the crates of all features, and environment variables.
+const PROVIDED: [&str; 7] = [
+    "cargo fetch",
     "CGS_BIN",
     "CGS_DEMO_BIN",
     "CGS_NODE_BIN",
@@ -73,7 +74,7 @@ const HOST_FEATURES: [HostFeature; 8] = [
 pub(crate) fn parse(reason: &str) -> Option<Vec<&str>> {
     let is_known = |name: &str| {
         name.starts_with(SAMPLES)
-            || VARIABLES.contains(&name)
+            || PROVIDED.contains(&name)
             || HOST_FEATURES.iter().any(|feature| feature.name == name)
             || basic::PROGRAMS.iter().any(|program| program.name == name)
             || TOOLS.iter().any(|tool| tool.name == name)

@@ -213,7 +213,7 @@ mod tests {
     fn features(selection: &[&str]) -> BTreeSet<String> {
         let tree = [
             "tree",
-            "--locked",
+            "--offline",
             "-e",
             "normal,build,dev",
             "--prefix",

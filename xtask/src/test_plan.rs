@@ -4,7 +4,7 @@ use std::process::Command;
 
 use crate::Result;
 use crate::outcome::parse_ignored;
-use crate::places::output;
+use crate::places::command_output;
 use crate::prerequisites::{self, Availability};
 
 /// The tests of a test program.
@@ -24,7 +24,7 @@ impl TestPlan {
     pub(crate) fn from_command(command: &mut Command) -> Result<Self> {
         // List the tests with `--bench`, under which libtest reports every test as ignored and prints the reason from
         // its `#[ignore]` attribute. `--list` would omit these reasons.
-        Self::from_listing(&output(command.arg("--bench"))?)
+        Self::from_listing(&command_output(command.arg("--bench"))?)
     }
 
     fn from_listing(listing: &str) -> Result<Self> {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::Result;
-use crate::places::{cargo, output};
+use crate::places::{cargo, command_output};
 
 /// A test binary.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,11 +20,11 @@ pub(crate) struct Program {
 impl Program {
     /// Returns the programs that a `cargo test` command selects.
     pub(crate) fn list(mut command: Command) -> Result<Vec<Self>> {
-        let metadata = output(cargo().args(["metadata", "--no-deps", "--format-version=1"]))?;
+        let metadata = command_output(cargo().args(["metadata", "--no-deps", "--format-version=1"]))?;
         let defaults =
             between(&metadata, "\"workspace_default_members\":[", "\"]").ok_or("Cargo lists no default members")?;
         let defaults: Vec<&str> = defaults.split('"').collect();
-        let messages = output(command.args(["--no-run", "--message-format=json"]))?;
+        let messages = command_output(command.args(["--no-run", "--message-format=json"]))?;
         let mut programs: Vec<Self> = messages
             .lines()
             .filter_map(|line| Self::parse(line, &defaults))

@@ -100,7 +100,12 @@ pub fn audit_report(ledger: &Path, service_certificate: &Path, more: &[&str]) ->
 /// See [`run`].
 pub fn recompute(ledger: &Path, more: &[&str]) -> Result<ProgramOutput> {
     let program = repository().join("tools/audit/recompute.mjs");
-    run(Command::new("node").arg(program).arg(ledger).args(more))
+    // The audit opens no connection, and loading extra certificates doubles the start-up time of Node.js.
+    run(Command::new("node")
+        .env_remove("NODE_EXTRA_CA_CERTS")
+        .arg(program)
+        .arg(ledger)
+        .args(more))
 }
 
 /// Returns the path of a Python interpreter that has `ccf`, `cryptography` and `cbor2<6` installed.

@@ -1,8 +1,9 @@
 //! The ordinary programs that a complete run expects on `PATH`. The suites use them without declaring them.
 
+use std::path::Path;
 use std::process::Command;
 
-use crate::places::{on_path, output};
+use crate::places::{command_output, on_path};
 use crate::{Result, debian};
 
 pub(super) struct BasicProgram {
@@ -13,7 +14,12 @@ pub(super) struct BasicProgram {
     pub(super) is_present: fn() -> bool,
 }
 
-pub(super) const PROGRAMS: [BasicProgram; 8] = [
+pub(super) const PROGRAMS: [BasicProgram; 9] = [
+    BasicProgram {
+        name: "ca-certificates",
+        package: Some("ca-certificates"),
+        is_present: || Path::new("/usr/share/ca-certificates/mozilla").exists(),
+    },
     BasicProgram {
         name: "curl",
         package: Some("curl"),
@@ -47,13 +53,13 @@ pub(super) const PROGRAMS: [BasicProgram; 8] = [
     BasicProgram {
         name: "Python",
         package: Some("python3-venv"),
-        is_present: || output(Command::new("python3").args(["-c", "import ensurepip"])).is_ok(),
+        is_present: || command_output(Command::new("python3").args(["-c", "import ensurepip"])).is_ok(),
     },
     BasicProgram {
         name: "Node.js",
         package: None,
         is_present: || {
-            output(Command::new("node").args(["-e", "assert(parseInt(process.versions.node) >= 20)"])).is_ok()
+            command_output(Command::new("node").args(["-e", "assert(parseInt(process.versions.node) >= 20)"])).is_ok()
         },
     },
 ];
