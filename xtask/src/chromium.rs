@@ -70,11 +70,7 @@ pub(crate) fn ensure_font() -> Result<()> {
     if found {
         return Ok(());
     }
-    if debian::may_install() {
-        debian::install(&[FONT.1])
-    } else {
-        Err(debian::advice(&[FONT.1]).into())
-    }
+    debian::install(&[FONT.1])
 }
 
 /// Checks that Chromium works by rendering an empty page, which needs all its libraries and the permissions for its

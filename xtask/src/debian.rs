@@ -11,24 +11,23 @@ use crate::places::{succeed, target};
 /// Root sets this variable to 1 to let tests and lints install the system packages that they lack.
 pub(crate) const MAY_INSTALL: &str = "CGS_INSTALL_SYSTEM_PACKAGES";
 
-pub(crate) fn may_install() -> bool {
-    is_root() && std::env::var_os(MAY_INSTALL).is_some_and(|value| value == "1")
-}
-
-/// Tells the user how to get missing packages.
-pub(crate) fn advice(packages: &[&str]) -> String {
-    format!(
-        "run `sudo apt install {}`, or set {MAY_INSTALL}=1 as root",
-        packages.join(" ")
-    )
-}
-
 pub(crate) fn is_root() -> bool {
     std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0)
 }
 
-/// Installs packages with `apt-get`. Requires root.
+pub(crate) fn may_install() -> bool {
+    is_root() && std::env::var_os(MAY_INSTALL).is_some_and(|value| value == "1")
+}
+
+/// Installs packages with `apt-get` if that is allowed, and otherwise fails with instructions.
 pub(crate) fn install(packages: &[&str]) -> Result<()> {
+    if !may_install() {
+        return Err(format!(
+            "run `sudo apt install {}`, or set {MAY_INSTALL}=1 as root",
+            packages.join(" ")
+        )
+        .into());
+    }
     // apt-get fails if another thread or task holds the package database.
     let turn = std::fs::File::create(target().join("apt.lock"))?;
     turn.lock()?;

@@ -89,7 +89,6 @@ pub(crate) const RUNS: &[Run] = &[
     Run {
         name: "packages::runner_groups",
         needs: &["Node.js", "bubblewrap", "a working job sandbox", "PySpark"],
-        topic: Some(Topic::Spark),
         directory: "tests/packages",
         files: Files::Only(&["test_groups.py", "test_job_projects.py"]),
         markers: "spark",

@@ -405,7 +405,11 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
         .as_deref()
         .is_none_or(|only| [WORKLOADS, "suites"].contains(&only))
     {
-        let (selection, mut options) = test::parse(&["--only=packages", "packages::machine_learning"])?;
+        let (selection, mut options) = test::parse(&[
+            "--only=packages",
+            "packages::job_examples",
+            "packages::machine_learning",
+        ])?;
         options.settings.push(("EVERY_WORKLOAD", "1".into()));
         test_run::run(&selection, &options, &mut report)?;
     }

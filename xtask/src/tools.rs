@@ -195,12 +195,9 @@ impl SystemProgram {
     /// Installs the Debian package if the program is missing and installing is allowed.
     pub(crate) fn ensure_installed(&self) -> Result<()> {
         if Path::new(self.path).exists() {
-            Ok(())
-        } else if debian::may_install() {
-            debian::install(&[self.package])
-        } else {
-            Err(format!("{} is missing: {}", self.path, debian::advice(&[self.package])).into())
+            return Ok(());
         }
+        debian::install(&[self.package])
     }
 }
 

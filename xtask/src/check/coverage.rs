@@ -90,7 +90,10 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("tests/data/access.tsv", &["access::"]),
     ("tests/data/agent-api.txt", &["agent::"]),
     ("tests/data/member-removed.tar.xz", &["recompute::"]),
-    ("tests/data/released/", &["recompute::"]),
+    (
+        "tests/data/released/",
+        &["command_line::released::", "drill::", "recompute::"],
+    ),
     (
         "tests/workloads/",
         &["packages::job_examples", "packages::machine_learning"],

@@ -24,6 +24,20 @@ impl ReproducibilityCheck {
     /// Returns whether the packages match. `build` receives a new working directory, and the directory to which it must
     /// write the packages of `version` and their checksum file.
     pub(super) fn run(&self, version: &str, mut build: impl FnMut(&Path, &Path) -> Result<()>) -> Result<bool> {
+        let is_inside = |file: &Path, directory: &Path| {
+            directory
+                .canonicalize()
+                .is_ok_and(|directory| file.starts_with(directory))
+        };
+        if let Some(Ok(list)) = self.against.as_deref().map(Path::canonicalize)
+            && (is_inside(&list, &self.scratch) || is_inside(&list, &self.output))
+        {
+            return Err(format!(
+                "{} is in a directory that this check replaces. Move it elsewhere first",
+                list.display()
+            )
+            .into());
+        }
         let mut build_in = |name: &str| -> Result<PathBuf> {
             let place = cleared(self.scratch.join(name))?;
             let packages = place.join("packages");
@@ -106,12 +120,17 @@ mod tests {
     #[test]
     fn check_against_a_list_builds_once_and_never_compares_a_build_with_itself() {
         let TemporaryDirectory(directory) = &TemporaryDirectory::new("check-against");
-        for place in ["received", "output", "scratch/second/one-that-lies-deeper/packages"] {
-            let list = format!("{place}/SHA256SUMS");
-            for (content, matches) in [("altered", false), ("released", true)] {
-                write_package(&directory.join(place), "released").unwrap();
-                assert_eq!(check(directory, Some(&list), &[content]).unwrap(), matches, "{place}");
-            }
+        write_package(&directory.join("received"), "released").unwrap();
+        for (content, matches) in [("altered", false), ("released", true)] {
+            assert_eq!(
+                check(directory, Some("received/SHA256SUMS"), &[content]).unwrap(),
+                matches
+            );
+        }
+        for place in ["output", "scratch/second/one-that-lies-deeper/packages"] {
+            write_package(&directory.join(place), "released").unwrap();
+            check(directory, Some(&format!("{place}/SHA256SUMS")), &[]).unwrap_err();
+            assert!(directory.join(place).join(PACKAGE).exists());
         }
     }
 

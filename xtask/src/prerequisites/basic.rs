@@ -72,12 +72,10 @@ pub(crate) fn require() -> Result<()> {
     if missing().any(|program| program.package.is_none()) {
         advice.push("install Node.js 20 or later from https://nodejs.org".to_owned());
     }
-    if !packages.is_empty() {
-        if debian::may_install() {
-            debian::install(&packages)?;
-        } else {
-            advice.push(debian::advice(&packages));
-        }
+    if !packages.is_empty()
+        && let Err(why) = debian::install(&packages)
+    {
+        advice.push(why.to_string());
     }
     if advice.is_empty() {
         return Ok(());

@@ -1,11 +1,21 @@
-//! Runs the tests of a program that has its own `main`, with the options of libtest that `cargo xtask` uses.
+//! Runs the tests of a program that has its own `main`, with the most common options of libtest.
 
 use std::process::ExitCode;
 
 /// Runs the tests that the program's arguments select. A test fails by panicking.
 pub(crate) fn run(tests: &[(&str, fn())]) -> ExitCode {
-    let (options, filters): (Vec<String>, Vec<String>) =
-        std::env::args().skip(1).partition(|argument| argument.starts_with('-'));
+    let mut options = Vec::new();
+    let mut filters = Vec::new();
+    let mut skipped = Vec::new();
+    let mut arguments = std::env::args().skip(1);
+    while let Some(argument) = arguments.next() {
+        match argument.as_str() {
+            "--skip" => skipped.extend(arguments.next()),
+            "--color" | "--format" | "--test-threads" => drop(arguments.next()),
+            _ if argument.starts_with('-') => options.push(argument),
+            _ => filters.push(argument),
+        }
+    }
     let has_option = |name: &str| options.iter().any(|option| option == name);
     // As in libtest, `--bench` lists the tests as ignored.
     if has_option("--bench") {
@@ -22,7 +32,7 @@ pub(crate) fn run(tests: &[(&str, fn())]) -> ExitCode {
                 name.contains(filter)
             }
         };
-        if filters.is_empty() || filters.iter().any(matches) {
+        if (filters.is_empty() || filters.iter().any(matches)) && !skipped.iter().any(matches) {
             test();
             println!("test {name} ... ok");
             passed += 1;
