@@ -14,8 +14,10 @@ import { sha256 } from "./ledger.mjs";
 const SAMPLES = process.env.CGS_SAMPLES;
 const read = (name) => (SAMPLES ? readFileSync(join(SAMPLES, "attestation", name)) : readFixture(`simulated/${name}`));
 
-// Makes this process accept the simulated root key, which all simulated families share, for one family.
+// Makes this process accept the simulated root key, which all simulated families share, for one family. Real samples
+// must verify with the built-in roots alone.
 function trustSimulated(family) {
+  if (SAMPLES) return;
   const key = createPublicKey(readFixture("simulated/root_privk.pem")).export({ type: "spki", format: "der" });
   FAMILIES[sha256(key).toString("hex")] = Object.values(FAMILIES).find(({ name }) => name === family);
 }

@@ -35,6 +35,8 @@ const IGNORED_BY_SEV: [std::ops::Range<usize>; 7] = [
 const CONTAINERS: [&str; 2] = ["caci/encryption/attestation.json", "caci/signing/attestation.json"];
 /// The version 2 Milan report in the package of the `sev` crate.
 const SEV_CRATE: &str = "sev";
+/// The first container's Milan report and chip certificate, with AMD's intermediate and root for Genoa.
+const GENOA_AUTHORITIES: &str = "Genoa's authorities";
 
 /// Returns the names of the samples that AMD has signed. Locating the `sev` crate's sample requires every dependency of
 /// the workspace, which plain `cargo test` does not download.
@@ -77,6 +79,9 @@ impl Evidence {
         if name == SEV_CRATE {
             return Self::sample_of_sev_crate();
         }
+        if name == GENOA_AUTHORITIES {
+            return Self::sample(CONTAINERS[0]).with_genoa_authorities();
+        }
         let (report, pem) = if CONTAINERS.contains(&name) {
             let Document::Caci(evidence) = Document::from_json(&read(name)).unwrap() else {
                 unreachable!("{name} is container evidence")
@@ -92,6 +97,16 @@ impl Evidence {
             report,
             chain: chain.try_into().unwrap(),
         }
+    }
+
+    fn with_genoa_authorities(mut self) -> Self {
+        let authorities = crypto::certificates_from_pem(include_str!("../src/snp/authorities.pem")).unwrap();
+        for (at, name) in [(1, "SEV-Genoa"), (2, "ARK-Genoa")] {
+            let authority = authorities.iter().find(|known| known.subject().contains(name)).unwrap();
+            assert_ne!(self.chain[at], authority.der());
+            self.chain[at] = authority.der().to_vec();
+        }
+        self
     }
 
     fn sample_of_sev_crate() -> Self {
@@ -269,7 +284,8 @@ fn both_reject_mixed_evidence(origin: Origin) {
         ("vlek", "genoa"),
         ("vlek", SEV_CRATE),
     ];
-    for (ours, other) in origin.pick(vec![(CONTAINERS[0], "simulated")], outside) {
+    let repository = vec![(CONTAINERS[0], "simulated"), (CONTAINERS[0], GENOA_AUTHORITIES)];
+    for (ours, other) in origin.pick(repository, outside) {
         let genuine = Evidence::sample(ours);
         let stranger = Evidence::sample(other);
         for which in 0..4 {

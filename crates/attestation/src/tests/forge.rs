@@ -3,8 +3,8 @@
 
 use crypto::{Certificate, Curve, SigningKey};
 use rcgen::{
-    BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CustomExtension, DistinguishedName, DnType,
+    IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
 };
 
 use crate::{
@@ -200,7 +200,7 @@ impl Authority {
         Self::self_signed_with(params, SigningKey::generate(Curve::P384).unwrap())
     }
 
-    fn self_signed_with(params: CertificateParams, key: SigningKey) -> Self {
+    pub(super) fn self_signed_with(params: CertificateParams, key: SigningKey) -> Self {
         let pair = pair_of(&key);
         let certificate = Certificate::from_der(params.self_signed(&pair).unwrap().der()).unwrap();
         Self {
@@ -214,8 +214,23 @@ impl Authority {
         &self.params
     }
 
+    /// Returns a DER-encoded revocation list without entries, which is valid for as long as this certificate.
+    pub(super) fn empty_revocation_list(&self) -> Vec<u8> {
+        let list = CertificateRevocationListParams {
+            this_update: self.params.not_before,
+            next_update: self.params.not_after,
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: Vec::new(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        let issuer = Issuer::from_params(&self.params, pair_of(&self.key));
+        list.signed_by(&issuer).unwrap().der().to_vec()
+    }
+
     pub(super) fn issue(&self, params: CertificateParams) -> Self {
-        let (key, pair) = keys();
+        let key = SigningKey::generate(self.key.curve()).unwrap();
+        let pair = pair_of(&key);
         let issuer = Issuer::from_params(&self.params, pair_of(&self.key));
         let certificate = Certificate::from_der(params.signed_by(&pair, &issuer).unwrap().der()).unwrap();
         Self {
@@ -240,15 +255,20 @@ pub(super) fn authority(name: &str, usage: KeyUsagePurpose) -> CertificateParams
     params
 }
 
-fn keys() -> (SigningKey, KeyPair) {
-    let key = SigningKey::generate(Curve::P384).unwrap();
-    let pair = pair_of(&key);
-    (key, pair)
+pub(super) fn leaf(usage: KeyUsagePurpose) -> CertificateParams {
+    let mut params = params_with_common_name("leaf");
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![usage];
+    params
 }
 
 fn pair_of(key: &SigningKey) -> KeyPair {
+    let algorithm = match key.curve() {
+        Curve::P256 => &rcgen::PKCS_ECDSA_P256_SHA256,
+        _ => &rcgen::PKCS_ECDSA_P384_SHA384,
+    };
     let der = key.to_pkcs8_der().unwrap();
-    KeyPair::from_pkcs8_der_and_sign_algo(&der.as_slice().into(), &rcgen::PKCS_ECDSA_P384_SHA384).unwrap()
+    KeyPair::from_pkcs8_der_and_sign_algo(&der.as_slice().into(), algorithm).unwrap()
 }
 
 fn ia5(text: &str) -> Vec<u8> {

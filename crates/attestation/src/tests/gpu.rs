@@ -2,9 +2,13 @@
 //! machine evidence.
 
 use base64::prelude::*;
+use rcgen::KeyUsagePurpose::{DigitalSignature, KeyAgreement};
 use serde_json::{Value, json};
 
-use super::samples::{external_sample, one_in};
+use super::{
+    forge::{Authority, leaf},
+    samples::{external_sample, one_in, split},
+};
 use crate::{
     Check, EvidenceKind, ParsedEvidence, Proven, Rejection, Result, Trail, Verifier,
     gpu::ReferenceManifest,
@@ -119,6 +123,49 @@ fn policy_can_list_permitted_gpus() {
     let policy = Policy::from_json(policy.as_object().unwrap()).unwrap();
     assert!(policy.is_met(&claims(&listed)));
     assert!(!policy.is_met(&claims(&gpu())));
+}
+
+#[test]
+fn untrusted_gpu_with_accepted_root_appended_is_rejected() {
+    let trusted = gpu();
+    let failed_check = |gpu: &Gpu, kept: usize| {
+        let mut entry = gpu.evidence(&[7; 32]).unwrap();
+        let pem = BASE64_STANDARD.decode(entry["certificate"].as_str().unwrap()).unwrap();
+        let chain = split(&String::from_utf8(pem).unwrap())[..kept].concat() + &trusted.root().to_pem();
+        entry["certificate"] = BASE64_STANDARD.encode(chain).into();
+        verify(&*machine(&[entry])).err().map(|why| why.check)
+    };
+    assert_eq!(failed_check(&trusted, 2), None);
+    // The accepted root either replaces the GPU's own root or follows it.
+    for kept in [2, 3] {
+        assert_eq!(failed_check(&Gpu::new(NOW).unwrap(), kept), Some(Check::GpuChain));
+    }
+}
+
+#[test]
+fn reference_values_need_signing_certificate_under_accepted_root() {
+    let root = Authority::root("root", 0);
+    simulated::accept_root(&root.certificate.id());
+    let [template, _] = gpu().references().unwrap();
+    let (head, _) = template.split_once("<ds:SignatureValue>").unwrap();
+    let signed = &head[head.find("<ds:SignedInfo").unwrap()..];
+    let failed_check = |publisher: &Authority| {
+        let signature = BASE64_STANDARD.encode(publisher.key.sign(signed.as_bytes()).unwrap());
+        let [publisher, root] = [publisher, &root].map(|link| BASE64_STANDARD.encode(link.certificate.der()));
+        let manifest = format!(
+            "{head}<ds:SignatureValue>{signature}</ds:SignatureValue><ds:KeyInfo><ds:X509Data>\
+             <ds:X509Certificate>{publisher}</ds:X509Certificate><ds:X509Certificate>{root}</ds:X509Certificate>\
+             </ds:X509Data></ds:KeyInfo></ds:Signature></SoftwareIdentity>"
+        );
+        ReferenceManifest::verify(&manifest).err().map(|why| why.check)
+    };
+    assert_eq!(failed_check(&root.issue(leaf(DigitalSignature))), None);
+    assert_eq!(
+        failed_check(&root.issue(leaf(KeyAgreement))),
+        Some(Check::GpuReferences)
+    );
+    let foreign = Authority::root("root", 0).issue(leaf(DigitalSignature));
+    assert_eq!(failed_check(&foreign), Some(Check::GpuReferences));
 }
 
 #[test]

@@ -1,8 +1,13 @@
 //! Tests for AWS Nitro attestation documents, using genuine documents and simulated documents with flipped bits.
 
+use coset::{CborSerializable as _, CoseSign1, cbor::value::Value as Cbor};
+use rcgen::KeyUsagePurpose::{DigitalSignature, KeyAgreement};
 use serde_json::Value;
 
-use super::samples::{external_sample, one_in};
+use super::{
+    forge::{Authority, leaf},
+    samples::{external_sample, one_in},
+};
 use crate::{
     Check, EvidenceKind, Nitro, ParsedEvidence, Proven, Rejection, Result, Trail, Verifier, report_data_of,
     simulated::{self, NitroMachine},
@@ -65,6 +70,42 @@ fn nonce_binds_key_only_if_document_has_no_public_key() {
     assert_eq!(check(&machine), Ok(()));
     machine.public_key = Some(vec![4; 32]);
     assert!(check(&machine).is_err(), "whoever asks an enclave chooses the nonce");
+}
+
+#[test]
+fn correctly_signed_document_needs_valid_chain() {
+    let root = Authority::root("root", 0);
+    simulated::accept_root(&root.certificate.id());
+    let template = machine().evidence(b"").unwrap().document;
+    let failed_check = |signer: &Authority, time: i64| {
+        let mut message = CoseSign1::from_slice(&template).unwrap();
+        let mut payload = Cbor::from_slice(message.payload.as_ref().unwrap()).unwrap();
+        for (name, value) in payload.as_map_mut().unwrap() {
+            match name.as_text().unwrap() {
+                "certificate" => *value = signer.certificate.der().into(),
+                "cabundle" => *value = Cbor::Array(vec![root.certificate.der().into()]),
+                "timestamp" => *value = (time * 1000).into(),
+                _ => {}
+            }
+        }
+        message.payload = Some(payload.to_vec().unwrap());
+        message.signature = signer.key.sign(&message.tbs_data(b"")).unwrap();
+        verify(&Nitro::new(message.to_vec().unwrap()))
+            .err()
+            .map(|why| why.check)
+    };
+    let rejected = Some(Check::NitroChain);
+    let end = NOW + 3 * 3600;
+    let mut params = leaf(DigitalSignature);
+    params.not_before = time::OffsetDateTime::from_unix_timestamp(NOW).unwrap();
+    params.not_after = time::OffsetDateTime::from_unix_timestamp(end).unwrap();
+    let signer = root.issue(params);
+    for (time, expected) in [(NOW - 1, rejected), (NOW, None), (end, None), (end + 1, rejected)] {
+        assert_eq!(failed_check(&signer, time), expected, "{time}");
+    }
+    let foreign = Authority::root("root", 0).issue(leaf(DigitalSignature));
+    assert_eq!(failed_check(&foreign, NOW), rejected);
+    assert_eq!(failed_check(&root.issue(leaf(KeyAgreement)), NOW), rejected);
 }
 
 #[test]

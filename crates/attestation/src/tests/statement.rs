@@ -5,9 +5,10 @@ use std::{fs, path::PathBuf};
 
 use base64::prelude::*;
 use coset::{
-    CborSerializable as _, ContentType, CoseSign1, Header, HeaderBuilder, TaggedCborSerializable as _,
+    CborSerializable as _, ContentType, CoseSign1, Header, HeaderBuilder, Label, TaggedCborSerializable as _,
     cbor::value::Value as Cbor, iana::HeaderParameter,
 };
+use crypto::{Curve, SigningKey, cose::Sign1};
 use serde_json::{Value, json};
 
 use crate::{
@@ -77,9 +78,9 @@ pub(super) fn provoke(wanted: Check) -> Rejection {
         ),
         Check::ReceiptStatement => {
             let other = publisher.sign(Release { svn: 4, ..RELEASE }).unwrap();
-            let receipts = crypto::cose::Sign1::from_bytes(&registered).unwrap();
+            let receipts = Sign1::from_bytes(&registered).unwrap();
             let receipts: Vec<Vec<u8>> = receipts.receipts().into_iter().map(<[u8]>::to_vec).collect();
-            let other = crypto::cose::Sign1::from_bytes(&other).unwrap();
+            let other = Sign1::from_bytes(&other).unwrap();
             check(&other.with_receipts(&receipts).unwrap(), &trusted)
         }
         Check::ReceiptSignature => changed(b"ce:2.12:", 4),
@@ -148,6 +149,33 @@ fn unprotected_certificates_require_protected_thumbprint() {
         let why = check(&ledger.register(&signed.unwrap()).unwrap(), &trusted).unwrap_err();
         assert_eq!(why.check, Check::StatementSignature, "{why}");
     }
+}
+
+#[test]
+fn signed_receipt_with_unsupported_header_is_rejected() {
+    let signed = Publisher::new(NOW).unwrap().sign(RELEASE).unwrap();
+    let ledger = Ledger::new("ledger.example", NOW).unwrap();
+    let statement = Sign1::from_bytes(&ledger.register(&signed).unwrap()).unwrap();
+    let template = statement.receipts()[0];
+    let root = Sign1::from_bytes(template).unwrap().inclusion_proofs().unwrap()[0].root();
+    let key = SigningKey::generate(Curve::P384).unwrap();
+    let mut trusted = Ledgers::default();
+    trusted.trust(ledger.name(), [LedgerKey::of(key.public().clone())]);
+    let failed_check = |structure: i64, critical: HeaderParameter| {
+        let mut receipt = CoseSign1::from_tagged_slice(template).unwrap();
+        receipt.protected.original_data = None;
+        let header = &mut receipt.protected.header;
+        header.key_id = key.public().id().into_bytes();
+        header.crit = HeaderBuilder::new().add_critical(critical).build().crit;
+        header.rest.retain(|(label, _)| *label != Label::Int(395));
+        header.rest.push((Label::Int(395), structure.into()));
+        receipt.signature = key.sign(&receipt.tbs_detached_data(&root, b"")).unwrap();
+        let message = statement.with_receipts(&[receipt.to_tagged_vec().unwrap()]).unwrap();
+        check(&message, &trusted).err().map(|why| why.check)
+    };
+    assert_eq!(failed_check(2, HeaderParameter::CwtClaims), None);
+    assert_eq!(failed_check(1, HeaderParameter::CwtClaims), Some(Check::ReceiptFormat));
+    assert_eq!(failed_check(2, HeaderParameter::KidContext), Some(Check::ReceiptFormat));
 }
 
 #[test]

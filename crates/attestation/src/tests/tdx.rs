@@ -2,9 +2,12 @@
 //! flipped bits.
 
 use base64::prelude::*;
+use crypto::{Curve, SigningKey};
+use rcgen::{CustomExtension, KeyUsagePurpose};
 use serde_json::Value;
 
 use super::{
+    forge::{Authority, authority, leaf},
     machine::TestCvm,
     samples::{external_sample, one_in},
 };
@@ -171,6 +174,83 @@ fn modified_collateral_fails_corresponding_check() {
             );
         }
     }
+}
+
+/// Certifies the processor and signs the collateral again under a new accepted root, so that modified collateral has
+/// valid signatures.
+fn signed_again(evidence: &Tdx) -> Tdx {
+    // Offsets of the quoting enclave's report, its signature and the certificate chain in a simulated quote.
+    let (report_at, signature_at, chain_at) = (770, 1154, 1258);
+    let ca = |name: &str| {
+        let mut params = authority(name, KeyUsagePurpose::KeyCertSign);
+        params.key_usages.push(KeyUsagePurpose::CrlSign);
+        params
+    };
+    let root = Authority::self_signed_with(ca("root"), SigningKey::generate(Curve::P256).unwrap());
+    simulated::accept_root(&root.certificate.id());
+    let platform = root.issue(ca("Platform CA"));
+    let mut params = leaf(KeyUsagePurpose::DigitalSignature);
+    let signer = root.issue(params.clone());
+    let mut quote = evidence.quote.clone();
+    let chain = crypto::certificates_from_pem(&String::from_utf8(quote.split_off(chain_at)).unwrap()).unwrap();
+    let original = crate::path_validation::parse(&chain[0]).unwrap();
+    let versions = original.extensions().last().unwrap().value.to_vec();
+    params.custom_extensions = vec![CustomExtension::from_oid_content(
+        &[1, 2, 840, 113_741, 1, 13, 1],
+        versions,
+    )];
+    let processor = platform.issue(params);
+
+    let pem = |chain: &[&Authority]| -> String { chain.iter().map(|link| link.certificate.to_pem()).collect() };
+    let signature = processor.key.sign(&quote[report_at..signature_at]).unwrap();
+    quote[signature_at..signature_at + 64].copy_from_slice(&signature);
+    quote.extend(pem(&[&processor, &platform, &root]).bytes());
+    // Three nested parts end with the chain, and each is preceded by its length.
+    for start in [48 + 584 + 4, report_at, chain_at] {
+        let length = u32::try_from(quote.len() - start).unwrap();
+        quote[start - 4..start].copy_from_slice(&length.to_le_bytes());
+    }
+
+    let mut json = evidence.collateral.to_json();
+    json["root_ca_crl"] = hex::encode(root.empty_revocation_list()).into();
+    json["pck_crl"] = hex::encode(platform.empty_revocation_list()).into();
+    json["pck_crl_issuer_chain"] = pem(&[&platform, &root]).into();
+    for name in ["tcb_info", "qe_identity"] {
+        let signature = signer.key.sign(json[name].as_str().unwrap().as_bytes()).unwrap();
+        json[format!("{name}_signature")] = hex::encode(signature).into();
+        json[format!("{name}_issuer_chain")] = pem(&[&signer, &root]).into();
+    }
+    Tdx::new(quote, Collateral::from_json(json).unwrap())
+}
+
+#[test]
+fn signed_collateral_must_be_unexpired_and_list_tcb_level() {
+    let genuine = machine(&UP_TO_DATE).evidence(&[7; 64]).unwrap();
+    let with =
+        |name, from: &str, to| signed_again(&with_collateral_field(&genuine, name, |text| text.replace(from, to)));
+    for name in ["tcb_info", "qe_identity"] {
+        verify(&with(name, "2027-01-", "2026-01-")).0.unwrap();
+        // Moving the expiry date too makes this part expire before the other part is issued.
+        assert_eq!(
+            refused(&with(name, "2027-", "2026-")).check,
+            Check::TdxCollateral,
+            "{name}"
+        );
+    }
+    verify(&with("tcb_info", r#""svn":3"#, r#""svn":2"#)).0.unwrap();
+    let rejection = refused(&with("tcb_info", r#""svn":3"#, r#""svn":4"#));
+    assert_eq!(rejection.check, Check::TdxTcb);
+    assert!(rejection.found.contains("No matching TCB level"), "{rejection}");
+}
+
+#[test]
+fn guest_without_sept_ve_disable_is_rejected() {
+    let mut machine = machine(&UP_TO_DATE);
+    verify(&machine.evidence(&[7; 64]).unwrap()).0.unwrap();
+    machine.attributes = [0; 8];
+    let rejection = refused(&machine.evidence(&[7; 64]).unwrap());
+    assert_eq!(rejection.check, Check::TdxAttributes);
+    assert!(rejection.found.contains("no SEPT_VE_DISABLE"), "{rejection}");
 }
 
 #[test]

@@ -1,9 +1,13 @@
 //! Tests for verifier tokens, using genuine tokens and tokens signed with a test key.
 
 use base64::prelude::*;
+use rcgen::KeyUsagePurpose::{DigitalSignature, KeyCertSign};
 use serde_json::{Value, json};
 
-use super::samples::external_sample;
+use super::{
+    forge::{Authority, authority, leaf},
+    samples::external_sample,
+};
 use crate::{
     Check, EvidenceKind, ParsedEvidence, Proven, Rejection, Result, Trail, Verifier, VerifierToken, policy::Policy,
     report_data_of, simulated::TokenIssuer,
@@ -73,6 +77,47 @@ fn policy_identifies_verifier_by_its_key() {
         !is_met(json!({"dbgstat": ["disabled-since-boot"]})),
         "every policy names the verifier"
     );
+}
+
+#[test]
+fn token_needs_valid_chain_to_identify_verifier_by_root() {
+    let root = Authority::root("root", 1);
+    let issuer = root.issue(authority("issuer", KeyCertSign));
+    let signer = issuer.issue(leaf(DigitalSignature));
+    let foreign = Authority::root("issuer", 0).issue(leaf(DigitalSignature));
+    let mut expired = leaf(DigitalSignature);
+    expired.not_after = rcgen::date_time_ymd(2026, 1, 1);
+    let expired = issuer.issue(expired);
+    for (case, chain, expected) in [
+        (
+            "valid",
+            vec![&signer, &issuer, &root],
+            Ok(json!(format!("root:{}", root.certificate.id()))),
+        ),
+        ("foreign leaf", vec![&foreign, &issuer, &root], Err(Check::TokenKey)),
+        ("missing root", vec![&signer, &issuer], Err(Check::TokenKey)),
+        ("expired leaf", vec![&expired, &issuer, &root], Err(Check::TokenKey)),
+    ] {
+        let x5c: Value = chain
+            .iter()
+            .map(|link| BASE64_STANDARD.encode(link.certificate.der()))
+            .collect();
+        let mut jwk = Value::Object(chain[0].key.public().to_jwk());
+        jwk["x5c"] = x5c.clone();
+        for (place, header, keys) in [
+            ("header", json!({"alg": "ES384", "x5c": x5c}), None),
+            ("JWK", json!({"alg": "ES384"}), Some(jwk)),
+        ] {
+            let parts = [header, json!({"iat": 1_800_000_000})];
+            let signed = parts
+                .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()))
+                .join(".");
+            let signature = BASE64_URL_SAFE_NO_PAD.encode(chain[0].key.sign(signed.as_bytes()).unwrap());
+            let result = verify(&VerifierToken::new(format!("{signed}.{signature}"), keys));
+            let verifier = result.map(|proven| proven.claims["verifier"].clone());
+            assert_eq!(verifier.map_err(|why| why.check), expected, "{case} in the {place}");
+        }
+    }
 }
 
 #[test]
