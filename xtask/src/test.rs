@@ -12,8 +12,8 @@ use crate::{Result, changes, debian, gate, prerequisites, test_build};
 /// tests/README.md says how these figures were measured.
 const COSTS: &str = "\
 This command builds and runs every test. `cargo test` is shorter, and needs only Rust and a C compiler.
-  Time       45 to 70 minutes on two cores in a fresh clone
-  Disk       about 13 GB in target/
+  Time       about 40 minutes in a fresh clone on two recent cores, and up to twice that on older ones
+  Disk       about 10 GB in target/, and 2 GB in the caches of Cargo, pip, npm and micromamba
   Downloads  about 2 GB of crates and test tools, from crates.io, PyPI, npm, conda-forge, Debian and Hugging Face";
 
 /// Runs the selected tests. Returns `true` if all pass.
