@@ -99,6 +99,10 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let done = match words.as_slice() {
+        [.., "--help" | "-h"] => {
+            println!("{USAGE}");
+            Ok(true)
+        }
         ["check", packages @ ..] => check::run(packages),
         ["test", options @ ..] => test::run(options),
         ["seeds", options @ ..] => seeds::run(options),

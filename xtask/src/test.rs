@@ -63,7 +63,7 @@ pub(crate) fn parse(words: &[&str]) -> Result<(Selection, Options)> {
             ("--no-run", None) => options.only_builds = true,
             ("--rest", None) => options.only_rest = true,
             _ if word.starts_with('-') => {
-                return Err(format!("unknown option {word}\n{}", crate::USAGE).into());
+                return Err(format!("unknown option {word}; see `cargo xtask --help`").into());
             }
             _ => names.push(word.to_owned()),
         }
