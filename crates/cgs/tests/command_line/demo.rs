@@ -359,6 +359,11 @@ fn printed_commands_work_against_kept_node() {
         person
             .run_line("--profile-dir demo/profiles --profile birch service verify")
             .expect_exit(12);
+        let verify = "--profile birch service verify --accept virtual-platform";
+        assert!(said.contains(verify), "{said}");
+        person
+            .run_line(&format!("--profile-dir demo/profiles {verify}"))
+            .expect_exit(0);
         person
             .run_line("--profile-dir demo/profiles --profile ada-hospital consent give sepsis-early-warning")
             .expect_exit(0);
