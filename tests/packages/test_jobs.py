@@ -45,9 +45,11 @@ os.symlink(cgs_job.inputs["patients"].resolve(), cgs_job.outputs / "link.csv")
 sys.exit(3)
 """
 
+# Arrow's threads can abort a Python that shuts down straight after writing a data set (apache/arrow#36389).
 WRITE_PARTS = """
-import pandas
+import os, pandas
 pandas.DataFrame({"year": [2025, 2026, 2026], "cost": [1, 20, 300]}).to_parquet("stays", partition_cols=["year"])
+os._exit(0)
 """
 READ_PARTS = """
 import cgs, duckdb, fsspec, pandas
