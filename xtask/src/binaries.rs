@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use crate::places::{cargo, repository};
+use crate::places::{cargo, command_output, repository};
 use crate::{Result, counts};
 
 /// The feature that selects the allocator of the release builds.
@@ -264,15 +264,12 @@ fn list_changes(binary: Binary, committed: &str, current: &str) -> Vec<String> {
 
 /// Lists the crates that the selected packages link.
 fn cargo_tree(arguments: &[&str]) -> Result<String> {
-    let output = cargo()
-        .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
-        .args(["tree", "--locked", "--color=never", "--edges=normal,no-proc-macro"])
-        .args(arguments)
-        .output()?;
-    if !output.status.success() {
-        return Err(format!("cargo tree failed: {}", String::from_utf8_lossy(&output.stderr)).into());
-    }
-    Ok(String::from_utf8(output.stdout)?)
+    command_output(
+        cargo()
+            .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
+            .args(["tree", "--locked", "--color=never", "--edges=normal,no-proc-macro"])
+            .args(arguments),
+    )
 }
 
 fn parse_dependencies(tree: &str) -> Result<BTreeSet<Dependency>> {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::Result;
-use crate::places::{install_once, repository, succeed, target};
+use crate::places::{command_output, install_once, repository, succeed, target};
 
 pub(crate) const PYTEST: &str = "pytest==9.2.0";
 
@@ -159,11 +159,7 @@ pub(crate) fn spark_jars() -> Result<PathBuf> {
 }
 
 fn printed_path(python: &mut Command) -> Result<PathBuf> {
-    let output = python.envs(bytecode_cache()).output()?;
-    if !output.status.success() {
-        return Err(String::from_utf8_lossy(&output.stderr).trim().into());
-    }
-    Ok(String::from_utf8(output.stdout)?.trim_end().into())
+    command_output(python.envs(bytecode_cache())).map(PathBuf::from)
 }
 
 /// Returns the variable that makes cgs keep its Python environments under `target/`, where all tests share them.
