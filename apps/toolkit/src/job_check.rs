@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, Stdio},
     time::{Duration, Instant},
 };
@@ -16,7 +16,10 @@ use workflows::jobs::{EnvironmentChoice, JobOptions, Lock, PreparedJob, Script};
 use crate::{
     error::{CliError, Result, bail, usage},
     job_runner::{self, JOB_RUNNER},
-    python::{KillOnDrop, Libraries, POLL_INTERVAL, PythonWorkload},
+    python::{
+        KillOnDrop, POLL_INTERVAL, PythonWorkload,
+        analyst::{self, blocking},
+    },
     reporter::Reporter,
 };
 
@@ -94,7 +97,7 @@ async fn find_problems(
         ScriptKind::Python | ScriptKind::PySpark | ScriptKind::SparkSql => {
             blocking(|| JOB_RUNNER.libraries.base_python()).await?
         }
-        ScriptKind::Sql => python_with_duckdb(installer.unwrap_or(&Reporter::silent())).await?,
+        ScriptKind::Sql => analyst::python_with_duckdb(installer.unwrap_or(&Reporter::silent())).await?,
     };
     let mut project = job_runner::project_fields(script);
     project.insert("modules".into(), json!(modules));
@@ -114,32 +117,6 @@ async fn list_modules(lock: &Lock, folder: &Path, reporter: &Reporter) -> Result
         &Value::Null,
     )
     .await
-}
-
-/// Returns a Python with the shipped version of DuckDB. Unless an environment has it, only DuckDB is installed.
-async fn python_with_duckdb(reporter: &Reporter) -> Result<PathBuf> {
-    let shipped: Vec<Lock> = ["standard", "ml", "spark"]
-        .into_iter()
-        .filter_map(Lock::named)
-        .collect();
-    let alone = shipped.first().and_then(|lock| lock.only("duckdb"));
-    let alone = alone.ok_or_else(|| usage!("the standard environment does not contain DuckDB"))?;
-    let duckdb_of = |lock: &Lock| Libraries {
-        names: &["duckdb"],
-        is_exact: false,
-        ..job_runner::libraries(lock)
-    };
-    let candidates: Vec<Libraries> = shipped.iter().chain([&alone]).map(duckdb_of).collect();
-    let find = move || {
-        let found = candidates
-            .iter()
-            .find_map(|libraries| libraries.find_python().transpose());
-        found.transpose()
-    };
-    match blocking(find).await? {
-        Some(python) => Ok(python),
-        None => duckdb_of(&alone).install(reporter).await,
-    }
 }
 
 /// Runs a command of the runner that reads and prints JSON.
@@ -170,11 +147,6 @@ async fn ask<T: DeserializeOwned>(runner: &PythonWorkload, command: &str, input:
         return Err(CliError::Interrupted);
     }
     serde_json::from_slice(&fs::read(&response)?).map_err(|_| usage!("{} failed ({status})", python.display()))
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let outcome = tokio::task::spawn_blocking(work).await;
-    outcome.map_err(|why| usage!("cannot search for Python: {why}"))?
 }
 
 fn describe(problems: &[Problem], script: &Script) -> String {

@@ -1,5 +1,6 @@
 //! The Python workloads that are embedded in this binary: the query engine, the SQL translator and the job runner.
 
+pub(crate) mod analyst;
 mod background;
 mod libraries;
 

@@ -10,6 +10,7 @@
 //! | `tables` | Signing and withdrawing table descriptions |
 //! | `owner_store` | The storage that a profile uploads encrypted files to |
 //! | `terms` | Contract terms in plain language |
+//! | `purpose` | Whether a contract is for jobs or for queries |
 //! | `privacy` | Budget amounts in plain language, and what a privacy budget permits |
 //! | `actions`, `phrase` | Describes a proposal's actions as a [`Phrase`] |
 //! | `description`, `delegations` | The values that a proposal signs, such as a newcomer's code, and their meaning |
@@ -61,6 +62,7 @@ pub mod pods;
 pub mod policy_change;
 pub mod policy_lint;
 pub mod privacy;
+pub mod purpose;
 mod recent_contracts;
 mod remarks;
 pub mod results;

@@ -36,6 +36,9 @@ pub const LEVEL: u64 = 5;
 /// The format level that introduces [`SPARK_LANGUAGE`] and groups of runners.
 pub const SPARK_LEVEL: u64 = 6;
 
+/// The format level that introduces [`Job::errors`].
+pub const ERRORS_LEVEL: u64 = 7;
+
 /// Maximum size of a script, in bytes. Every owner has to read all of it.
 pub const MAX_SCRIPT_BYTES: usize = 64 << 10;
 
@@ -80,6 +83,20 @@ pub struct Job {
     /// The number of runners that each run one Spark executor. Present exactly in [`SPARK_LANGUAGE`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workers: Option<u32>,
+    /// What a failed run shows. A runner that cannot withhold messages refuses a job with this field, which needs
+    /// [`ERRORS_LEVEL`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub errors: Option<ErrorOutput>,
+}
+
+/// What a run's output says about an error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ErrorOutput {
+    /// The error's class, file and line.
+    Summary,
+    /// The whole message, which can quote the inputs.
+    Details,
 }
 
 /// The language of a job's script.

@@ -14,6 +14,7 @@ pub mod custody;
 mod deciders;
 mod fields;
 pub mod handover;
+pub mod imported_tables;
 pub mod jobs;
 mod members;
 pub mod nodes;

@@ -365,6 +365,9 @@ fn check_document(tx: &mut Tx, analysis: &Analysis, document: &NewDocument<'_>) 
     if inputs.is_some_and(|inputs| inputs.values().any(|input| input.get("unpack").is_some())) {
         require_level(tx, job_format::SPARK_LEVEL, "the field unpack in a job's input")?;
     }
+    if data.pointer("/analysis/job/errors").is_some() {
+        require_level(tx, job_format::ERRORS_LEVEL, "the field errors in a job")?;
+    }
     if let Some(level) = jobs::level_of_language(&analysis.language) {
         let language = format!("the language {}", analysis.language);
         require_level(tx, level, &language)?;

@@ -22,7 +22,7 @@ use crate::{
 /// | Level | Formats |
 /// |---|---|
 /// | 1 | Version 1 of batches, messages and the Raft log; ledger and snapshots as in CCF |
-/// | 2 to 6 | The same formats, with the additional records and rules below |
+/// | 2 to 7 | The same formats, with the additional records and rules below |
 ///
 /// At level 2, token subjects that start with `urn:cgs:` are reserved for owner tokens and trusted hosts. Budgets can
 /// have a unit, analyses can use `title`, `tables` and the language `people_2`, ballots on user documents can be
@@ -38,7 +38,9 @@ use crate::{
 ///
 /// At level 6, a job can run on Spark, in a group of runners that share their key releases. A job's input can
 /// have the field `unpack`.
-pub const FORMAT_LEVEL: u64 = protocol::jobs::SPARK_LEVEL;
+///
+/// At level 7, a job can have the field `errors`.
+pub const FORMAT_LEVEL: u64 = protocol::jobs::ERRORS_LEVEL;
 
 /// Returns the format level in use. An unreadable level counts as newer than any version supports, so the node stops
 /// instead of dropping the rules of later levels.

@@ -144,6 +144,7 @@ impl NewJob {
         let mut job = Job {
             environment: choice.environment.clone(),
             workers: options.engine.workers(),
+            errors: None,
             main: script.main,
             files: script.files,
             private_outputs: [].into(),

@@ -4,7 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::Method;
 use protocol::{
     RunCancellation, codes,
-    jobs::{LEVEL, SPARK_LEVEL},
+    jobs::{ERRORS_LEVEL, LEVEL, SPARK_LEVEL},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -56,6 +56,15 @@ impl Service {
     pub async fn supports_spark(&self) -> Result<bool> {
         let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
         Ok(features.format_level >= Some(SPARK_LEVEL))
+    }
+
+    /// Returns whether all nodes support jobs that specify what a failed run shows.
+    ///
+    /// # Errors
+    /// See [`Self::application`].
+    pub async fn supports_job_errors(&self) -> Result<bool> {
+        let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
+        Ok(features.format_level >= Some(ERRORS_LEVEL))
     }
 
     /// Returns whether the service says that it accepts evidence from simulated processors, or `None` if it is too old

@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use crypto::{Certificate, ExposedKey, KeyFile, PeerPublicKey};
-use protocol::{consent::ConsentItem, jobs::GrantedInput};
+use protocol::{consent::ConsentItem, imported_tables::DescribedInput, jobs::GrantedInput};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -290,6 +290,15 @@ impl Service {
     /// See [`Self::application`]. Includes 403 `NotParty`, 404 `ContractNotFound` if the contract has not been accepted,
     /// and 404 `ResourceNotFound` if the node runs a cgs version without jobs.
     pub async fn granted_inputs(&self, contract: &str) -> Result<Vec<GrantedInput>> {
+        let inputs = self.described_inputs(contract).await?;
+        Ok(inputs.into_iter().map(|described| described.input).collect())
+    }
+
+    /// Like [`Self::granted_inputs`], with the columns that the owners share. Older nodes report no columns.
+    ///
+    /// # Errors
+    /// See [`Self::granted_inputs`].
+    pub async fn described_inputs(&self, contract: &str) -> Result<Vec<DescribedInput>> {
         let path = path::contract(contract)? + "/inputs";
         self.connection().get(&path).await?.list("the list of granted data")
     }

@@ -6,6 +6,7 @@ use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Result};
 use kv::Tx;
 use protocol::{
     SecretId, codes,
+    imported_tables::{DescribedInput, is_imported, shared_columns},
     jobs::GrantedInput,
     owner_access::{INPUT_LINE, grant_line},
 };
@@ -43,7 +44,7 @@ impl StatedVersion {
 ///
 /// # Errors
 /// Any error from [`authorise`]; 404 `ContractNotFound`; 403 `NotParty`.
-pub fn list_inputs(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<GrantedInput>>> {
+pub fn list_inputs(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<DescribedInput>>> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
     // Only the vote settles who the parties are.
@@ -63,7 +64,7 @@ pub fn list_inputs(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
     secrets.retain(|id| parties.iter().any(|party| party == owner_of(id)));
     let mut value = Vec::new();
     for id in secrets {
-        value.extend(granted_input(tx, contract, &id)?);
+        value.extend(describe(tx, contract, &id)?);
     }
     Output::from_body(&List { value })
 }
@@ -74,6 +75,10 @@ pub fn list_inputs(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
 /// # Errors
 /// 500 if a record is invalid.
 pub fn granted_input(tx: &mut Tx, contract: &str, secret_id: &str) -> Result<Option<GrantedInput>> {
+    Ok(describe(tx, contract, secret_id)?.map(|described| described.input))
+}
+
+fn describe(tx: &mut Tx, contract: &str, secret_id: &str) -> Result<Option<DescribedInput>> {
     let Some(SecretId { owner, name: data }) = SecretId::parse(secret_id).filter(|id| id.owner != CLEAN_ROOM) else {
         return Ok(None);
     };
@@ -85,14 +90,16 @@ pub fn granted_input(tx: &mut Tx, contract: &str, secret_id: &str) -> Result<Opt
         return Ok(None);
     }
     let stated = StatedVersion::read(grant);
-    Ok(Some(GrantedInput {
+    let input = GrantedInput {
         owner: owner.to_owned(),
         data: data.to_owned(),
         format: stated.as_ref().map(|stated| stated.format.clone()).unwrap_or_default(),
         size: stated.as_ref().map(|stated| stated.length),
         version: stated.map(|stated| stated.root),
         store: output_location(grant),
-    }))
+    };
+    let columns = is_imported(&input.format).then(|| shared_columns(grant)).flatten();
+    Ok(Some(DescribedInput::new(input, columns)))
 }
 
 #[cfg(test)]
@@ -130,6 +137,9 @@ mod tests {
         let signed = outputs("https://store.example/?sig=hunter2");
         store(&mut tx, "c", "active_b", &format!("{KEY}{signed}{}", line("hunter2")));
         store(&mut tx, "c", "active_password", &format!("hunter2\n{}", line(&root)));
+        let columns = "# cgs-columns: [[\"ward\",\"text\"]]\n";
+        let table = line(&root).replace("csv", "table.parquet");
+        store(&mut tx, "c", "active_table", &format!("{KEY}{columns}{table}"));
         store(&mut tx, "c", "accepted_visits", KEY);
         store(&mut tx, "c", "cleanroom_state", KEY);
 
@@ -138,6 +148,10 @@ mod tests {
         let expected = json!([
             { "owner": "active", "data": "a_b", "format": "csv", "version": root, "size": 7, "store": folder },
             { "owner": "active", "data": "b", "format": "" },
+            {
+                "owner": "active", "data": "table", "format": "table.parquet", "version": root, "size": 7,
+                "columns": [{ "name": "ward", "type": "text" }],
+            },
         ]);
         assert_eq!(listed["value"], expected);
         assert_eq!(granted_input(&mut tx, "c", "cleanroom_state").unwrap(), None);

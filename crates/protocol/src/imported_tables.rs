@@ -1,0 +1,84 @@
+//! Tables that their owners have imported for jobs, as the service and the contract's parties see them (D120).
+
+use serde::{Deserialize, Serialize};
+
+use crate::{jobs::GrantedInput, owner_access::grant_line};
+
+/// The format of an imported table that is one Parquet file. No file name yields this format, so a job that signs it
+/// never reads a raw file instead.
+pub const FILE_FORMAT: &str = "table.parquet";
+
+/// The format of an imported table whose parts are Parquet files with the same columns.
+pub const PARTS_FORMAT: &str = "table.parquet.parts";
+
+/// Prefix of the grant line with the columns that the owner shows to the parties. The line is a comment in an age key
+/// file.
+pub const COLUMNS_LINE: &str = "# cgs-columns: ";
+
+/// A column of an imported table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct SharedColumn {
+    /// The name by which jobs refer to the column.
+    pub name: String,
+    /// The column's type, such as `text`, `integer` or `decimal(18,2)`.
+    #[serde(rename = "type")]
+    pub kind: String,
+}
+
+/// A granted data set, with the columns that its owner shows to the parties.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct DescribedInput {
+    #[serde(flatten)]
+    pub input: GrantedInput,
+    /// The columns of an imported table, as its owner states them. Absent unless the owner shares them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub columns: Option<Vec<SharedColumn>>,
+}
+
+impl DescribedInput {
+    #[must_use]
+    pub fn new(input: GrantedInput, columns: Option<Vec<SharedColumn>>) -> Self {
+        Self { input, columns }
+    }
+}
+
+/// Returns whether data in this format is an imported table.
+#[must_use]
+pub fn is_imported(format: &str) -> bool {
+    matches!(format, FILE_FORMAT | PARTS_FORMAT)
+}
+
+/// Returns the [`COLUMNS_LINE`] for a grant. Each column is a pair, because a grant has little room.
+#[must_use]
+pub fn columns_line(columns: &[SharedColumn]) -> String {
+    let pairs: Vec<[&str; 2]> = columns.iter().map(|column| [&*column.name, &*column.kind]).collect();
+    format!("{COLUMNS_LINE}{}\n", serde_json::json!(pairs))
+}
+
+/// Returns the columns in a grant's [`COLUMNS_LINE`], if it has a valid one.
+#[must_use]
+pub fn shared_columns(grant: &str) -> Option<Vec<SharedColumn>> {
+    let pairs: Vec<(String, String)> = serde_json::from_str(grant_line(grant, COLUMNS_LINE)?).ok()?;
+    let columns = pairs.into_iter().map(|(name, kind)| SharedColumn { name, kind });
+    Some(columns.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn column_name_cannot_add_a_line_to_a_grant() {
+        let columns = vec![SharedColumn {
+            name: "a\r\ncgs-key: {}".into(),
+            kind: "text".into(),
+        }];
+        let line = columns_line(&columns);
+        assert_eq!(line.lines().count(), 1);
+        assert_eq!(shared_columns(&format!("KEY\n{line}")), Some(columns));
+        assert_eq!(shared_columns("KEY\n# cgs-columns: [1]\n"), None);
+    }
+}
