@@ -35,6 +35,8 @@ def test_job_has_the_documents_inputs_and_limits():
         ("text", 1),
         ("job/kind", "shell"),
         ("job/network", True),
+        ("job/errors", "none"),
+        ("job/errors", None),
         ("job/inputs", {}),
         ("job/inputs", {"../x": job_analysis()["job"]["inputs"]["claims"]}),
         ("job/inputs/claims/format", "csv/../x"),
@@ -68,6 +70,35 @@ def test_parameters_must_be_within_their_ranges(change):
     job.check_parameters(VALUES)
     with pytest.raises(InvalidJobError):
         job.check_parameters({**VALUES, **change})
+
+
+@pytest.mark.parametrize(
+    "language",
+    [
+        {"language": "job_1"},
+        {"language": "job_2", "environment": {"digest": "", "packages": {}}},
+        {"language": "job_3", "environment": {"digest": "", "packages": {}}, "kind": "pyspark", "workers": 1},
+    ],
+    ids=lambda fields: fields["language"],
+)
+@pytest.mark.parametrize(
+    ("file_format", "errors", "tables", "shows_errors"),
+    [
+        ("parquet", {}, set(), True),
+        ("parquet", {"errors": "summary"}, set(), False),
+        ("table.parquet", {}, {"claims"}, False),
+        ("table.parquet.parts", {}, {"claims"}, False),
+        ("table.parquet", {"errors": "details"}, {"claims"}, True),
+    ],
+)
+def test_imported_table_withholds_messages_unless_signed_for(language, file_format, errors, tables, shows_errors):
+    analysis = job_analysis()
+    analysis["job"] |= language | errors
+    analysis["language"] = analysis["job"].pop("language")
+    analysis["job"]["inputs"]["claims"]["format"] = file_format
+    job = Job.parse(NAME, {"analysis": analysis})
+    assert (job.script.tables, job.script.shows_errors) == (tables, shows_errors)
+    assert job.inputs[1].is_directory == file_format.endswith(".parts")
 
 
 def test_digest_is_that_of_compact_json_in_the_given_order():

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import date
 from typing import Any, Literal
 
-from .model import PYTHON_KINDS, SPARK_KINDS, Limits, Script, is_directory_format
+from .model import PYTHON_KINDS, SPARK_KINDS, TABLE_FORMATS, Limits, Script, is_directory_format
 
 LANGUAGE = "job_1"
 PROJECT_LANGUAGE = "job_2"
@@ -111,7 +111,7 @@ class Job:
         require(language in languages, f"the language is not {' or '.join(languages)}")
         is_project, is_spark = language != LANGUAGE, language == SPARK_LANGUAGE
         optional = ["environment", "main", "files", "privateOutputs"] if is_project else []
-        optional += ["workers"] if is_spark else []
+        optional += ["errors", "workers"] if is_spark else ["errors"]
         job = fields(analysis["job"], "job", ["kind", "inputs", "limits", "runs", "results", "store"], optional)
         has_inputs = isinstance(job["inputs"], dict) and 1 <= len(job["inputs"]) <= MAX_INPUTS
         require(has_inputs, f"a job must have 1 to {MAX_INPUTS} inputs")
@@ -120,8 +120,9 @@ class Job:
         require(not (is_spark and any(one.format == "tar" for one in inputs)), "Spark cannot read a tar archive")
         ranges = analysis.get("parameters", {})
         require(isinstance(ranges, dict), "parameters must be an object")
+        tables = frozenset(one.identifier for one in inputs if one.format in TABLE_FORMATS)
         return cls(
-            script=parse_script({**job, "text": analysis["text"]}, named[1]),
+            script=parse_script({**job, "text": analysis["text"]}, named[1], tables),
             inputs=inputs,
             limits=parse_limits(job["limits"]),
             ranges=ranges,
@@ -141,8 +142,8 @@ class Job:
             require(is_within(values[name], approved), f"the parameter {name} is outside its approved range")
 
 
-def parse_script(job: Mapping[str, Any], name: str = "script") -> Script:
-    """Parses the fields `kind`, `text`, `main` and `files`."""
+def parse_script(job: Mapping[str, Any], name: str = "script", tables: frozenset[str] = frozenset()) -> Script:
+    """Parses the fields `kind`, `text`, `main`, `files` and `errors` of a job with the imported inputs `tables`."""
     require(job.get("kind") in ("python", "sql", *SPARK_KINDS), "kind must be python or sql, or pyspark or spark-sql")
     files = job.get("files", {})
     require(isinstance(files, dict) and len(files) < MAX_SOURCE_FILES, f"a job has at most {MAX_SOURCE_FILES} files")
@@ -151,7 +152,10 @@ def parse_script(job: Mapping[str, Any], name: str = "script") -> Script:
     for path, content in files.items():
         require(text(path, "the path of a file", SOURCE_PATH) != main, f"{path} would replace the script")
         require(isinstance(content, str), f"{path} must be text")
-    return Script(job["kind"], text(job.get("text"), "text"), name=name, main=main, files=files)
+    errors = job.get("errors", "summary" if tables else "details")
+    require(errors in ("summary", "details"), "errors must be summary or details")
+    script = Script(job["kind"], text(job.get("text"), "text"), name=name, main=main, files=files)
+    return replace(script, tables=tables, shows_errors=errors == "details")
 
 
 def parse_workers(value: Any) -> int:

@@ -14,6 +14,9 @@ MIB = 1 << 20
 SPARK_KINDS = ("pyspark", "spark-sql")
 PYTHON_KINDS = ("python", "pyspark")
 
+#: The formats of an imported table, as in `protocol::imported_tables`.
+TABLE_FORMATS = ("table.parquet", "table.parquet.parts")
+
 _LIMIT_FIELDS = {
     "seconds": "seconds",
     "memoryMiB": "memory_mib",
@@ -49,6 +52,10 @@ class Script:
     main: str | None = None
     #: The text of the job's other files, by their paths relative to the script.
     files: Mapping[str, str] = field(default_factory=dict)
+    #: The identifiers of the inputs that their owners have imported as tables.
+    tables: frozenset[str] = frozenset()
+    #: Whether the run's output includes standard error and error messages, which can quote the inputs.
+    shows_errors: bool = True
 
     @property
     def file_name(self) -> str:

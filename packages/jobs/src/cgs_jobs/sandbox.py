@@ -267,6 +267,8 @@ def _write_launcher(
         "caches": dict(caches),
         "parameters": dict(launch.script.parameters),
         "inputs": list(launch.inputs),
+        "tables": sorted(launch.script.tables),
+        "shows_errors": launch.script.shows_errors,
         "work": str(work),
         "confinement": confinement,
         "group": None,
