@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-use protocol::jobs::{Job, JobEnvironment, JobLimits, SPARK_PACKAGE, check_workers};
+use protocol::jobs::{Job, JobEnvironment, JobLimits, SPARK_PACKAGE, ScriptKind, check_workers};
 
 use super::environment::{Lock, environment_label};
+use crate::purpose::Purpose;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Engine {
@@ -77,6 +78,20 @@ impl Engine {
         let lock = Lock::select(name_or_file.or(self.is_spark().then_some(Path::new("spark"))))?;
         self.check_environment(lock.environment())?;
         Ok(lock)
+    }
+
+    /// Like [`Self::select_lock`], but under a contract for jobs, the default for SQL in `DuckDB` is `sql`.
+    ///
+    /// # Errors
+    /// A phrase that says why the lock file cannot be read, or does not suit this engine.
+    pub fn select_lock_for(
+        self,
+        name_or_file: Option<&Path>,
+        kind: ScriptKind,
+        purpose: Option<Purpose>,
+    ) -> Result<Lock, String> {
+        let needs_only_duckdb = purpose == Some(Purpose::Jobs) && kind.is_sql() && !self.is_spark();
+        self.select_lock(name_or_file.or(needs_only_duckdb.then_some(Path::new("sql"))))
     }
 
     pub(super) fn check_environment(self, environment: &JobEnvironment) -> Result<(), String> {

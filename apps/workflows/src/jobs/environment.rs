@@ -6,6 +6,7 @@ use protocol::jobs::JobEnvironment;
 
 /// The environment of a job or a runner for which nobody has chosen another.
 pub const STANDARD_LOCK: &str = include_str!("../../../../packages/jobs/requirements.txt");
+const SQL_LOCK: &str = include_str!("../../../../packages/jobs/requirements-sql.txt");
 const ML_LOCK: &str = include_str!("../../../../packages/jobs/requirements-ml.txt");
 const SPARK_LOCK: &str = include_str!("../../../../packages/jobs/requirements-spark.txt");
 
@@ -19,8 +20,8 @@ const ADVICE: &str = "Create the lock file with `uv pip compile --generate-hashe
 
 static SHIPPED: LazyLock<Vec<(&str, Lock)>> = LazyLock::new(|| {
     let parse = |(name, text): (&'static str, &str)| Some((name, Lock::parse(text.into()).ok()?));
-    let locks = [("standard", STANDARD_LOCK), ("ml", ML_LOCK), ("spark", SPARK_LOCK)];
-    locks.into_iter().filter_map(parse).collect()
+    let locks = [SQL_LOCK, STANDARD_LOCK, ML_LOCK, SPARK_LOCK];
+    Lock::SHIPPED_NAMES.into_iter().zip(locks).filter_map(parse).collect()
 });
 
 /// A pip requirements file in which every package has an exact version and hashes.
@@ -42,7 +43,10 @@ pub enum EnvironmentChoice {
 }
 
 impl Lock {
-    /// Returns the shipped environment `standard`, `ml` or `spark`.
+    /// The environments that [`Self::named`] returns.
+    pub const SHIPPED_NAMES: [&str; 4] = ["sql", "standard", "ml", "spark"];
+
+    /// Returns the shipped environment with one of the [`Self::SHIPPED_NAMES`].
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let found = SHIPPED.iter().find(|(shipped, _)| *shipped == name);
@@ -61,7 +65,7 @@ impl Lock {
         let mut bytes = Vec::new();
         File::open(path)
             .and_then(|file| file.take(MAX_LOCK_BYTES as u64 + 1).read_to_end(&mut bytes))
-            .map_err(|why| format!("{why}. The environment must be standard, ml, spark or a lock file"))
+            .map_err(|why| format!("{why}. The environment must be sql, standard, ml, spark or a lock file"))
             .and_then(|_| Self::parse(bytes))
             .map_err(|why| format!("{}: {why}", path.display()))
     }
