@@ -211,14 +211,37 @@ impl<'a> Catalogue<'a> {
     /// # Errors
     /// Fails if a request to the service fails.
     pub async fn readers_of(&self, table: &PublishedTable) -> client::Result<Vec<JobVersion>> {
-        let mut readers = Vec::new();
-        for name in self.numbers.keys() {
-            readers.extend(self.versions(name).await?.into_iter().filter(|version| {
-                let mut inputs = version.definition.job.inputs.values();
-                version.state != VersionState::Draft && inputs.any(|input| table.describes(&input.owner, &input.data))
-            }));
+        self.versions_where(|version| {
+            let mut inputs = version.definition.job.inputs.values();
+            version.state != VersionState::Draft && inputs.any(|input| table.describes(&input.owner, &input.data))
+        })
+        .await
+    }
+
+    /// Returns the versions of all jobs whose documents satisfy `is_wanted`, and reads the status of only those.
+    pub(super) async fn versions_where(
+        &self,
+        is_wanted: impl Fn(&JobVersion) -> bool,
+    ) -> client::Result<Vec<JobVersion>> {
+        let mut ids = Vec::new();
+        for (name, numbers) in &self.numbers {
+            ids.extend(numbers.iter().map(|number| document_id(&self.contract, name, *number)));
         }
-        Ok(readers)
+        let mut versions = Vec::new();
+        for some in ids.chunks(MAX_CONCURRENT_FETCHES) {
+            let fetches = some
+                .iter()
+                .map(|id| JobVersion::fetch(self.service, &self.contract, id));
+            let fetches: Vec<_> = fetches.collect();
+            let mut found: Vec<JobVersion> = try_join_all(fetches).await?.into_iter().flatten().collect();
+            found.retain(&is_wanted);
+            let reads = found
+                .into_iter()
+                .map(|version| version.with_status(self.service, &self.started));
+            let reads: Vec<_> = reads.collect();
+            versions.extend(try_join_all(reads).await?);
+        }
+        Ok(versions)
     }
 
     /// Returns the first free version number above `after`.

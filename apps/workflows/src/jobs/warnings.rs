@@ -1,6 +1,6 @@
 //! Collects everything that an owner must be shown before approving a job, including the risks.
 
-use client::{ClientError, Names, Service};
+use client::{Names, Service};
 use protocol::jobs::{GrantedInput, Job, JobInput, ScriptKind};
 use serde::Serialize;
 
@@ -9,6 +9,7 @@ use super::{
     encoding::declared_encoding,
     environment::environment_name,
     facts::{Fact, FactKind, facts_of, input_name},
+    outdated::{outdated_note, visible_grants},
     placement::Admission,
     script::{HiddenCharacter, hidden_characters, non_ascii_characters, right_to_left_lines},
     sources::SourceFile,
@@ -183,10 +184,7 @@ impl ApprovalFacts {
             } else {
                 PublishedTable::read_all(service, contract, &terms).await?
             },
-            granted: match service.granted_inputs(contract).await {
-                Err(ClientError::Refused { status: 403..=405, .. }) => None,
-                granted => Some(granted?),
-            },
+            granted: visible_grants(service, contract).await?,
             has_same_result_terms: terms.results.as_ref() == Some(&definition.job.results),
             admission: Admission::read(service, contract).await?,
         };
@@ -218,6 +216,10 @@ impl ApprovalFacts {
                         sandbox, so you must trust them as you trust the runner. Ask for the lock file, and compare \
                         its SHA-256 digest.";
             approval.warn(WarningKind::CustomEnvironment, text.to_owned());
+        }
+        let granted = surroundings.granted.as_deref();
+        if let Some(text) = granted.and_then(|granted| outdated_note(&definition.job, granted, names)) {
+            approval.warn(WarningKind::InputReplaced, text);
         }
         for (identifier, input) in &definition.job.inputs {
             approval.warn_about_input(identifier, input, surroundings, names);
@@ -365,18 +367,6 @@ impl ApprovalFacts {
                  including one that is designed to single out a person in another input."
             );
             self.warn(WarningKind::LaterVersions, text);
-        }
-        let is_readable = |grant: &GrantedInput| {
-            let is_admitted = grant.version.as_ref().is_some_and(|version| input.admits(version));
-            grant.owner == input.owner && grant.data == input.data && is_admitted
-        };
-        let granted = surroundings.granted.as_ref();
-        if granted.is_some_and(|granted| !granted.iter().any(is_readable)) {
-            let text = format!(
-                "The input {name} is no longer granted in a version that this job can read, so the job cannot run. \
-                 Propose it again once {owner} has granted the right file."
-            );
-            self.warn(WarningKind::InputReplaced, text);
         }
         let tables = surroundings.tables.iter();
         for table in tables.filter(|table| table.describes(&input.owner, &input.data)) {
