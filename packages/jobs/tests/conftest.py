@@ -41,9 +41,9 @@ def sandbox():
 def run_script(sandbox):
     """Runs a script, and checks everything that must hold for any archive."""
 
-    def run(text, *, kind="python", inputs=None, parameters=None, sandbox=sandbox, **limit_values):
+    def run(text, *, kind="python", inputs=None, parameters=None, sandbox=sandbox, fields=None, **limit_values):
         limits = Limits(**{"seconds": 120} | limit_values)
-        script = Script(kind, textwrap.dedent(text).removeprefix("\n"), parameters or {}, "train")
+        script = Script(kind, textwrap.dedent(text).removeprefix("\n"), parameters or {}, "train", **fields or {})
         archive = io.BytesIO()
         record = execute(script, inputs or {}, limits, archive, sandbox=sandbox)
         data = archive.getvalue()

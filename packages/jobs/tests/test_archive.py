@@ -1,5 +1,6 @@
 """What is collected, and how it is fitted into the archive. `run_script` checks each archive's size and layout."""
 
+import hashlib
 import io
 import os
 import random
@@ -37,6 +38,36 @@ def test_only_regular_files_with_plain_names_are_collected(run_script):
     assert len({file.salt for file in run.record.files}) == 2
 
 
+LONG = "stages/" + "s" * 90
+
+
+@pytest.mark.parametrize("is_indivisible", [False, True])
+def test_long_paths_are_packed_without_links_or_private_outputs(tmp_path, is_indivisible):
+    contents = {"model/a": b"short", f"model/{LONG}/é": os.urandom(70_000), "model/" + "d/" * 8 + "b": b"", "c": b"c"}
+    unpackable = {f"{top}/{LONG}": b"" for top in ("own", "private", "secret", "x" * 87)}
+    for name, content in (contents | unpackable | {"own.tar": b"own", f"model/{LONG}/.crc": b""}).items():
+        (tmp_path / "outputs" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "outputs" / name).write_bytes(content)
+    (tmp_path / "outputs/model" / LONG / "link").symlink_to(tmp_path / "outputs/c")
+    scratch = os.open(tmp_path, os.O_RDONLY)
+    outputs = Outputs(scratch, private_names={"private.tar", "secret"}, is_indivisible=is_indivisible)
+    outputs.collect()
+    written = io.BytesIO()
+    planned = archive.plan(RunRecord(Outcome.SUCCEEDED), Log(), Log(), outputs, Limits())
+    planned.write(written)
+    os.close(scratch)
+
+    separate = ["c", "own.tar"] if is_indivisible else ["c", "model/a", "own.tar"]
+    assert ([file.name for file in planned.record.files], outputs.skipped) == ([*separate, "model.tar"], 5)
+    assert written.tell() == Limits().archive_bytes and "secret" not in str(planned.record.notes)
+    with tarfile.open(fileobj=io.BytesIO(written.getvalue())) as tar:
+        pack = tar.extractfile("outputs/model.tar").read()
+    assert hashlib.sha256(pack).hexdigest() == planned.record.files[-1].sha256
+    with tarfile.open(fileobj=io.BytesIO(pack)) as tar:
+        packed = {entry.name: tar.extractfile(entry).read() for entry in tar}
+    assert packed == {name: content for name, content in contents.items() if name not in separate}
+
+
 def test_link_in_place_of_the_output_directory_is_not_followed(run_script, tmp_path):
     (tmp_path / "key").write_text("secret")
     run = run_script(f"import os; os.rmdir('outputs'); os.symlink({str(tmp_path)!r}, 'outputs')")
@@ -48,6 +79,7 @@ def test_link_in_place_of_the_output_directory_is_not_followed(run_script, tmp_p
     ("script", "kept", "outcome"),
     [
         ("open('outputs/a', 'w').truncate(1 << 50); open('outputs/b', 'w')", 1, Outcome.OUTPUT_LIMIT),
+        ("import os; os.mkdir('outputs/a'); open('outputs/a/' + 'b' * 90, 'w').truncate(1 << 50)", 0, "output_limit"),
         ("for n in range(101): open(f'outputs/{n}', 'w')", 100, Outcome.OUTPUT_LIMIT),
         ("open('outputs/a', 'w').truncate(1 << 20); exit(1)", 0, Outcome.FAILED),
     ],

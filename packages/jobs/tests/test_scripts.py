@@ -18,6 +18,37 @@ def test_traceback_shows_only_the_scripts_own_lines(run_script):
     assert "raise ValueError('no rows')" in run.stderr
 
 
+@pytest.mark.parametrize(("ending", "status"), [("raise", 1), ("sys.exit(3)", 3)])
+def test_failed_script_does_not_wait_for_its_workers(run_script, ending, status):
+    run = run_script(
+        f"""
+        import multiprocessing, sys, threading, time
+        multiprocessing.Process(target=time.sleep, args=[600]).start()
+        threading.Timer(0.2, print, ["cleaned up"]).start()
+        try:
+            float("n/a")
+        except ValueError:
+            {ending}
+        """,
+        seconds=60,
+    )
+    assert (run.record.outcome, run.record.exit_status, run.stdout) == (Outcome.FAILED, status, "cleaned up\n")
+
+
+def test_script_that_handles_a_joblib_error_exits(run_script):
+    run = run_script(
+        """
+        from joblib import Parallel, delayed
+        try:
+            Parallel(2)(delayed(float)(text) for text in ["1", "n/a", "3"])
+        except ValueError:
+            print("handled")
+        """,
+        seconds=60,
+    )
+    assert (run.record.outcome, run.stdout) == (Outcome.SUCCEEDED, "handled\n")
+
+
 def test_encoding_declaration_cannot_turn_a_comment_into_code(run_script):
     run = run_script(
         """

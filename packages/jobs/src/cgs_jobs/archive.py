@@ -48,12 +48,10 @@ class Archive:
             destination.write(bytes(min(_CHUNK_BYTES, self.size - offset)))
 
 
-def plan(
-    record: RunRecord, stdout: Log, stderr: Log, outputs: Outputs, limits: Limits, *, is_indivisible: bool = False
-) -> Archive:
+def plan(record: RunRecord, stdout: Log, stderr: Log, outputs: Outputs, limits: Limits) -> Archive:
     """Fits a run into an archive. Output files take precedence over the logs, and are never cut.
 
-    With `is_indivisible`, a run that has not succeeded keeps no output file.
+    If the outputs are indivisible, a run that has not succeeded keeps no output file.
     """
     record = replace(record, notes=(*record.notes, *outputs.notes))
     free = limits.archive_bytes - _END_MARKER_BYTES - 3 * _BLOCK
@@ -72,14 +70,15 @@ def plan(
         else:
             omitted.append(name)
     if omitted:
+        first = f', starting with "{omitted[0]}"' if outputs.shows_names else ""
         note = (
             f"The outputs have {sum(outputs.sizes.values())} bytes in total, but the archive holds {limits.output_kib} "
             f"KiB, including the logs and headers, and at most {MAX_FILES} files. "
-            f'Files left out: {len(omitted)}, starting with "{omitted[0]}". For a larger archive, raise --output-kib.'
+            f"Files left out: {len(omitted)}{first}. For a larger archive, raise --output-kib."
         )
         record = record.with_fault(Outcome.OUTPUT_LIMIT, note)
     notes = list(record.notes)
-    if is_indivisible and files and record.outcome is not Outcome.SUCCEEDED:
+    if outputs.is_indivisible and files and record.outcome is not Outcome.SUCCEEDED:
         files, free = [], free_without_files
         notes.append("All output files were discarded, because they could be incomplete.")
 

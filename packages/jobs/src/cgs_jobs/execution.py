@@ -20,6 +20,11 @@ from .supervisor import GroupMember, Supervisor
 #: An input's file name: its identifier, followed by its format if it has one.
 INPUT_NAME = re.compile(r"[a-z_][a-z0-9_]*(\.[A-Za-z0-9]+)*")
 
+WITHHELD = (
+    "Error messages are withheld, because they can quote the inputs. To see them, run the script with `cgs job try`, "
+    "or propose it with --error-details."
+)
+
 
 class GroupLeader(GroupMember, Protocol):
     def conclude(self, record: RunRecord, stderr: Log) -> RunRecord:
@@ -55,20 +60,27 @@ def execute(
             record = supervisor.wait(checkpoint, leader)
             if leader is not None:
                 record = leader.conclude(record, supervisor.stderr)
-            outputs = Outputs(supervisor.scratch, private_names={output.name for output in private_outputs})
+            if record.outcome is Outcome.FAILED and not script.shows_errors:
+                supervisor.stderr.append(f"{WITHHELD}\n".encode())
+            outputs = Outputs(
+                supervisor.scratch,
+                private_names={output.name for output in private_outputs},
+                is_indivisible=seat is not None,
+                shows_names=script.shows_errors,
+            )
             outputs.collect()
-            if seat is not None:
+            if outputs.is_indivisible:
                 record = _all_or_nothing(record, outputs)
             record = seal(record, outputs, private_outputs, directory)
-            contents = plan(
-                record, supervisor.stdout, supervisor.stderr, outputs, limits, is_indivisible=seat is not None
-            )
+            contents = plan(record, supervisor.stdout, supervisor.stderr, outputs, limits)
         except RunStoppedError:
             raise
         except SandboxError as error:
             contents = plan_failure(limits, str(error))
         except Exception as error:
-            contents = plan_failure(limits, f"The runner could not run the script: {error}")
+            # The message can include the name of a file that the script named after a value.
+            reason = error if script.shows_errors else type(error).__name__
+            contents = plan_failure(limits, f"The runner could not run the script: {reason}")
         contents.write(archive)
         return contents.record
 
@@ -95,7 +107,7 @@ def start(  # noqa: PLR0917
 
 def _all_or_nothing(record: RunRecord, outputs: Outputs) -> RunRecord:
     """An engine writes one table as many files, and some of them would look like the whole."""
-    if record.outcome is Outcome.SUCCEEDED and outputs.notes:
+    if record.outcome is Outcome.SUCCEEDED and outputs.skipped:
         record = record.with_fault(Outcome.OUTPUT_LIMIT, "Some output files cannot be archived.")
     if record.outcome is not Outcome.SUCCEEDED:
         outputs.private_sizes.clear()

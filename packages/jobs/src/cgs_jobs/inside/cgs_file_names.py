@@ -18,6 +18,11 @@ def is_data(path: Path) -> bool:
     return not any(name.startswith(".") or (name.startswith("_") and "=" not in name) for name in path.parts)
 
 
+def table_parts(path: Path) -> list[Path]:
+    """Returns the files of an imported table, whose names mean nothing."""
+    return sorted(file for file in path.rglob("*") if file.is_file()) if path.is_dir() else [path]
+
+
 def partition_types(files: Iterable[Path]) -> dict[str, str]:
     """Returns the SQL types of the columns that directories define. `month=9` sorts before 10, and 007 stays text."""
     types: dict[str, str] = {}

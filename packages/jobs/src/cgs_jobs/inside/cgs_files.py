@@ -29,11 +29,15 @@ class InputFiles:
         self.each = [_exact(file) for file in paths]
         self.largest = _exact(max(paths, key=lambda file: file.stat().st_size))
         #: All files, without and with their partition columns.
-        listed = f"[{', '.join(self.each)}]"
+        listed = file_list(paths)
         self.plain = f"{listed}, hive_partitioning = false"
         types = ", ".join(f"{literal(name)}: {literal(kind)}" for name, kind in self.partitions.items())
         with_partitions = f"{listed}, hive_partitioning = true, hive_types_autocast = false, hive_types = {{{types}}}"
         self.partitioned = with_partitions if self.partitions else self.plain
+
+
+def file_list(paths: list[Path]) -> str:
+    return f"[{', '.join(map(_exact, paths))}]"
 
 
 def _exact(path: Path) -> str:

@@ -4,7 +4,9 @@ import json
 from pathlib import Path
 from typing import Any
 
-__all__ = ["inputs", "outputs", "parameters"]
+from cgs_log import UsageError
+
+__all__ = ["inputs", "outputs", "parameters", "table"]
 
 _settings = json.loads(Path(__file__).with_name("job.json").read_bytes())
 
@@ -24,3 +26,25 @@ parameters: dict[str, Any] = _settings["parameters"]
 
 #: The directory whose files go to the reviewers.
 outputs: Path = Path(_settings["work"], "outputs")
+
+
+def table(identifier: str, *, exact: bool = False) -> Any:
+    """Returns an imported table as a pandas DataFrame, or as a Spark DataFrame in a PySpark job.
+
+    In pandas, decimals with a fraction become floats, unless `exact` asks for `decimal.Decimal` objects.
+    """
+    if identifier not in inputs:
+        raise UsageError(f"cgs_job.table: this job has no such input. Its inputs are: {', '.join(inputs)}")
+    if identifier not in _settings["tables"]:
+        raise UsageError(
+            f"cgs_job.table: the input {identifier} is a raw file, whose column types are unknown. Its owner can "
+            f"import it with `cgs data provide --table`. To read the file yourself, use cgs_job.inputs[{identifier!r}]"
+        )
+    # A job needs only the libraries of its own engine.
+    if _settings["group"] is not None:
+        import cgs_spark_views  # noqa: PLC0415
+
+        return cgs_spark_views.read_table(identifier, inputs[identifier])
+    import cgs_frames  # noqa: PLC0415
+
+    return cgs_frames.read(inputs[identifier], exact=exact)

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 import cgs_job
+import cgs_log
 import cgs_shared_files
 from cgs_file_service import Operation, Request, call
 from cgs_group import BLOCK_PORT, DRIVER_PORT, FILES_PORT, INPUTS, LEADER, host
@@ -33,17 +34,16 @@ def run(settings: Mapping[str, Any], run_python: Callable[[], None]) -> None:
         _work(settings)
     _start_driver(settings)
     for name, location in cgs_job.inputs.items():
-        if has_plain_subdirectories(location):
-            print(
+        if name not in settings["tables"] and has_plain_subdirectories(location):
+            cgs_log.note(
                 f"warning: The input {name} has subdirectories that are not partitions. If you read it by its path, "
-                "Spark skips them unless you set the option recursiveFileLookup.",
-                file=sys.stderr,
+                "Spark skips them unless you set the option recursiveFileLookup."
             )
     try:
         if settings["kind"] == "spark-sql":
             import cgs_spark_sql  # noqa: PLC0415 (a worker need not import PySpark)
 
-            cgs_spark_sql.run(settings["file_name"], settings["sources"][settings["file_name"]])
+            cgs_spark_sql.run(settings["file_name"], settings["sources"][settings["file_name"]], settings["tables"])
         else:
             run_python()
     finally:
@@ -153,16 +153,17 @@ def _start_java(
         *("-cp", f"{_SUPPORT}{os.pathsep}{engine['jars']}/*"),
         *arguments,
     ]
-    # The driver exits when its standard input ends.
-    return subprocess.Popen(command, env=variables, stdin=subprocess.PIPE)  # noqa: S603
+    # Java writes crash reports to its standard output. The driver exits when its standard input ends.
+    output = None if settings["shows_errors"] else subprocess.DEVNULL
+    return subprocess.Popen(command, env=variables, stdin=subprocess.PIPE, stdout=output)  # noqa: S603
 
 
 def _fail(role: str, status: int, group: Mapping[str, Any]) -> NoReturn:
     if status in _OUT_OF_MEMORY:
         os.kill(os.getppid(), signal.SIGUSR1)
-        print(f"Spark's {role} has used up its heap of {heap_mib(group['memory_mib'])} MiB.", file=sys.stderr)
+        cgs_log.note(f"Spark's {role} has used up its heap of {heap_mib(group['memory_mib'])} MiB.")
     else:
-        print(f"Spark's {role} exited with status {status}.", file=sys.stderr)
+        cgs_log.note(f"Spark's {role} exited with status {status}.")
     os._exit(1)
 
 

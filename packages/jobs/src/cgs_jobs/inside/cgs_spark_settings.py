@@ -39,6 +39,7 @@ SPARK_SETTINGS: dict[str, object] = {
     "spark.sql.resultQueryStage.maxThreadThreshold": 32,
     # All workers are equally far from the inputs.
     "spark.locality.wait": 0,
+    "spark.sql.session.timeZone": "UTC",
     # Reviewers must see the text that is parsed.
     "spark.sql.variable.substitute": "false",
     # The driver has the whole listing already.

@@ -4,18 +4,20 @@ import csv
 import logging
 import os
 import shutil
+from collections.abc import Collection
 from pathlib import Path
 
 import cgs_job
 import cgs_spark_views
+from cgs_log import StatementError
 from cgs_spark_statements import statements
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession, functions
 
 
-def run(file_name: str, text: str) -> None:
-    """Executes each statement, and writes the last statement's rows to `result.csv`. Exits if a statement fails."""
+def run(file_name: str, text: str, tables: Collection[str]) -> None:
+    """Executes each statement, and writes the last statement's rows to `result.csv`."""
     # PySpark would repeat each error as JSON, with a stack trace.
     logging.disable(logging.ERROR)
     place = file_name
@@ -23,7 +25,10 @@ def run(file_name: str, text: str) -> None:
         spark = SparkSession.builder.getOrCreate()
         for name, path in cgs_job.inputs.items():
             place = f"input {name}"
-            cgs_spark_views.create(spark, name, path)
+            if name in tables:
+                cgs_job.table(name).createTempView(f"`{name}`")
+            else:
+                cgs_spark_views.create(spark, name, path)
         rows = None
         for number, (line, statement) in enumerate(statements(text), 1):
             if rows is not None and rows.columns:
@@ -35,10 +40,10 @@ def run(file_name: str, text: str) -> None:
             _write_result(rows)
     except PySparkException as error:
         message = str(error).partition("\nJVM stacktrace:")[0]
-        raise SystemExit(f"{place}: {message.strip()}") from error
+        raise StatementError(place, message.strip()) from error
     except Py4JJavaError as error:
         message = error.java_exception.toString().partition("\n\tat ")[0]
-        raise SystemExit(f"{place}: {message}") from error
+        raise StatementError(place, message) from error
 
 
 def _write_result(rows: DataFrame) -> None:

@@ -1,11 +1,12 @@
 """Creates the views through which a Spark SQL script reads its inputs, without dropping a file or altering a value."""
 
 import re
-import sys
 from pathlib import Path
 from urllib.parse import unquote
 
+import cgs_log
 from cgs_file_names import format_of, is_data, is_table_log, partition_types
+from cgs_log import UsageError
 from cgs_spark_inputs import file_sizes, root_of
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
@@ -27,6 +28,21 @@ class _NoViewError(Exception):
     """The message completes a sentence that ends in "because", and never quotes the input."""
 
 
+def read_table(name: str, location: str) -> DataFrame:
+    """Returns an imported table. A recursive lookup keeps Spark from taking columns from the directories' names."""
+    files = sorted(file_sizes(location))
+    reader = SparkSession.builder.getOrCreate().read.option("recursiveFileLookup", True)
+    rows = reader.parquet(*_exact_paths(location, files))
+    if len(rows.inputFiles()) != len(files):
+        raise UsageError(f"Spark would skip some parts of the table {name}, because their names start with . or _")
+    return rows
+
+
+def _exact_paths(location: str, files: list[Path]) -> list[str]:
+    # The names are escaped, because with `__globPaths__` disabled Spark reads files twice if a name contains `[`.
+    return [re.sub(r"[\\*?\[\]{}]", r"\\\g<0>", str(root_of(location) / path)) for path in files]
+
+
 def create(spark: SparkSession, name: str, location: str) -> None:
     """Creates the view for an input, or logs why it has none."""
     try:
@@ -42,10 +58,9 @@ def create(spark: SparkSession, name: str, location: str) -> None:
                 "Spark does not support a column's type, such as nanosecond timestamps. Its owner must write it again, "
                 "in pandas with coerce_timestamps='us'"
             )
-    print(
+    cgs_log.note(
         f"The input {name} has no view, because {reason}. To read it with your own options, use CREATE TEMPORARY VIEW "
-        f"{name} USING format OPTIONS (path 'inputs/{Path(location).name}').",
-        file=sys.stderr,
+        f"{name} USING format OPTIONS (path 'inputs/{Path(location).name}')."
     )
 
 
@@ -56,8 +71,7 @@ def _read(spark: SparkSession, name: str, location: str) -> DataFrame:
         raise _NoViewError("a Delta or Hudi table keeps superseded files")
     files = [path for path, size in listed.items() if size and is_data(path)]
     # Given a directory, Spark would skip any subdirectory that is not a partition.
-    # The names are escaped, because with `__globPaths__` disabled Spark reads files twice if a name contains `[`.
-    paths = [re.sub(r"[\\*?\[\]{}]", r"\\\g<0>", str(root / path)) for path in files]
+    paths = _exact_paths(location, files)
     match list({format_of((root / path).name) for path in files}):
         case ["parquet"]:
             reader, is_text = spark.read.format("parquet").option("mergeSchema", True), False
@@ -111,7 +125,7 @@ def _with_types(name: str, rows: DataFrame, count: int) -> DataFrame:
     if decimals := {number: columns[number] for number, kind in enumerate(types) if kind == "double"}:
         for number, has_twins in zip(decimals, numbered.agg(*map(_has_twins, decimals.values())).first(), strict=True):
             types[number] = "string" if has_twins else "double"
-    print(f"Input {name}: the column types are {', '.join(types)}.", file=sys.stderr)
+    cgs_log.note(f"Input {name}: the column types are {', '.join(types)}.")
     return numbered.select([one.cast(kind) for one, kind in zip(columns, types, strict=True)]).toDF(*rows.columns)
 
 

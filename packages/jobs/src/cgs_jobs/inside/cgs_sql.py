@@ -2,12 +2,14 @@
 
 import os
 import re
+from collections.abc import Collection
 from pathlib import Path
 
 import cgs_job
 import cgs_reads
 import cgs_views
 import duckdb
+from cgs_log import StatementError, UsageError
 
 _LEADING_COMMENTS = re.compile(r"(\s+|--.*)*")
 
@@ -15,8 +17,8 @@ _LEADING_COMMENTS = re.compile(r"(\s+|--.*)*")
 _WITHOUT_ROWS = (duckdb.StatementType.COPY, duckdb.StatementType.EXPORT, duckdb.StatementType.CREATE)
 
 
-def run(file_name: str, text: str) -> None:
-    """Executes each statement, and writes the last statement's rows to `result.csv`. Exits if a statement fails."""
+def run(file_name: str, text: str, tables: Collection[str]) -> None:
+    """Executes each statement, and writes the last statement's rows to `result.csv`."""
     place = file_name
     try:
         connection = duckdb.connect(
@@ -31,15 +33,19 @@ def run(file_name: str, text: str) -> None:
         # DuckDB would otherwise resolve an unknown table name to a variable of this function.
         connection.execute("SET python_enable_replacements = false")
         connection.execute("SET enable_progress_bar = false")
+        connection.execute("SET TimeZone = 'UTC'")
         for name, path in cgs_job.inputs.items():
             place = f"input {name}"
-            cgs_views.create(connection, name, path, text)
+            if name in tables:
+                cgs_views.create_for_table(connection, name, path)
+            else:
+                cgs_views.create(connection, name, path, text)
 
         place = file_name
-        statements = connection.extract_statements(text)
+        statements = _parse(connection, text)
         if cgs_reads.reads_indirectly(text, cgs_job.parameters):
-            raise SystemExit(
-                f"{place}: query and query_table detect a text file's types from its first rows, and can round later "
+            raise UsageError(
+                "query and query_table detect a text file's types from its first rows, and can round later "
                 "values. Write CREATE VIEW name AS FROM read_csv(...) or read_json(...), and pass that name instead."
             )
         offset = 0
@@ -48,14 +54,21 @@ def run(file_name: str, text: str) -> None:
             line = text.count("\n", 0, _LEADING_COMMENTS.match(text, offset).end()) + 1  # type: ignore[union-attr]
             offset += len(statement.query)
             place = f"{file_name}, statement {number} at line {line}"
-            values = _values(statement.named_parameters, place)
+            values = _values(statement.named_parameters)
             query = cgs_reads.without_sampling(connection, statement.query)
             if number < len(statements) or statement.type in _WITHOUT_ROWS:
                 connection.execute(statement if query == statement.query else query, values)
             elif (rows := connection.sql(_without_terminator(query), params=values)) is not None:
                 rows.write_csv(str(cgs_job.outputs / "result.csv"), header=True)
-    except duckdb.Error as error:
-        raise SystemExit(f"{place}: {error}") from error
+    except (duckdb.Error, UsageError) as error:
+        raise StatementError(place, str(error)) from error
+
+
+def _parse(connection: duckdb.DuckDBPyConnection, text: str) -> list[duckdb.Statement]:
+    try:
+        return list(connection.extract_statements(text))
+    except duckdb.ParserException as error:
+        raise UsageError(str(error)) from None
 
 
 def _without_terminator(query: str) -> str:
@@ -68,9 +81,9 @@ def _without_terminator(query: str) -> str:
     return encoded.decode()
 
 
-def _values(names: set[str], place: str) -> dict[str, object] | None:
+def _values(names: set[str]) -> dict[str, object] | None:
     """Returns the values for a statement's placeholders. DuckDB refuses values that the statement does not use."""
     if missing := sorted(names - cgs_job.parameters.keys()):
         known = ", ".join(f"${name}" for name in cgs_job.parameters) or "none"
-        raise SystemExit(f"{place}: ${missing[0]} is not a parameter of this job. Its parameters are: {known}")
+        raise UsageError(f"${missing[0]} is not a parameter of this job. Its parameters are: {known}")
     return {name: cgs_job.parameters[name] for name in names} or None

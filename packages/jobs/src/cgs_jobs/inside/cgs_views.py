@@ -5,16 +5,17 @@ detected once from the whole file, checked, and written into the view.
 """
 
 import re
-import sys
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import cast
 
+import cgs_log
 import duckdb
 from cgs_columns import Column, Expression, check, conversions_for, identifier, literal
-from cgs_files import InputFiles
+from cgs_file_names import table_parts
+from cgs_files import InputFiles, file_list
 from duckdb.sqltypes import DuckDBPyType
 
 _READ_ERRORS = (
@@ -44,11 +45,17 @@ _JSON_FORMATS = {
 }
 
 
+def create_for_table(connection: duckdb.DuckDBPyConnection, name: str, path: Path) -> None:
+    """Creates the view for an imported table."""
+    source = f"read_parquet({file_list(table_parts(path))}, hive_partitioning = false, union_by_name = true)"
+    connection.execute(f"CREATE VIEW {identifier(name)} AS FROM {source}")
+
+
 def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script: str) -> None:
     """Creates the view for an input, unless its format is not a table's or the file cannot be read as one."""
     files = InputFiles(path)
     if files.has_log:
-        print(f"The input {name} has no view, because a Delta or Hudi table keeps superseded files.", file=sys.stderr)
+        cgs_log.note(f"The input {name} has no view, because a Delta or Hudi table keeps superseded files.")
         return
     try:
         match files.format:
@@ -61,10 +68,9 @@ def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script:
             case "parquet":
                 view = _parquet_view(connection, files)
             case None:
-                print(
+                cgs_log.note(
                     f"The input {name} has no view, because its files differ in their format. Read them with "
-                    f"read_parquet('inputs/{path.name}/**/*.parquet').",
-                    file=sys.stderr,
+                    f"read_parquet('inputs/{path.name}/**/*.parquet')."
                 )
                 return
             case _:
@@ -72,15 +78,14 @@ def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script:
         connection.execute(f"CREATE VIEW {identifier(name)} AS {view.query}")
     except (*_READ_ERRORS, _LayoutError):
         # The script may read the file with its own options. DuckDB's message is omitted because it can quote a row.
-        print(
+        cgs_log.note(
             f"The input {name} has no view, because DuckDB cannot read it with the default options. It may not be "
             f"UTF-8 text, or its rows or files may differ in their fields. Read 'inputs/{path.name}' directly, with "
-            "options such as encoding = 'latin-1'.",
-            file=sys.stderr,
+            "options such as encoding = 'latin-1'."
         )
         return
     for note in view.notes:
-        print(f"Input {name}: {note}", file=sys.stderr)
+        cgs_log.note(f"Input {name}: {note}")
     # A name can be a value from a row, if the file has no header. The log therefore repeats only the script's names.
     subjects: dict[str, list[str]] = {}
     for number, (column, notes) in enumerate(view.column_notes.items(), 1):
@@ -88,7 +93,7 @@ def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script:
             subjects.setdefault(note, []).append(f"{number} ({column})" if _mentions(script, column) else str(number))
     for note, columns in subjects.items():
         subject = "column" if len(columns) == 1 else "each of the columns"
-        print(f"Input {name}: {subject} {', '.join(columns)} {note}", file=sys.stderr)
+        cgs_log.note(f"Input {name}: {subject} {', '.join(columns)} {note}")
 
 
 class _LayoutError(Exception):
