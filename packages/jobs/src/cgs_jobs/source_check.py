@@ -30,7 +30,7 @@ class Problem:
 
     file: str
     line: int | None
-    code: Literal["SyntaxError", "MissingLibrary", "ShadowedModule"]
+    code: Literal["SyntaxError", "MissingLibrary", "ShadowedModule", "InvalidSql"]
     message: str
 
     def __str__(self) -> str:

@@ -1,0 +1,86 @@
+"""`python -m cgs_jobs.authoring.synthetic`: writes the tables on which `cgs job try` runs if it has no samples.
+
+Every value is derived from a number, in the same way for each type, so the columns of different tables match. Text
+consists of that number's digits, so that it also matches after a cast.
+"""
+
+import json
+import re
+import sys
+from collections import Counter
+from collections.abc import Mapping
+from pathlib import Path
+
+import duckdb
+
+from .columns import Column, connect, identifier, literal, parse_columns
+
+ROWS = 2000
+#: One value in this many is null.
+_NULL_PERIOD = 50
+_IDENTIFIER = re.compile(
+    r"(^|[\W_])(?i:u?u?id|key|no|nr|number|hash|e-?mail|phone|person|customer|patient|member|user|household)$|[a-z]I[dD]$"
+)
+#: The largest number that a narrow type can hold.
+_LARGEST = {"tinyint": 100, "boolean": 2}
+
+
+def write_tables(tables: Mapping[str, list[Column]], directory: Path) -> None:
+    """Writes `NAME.table.parquet` for each table. A nested column has only nulls."""
+    counts = Counter(column.name.lower() for columns in tables.values() for column in columns)
+    with connect(has_files=True) as connection:
+        for name, columns in tables.items():
+            values = [
+                f"{_value(name, column, is_shared=counts[column.name.lower()] > 1)} AS {identifier(column.name)}"
+                for column in columns
+            ]
+            file = literal(str(directory / f"{name}.table.parquet"))
+            rows = f"SELECT {', '.join(values)} FROM range({ROWS}) AS rows(number)"  # noqa: S608 (names are quoted)
+            connection.execute(f"COPY ({rows}) TO {file} (FORMAT parquet)")
+
+
+def _value(table: str, column: Column, *, is_shared: bool) -> str:
+    if column.sql_type is None:
+        return "CAST(NULL AS VARCHAR[])"
+    if _IDENTIFIER.search(column.name):
+        number = "rows.number"
+    elif is_shared:
+        # Such a column can be a key or a group. A few values are frequent, but too few to multiply a join's rows.
+        number = "CASE WHEN rows.number < 150 THEN rows.number % 3 ELSE rows.number END"
+    else:
+        number = _random(column.name, 5 if column.kind in ("text", "binary") else 100)
+    value = f"CAST({_from_number(f'({number})', column)} AS {column.sql_type})"
+    return f"CASE WHEN {_random(f'{table}.{column.name}', _NULL_PERIOD)} > 0 THEN {value} END"
+
+
+def _from_number(number: str, column: Column) -> str:
+    if column.digits:
+        precision, scale = column.digits
+        return f"({number} + 1) % {10 ** min(precision - scale, 9)}"
+    if column.kind == "date" or column.kind.startswith("timestamp"):
+        # Steps of 11 days spread 100 numbers over three years, and every number still has its own day.
+        day = f"DATE '2024-01-01' + CAST({number} * 11 % {ROWS} AS INTEGER)"
+        return day if column.kind == "date" else f"CAST({day} AS VARCHAR) || ' 12:00:00+00'"
+    positive = f"({number} + 1)" + (f" % {_LARGEST[column.kind]}" if column.kind in _LARGEST else "")
+    return f"CAST({positive} AS VARCHAR)" if column.kind == "binary" else positive
+
+
+def _random(seed: str, count: int) -> str:
+    """Returns a number below `count` for each row. Unlike `hash`, MD5 is the same in every version of DuckDB."""
+    return f"CAST(md5_number_lower(rows.number || {literal(':' + seed.lower())}) % {count} AS BIGINT)"
+
+
+def main() -> None:
+    """Reads the `directory` and the `tables` from standard input, and prints `null` or why it failed, as JSON."""
+    request = json.load(sys.stdin.buffer)
+    tables = {name: parse_columns(columns) for name, columns in request["tables"].items()}
+    try:
+        write_tables(tables, Path(request["directory"]))
+    except duckdb.Error as error:
+        print(json.dumps(str(error)))
+    else:
+        print("null")
+
+
+if __name__ == "__main__":
+    main()
