@@ -3,6 +3,7 @@
 
 mod delimited;
 mod error;
+mod exact;
 mod folder;
 mod gzip;
 mod layout;
@@ -24,6 +25,8 @@ use std::{
     sync::Arc,
 };
 
+#[cfg(feature = "formats")]
+pub(crate) use self::parquet::stored::{StoredColumn, StoredFile, StoredKind};
 pub use self::{
     error::{FileError, FileFormat, FolderProblem},
     folder::PartFolder,
@@ -31,15 +34,16 @@ pub use self::{
     source::Source,
 };
 pub(crate) use self::{
-    layout::{Layout, positions},
-    record::decode,
+    exact::{ExactRows, ExactStart},
+    layout::{Layout, Reading, positions},
+    record::{CellKind, decode},
 };
 use self::{
-    layout::{Reading, find_header},
+    layout::find_header,
     notes::NoteTotals,
     parts::{Parts, Slot},
     reader::{FileReader, FileStart},
-    record::{CellKind, Record},
+    record::Record,
     schema::{ColumnType, DescribedColumns},
 };
 use crate::{KeyNote, Misfits, Table, TableWarning};

@@ -15,6 +15,7 @@ pub(crate) use self::{
     census::KeyCensus,
     hash::{is_hex_hash, read_hash},
     phone::PhoneShape,
+    reader::is_total,
     reader::{Identifier, KeyReader, apply_gmail_rule, is_email, is_placeholder},
 };
 use crate::Omitted;

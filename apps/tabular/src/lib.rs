@@ -42,6 +42,7 @@ mod omitted;
 mod repeats;
 mod summary;
 mod tally;
+pub mod typed;
 mod values;
 mod warning;
 mod widening;

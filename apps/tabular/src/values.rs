@@ -4,6 +4,7 @@
 
 mod clock;
 mod dates;
+mod exact;
 mod numbers;
 mod times;
 
@@ -12,6 +13,7 @@ use std::fmt;
 use crate::NumberForm;
 pub(crate) use clock::{Clock, ClockCensus};
 pub(crate) use dates::WrittenDay;
+pub(crate) use exact::ExactNumber;
 pub use numbers::FixedPoint;
 pub(crate) use numbers::{WrittenNumber, is_digits, without_exponent};
 pub(crate) use times::TimeOfDay;

@@ -22,6 +22,10 @@ mod keys;
 mod report;
 #[path = "files/times.rs"]
 mod times;
+#[path = "files/typed.rs"]
+mod typed;
+#[path = "files/typed_parts.rs"]
+mod typed_parts;
 #[path = "files/values.rs"]
 mod values;
 

@@ -4,7 +4,7 @@ mod escapes;
 mod validator;
 
 use std::{
-    io::{self, BufRead, BufReader, Cursor, Read},
+    io::{self, BufRead, BufReader, Cursor, Read, Write as _},
     mem,
 };
 
@@ -117,10 +117,12 @@ impl<'a> DelimitedText<'a> {
         self.beginning.trim_ascii().is_empty() && (self.beginning.len() as u64) < HEADER_SEARCH_BYTES
     }
 
-    pub(super) fn into_records(self, separator: u8) -> Records<'a> {
+    pub(super) fn into_records(self, separator: u8, keeps_padding: bool) -> Records<'a> {
         // Line numbers are only correct if the last line is terminated too.
         let text = Cursor::new(self.beginning).chain(self.rest).chain(&b"\n"[..]);
-        Records::new(Box::new(text), separator)
+        let mut records = Records::new(Box::new(text), separator);
+        records.0.get_mut().keeps_padding = keeps_padding;
+        records
     }
 }
 
@@ -152,10 +154,19 @@ impl<'a> Records<'a> {
         Self(builder(separator).from_reader(RowValidator::new(text, separator)))
     }
 
-    /// Resolves ambiguous backslashes in the same way as in the previous part of a folder.
-    pub(super) fn follow_quoting(&mut self, previous: &Records<'_>) {
-        let previous = previous.0.get_ref();
-        self.0.get_mut().expects_escapes = previous.has_escapes || previous.expects_escapes;
+    /// Returns whether the next part of a folder should expect backslash escapes.
+    pub(super) fn uses_escapes(&self) -> bool {
+        self.0.get_ref().has_escapes || self.0.get_ref().expects_escapes
+    }
+
+    /// Reads backslashes as escapes where the text fits both conventions.
+    pub(super) fn expect_escapes(&mut self) {
+        self.0.get_mut().expects_escapes = true;
+    }
+
+    /// Returns the line after the latest record.
+    pub(super) fn next_line(&self) -> u64 {
+        self.0.position().line()
     }
 
     /// Returns the notes about quoting, with `offset` added to their line numbers.
@@ -180,7 +191,7 @@ impl<'a> Records<'a> {
 fn line_breaks(fields: &ByteRecord) -> u64 {
     let text = fields.as_slice();
     // The search is much faster than the count, and almost always finds nothing.
-    if text.contains(&b'\n') {
+    if memchr::memchr(b'\n', text).is_some() {
         text.split(|byte| *byte == b'\n').count() as u64 - 1
     } else {
         0
@@ -214,14 +225,18 @@ impl<R: BufRead> Read for LineEndingNormaliser<R> {
             if read == 0 {
                 return Ok(0);
             }
-            let mut free = target.iter_mut();
-            for &byte in available.iter().take(read) {
-                let ends_return = mem::replace(&mut self.is_after_return, byte == b'\r') && byte == b'\n';
-                if ends_return {
-                    continue;
+            let mut free = &mut *target;
+            let mut rest = available.get(..read).unwrap_or_default();
+            while !rest.is_empty() {
+                if mem::take(&mut self.is_after_return) {
+                    rest = rest.strip_prefix(b"\n").unwrap_or(rest);
                 }
-                if let Some(place) = free.next() {
-                    *place = if byte == b'\r' { b'\n' } else { byte };
+                let (line, after) = rest.split_at(memchr::memchr(b'\r', rest).unwrap_or(rest.len()));
+                free.write_all(line)?;
+                rest = after.get(1..).unwrap_or_default();
+                if !after.is_empty() {
+                    free.write_all(b"\n")?;
+                    self.is_after_return = true;
                 }
             }
             let written = room - free.len();

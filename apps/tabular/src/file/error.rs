@@ -186,7 +186,7 @@ impl FolderProblem {
 }
 
 impl FileError {
-    pub(super) fn in_part(self, path: &str) -> Self {
+    pub(crate) fn in_part(self, path: &str) -> Self {
         match self {
             // Callers treat I/O errors differently from invalid data.
             Self::Read(why) => Self::Read(io::Error::new(why.kind(), format!("{path:?}: {why}"))),

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use super::{
     error::{FileError, FolderProblem},
     record::decode,
+    source::Source,
     storage::{Entry, MAX_ENTRIES, OpenPart, Storage},
 };
 
@@ -41,24 +42,24 @@ const COMPANION_SUFFIXES: [&str; 6] = ["manifest", ".json", ".md", ".age", ".key
 pub struct PartFolder {
     pub(super) storage: Storage,
     /// The non-empty parts, sorted by name.
-    pub(super) parts: Vec<Part>,
+    pub(crate) parts: Vec<Part>,
     /// The files and directories that are neither parts nor well-known markers.
-    pub(super) skipped: Vec<String>,
+    pub(crate) skipped: Vec<String>,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Part {
+pub(crate) struct Part {
     /// The path within the folder.
-    pub(super) name: String,
-    pub(super) length: u64,
-    pub(super) partition: Arc<Partition>,
+    pub(crate) name: String,
+    pub(crate) length: u64,
+    pub(crate) partition: Arc<Partition>,
 }
 
 /// The columns and values in a path such as `year=2025/region=north`.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Partition {
-    pub(super) columns: Vec<String>,
-    pub(super) values: Vec<String>,
+pub(crate) struct Partition {
+    pub(crate) columns: Vec<String>,
+    pub(crate) values: Vec<String>,
 }
 
 impl PartFolder {
@@ -67,18 +68,58 @@ impl PartFolder {
     /// # Errors
     /// Returns [`FileError`] if the folder cannot be listed, or if its files may not be exactly the table's rows.
     pub fn open(root: &Path) -> Result<Self, FileError> {
+        Self::open_with_links(root, false)
+    }
+
+    pub(crate) fn open_with_links(root: &Path, follows_links: bool) -> Result<Self, FileError> {
+        let disk = |root: &Path| Storage::Disk {
+            root: root.to_owned(),
+            follows_links,
+        };
         let root = root.canonicalize().map_err(FileError::Read)?;
         // The log also governs a single partition of a table, and Iceberg's `data` directory.
         for directory in root.ancestors() {
-            check_unmanaged(&Storage::Disk(directory.to_owned()), "", |name| {
-                directory.join(name).exists()
-            })?;
+            check_unmanaged(&disk(directory), "", |name| directory.join(name).exists())?;
             let name = directory.file_name().unwrap_or_default().to_string_lossy();
             if !name.contains('=') && name != "data" {
                 break;
             }
         }
-        Self::new(Storage::Disk(root))
+        Self::new(disk(&root))
+    }
+
+    /// Returns whether a folder has data files, and `is_table` accepts each of them. The layout is not checked, so that
+    /// [`Self::open`] can explain what is wrong with it.
+    pub(crate) fn holds_only(root: &Path, is_table: impl Fn(&Path) -> bool) -> bool {
+        let storage = Storage::Disk {
+            root: root.to_owned(),
+            follows_links: true,
+        };
+        let mut directories = vec![String::new()];
+        let (mut entries, mut has_table) = (0, false);
+        while let Some(prefix) = directories.pop().filter(|_| entries <= MAX_ENTRIES) {
+            let Ok(listed) = storage.list(&prefix) else { continue };
+            if check_unmanaged(&storage, &prefix, |name| listed.contains_key(name)).is_err() && prefix.is_empty() {
+                return true;
+            }
+            entries += listed.len();
+            for (name, entry) in listed {
+                let path = format!("{prefix}{name}");
+                let is_partition = entry == Entry::Directory && !name.starts_with('.') && name.contains('=');
+                match entry {
+                    _ if !is_partition && (is_unfinished(&name) || is_marker(&name) || is_companion(&name)) => {}
+                    Entry::Directory => directories.push(path + "/"),
+                    _ if is_table(&root.join(path)) => has_table = true,
+                    Entry::File(0) => {}
+                    Entry::File(_) | Entry::Special => return false,
+                }
+            }
+        }
+        has_table
+    }
+
+    pub(crate) fn open_part<'a>(&self, part: &Part) -> Result<Source<'a>, FileError> {
+        Ok(self.storage.open(&part.name, part.length)?.into_source())
     }
 
     /// Like [`Self::open`], for files that are not on disk. `files` holds the size of each file by its path within the
@@ -139,8 +180,6 @@ impl PartFolder {
         }
         for (name, &entry) in &listed {
             let path = format!("{prefix}{name}");
-            let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
-            let ends = |suffixes: &[&str]| suffixes.iter().any(|suffix| name.ends_with(suffix));
             let is_uncommitted = name
                 .strip_prefix("_started_")
                 .is_some_and(|id| !exists(&format!("_committed_{id}")));
@@ -152,11 +191,11 @@ impl PartFolder {
                     return Err(FolderProblem::NoFile.at(&path));
                 }
                 self.add_directory(&format!("{path}/"), &Arc::new(inner), entries)?;
-            } else if starts(&UNFINISHED_PREFIXES) || ends(&UNFINISHED_SUFFIXES) || is_uncommitted {
+            } else if is_unfinished(name) || is_uncommitted {
                 return Err(FolderProblem::Unfinished.at(&path));
-            } else if MARKERS.contains(&name.as_str()) || starts(&MARKER_PREFIXES) || ends(&MARKER_SUFFIXES) {
+            } else if is_marker(name) {
                 // Markers hold no rows, so they need no mention.
-            } else if starts(&["_", ".", "README"]) || ends(&COMPANION_SUFFIXES) {
+            } else if is_companion(name) {
                 self.skipped.push(path);
             } else if entry == Entry::Directory {
                 return Err(FolderProblem::NoPartition.at(&path));
@@ -172,7 +211,7 @@ impl PartFolder {
                     length,
                     partition: Arc::clone(partition),
                 });
-            } else if ends(&[".parquet", ".parq", ".pq", ".gz"]) {
+            } else if has_affix(name, &[], &[".parquet", ".parq", ".pq", ".gz"]) {
                 // These formats take some bytes even without rows.
                 return Err(FolderProblem::Unfinished.at(&path));
             }
@@ -200,6 +239,22 @@ impl Partition {
             .push(unescape(if value == NULL_PARTITION { "" } else { value })?);
         (inner.columns.len() <= MAX_PARTITION_COLUMNS).then_some(inner)
     }
+}
+
+fn has_affix(name: &str, prefixes: &[&str], suffixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| name.starts_with(prefix)) || suffixes.iter().any(|suffix| name.ends_with(suffix))
+}
+
+fn is_unfinished(name: &str) -> bool {
+    has_affix(name, &UNFINISHED_PREFIXES, &UNFINISHED_SUFFIXES)
+}
+
+fn is_marker(name: &str) -> bool {
+    MARKERS.contains(&name) || has_affix(name, &MARKER_PREFIXES, &MARKER_SUFFIXES)
+}
+
+fn is_companion(name: &str) -> bool {
+    has_affix(name, &["_", ".", "README"], &COMPANION_SUFFIXES)
 }
 
 /// Rejects a table format whose files include deleted and replaced rows.

@@ -5,6 +5,7 @@ mod codecs;
 mod columns;
 mod pages;
 mod recorded;
+pub(super) mod stored;
 mod thrift;
 mod times;
 
@@ -59,17 +60,7 @@ pub(super) fn read(
         types: columns.iter().map(|column| column.kind.clone()).collect(),
         merged: Vec::new(),
     })?;
-    rows.allowance = data.length().saturating_mul(MAX_RATIO).saturating_add(FREE_BYTES);
-    let mut total: u64 = 0;
-    for group in metadata.row_groups() {
-        total = total.saturating_add(group.num_rows().unsigned_abs());
-    }
-    if total != metadata.file_metadata().num_rows().unsigned_abs() || columns.is_empty() {
-        return Err(damaged());
-    }
-    if total.saturating_mul(columns.len() as u64 * CELL_COST) > rows.allowance {
-        return Err(FileError::Expansion(FileFormat::Parquet));
-    }
+    rows.allowance = check_rows(&data, &metadata, columns.len())?;
     let budget = Arc::new(PageBudget::new(data, rows.allowance));
 
     let mut header = Record::new(0);
@@ -114,6 +105,22 @@ pub(super) fn read(
         }
     }
     Ok(())
+}
+
+/// Checks the number of rows that a file claims, and returns the size to which its pages may expand.
+fn check_rows(data: &RandomAccess, metadata: &ParquetMetaData, columns: usize) -> Result<u64, FileError> {
+    let allowance = data.length().saturating_mul(MAX_RATIO).saturating_add(FREE_BYTES);
+    let mut total: u64 = 0;
+    for group in metadata.row_groups() {
+        total = total.saturating_add(group.num_rows().unsigned_abs());
+    }
+    if total != metadata.file_metadata().num_rows().unsigned_abs() || columns == 0 {
+        return Err(damaged());
+    }
+    if total.saturating_mul(columns as u64 * CELL_COST) > allowance {
+        return Err(FileError::Expansion(FileFormat::Parquet));
+    }
+    Ok(allowance)
 }
 
 fn damaged() -> FileError {
@@ -187,6 +194,8 @@ fn open_column(
 trait Column {
     /// Decodes the next `rows` cells.
     fn load(&mut self, rows: usize) -> Option<()>;
+    /// Returns the number of nulls among the cells that have just been decoded.
+    fn nulls(&self) -> usize;
     /// Appends the next decoded cell to `record`.
     fn push_next(&mut self, format: &CellFormat, record: &mut Record) -> Option<()>;
 }
@@ -222,9 +231,13 @@ impl<T: DataType<T: Cell>> Column for TypedColumn<T> {
         (read == rows).then_some(())
     }
 
+    fn nulls(&self) -> usize {
+        self.levels.len().saturating_sub(self.values.len())
+    }
+
     fn push_next(&mut self, format: &CellFormat, record: &mut Record) -> Option<()> {
         if self.levels.pop() == Some(0) {
-            record.push_text("");
+            record.push_null();
             return Some(());
         }
         self.values.pop()?.push_to(record, format)

@@ -10,7 +10,6 @@ use super::{
     reader::{FileReader, FileStart},
     schema::DescribedColumns,
     source::{Progress, Source},
-    storage::OpenPart,
 };
 
 /// Where a column of the table is found in the current part.
@@ -81,10 +80,7 @@ impl<'a> Parts<'a> {
     }
 
     fn start(&self, part: &Part) -> Result<FileStart<'a>, FileError> {
-        let source = match self.folder.storage.open(&part.name, part.length)? {
-            OpenPart::File(file) => Source::file(file),
-            OpenPart::Stream(stream) => stream.into(),
-        };
+        let source = self.folder.open_part(part)?;
         let mut source = source.with_encoding(self.encoding.clone());
         if let Some(progress) = self.progress.clone() {
             source = source.on_progress(move |bytes| (*progress.borrow_mut())(bytes));

@@ -52,6 +52,11 @@ pub(super) struct FileReader<'a> {
     padded_rows: Option<(u64, u64)>,
     /// The number of apparent rows within quoted values, and the line of the first row with such a value.
     quoted_rows: Option<(u64, u64)>,
+    is_exact: bool,
+    /// Whether a record without a value is a row, as `""` is in a file with one column.
+    keeps_empty_rows: bool,
+    /// The number of blank lines and rows without values that have been skipped below the header row.
+    pub(super) empty_rows: u64,
 }
 
 enum RowSource<'a, Text = Box<Records<'a>>> {
@@ -67,6 +72,11 @@ pub(super) struct FileStart<'a> {
     pub(super) format: Option<FileFormat>,
     /// The first records as parsed with each candidate separator.
     pub(super) readings: Vec<Reading>,
+    is_exact: bool,
+    /// Whether the layout's row is the header row. Otherwise it is the first data row.
+    pub(super) has_header: bool,
+    /// Whether backslashes are escapes where the text fits both conventions.
+    pub(super) expects_escapes: bool,
 }
 
 impl<'a> FileStart<'a> {
@@ -74,6 +84,7 @@ impl<'a> FileStart<'a> {
     pub(super) fn read(source: Source<'a>, described: Option<Arc<DescribedColumns>>) -> Result<Self, FileError> {
         let encoding = source.encoding()?;
         let sheet = source.sheet.clone();
+        let is_exact = source.is_exact;
         let (mut worker, searched_rows): (Worker<'a>, usize) = match source.into_content()? {
             Content::Text(text) => {
                 let text = DelimitedText::open(text, encoding)?;
@@ -81,6 +92,9 @@ impl<'a> FileStart<'a> {
                     readings: text.readings()?,
                     rows: RowSource::Text(text),
                     format: None,
+                    is_exact,
+                    has_header: true,
+                    expects_escapes: false,
                 });
             }
             #[cfg(not(feature = "formats"))]
@@ -89,7 +103,7 @@ impl<'a> FileStart<'a> {
             Content::Parquet(..) => Err(crate::Omitted("Parquet files"))?,
             #[cfg(feature = "formats")]
             Content::Workbook(bytes) => {
-                let read = move |rows: &mut _| super::workbook::read(bytes.into(), sheet.as_deref(), rows);
+                let read = move |rows: &mut _| super::workbook::read(bytes.into(), sheet.as_deref(), is_exact, rows);
                 (Worker::start(FileFormat::Workbook, None, read)?, MAX_HEADER_ROWS)
             }
             #[cfg(feature = "formats")]
@@ -115,6 +129,9 @@ impl<'a> FileStart<'a> {
             format: Some(worker.format),
             rows: RowSource::Typed(worker, first),
             readings: vec![(TYPED_SEPARATOR, rows)],
+            is_exact,
+            has_header: true,
+            expects_escapes: false,
         })
     }
 
@@ -140,9 +157,11 @@ impl<'a> FileReader<'a> {
                     note: text.note.take(),
                     ..Preamble::default()
                 };
-                let mut records = Box::new(text.into_records(layout.separator));
-                if let Some(RowSource::Text(previous)) = previous.map(|previous| &previous.rows) {
-                    records.follow_quoting(previous);
+                let mut records = Box::new(text.into_records(layout.separator, start.is_exact));
+                let previous = previous.map(|previous| &previous.rows);
+                let follows_escapes = matches!(previous, Some(RowSource::Text(previous)) if previous.uses_escapes());
+                if start.expects_escapes || follows_escapes {
+                    records.expect_escapes();
                 }
                 (preamble, RowSource::Text(records))
             }
@@ -167,10 +186,15 @@ impl<'a> FileReader<'a> {
             has_regular_rows: false,
             padded_rows: None,
             quoted_rows: None,
+            is_exact: start.is_exact,
+            keeps_empty_rows: false,
+            empty_rows: 0,
         };
-        for _ in 0..=layout.at {
+        for _ in 0..layout.at + usize::from(start.has_header) {
             file.read_record()?;
         }
+        file.empty_rows = 0;
+        file.keeps_empty_rows = file.is_exact && file.headers.len() == 1;
         if layout.at > 0 {
             let rows = layout.at as u64;
             let line = file.record.line;
@@ -195,7 +219,9 @@ impl<'a> FileReader<'a> {
             if !self.read_record()? {
                 return Ok(false);
             }
-            if !self.is_header_copy() {
+            // In a single column, a value can well equal the column's name.
+            let is_value = self.keeps_empty_rows && self.has_regular_rows;
+            if is_value || !self.is_header_copy() {
                 break;
             }
             self.repeated_headers += 1;
@@ -204,7 +230,9 @@ impl<'a> FileReader<'a> {
         if matches!(self.rows, RowSource::Text(_)) {
             self.count_doubtful_rows();
         }
-        self.rewrite_cells();
+        if !self.is_exact {
+            self.rewrite_cells();
+        }
         Ok(true)
     }
 
@@ -244,18 +272,22 @@ impl<'a> FileReader<'a> {
     fn read_record(&mut self) -> Result<bool, FileError> {
         match &mut self.rows {
             RowSource::Text(records) => loop {
+                let next_line = records.next_line();
                 if !records.read(&mut self.record)? {
                     return Ok(false);
                 }
-                if self.record.has_value() {
+                self.empty_rows += self.record.line.saturating_sub(next_line);
+                if self.keeps_empty_rows || self.record.has_value() {
                     break;
                 }
+                self.empty_rows += 1;
             },
             RowSource::Typed(worker, first) => {
                 let next = first
                     .pop_front()
                     .map_or_else(|| worker.next_record(), |record| Ok(Some(record)));
                 let Some(record) = next? else { return Ok(false) };
+                self.empty_rows += record.line.saturating_sub(self.record.line + 1);
                 self.record = record;
             }
         }
@@ -323,7 +355,7 @@ impl<'a> FileReader<'a> {
     fn rewrite_cells(&mut self) {
         let Record { fields, kinds, .. } = &mut self.record;
         let is_kept = |kind: &CellKind| match kind {
-            CellKind::Text | CellKind::Date { .. } | CellKind::Skipped => true,
+            CellKind::Text | CellKind::Date { .. } | CellKind::Skipped | CellKind::Null => true,
             CellKind::Number => self.comma_columns.is_empty(),
             CellKind::Unusable(_) => false,
         };

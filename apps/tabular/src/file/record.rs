@@ -17,10 +17,12 @@ pub(super) struct Record {
     /// The kind of each field. Empty for delimited text.
     pub(super) kinds: Vec<CellKind>,
     pub(super) line: u64,
+    /// Whether typed cells are written without any rounding or tidying.
+    pub(super) is_exact: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CellKind {
+pub(crate) enum CellKind {
     Text,
     /// A typed number, written with a decimal point.
     Number,
@@ -32,6 +34,8 @@ pub(super) enum CellKind {
     Unusable(CellChange),
     /// A cell of a column that is not decoded.
     Skipped,
+    /// A Parquet null in an exact record, which differs from an empty string.
+    Null,
 }
 
 impl Record {
@@ -47,6 +51,7 @@ impl Record {
             fields: ByteRecord::with_capacity(bytes, fields),
             kinds: Vec::with_capacity(fields),
             line,
+            is_exact: false,
         }
     }
 
@@ -78,12 +83,16 @@ impl Record {
     /// Appends a string, with the same line endings as in delimited text.
     pub(super) fn push_text(&mut self, text: impl AsRef<[u8]>) {
         let text = text.as_ref();
-        if text.contains(&b'\r') {
+        if !self.is_exact && text.contains(&b'\r') {
             let lines: Vec<&[u8]> = text.split(|byte| *byte == b'\r').collect();
             self.push(&lines.join(&b'\n'), CellKind::Text);
         } else {
             self.push(text, CellKind::Text);
         }
+    }
+
+    pub(super) fn push_null(&mut self) {
+        self.push(b"", if self.is_exact { CellKind::Null } else { CellKind::Text });
     }
 
     pub(super) fn push_skipped(&mut self) {
@@ -96,7 +105,7 @@ impl Record {
 
     /// Appends a number that is written with digits and an optional decimal point.
     pub(super) fn push_number(&mut self, text: &str) {
-        let Some((whole, fraction)) = text.split_once('.') else {
+        let Some((whole, fraction)) = text.split_once('.').filter(|_| !self.is_exact) else {
             return self.push(text.as_bytes(), CellKind::Number);
         };
         let fraction = fraction.trim_end_matches('0');
@@ -113,7 +122,9 @@ impl Record {
     /// Appends a floating-point number. From `inexact_from` upwards, the format cannot store every integer, so the
     /// number is written in the scientific notation that marks a rounded ID.
     pub(super) fn push_float(&mut self, number: f64, inexact_from: f64) {
-        if !number.is_finite() {
+        if self.is_exact {
+            self.push_number(&number.to_string());
+        } else if !number.is_finite() {
             self.push_text(number.to_string());
         } else if number.abs() >= inexact_from {
             let text = format!("{number:E}").replace('E', "E+");

@@ -1,15 +1,18 @@
 //! The origin of a data file, and the detection of its format from its first bytes.
 
 use std::{
+    cell::RefCell,
     fmt,
     fs::File,
     io::{self, Cursor, Read},
     os::unix::fs::FileExt as _,
+    rc::Rc,
     sync::Arc,
 };
 
 use bytes::Bytes;
 use encoding_rs::Encoding;
+use flate2::Crc;
 
 use super::{
     error::{FileError, FileFormat},
@@ -33,6 +36,10 @@ pub struct Source<'a> {
     pub(super) progress: Option<Progress<'a>>,
     pub(crate) sheet: Option<String>,
     pub(crate) encoding: Option<String>,
+    /// Whether cells keep all their digits, padding and line breaks.
+    pub(super) is_exact: bool,
+    /// Receives the bytes of a stream as they are read.
+    pub(super) checksum: Option<Rc<RefCell<Crc>>>,
 }
 
 enum Input<'a> {
@@ -67,6 +74,8 @@ impl<'a> Source<'a> {
             progress: None,
             sheet: None,
             encoding: None,
+            is_exact: false,
+            checksum: None,
         }
     }
 
@@ -124,7 +133,7 @@ impl<'a> Source<'a> {
             .with_encoding(table.encoding.clone())
     }
 
-    pub(super) fn as_folder(&self) -> Option<Arc<PartFolder>> {
+    pub(crate) fn as_folder(&self) -> Option<Arc<PartFolder>> {
         match &self.input {
             Input::Folder(folder) => Some(Arc::clone(folder)),
             Input::Stream(_) | Input::File(_) => None,
@@ -133,6 +142,16 @@ impl<'a> Source<'a> {
 
     pub(super) fn encoding(&self) -> Result<Option<&'static Encoding>, FileError> {
         Ok(self.encoding.as_deref().map(find_encoding).transpose()?)
+    }
+
+    /// Returns whether the source starts like a Parquet file, possibly within a gzip file.
+    pub(crate) fn starts_like_parquet(self) -> Result<bool, FileError> {
+        let stream: Box<dyn Read + 'a> = match self.input {
+            Input::Stream(stream) => stream,
+            Input::File(file) => Box::new(file),
+            Input::Folder(_) => return Ok(false),
+        };
+        Ok(expand(stream)?.0 == Some(FileFormat::Parquet))
     }
 
     pub(super) fn into_content(self) -> Result<Content<'a>, FileError> {
@@ -156,16 +175,26 @@ impl<'a> Source<'a> {
             Some(progress) => Box::new(ProgressReader { stream, progress }),
             None => stream,
         };
-        let (mut magic, mut stream) = peek(stream, MAGIC_BYTES)?;
-        if detect(&magic) == Some(FileFormat::Gzip) {
-            (magic, stream) = peek(Box::new(GzipReader::new(stream)), MAGIC_BYTES)?;
-        }
-        Ok(match detect(&magic) {
+        let stream: Box<dyn Read + 'a> = match self.checksum {
+            Some(checksum) => Box::new(ChecksumReader { stream, checksum }),
+            None => stream,
+        };
+        let (format, stream) = expand(stream)?;
+        Ok(match format {
             Some(format @ FileFormat::Workbook) => Content::Workbook(buffer(stream, format)?),
             Some(format @ FileFormat::Parquet) => Content::Parquet(RandomAccess::Memory(buffer(stream, format)?), None),
             Some(FileFormat::Gzip) | None => Content::Text(stream),
         })
     }
+}
+
+/// Removes any gzip compression, and returns the format of the content.
+fn expand<'a>(stream: Box<dyn Read + 'a>) -> Result<(Option<FileFormat>, Box<dyn Read + 'a>), FileError> {
+    let (mut magic, mut stream) = peek(stream, MAGIC_BYTES)?;
+    if detect(&magic) == Some(FileFormat::Gzip) {
+        (magic, stream) = peek(Box::new(GzipReader::new(stream)), MAGIC_BYTES)?;
+    }
+    Ok((detect(&magic), stream))
 }
 
 fn detect(magic: &[u8]) -> Option<FileFormat> {
@@ -209,6 +238,21 @@ impl Read for ProgressReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.stream.read(buffer)?;
         (self.progress)(read)?;
+        Ok(read)
+    }
+}
+
+struct ChecksumReader<'a> {
+    stream: Box<dyn Read + 'a>,
+    checksum: Rc<RefCell<Crc>>,
+}
+
+impl Read for ChecksumReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.stream.read(buffer)?;
+        self.checksum
+            .borrow_mut()
+            .update(buffer.get(..read).unwrap_or_default());
         Ok(read)
     }
 }

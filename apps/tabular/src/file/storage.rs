@@ -9,7 +9,10 @@ use std::{
     sync::Arc,
 };
 
-use super::error::{FileError, FolderProblem};
+use super::{
+    error::{FileError, FolderProblem},
+    source::Source,
+};
 
 /// Maximum number of files and directories in a folder.
 pub(super) const MAX_ENTRIES: usize = 200_000;
@@ -18,7 +21,10 @@ type Opener = dyn Fn(&str) -> io::Result<Box<dyn Read>> + Send + Sync;
 
 #[derive(Clone)]
 pub(super) enum Storage {
-    Disk(PathBuf),
+    Disk {
+        root: PathBuf,
+        follows_links: bool,
+    },
     /// The size of each file by its path, and a function that opens a path.
     Upload(BTreeMap<String, u64>, Arc<Opener>),
 }
@@ -37,6 +43,15 @@ pub(super) enum OpenPart {
     Stream(Box<dyn Read>),
 }
 
+impl OpenPart {
+    pub(super) fn into_source<'a>(self) -> Source<'a> {
+        match self {
+            Self::File(file) => Source::file(file),
+            Self::Stream(stream) => stream.into(),
+        }
+    }
+}
+
 impl fmt::Debug for Storage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Storage").finish_non_exhaustive()
@@ -47,9 +62,12 @@ impl Storage {
     /// Lists a directory, up to one entry beyond the limit. `prefix` is empty or ends with a slash.
     pub(super) fn list(&self, prefix: &str) -> Result<BTreeMap<String, Entry>, FileError> {
         match self {
-            Self::Disk(root) => {
+            Self::Disk { root, follows_links } => {
                 let entries = fs::read_dir(root.join(prefix)).map_err(FileError::Read)?;
-                entries.take(MAX_ENTRIES + 1).map(read_entry).collect()
+                entries
+                    .take(MAX_ENTRIES + 1)
+                    .map(|entry| read_entry(entry, *follows_links))
+                    .collect()
             }
             Self::Upload(files, _) => {
                 let entries = files.range(prefix.to_owned()..).map_while(|(path, size)| {
@@ -67,7 +85,7 @@ impl Storage {
     /// Opens a file, which must still have the `size` with which it was listed.
     pub(super) fn open(&self, path: &str, size: u64) -> Result<OpenPart, FileError> {
         match self {
-            Self::Disk(root) => {
+            Self::Disk { root, .. } => {
                 let file = File::open(root.join(path)).map_err(FileError::Read)?;
                 if file.metadata().map_err(FileError::Read)?.len() != size {
                     return Err(FolderProblem::Unfinished.into());
@@ -79,11 +97,13 @@ impl Storage {
     }
 }
 
-fn read_entry(entry: io::Result<fs::DirEntry>) -> Result<(String, Entry), FileError> {
+fn read_entry(entry: io::Result<fs::DirEntry>, follows_links: bool) -> Result<(String, Entry), FileError> {
     let entry = entry.map_err(FileError::Read)?;
     let name = entry.file_name().into_string();
     let name = name.map_err(|name| FolderProblem::InvalidName.at(&name.to_string_lossy()))?;
-    let kind = match entry.metadata().map_err(|why| FileError::Read(why).in_part(&name))? {
+    let target = follows_links.then(|| entry.path().metadata().ok()).flatten();
+    let found = target.map_or_else(|| entry.metadata(), Ok);
+    let kind = match found.map_err(|why| FileError::Read(why).in_part(&name))? {
         found if found.is_file() => Entry::File(found.len()),
         found if found.is_dir() => Entry::Directory,
         _ => Entry::Special,

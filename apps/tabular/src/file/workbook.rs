@@ -30,7 +30,12 @@ const DAMAGED: FileError = FileError::Damaged(FileFormat::Workbook);
 type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
 
 /// Sends the rows of the `chosen` sheet, or of the first large visible sheet.
-pub(super) fn read(mut bytes: Vec<u8>, chosen: Option<&str>, rows: &mut RowSender) -> Result<(), FileError> {
+pub(super) fn read(
+    mut bytes: Vec<u8>,
+    chosen: Option<&str>,
+    is_exact: bool,
+    rows: &mut RowSender,
+) -> Result<(), FileError> {
     archive::align_times(&mut bytes).ok_or(DAMAGED)?;
     let bytes = bytes.as_slice();
     let merge_tags = archive::check(bytes)?;
@@ -62,7 +67,11 @@ pub(super) fn read(mut bytes: Vec<u8>, chosen: Option<&str>, rows: &mut RowSende
     let styles = copy.as_mut().map(|copy| copy.worksheet_cells_reader(&sheet));
     let mut styles = styles.transpose().map_err(|_| DAMAGED)?;
 
-    let mut record = Record::new(0);
+    let new_record = |line| Record {
+        is_exact,
+        ..Record::new(line)
+    };
+    let mut record = new_record(0);
     while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(|_| DAMAGED)? {
         let style = styles.as_mut().map(XlsxCellReader::next_cell_with_style_id);
         let style = style.transpose().map_err(|_| DAMAGED)?.flatten();
@@ -72,7 +81,7 @@ pub(super) fn read(mut bytes: Vec<u8>, chosen: Option<&str>, rows: &mut RowSende
         let line = u64::from(cell.pos.0) + 1;
         let column = cell.pos.1 as usize;
         if line > record.line {
-            rows.add(mem::replace(&mut record, Record::new(line)))?;
+            rows.add(mem::replace(&mut record, new_record(line)))?;
         }
         if line < record.line || column < record.fields.len() || column >= MAX_COLUMNS {
             return Err(DAMAGED);
@@ -177,7 +186,7 @@ fn push_cell(record: &mut Record, value: &DataRef<'_>, width: usize) {
         DataRef::SharedString(text) => record.push_text(text),
         DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => record.push_text(text),
         DataRef::Bool(flag) => record.push_text(flag.to_string()),
-        DataRef::DateTime(moment) => match format_moment(moment) {
+        DataRef::DateTime(moment) => match format_moment(moment, record.is_exact) {
             Some((text, kind)) => record.push(text.as_bytes(), kind),
             None => record.push_unusable(CellChange::InvalidDate),
         },
@@ -188,20 +197,30 @@ fn push_cell(record: &mut Record, value: &DataRef<'_>, width: usize) {
 
 /// Formats a date, a time of day or a duration. Returns `None` for a serial number outside Excel's calendar, which
 /// calamine would move to the nearest valid date.
-fn format_moment(moment: &ExcelDateTime) -> Option<(String, CellKind)> {
+fn format_moment(moment: &ExcelDateTime, is_exact: bool) -> Option<(String, CellKind)> {
     let serial = moment.as_f64();
     if !(0.0..END_OF_CALENDAR).contains(&serial) {
         return None;
     }
     if moment.is_duration() || serial < 1.0 {
-        let seconds = (serial * 86_400.0).round();
+        let milliseconds = (serial * 86_400_000.0).round();
+        let seconds = if is_exact {
+            (milliseconds / 1000.0).floor()
+        } else {
+            (serial * 86_400.0).round()
+        };
         let hours = (seconds / 3600.0).floor();
         let minutes = (seconds / 60.0).floor() % 60.0;
-        return Some((format!("{hours:02}:{minutes:02}:{:02}", seconds % 60.0), CellKind::Text));
+        let mut text = format!("{hours:02}:{minutes:02}:{:02}", seconds % 60.0);
+        if is_exact && milliseconds % 1000.0 > 0.0 {
+            text += &format!(".{:03}", milliseconds % 1000.0);
+        }
+        return Some((text, CellKind::Text));
     }
     let (year, month, day, hour, minute, second, milliseconds) = moment.to_ymd_hms_milli();
     let date = format!("{year:04}-{month:02}-{day:02}");
     let text = match (hour, minute, second) {
+        _ if is_exact && milliseconds > 0 => format!("{date}T{hour:02}:{minute:02}:{second:02}.{milliseconds:03}"),
         (0, 0, 0) => date,
         _ => format!("{date}T{hour:02}:{minute:02}:{second:02}"),
     };

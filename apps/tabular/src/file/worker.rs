@@ -124,6 +124,15 @@ impl<'a> Worker<'a> {
     }
 }
 
+/// Runs a decoder on the current thread, and reports its panic as a damaged file.
+pub(super) fn contain<T>(format: FileFormat, decode: impl FnOnce() -> Result<T, FileError>) -> Result<T, FileError> {
+    silence_decoder_panics();
+    let was_decoder = IS_DECODER.replace(true);
+    let result = panic::catch_unwind(panic::AssertUnwindSafe(decode));
+    IS_DECODER.set(was_decoder);
+    result.unwrap_or(Err(FileError::Damaged(format)))
+}
+
 /// Keeps the panic messages of decoding threads out of the output, because they can quote a cell. The reader reports
 /// the file as damaged instead.
 fn silence_decoder_panics() {

@@ -110,6 +110,15 @@ fn is_space_aligned(header: &str, rows: &[Vec<String>]) -> bool {
     lines.filter(has_columns).count() * 2 > rows.len()
 }
 
+/// Rejects a layout whose header row resembles the first rows below it.
+pub(crate) fn check_layout(layout: &Layout, readings: &[(u8, Vec<Vec<String>>)]) -> Result<(), FileError> {
+    let reading = readings.iter().find(|(separator, _)| *separator == layout.separator);
+    let below = reading.iter().flat_map(|(_, rows)| rows.iter().skip(layout.at + 1));
+    // Concatenated files repeat the header row.
+    let rows: Vec<Vec<String>> = below.filter(|row| **row != layout.headers).cloned().collect();
+    check(&layout.headers, &super::derive_column_names(&layout.headers), &rows)
+}
+
 /// Rejects a header row that resembles the data rows below it. `names` are the column names that would be derived from
 /// the headers.
 pub(super) fn check(headers: &[String], names: &[String], rows: &[Vec<String>]) -> Result<(), FileError> {

@@ -140,12 +140,22 @@ pub(crate) fn is_placeholder(text: &str) -> bool {
     without_person(text).is_some()
 }
 
+/// Returns whether `text` is the label of a summary row, such as `Total:`.
+pub(crate) fn is_total(text: &str) -> bool {
+    if !text.starts_with(|c: char| c.is_ascii_alphabetic()) {
+        return false;
+    }
+    let end = text.bytes().position(|byte| matches!(byte, b':' | b'('));
+    let label = end.and_then(|end| text.get(..end)).unwrap_or(text).trim_end();
+    TOTALS.iter().any(|word| word.eq_ignore_ascii_case(label))
+}
+
 fn without_person(text: &str) -> Option<Identifier<'static>> {
     let is_among = |words: &[&str], text: &str| words.iter().any(|word| word.eq_ignore_ascii_case(text));
     if is_missing(text) {
         return Some(Identifier::Missing);
     }
-    if is_among(&TOTALS, text.split([':', '(']).next().unwrap_or(text).trim_end()) {
+    if is_total(text) {
         return Some(Identifier::Total);
     }
     let is_filler = |c: char| matches!(c, '-' | '\u{2013}' | '\u{2014}' | '.' | '?' | '_' | '*' | '/');

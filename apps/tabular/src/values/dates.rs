@@ -5,7 +5,7 @@ use time::{Date, Month, OffsetDateTime};
 
 use super::{
     Reason,
-    clock::{Clock, SECONDS_PER_DAY},
+    clock::{Clock, MICROS_PER_SECOND, SECONDS_PER_DAY},
     numbers::is_digits,
     times::{TimeOfDay, WrittenTime, leading_digits, parse_at_most, split_time},
 };
@@ -159,6 +159,29 @@ impl WrittenDay {
         local.ok().map(OffsetDateTime::date)
     }
 
+    /// Returns the microseconds since 1970, which are in UTC for an instant. Returns `None` for invalid seconds and for
+    /// a leap second, which such a count cannot express.
+    pub(crate) fn unix_micros(self, century: i32) -> Option<i64> {
+        let midnight = self.date(century, None)?.midnight().assume_utc().unix_timestamp();
+        let (seconds, micros) = match (self.time, self.reading) {
+            (TimeOfDay::Absent, _) => (0, 0),
+            (TimeOfDay::Local, Some(reading)) => (reading.seconds, reading.micros),
+            (TimeOfDay::Instant(seconds), Some(reading)) => (seconds, reading.micros),
+            (_, None) => return None,
+        };
+        (micros < 60 * MICROS_PER_SECOND).then_some((midnight + seconds) * MICROS_PER_SECOND + micros)
+    }
+
+    /// Returns whether the time is more precise than a microsecond.
+    pub(crate) fn is_truncated(self) -> bool {
+        self.reading.is_some_and(|reading| reading.is_truncated)
+    }
+
+    /// Returns whether the value is an instant with an offset other than zero.
+    pub(crate) fn has_offset(self) -> bool {
+        matches!((self.time, self.reading), (TimeOfDay::Instant(utc), Some(reading)) if utc != reading.seconds)
+    }
+
     /// Returns the date if it lies within the given range. The range determines the century of a two-digit year.
     pub(crate) fn within(self, least: Date, most: Date, zone: Option<&TimeZone>) -> Result<Date, Reason> {
         let inside = |century| self.date(century, zone).filter(|day| (least..=most).contains(day));
@@ -197,7 +220,11 @@ fn time_in_number(number: i64, fraction: &str, form: DateForm) -> Option<Written
         ),
         _ => (number.rem_euclid(SECONDS_PER_DAY), leading_digits(fraction, 6)),
     };
-    Some(WrittenTime { seconds, micros })
+    Some(WrittenTime {
+        seconds,
+        micros,
+        is_truncated: false,
+    })
 }
 
 /// Splits a compact date such as `20250131` into year, month and day.

@@ -39,28 +39,25 @@ impl WrittenNumber {
         if (1..=MAX_DIGITS).contains(&text.len()) && is_digits(text) {
             return Self::default().with_digits(text, "", 0);
         }
-        let mut number = Self {
-            currency: text.chars().find(|c| CURRENCY_SYMBOLS.contains(c)),
+        let parts = NumberParts::split(text, form)?;
+        if parts.is_shortened {
+            return Err(Reason::Shortened);
+        }
+        let number = Self {
+            has_cents: parts.exponent.is_none() && parts.fraction.len() == 2,
+            is_ambiguous: parts.is_ambiguous,
+            currency: parts.currency,
+            is_percentage: parts.is_percentage,
+            is_parenthesised: parts.is_parenthesised,
             ..Self::default()
         };
-        let text = without_currency(text);
-        let inner = text.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
-        number.is_parenthesised = inner.is_some();
-        let text = without_currency(inner.unwrap_or(text));
-        let percentage = text.strip_suffix('%');
-        number.is_percentage = percentage.is_some();
-        let text = percentage.unwrap_or(text).trim_end();
-
-        let minus = ['-', '\u{2212}'];
-        // SAP writes the sign after the number.
-        let without_minus = text.strip_prefix(minus).or_else(|| text.strip_suffix(minus));
-        let digits = match without_minus {
-            _ if number.is_parenthesised => text,
-            Some(digits) => digits,
-            None => text.strip_prefix('+').unwrap_or(text),
-        };
-        let mut number = number.with_magnitude(without_currency(digits), form)?;
-        if without_minus.is_some() || number.is_parenthesised {
+        let mut number = number.with_digits(&parts.whole, parts.fraction, parts.exponent.unwrap_or(0))?;
+        number.decimals = (!number.is_exact_with(0)).then(|| match parts.mark {
+            Some(',') => NumberForm::DecimalComma,
+            Some(_) => NumberForm::DecimalPoint,
+            None => form.unwrap_or(NumberForm::DecimalPoint),
+        });
+        if parts.is_negative {
             number.scaled = -number.scaled;
         }
         Ok(number)
@@ -97,35 +94,6 @@ impl WrittenNumber {
         self.scaled == other.scaled && !self.is_truncated && !other.is_truncated
     }
 
-    /// Parses a number without a sign.
-    fn with_magnitude(mut self, text: &str, form: Option<NumberForm>) -> Result<Self, Reason> {
-        let (digits, exponent) = split_exponent(text)?;
-        let mark = match exponent {
-            // Scientific notation has no thousands separators.
-            Some(_) => digits.chars().find(|c| matches!(c, '.' | ',')),
-            None => decimal_mark(digits, form)?,
-        };
-        let (whole, fraction) = mark.and_then(|mark| digits.rsplit_once(mark)).unwrap_or((digits, ""));
-        let whole = without_groups(whole, mark)?;
-        if (whole.is_empty() && fraction.is_empty()) || !is_digits(&whole) || !is_digits(fraction) {
-            return Err(Reason::NoNumber);
-        }
-        self.has_cents = exponent.is_none() && fraction.len() == 2;
-        self.is_ambiguous = exponent.is_none() && decimal_mark(digits, None).is_err();
-        let exponent = exponent.unwrap_or(0);
-        let lacks_digits = usize::try_from(exponent).is_ok_and(|exponent| fraction.len() < exponent);
-        if text.contains('E') && exponent >= MIN_SHORTENED_EXPONENT && lacks_digits {
-            return Err(Reason::Shortened);
-        }
-        let mut number = self.with_digits(&whole, fraction, exponent)?;
-        number.decimals = (!number.is_exact_with(0)).then(|| match mark {
-            Some(',') => NumberForm::DecimalComma,
-            Some(_) => NumberForm::DecimalPoint,
-            None => form.unwrap_or(NumberForm::DecimalPoint),
-        });
-        Ok(number)
-    }
-
     /// Sets the value to `whole.fraction` times ten to the power of `exponent`. Both strings contain only digits.
     fn with_digits(mut self, whole: &str, fraction: &str, exponent: i16) -> Result<Self, Reason> {
         let kept = (whole.len() + usize::from(PARSED_PLACES)).saturating_add_signed(exponent.into());
@@ -138,6 +106,69 @@ impl WrittenNumber {
         }
         self.is_truncated = digits.any(|digit| digit != b'0');
         Ok(self)
+    }
+}
+
+/// The digits and symbols of a number, before its value is computed.
+pub(super) struct NumberParts<'a> {
+    pub(super) is_negative: bool,
+    /// The digits before the decimal separator, without thousands separators.
+    pub(super) whole: String,
+    pub(super) fraction: &'a str,
+    pub(super) exponent: Option<i16>,
+    /// The decimal separator.
+    pub(super) mark: Option<char>,
+    pub(super) thousands_separator: Option<char>,
+    pub(super) currency: Option<char>,
+    pub(super) is_percentage: bool,
+    pub(super) is_parenthesised: bool,
+    is_ambiguous: bool,
+    /// Whether a spreadsheet seems to have replaced the last digits with an exponent.
+    pub(super) is_shortened: bool,
+}
+
+impl<'a> NumberParts<'a> {
+    pub(super) fn split(text: &'a str, form: Option<NumberForm>) -> Result<Self, Reason> {
+        let currency = text.chars().find(|c| CURRENCY_SYMBOLS.contains(c));
+        let text = without_currency(text);
+        let inner = text.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
+        let text = without_currency(inner.unwrap_or(text));
+        let percentage = text.strip_suffix('%');
+        let text = percentage.unwrap_or(text).trim_end();
+
+        let minus = ['-', '\u{2212}'];
+        // SAP writes the sign after the number.
+        let without_minus = text.strip_prefix(minus).or_else(|| text.strip_suffix(minus));
+        let magnitude = without_currency(match without_minus {
+            _ if inner.is_some() => text,
+            Some(digits) => digits,
+            None => text.strip_prefix('+').unwrap_or(text),
+        });
+        let (digits, exponent) = split_exponent(magnitude)?;
+        let mark = match exponent {
+            // Scientific notation has no thousands separators.
+            Some(_) => digits.chars().find(|c| matches!(c, '.' | ',')),
+            None => decimal_mark(digits, form)?,
+        };
+        let (grouped, fraction) = mark.and_then(|mark| digits.rsplit_once(mark)).unwrap_or((digits, ""));
+        let whole = without_groups(grouped, mark)?;
+        if (whole.is_empty() && fraction.is_empty()) || !is_digits(&whole) || !is_digits(fraction) {
+            return Err(Reason::NoNumber);
+        }
+        let lacks_digits = |exponent| exponent >= MIN_SHORTENED_EXPONENT && fraction.len() < exponent as usize;
+        Ok(Self {
+            is_negative: without_minus.is_some() || inner.is_some(),
+            whole,
+            fraction,
+            exponent,
+            mark,
+            thousands_separator: grouped.chars().find(|c| !c.is_ascii_digit()),
+            currency,
+            is_percentage: percentage.is_some(),
+            is_parenthesised: inner.is_some(),
+            is_ambiguous: exponent.is_none() && decimal_mark(digits, None).is_err(),
+            is_shortened: exponent.is_some_and(lacks_digits) && magnitude.contains('E'),
+        })
     }
 }
 

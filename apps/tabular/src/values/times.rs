@@ -19,6 +19,8 @@ pub(super) struct WrittenTime {
     pub(super) seconds: i64,
     /// The remainder in microseconds, which never affects the date and which [`TimeOfDay::Instant`] omits.
     pub(super) micros: i64,
+    /// Whether `micros` omits further digits that are not zero.
+    pub(super) is_truncated: bool,
 }
 
 /// Splits a value such as `2025-01-31T12:30:00Z` or `31.01.2025, 12:30` into its date and its time of day. The clock
@@ -52,19 +54,27 @@ fn parse_time(hours: &str, rest: &str) -> Option<(TimeOfDay, Option<WrittenTime>
     };
     let seconds = (hours * 60 + minutes) * 60;
     let micros = parse_seconds(clock.trim_start_matches(|c: char| c.is_ascii_digit()));
-    Some((time, micros.map(|micros| WrittenTime { seconds, micros })))
+    Some((
+        time,
+        micros.map(|(micros, is_truncated)| WrittenTime {
+            seconds,
+            micros,
+            is_truncated,
+        }),
+    ))
 }
 
-/// Parses the text after the minutes, such as `:05.25`, as microseconds.
-fn parse_seconds(text: &str) -> Option<i64> {
+/// Parses the text after the minutes, such as `:05.25`, as microseconds. Also returns whether that omits any digits.
+fn parse_seconds(text: &str) -> Option<(i64, bool)> {
     if text.is_empty() {
-        return Some(0);
+        return Some((0, false));
     }
     let text = text.strip_prefix(':')?;
     // SQL Server puts a colon before the milliseconds.
     let (seconds, fraction) = text.split_once(['.', ',', ':']).unwrap_or((text, ""));
     let seconds = parse_at_most(seconds, 60).filter(|_| is_digits(fraction))?;
-    Some(seconds * MICROS_PER_SECOND + leading_digits(fraction, 6))
+    let is_truncated = fraction.bytes().skip(6).any(|digit| digit != b'0');
+    Some((seconds * MICROS_PER_SECOND + leading_digits(fraction, 6), is_truncated))
 }
 
 /// Returns the first `count` decimal places of a fraction as an integer.

@@ -14,7 +14,7 @@ use super::{
     formats::{described, gzip, parquet, read},
 };
 
-fn folder(files: &[(&str, &[u8])]) -> TempDir {
+pub(super) fn folder(files: &[(&str, &[u8])]) -> TempDir {
     let root = TempDir::new().unwrap();
     for (name, bytes) in files {
         let path = root.path().join(name);

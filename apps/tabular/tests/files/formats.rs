@@ -34,7 +34,7 @@ const MERGED: &str = r#"s="0">"#;
 
 /// Builds a workbook from each sheet's name, state and rows. A cell is a string, or `ATTRIBUTES>CONTENT` of its XML.
 /// Style 1 is a date, and style 2 pads with zeros. The parts are not compressed, so that tests can damage them.
-fn workbook(sheets: &[(&str, &str, &[&[&str]])]) -> Vec<u8> {
+pub(super) fn workbook(sheets: &[(&str, &str, &[&[&str]])]) -> Vec<u8> {
     const TYPES: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
     let cell = |cell: &&str| match cell.contains('>') {
         true => format!("<c {cell}</c>"),

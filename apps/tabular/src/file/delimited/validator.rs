@@ -5,6 +5,9 @@ use std::io::{self, Read};
 use super::escapes::{LOOKAHEAD, are_escapes};
 use crate::file::{error::FileError, notes::FileNote, record::MAX_ROW_BYTES};
 
+/// Number of spaces at the start of a field that are searched for an opening quotation mark.
+const MAX_PADDING: usize = 1024;
+
 /// A reader that strips whitespace at the start of each field, where it would hide an opening quotation mark, and
 /// rewrites backslash escapes. Fails if a row contains an unclosed quotation mark or exceeds the size limit.
 pub(super) struct RowValidator<R> {
@@ -16,6 +19,8 @@ pub(super) struct RowValidator<R> {
     pub(super) has_escapes: bool,
     /// Whether to assume escapes if the text fits both conventions.
     pub(super) expects_escapes: bool,
+    /// Whether spaces at the start of a field are kept, unless a quotation mark follows them.
+    pub(super) keeps_padding: bool,
     /// The position in `ahead` up to which backslashes have been judged to be literal.
     literal_until: usize,
     /// The first line with backslashes that fit both conventions.
@@ -54,6 +59,7 @@ impl<R: Read> RowValidator<R> {
             consumed: 0,
             has_escapes: false,
             expects_escapes: false,
+            keeps_padding: false,
             literal_until: 0,
             doubtful_line: None,
             continued_fields: None,
@@ -96,9 +102,58 @@ impl<R: Read> RowValidator<R> {
         Ok(self.ahead.get(self.consumed..).unwrap_or_default())
     }
 
-    fn is_at_field_end(&mut self) -> io::Result<bool> {
-        let ends = [self.separator, b'\n'];
-        Ok(self.look_ahead(1)?.first().is_some_and(|next| ends.contains(next)))
+    /// Returns whether to pass on the space that has just been read at the start of a field.
+    fn keeps_space(&mut self) -> io::Result<bool> {
+        if !self.keeps_padding {
+            // A blank field keeps one space, because other programs read it as text rather than as empty.
+            let ends = [self.separator, b'\n'];
+            return Ok(self.look_ahead(1)?.first().is_some_and(|next| ends.contains(next)));
+        }
+        let after_spaces = |text: &[u8]| text.iter().take(MAX_PADDING).copied().find(|byte| *byte != b' ');
+        let next = match after_spaces(self.look_ahead(1)?) {
+            None => after_spaces(self.look_ahead(MAX_PADDING)?),
+            next => next,
+        };
+        Ok(next != Some(b'"'))
+    }
+
+    /// Passes on the bytes up to the next one that needs attention, and returns their number.
+    fn copy_ordinary(&mut self, target: &mut [u8]) -> usize {
+        let ahead = self.ahead.get(self.consumed..).unwrap_or_default();
+        let room = usize::try_from(MAX_ROW_BYTES.saturating_sub(self.length)).unwrap_or(usize::MAX);
+        let ahead = ahead.get(..target.len().min(room)).unwrap_or(ahead);
+        let end = match self.at {
+            FieldState::AfterMark | FieldState::Closed => return 0,
+            FieldState::FieldStart | FieldState::Field if !self.keeps_padding => ahead
+                .iter()
+                .position(|byte| matches!(byte, b'"' | b'\\' | b'\n' | b' ')),
+            _ => memchr::memchr3(b'"', b'\\', b'\n', ahead),
+        };
+        let mut run = ahead.get(..end.unwrap_or(ahead.len())).unwrap_or_default();
+        if self.at != FieldState::Quoted {
+            // Spaces can precede an opening quotation mark.
+            let padding = run
+                .iter()
+                .rev()
+                .take(MAX_PADDING)
+                .take_while(|byte| **byte == b' ')
+                .count();
+            run = run.get(..run.len() - padding).unwrap_or_default();
+        }
+        let (Some(last), Some(target)) = (run.last(), target.get_mut(..run.len())) else {
+            return 0;
+        };
+        target.copy_from_slice(run);
+        if self.at != FieldState::Quoted {
+            self.at = if *last == self.separator {
+                FieldState::FieldStart
+            } else {
+                FieldState::Field
+            };
+        }
+        self.consumed += run.len();
+        self.length += run.len() as u64;
+        run.len()
     }
 
     /// Returns the byte to pass on for the backslash at the current position.
@@ -183,13 +238,14 @@ impl<R: Read> Read for RowValidator<R> {
                     break;
                 }
             }
-            while kept < read
-                && let Some(&byte) = self.ahead.get(self.consumed)
-            {
+            while kept < read {
+                kept += self.copy_ordinary(target.get_mut(kept..read).unwrap_or_default());
+                let Some(&byte) = self.ahead.get(self.consumed).filter(|_| kept < read) else {
+                    break;
+                };
                 let byte = if byte == b'\\' { self.read_backslash()? } else { byte };
                 self.consumed += 1;
-                // A blank field keeps one space, because other programs read it as text rather than as empty.
-                if byte == b' ' && self.at == FieldState::FieldStart && !self.is_at_field_end()? {
+                if byte == b' ' && self.at == FieldState::FieldStart && !self.keeps_space()? {
                     continue;
                 }
                 if let Err(fault) = self.follow(byte) {

@@ -112,7 +112,14 @@ impl Cell for i64 {
             CellFormat::Unsigned => record.push_number(&self.cast_unsigned().to_string()),
             CellFormat::Decimal { scale } => push_decimal(record, i128::from(*self), *scale),
             CellFormat::Date => push_moment(record, format_date(*self)),
-            CellFormat::Time(unit) => push_moment(record, format_time(unit.split(*self).0)),
+            CellFormat::Time(unit) => {
+                let (seconds, nanoseconds) = unit.split(*self);
+                let mut text = format_time(seconds);
+                if let Some(text) = text.as_mut().filter(|_| record.is_exact && nanoseconds > 0) {
+                    text.push_str(format!(".{nanoseconds:09}").trim_end_matches('0'));
+                }
+                push_moment(record, text);
+            }
             CellFormat::Timestamp { unit, .. } => push_timestamp(record, unit.split(*self), format)?,
             CellFormat::Period(period) => push_moment(record, period.format_start(*self)),
             CellFormat::Text | CellFormat::Uuid => return None,
@@ -150,6 +157,7 @@ impl Cell for ByteArray {
         let is_binary = |c: char| c.is_control() && !c.is_ascii_whitespace();
         match format {
             CellFormat::Text => record.push_text(bytes),
+            CellFormat::Plain if record.is_exact => record.push_text(bytes),
             // Older writers do not mark their strings. Other bytes, such as a hash, are written in hex.
             CellFormat::Plain => match std::str::from_utf8(bytes) {
                 Ok(text) if !text.contains(is_binary) => record.push_text(text),
@@ -182,7 +190,9 @@ fn signed_integer(bytes: &[u8]) -> Option<i128> {
 
 fn push_decimal(record: &mut Record, unscaled: i128, scale: usize) {
     let mut text = format!("{:01$}", unscaled.unsigned_abs(), scale + 1);
-    text.insert(text.len() - scale, '.');
+    if scale > 0 {
+        text.insert(text.len() - scale, '.');
+    }
     if unscaled < 0 {
         text.insert(0, '-');
     }

@@ -163,9 +163,9 @@ impl ChunkReader for ColumnChunk {
     }
 }
 
-struct OffsetReader {
-    data: RandomAccess,
-    offset: u64,
+pub(super) struct OffsetReader {
+    pub(super) data: RandomAccess,
+    pub(super) offset: u64,
 }
 
 impl Read for OffsetReader {

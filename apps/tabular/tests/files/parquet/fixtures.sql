@@ -15,6 +15,7 @@ COPY typed TO 'zstd.parquet' (COMPRESSION zstd, PARQUET_VERSION v2);
 COPY typed TO 'lz4.parquet' (COMPRESSION lz4);
 COPY typed TO 'brotli.parquet' (COMPRESSION brotli);
 COPY (SELECT 1 AS id, [1, 2] AS codes, INTERVAL 1 DAY AS stay) TO 'nested.parquet';
+COPY (FROM (VALUES ([1, 2], 1, ''), (NULL, 2, NULL)) AS rows(codes, id, note)) TO 'lists.parquet';
 COPY (SELECT 1 AS id, 90000000::BIGINT AS stay) TO 'spark.parquet' (KV_METADATA {
     'org.apache.spark.sql.parquet.row.metadata': '{"fields":[{"name":"stay","type":"interval day to second"}]}'
 });

@@ -1,0 +1,57 @@
+//! Imports a table for jobs as typed Parquet, without losing anything.
+//!
+//! [`inspect`] reads every row and returns a [`Plan`], or the questions that the data owner must answer first.
+//! [`Plan::write_part`] then reads each part again and streams it as Parquet. Neither pass writes to the disk.
+//!
+//! ```no_run
+//! use std::path::Path;
+//!
+//! use tabular::typed::{Input, Options, inspect};
+//!
+//! let input = Input::path(Path::new("claims.csv"), false);
+//! let plan = inspect(&input, &Options::default(), &mut |_| Ok(()))?;
+//! println!("{}", plan.report());
+//! let mut parquet = Vec::new();
+//! plan.write_part(0, &mut parquet, &mut |_| Ok(()))?;
+//! # Ok::<(), tabular::typed::ImportError>(())
+//! ```
+
+mod cell;
+mod choice;
+mod columns;
+mod error;
+mod input;
+#[cfg(feature = "formats")]
+mod output;
+mod plan;
+mod report;
+#[cfg(feature = "formats")]
+mod rows;
+mod schema;
+#[cfg(feature = "formats")]
+mod stored;
+mod survey;
+
+use std::collections::BTreeMap;
+
+pub use self::{
+    choice::{ColumnChoice, InvalidChoice},
+    error::{ImportError, Question, QuestionKind},
+    input::{Input, is_table},
+    plan::{Part, Plan, inspect},
+    report::{ColumnReport, Normalisation, NormalisationKind, Report},
+    schema::{Schema, UnknownType, ValueType},
+};
+
+/// The data owner's choices for an import. They take precedence over those in the `agreed` schema.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// The choices for single columns, by column name.
+    pub columns: BTreeMap<String, ColumnChoice>,
+    /// The column names of a file without a header row.
+    pub header: Option<Vec<String>>,
+    pub sheet: Option<String>,
+    pub encoding: Option<String>,
+    /// The schema of the previous import, which a refresh keeps.
+    pub agreed: Option<Schema>,
+}

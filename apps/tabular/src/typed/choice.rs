@@ -1,0 +1,190 @@
+//! The text after `=` in `--column NAME=CHOICE`.
+
+use std::{fmt, str::FromStr};
+
+use serde::{Deserialize, Serialize};
+
+use super::schema::ValueType;
+use crate::{DateForm, NumberForm};
+
+const NUMBER_FORMS: [(NumberForm, &str); 2] = [
+    (NumberForm::DecimalPoint, "decimal-point"),
+    (NumberForm::DecimalComma, "decimal-comma"),
+];
+const DATE_FORMS: [(DateForm, &str); 3] = [
+    (DateForm::DayFirst, "day-first"),
+    (DateForm::MonthFirst, "month-first"),
+    (DateForm::YearFirst, "year-first"),
+];
+const FLAGS: [(Flag, &str); 6] = [
+    (Flag::MissingWords, "missing-words"),
+    (Flag::AnyUnit, "any-unit"),
+    (Flag::Utc, "utc"),
+    (Flag::Microseconds, "microseconds"),
+    (Flag::Verbatim, "verbatim"),
+    (Flag::Removed, "removed"),
+];
+
+/// How to read a column. Several choices are joined with `+`, as in `day-first+missing:pending`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct ColumnChoice {
+    pub(super) kind: Option<ChosenType>,
+    pub(super) number: Option<NumberForm>,
+    pub(super) date: Option<DateForm>,
+    /// The first of the hundred years that two digits stand for.
+    pub(super) first_year: Option<i32>,
+    pub(super) missing: Vec<String>,
+    /// One bit for each [`Flag`].
+    flags: u8,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ChosenType {
+    Exactly(ValueType),
+    /// A decimal whose precision and scale are inferred.
+    Decimal,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Flag {
+    /// Values without a digit are missing among numbers and dates.
+    MissingWords,
+    /// Numbers can have different currency symbols and percent signs.
+    AnyUnit,
+    /// Times without an offset are in UTC.
+    Utc,
+    /// Times are cut to microseconds.
+    Microseconds,
+    /// Text keeps its padding and its Unicode form.
+    Verbatim,
+    /// An agreed column no longer exists.
+    Removed,
+}
+
+/// The error for a choice that does not exist. Holds the unknown part.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{0:?} is not a choice for a column. Use a type (text, integer, decimal, decimal(P,S), double, boolean, date, \
+     timestamp, timestamptz) or decimal-point, decimal-comma, day-first, month-first, year-first, years-from:YEAR, \
+     missing:WORD, missing-words, any-unit, utc, microseconds, verbatim or removed. Join several choices with +"
+)]
+pub struct InvalidChoice(String);
+
+impl ColumnChoice {
+    /// Adds the choices of `other`, which replace any that they contradict.
+    #[must_use]
+    pub fn merged(mut self, other: &Self) -> Self {
+        self.kind = other.kind.or(self.kind);
+        self.number = other.number.or(self.number);
+        self.date = other.date.or(self.date);
+        self.first_year = other.first_year.or(self.first_year);
+        self.flags |= other.flags;
+        for word in &other.missing {
+            if !self.missing.contains(word) {
+                self.missing.push(word.clone());
+            }
+        }
+        self
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(super) fn has(&self, flag: Flag) -> bool {
+        self.flags & (1 << flag as u8) != 0
+    }
+
+    /// Returns the century of a two-digit year.
+    pub(super) fn century(&self, year: i32) -> i32 {
+        let first = self.first_year.unwrap_or(2000);
+        first - first % 100 + if year < first % 100 { 100 } else { 0 }
+    }
+
+    fn parse_one(text: &str) -> Option<Self> {
+        fn find<T: Copy>(names: &[(T, &str)], text: &str) -> Option<T> {
+            names.iter().find(|(_, name)| *name == text).map(|(value, _)| *value)
+        }
+
+        let year = text.strip_prefix("years-from:").and_then(|year| year.parse().ok());
+        let word = text.strip_prefix("missing:").filter(|word| !word.is_empty());
+        let kind = text.parse().ok().filter(|kind| *kind != ValueType::Nested);
+        let choice = Self {
+            kind: (kind.map(ChosenType::Exactly)).or((text == "decimal").then_some(ChosenType::Decimal)),
+            number: find(&NUMBER_FORMS, text),
+            date: find(&DATE_FORMS, text),
+            first_year: year.filter(|year| (1000..=9900).contains(year)),
+            missing: Vec::from_iter(word.map(str::to_owned)),
+            flags: find(&FLAGS, text).map_or(0, |flag| 1 << flag as u8),
+        };
+        (!choice.is_empty()).then_some(choice)
+    }
+}
+
+impl From<ValueType> for ColumnChoice {
+    fn from(kind: ValueType) -> Self {
+        ChosenType::Exactly(kind).into()
+    }
+}
+
+impl From<ChosenType> for ColumnChoice {
+    fn from(kind: ChosenType) -> Self {
+        Self {
+            kind: Some(kind),
+            ..Self::default()
+        }
+    }
+}
+
+impl From<Flag> for ColumnChoice {
+    fn from(flag: Flag) -> Self {
+        Self {
+            flags: 1 << flag as u8,
+            ..Self::default()
+        }
+    }
+}
+
+impl FromStr for ColumnChoice {
+    type Err = InvalidChoice;
+
+    fn from_str(text: &str) -> Result<Self, InvalidChoice> {
+        text.split('+').try_fold(Self::default(), |choice, part| {
+            let next = Self::parse_one(part.trim()).ok_or_else(|| InvalidChoice(part.to_owned()))?;
+            Ok(choice.merged(&next))
+        })
+    }
+}
+
+impl fmt::Display for ColumnChoice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut parts = Vec::from_iter(self.kind.map(|kind| match kind {
+            ChosenType::Exactly(kind) => kind.to_string(),
+            ChosenType::Decimal => "decimal".to_owned(),
+        }));
+        let numbers = NUMBER_FORMS.iter().filter(|(form, _)| self.number == Some(*form));
+        parts.extend(numbers.map(|(_, name)| (*name).to_owned()));
+        let dates = DATE_FORMS.iter().filter(|(form, _)| self.date == Some(*form));
+        parts.extend(dates.map(|(_, name)| (*name).to_owned()));
+        parts.extend(self.first_year.map(|year| format!("years-from:{year}")));
+        let flags = FLAGS.iter().filter(|(flag, _)| self.has(*flag));
+        parts.extend(flags.map(|(_, name)| (*name).to_owned()));
+        parts.extend(self.missing.iter().map(|word| format!("missing:{word}")));
+        f.pad(&parts.join("+"))
+    }
+}
+
+impl From<ColumnChoice> for String {
+    fn from(choice: ColumnChoice) -> Self {
+        choice.to_string()
+    }
+}
+
+impl TryFrom<String> for ColumnChoice {
+    type Error = InvalidChoice;
+
+    fn try_from(text: String) -> Result<Self, InvalidChoice> {
+        text.parse()
+    }
+}

@@ -1,0 +1,193 @@
+//! Names a table's columns, and matches them with the options and the agreed schema.
+
+use std::collections::{HashMap, HashSet};
+
+use super::{
+    Options,
+    choice::{ColumnChoice, Flag},
+    error::ImportError,
+    report::{NormalisationKind as Code, Normalisations},
+    schema::ValueType,
+    survey::{Doubt, Survey},
+};
+use crate::file::positions;
+
+/// The columns of one part: its own, followed by those that only its directory names supply.
+#[derive(Debug)]
+pub(super) struct PartColumns<'a> {
+    headers: Vec<String>,
+    /// The unique name for each header.
+    pub(super) names: Vec<String>,
+    /// The values of the partition columns.
+    partition: Vec<&'a str>,
+    /// The partition columns that the part contains too.
+    pub(super) stored_partitions: Vec<String>,
+}
+
+/// Where a part has the values of a column.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Slot<'a> {
+    Field(usize),
+    Partition(&'a str),
+}
+
+impl<'a> PartColumns<'a> {
+    pub(super) fn new(mut headers: Vec<String>, (columns, values): (&[String], &'a [String])) -> Self {
+        let found = positions(&headers, &columns.iter().map(String::as_str).collect::<Vec<_>>());
+        let (mut partition, mut stored_partitions) = (Vec::new(), Vec::new());
+        for ((column, value), found) in columns.iter().zip(values).zip(found) {
+            if found.is_some() {
+                stored_partitions.push(column.clone());
+            } else {
+                headers.push(column.clone());
+                partition.push(value.as_str());
+            }
+        }
+        Self {
+            names: unique_names(&headers),
+            headers,
+            partition,
+            stored_partitions,
+        }
+    }
+
+    fn stored(&self) -> usize {
+        self.headers.len() - self.partition.len()
+    }
+
+    /// Locates columns by their [`Column::source`]. Returns `None` if the part lacks one.
+    pub(super) fn slots<'b>(&self, sources: impl Iterator<Item = &'b String>) -> Option<Vec<Slot<'a>>> {
+        let found: HashMap<&String, usize> = self.names.iter().zip(0..).collect();
+        let locate = |source| {
+            let at = *found.get(source)?;
+            Some(match at.checked_sub(self.stored()) {
+                Some(at) => Slot::Partition(self.partition.get(at)?),
+                None => Slot::Field(at),
+            })
+        };
+        sources.map(locate).collect()
+    }
+
+    /// Returns the names that only this part or only the table has.
+    pub(super) fn differences(&self, table: &[Column]) -> Vec<String> {
+        let own: HashSet<&String> = self.names.iter().collect();
+        let expected: HashSet<&String> = table.iter().map(|column| &column.source).collect();
+        let mut names: Vec<String> = own
+            .symmetric_difference(&expected)
+            .map(|name| (*name).clone())
+            .collect();
+        names.sort_unstable();
+        names
+    }
+}
+
+/// A column during the first pass.
+#[derive(Debug)]
+pub(super) struct Column {
+    pub(super) name: String,
+    /// The column's name among the [`PartColumns`]. An agreed name can differ from it in case.
+    pub(super) source: String,
+    pub(super) choice: ColumnChoice,
+    pub(super) agreed: Option<ValueType>,
+    /// Whether the column is left out if it has no values, as after a separator at the end of each line.
+    pub(super) is_dispensable: bool,
+    pub(super) survey: Survey,
+    /// A question that does not depend on the values.
+    pub(super) doubt: Option<Doubt>,
+    pub(super) normalisations: Normalisations,
+}
+
+/// Returns the table's columns: the agreed ones in their order, and then the others.
+pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<Column>, ImportError> {
+    let mut unmatched: HashMap<String, usize> = part.names.iter().map(|name| name.to_lowercase()).zip(0..).collect();
+    let agreed = options.agreed.as_ref().map_or(&[][..], |schema| &schema.columns);
+    let agreed_names: HashSet<String> = agreed.iter().map(|column| column.name.to_lowercase()).collect();
+    let mut choices: HashMap<String, ColumnChoice> = HashMap::new();
+    for (name, choice) in &options.columns {
+        let folded = name.to_lowercase();
+        if !unmatched.contains_key(&folded) && !agreed_names.contains(&folded) {
+            let (chosen, found) = (name.clone(), part.names.clone());
+            return Err(ImportError::UnknownColumn { chosen, found });
+        }
+        if unmatched.contains_key(&folded) && choice.has(Flag::Removed) {
+            return Err(ImportError::NotRemoved(name.clone()));
+        }
+        let known = choices.entry(folded).or_default();
+        *known = known.clone().merged(choice);
+    }
+    let mut order = Vec::new();
+    for column in agreed {
+        let folded = column.name.to_lowercase();
+        match unmatched.remove(&folded) {
+            Some(at) => order.push((at, Some(column))),
+            None if choices.get(&folded).is_some_and(|choice| choice.has(Flag::Removed)) => {}
+            None => return Err(ImportError::MissingColumn(column.name.clone())),
+        }
+    }
+    let mut added: Vec<usize> = unmatched.into_values().collect();
+    added.sort_unstable();
+    order.extend(added.into_iter().map(|at| (at, None)));
+    let columns = order.into_iter().filter_map(|(at, agreed)| {
+        let (source, header) = (part.names.get(at)?, part.headers.get(at)?);
+        let name = agreed.map_or(source, |agreed| &agreed.name).clone();
+        let choice = choices.remove(&source.to_lowercase()).unwrap_or_default();
+        let mut normalisations = Normalisations::default();
+        if header.is_empty() {
+            normalisations.state(Code::Renamed, 1, "The column has no name in the file.".to_owned());
+        } else if *header != name {
+            normalisations.state(
+                Code::Renamed,
+                1,
+                format!("The column is called {header:?} in the file."),
+            );
+        }
+        if at >= part.stored() {
+            normalisations.state(Code::Partition, 1, "The directory names supply the values.".to_owned());
+        }
+        Some(Column {
+            name,
+            source: source.clone(),
+            agreed: agreed.map(|agreed| agreed.kind),
+            is_dispensable: header.is_empty() && agreed.is_none() && choice.is_empty(),
+            survey: Survey::new(&choice, agreed),
+            choice,
+            doubt: None,
+            normalisations,
+        })
+    });
+    Ok(columns.collect())
+}
+
+/// Returns printable names that are unique in any letter case, because the engines ignore case.
+fn unique_names(headers: &[String]) -> Vec<String> {
+    let is_gap =
+        |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}');
+    let tidy = |header: &String| {
+        let words = header.split(is_gap).map(str::trim).filter(|word| !word.is_empty());
+        words.collect::<Vec<_>>().join(" ")
+    };
+    let mut names: Vec<String> = headers.iter().map(tidy).collect();
+    // The first use of each header keeps its name, so that a generated name never displaces a real one.
+    let mut taken = HashSet::new();
+    let is_kept: Vec<bool> = names
+        .iter()
+        .map(|name| !name.is_empty() && taken.insert(name.to_lowercase()))
+        .collect();
+    let mut suffixes: HashMap<String, std::ops::RangeFrom<u64>> = HashMap::new();
+    for ((name, number), _) in names.iter_mut().zip(1..).zip(is_kept).filter(|(_, is_kept)| !is_kept) {
+        let base = if name.is_empty() {
+            format!("column_{number}")
+        } else {
+            name.clone()
+        };
+        let numbered = suffixes
+            .entry(base.to_lowercase())
+            .or_insert(2..)
+            .map(|suffix| format!("{base}_{suffix}"));
+        let mut candidates = std::iter::once(base.clone()).chain(numbered);
+        *name = candidates
+            .find(|name| taken.insert(name.to_lowercase()))
+            .unwrap_or_default();
+    }
+    names
+}

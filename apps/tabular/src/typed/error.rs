@@ -1,0 +1,211 @@
+//! The reasons why a table cannot be imported. None of them includes a value from a row.
+
+use std::{fmt, io};
+
+use super::choice::ColumnChoice;
+use crate::{FileError, Omitted, wording::format_names};
+
+const RAW: &str = "To store the data without importing it, use --raw";
+/// Maximum number of questions that a message lists.
+const MAX_LISTED: usize = 20;
+
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ImportError {
+    /// Columns can be read in several ways. Holds one question for each of them. An answer can raise a further question
+    /// about the same column.
+    #[error("{}", list(.0))]
+    Ambiguous(Vec<Question>),
+    /// Values do not fit the agreed or chosen types. The choices change those types.
+    #[error("{}", list(.0))]
+    Misfits(Vec<Question>),
+    /// The table lacks an agreed column. Holds its name.
+    #[error(
+        "the agreed column {0:?} is missing. Restore it, or remove it on purpose with {option}",
+        option = option(.0, "removed")
+    )]
+    MissingColumn(String),
+    /// The options mention a column that the table lacks.
+    #[error("--column: the table has no column {chosen:?}. Its columns are {}", format_names(.found))]
+    UnknownColumn {
+        /// The name in the option.
+        chosen: String,
+        /// The table's columns.
+        found: Vec<String>,
+    },
+    /// A column is declared as removed, but the table has it. Holds its name.
+    #[error("--column: the table still has the column {0:?}. To remove the column, export the table without it")]
+    NotRemoved(String),
+    /// The first row is, or resembles, a data row.
+    #[error(
+        "the file seems to have no header row. Add one, or list the column names with --header NAME,NAME,... If the \
+         first row does hold the names, repeat them in --header"
+    )]
+    NoHeader,
+    /// The rows have another number of fields than there are chosen names. Holds the number of names.
+    #[error("the rows do not have {0} fields. List one name for each column with --header")]
+    HeaderLength(usize),
+    /// Names were chosen for a Parquet file.
+    #[error("a Parquet file contains its column names. Leave out --header")]
+    NeedlessHeader,
+    /// A workbook has several visible sheets with data. Holds their names.
+    #[error("the workbook has data in the sheets {}. Choose one with --sheet", format_names(.0))]
+    SeveralSheets(Vec<String>),
+    /// The text is not in the chosen or assumed encoding. Holds the first line that shows it.
+    #[error(
+        "line {0} cannot be decoded reliably. Specify the file's encoding with --encoding, such as utf-8, \
+         windows-1252, windows-1251 or shift_jis, or save the whole file as UTF-8"
+    )]
+    Encoding(u64),
+    /// The file seems to be UTF-8, unlike the previous one. Holds the agreed encoding.
+    #[error("the table was imported as {0}, but this file seems to be UTF-8. Confirm its encoding with --encoding")]
+    OtherEncoding(&'static str),
+    /// A row has a value beyond the last column. Holds its line.
+    #[error(
+        "line {0} has more fields than the header row. Name every column, and enclose a value that contains the \
+         separator in quotation marks. {RAW}"
+    )]
+    LongRow(u64),
+    /// A row ends before the last column. Holds its line.
+    #[error(
+        "line {0} has fewer fields than the header row. Complete the row, remove it if it is a footer, or enclose a \
+         value that contains a line break in quotation marks. {RAW}"
+    )]
+    ShortRow(u64),
+    /// The engines do not read a Parquet column alike, and it cannot be converted. Holds its name.
+    #[error(
+        "column {0:?} has a Parquet type or encoding that DuckDB and Spark do not read alike. Export it as text, \
+         numbers or times in microseconds, with Snappy compression. {RAW}"
+    )]
+    UnsupportedColumn(String),
+    /// A nested column would have to be converted. Holds its name.
+    #[error(
+        "column {0:?} must be the same list, map or structure everywhere, because nested values cannot be converted. \
+         Export all of the table with the agreed types. {RAW}"
+    )]
+    NestedColumn(String),
+    /// The source is a pipe or device.
+    #[error("a table is read twice, so it must be a file or folder and not a pipe. {RAW}")]
+    NotRepeatable,
+    /// The source differs from what the first pass read.
+    #[error("the file changed while it was imported. Wait until it is complete, and try again")]
+    Changed,
+    /// The source cannot be read as a table.
+    #[error("{0}. {RAW}")]
+    File(FileError),
+    /// The problem concerns one part of a folder. Holds its path within the folder.
+    #[error("{0:?}: {1}")]
+    Part(String, Box<ImportError>),
+    #[error(transparent)]
+    Omitted(#[from] Omitted),
+    /// The source cannot be read, or the progress function has stopped the import.
+    #[error("{0}")]
+    Read(#[source] io::Error),
+    #[error("{0}")]
+    Write(#[source] io::Error),
+}
+
+impl From<FileError> for ImportError {
+    fn from(why: FileError) -> Self {
+        match why {
+            FileError::Read(why) => Self::Read(why),
+            FileError::Write(why) => Self::Write(why),
+            FileError::Omitted(why) => Self::Omitted(why),
+            FileError::NoHeader => Self::NoHeader,
+            why => Self::File(why),
+        }
+    }
+}
+
+impl ImportError {
+    pub(super) fn in_part(self, part: Option<&str>) -> Self {
+        match (self, part) {
+            (why @ Self::Write(_), _) | (why, None) => why,
+            // An error of the progress function must stay as it is, and only the system's errors have a code.
+            (Self::Read(why), _) if why.raw_os_error().is_none() => Self::Read(why),
+            (Self::Read(why), Some(part)) => FileError::Read(why).in_part(part).into(),
+            (why, Some(part)) => Self::Part(part.to_owned(), Box::new(why)),
+        }
+    }
+}
+
+/// A decision about a column that only the data owner can make.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Question {
+    pub kind: QuestionKind,
+    pub column: String,
+    /// The path within a folder.
+    pub part: Option<String>,
+    /// The first line that raises the question, or the row number in a workbook or Parquet file.
+    pub line: u64,
+    /// Whole sentences, without any value.
+    pub explanation: String,
+    /// The possible answers and their meanings. Each includes the column's choice in the options, and replaces it.
+    pub choices: Vec<(ColumnChoice, String)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum QuestionKind {
+    /// Numbers or dates are mixed with other text.
+    MixedValues,
+    /// A point or comma can separate decimals or thousands.
+    NumberForm,
+    /// Numbers have different currency symbols, or only some are percentages.
+    Units,
+    /// Numbers with decimals have leading zeros.
+    LeadingZeros,
+    /// A spreadsheet has shortened numbers.
+    ShortenedNumbers,
+    /// No number type holds all digits.
+    TooManyDigits,
+    DateOrder,
+    TwoDigitYears,
+    /// Only some times have an offset.
+    Offsets,
+    /// Times are more precise than a microsecond.
+    Nanoseconds,
+    /// A row seems to hold totals.
+    Totals,
+    /// Cells of a workbook or Parquet file have no readable value.
+    UnreadableCells,
+    /// The parts of a folder have types without a common one.
+    PartTypes,
+    /// A value does not fit the column's type.
+    Misfit,
+}
+
+impl fmt::Display for Question {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "column {:?}, line {}", self.column, self.line)?;
+        if let Some(part) = &self.part {
+            write!(f, " of {part:?}")?;
+        }
+        write!(f, ": {} Correct the file, or choose:", self.explanation)?;
+        for (choice, meaning) in &self.choices {
+            write!(f, "\n  {}  {meaning}", option(&self.column, &choice.to_string()))?;
+        }
+        Ok(())
+    }
+}
+
+/// Formats an option so that it can be pasted into a shell.
+fn option(column: &str, choice: &str) -> String {
+    let value = format!("{column}={choice}");
+    if value.chars().all(|c| c.is_alphanumeric() || "_-+=:.".contains(c)) {
+        return format!("--column {value}");
+    }
+    format!("--column '{}'", value.replace('\'', r"'\''"))
+}
+
+fn list(questions: &[Question]) -> String {
+    let mut lines: Vec<String> = questions.iter().take(MAX_LISTED).map(Question::to_string).collect();
+    if questions.len() > MAX_LISTED {
+        lines.push(format!(
+            "Further columns that need a choice: {}.",
+            questions.len() - MAX_LISTED
+        ));
+    }
+    lines.join("\n")
+}

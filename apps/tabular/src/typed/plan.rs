@@ -1,0 +1,323 @@
+//! The two passes of an import, and the plan that connects them.
+
+use std::{
+    collections::HashSet,
+    io::{self, Write},
+    path::PathBuf,
+};
+
+use super::{
+    Input, Options,
+    columns::Column,
+    error::{ImportError, Question, QuestionKind},
+    input::{Listing, Meter},
+    report::{ColumnReport, NormalisationKind as Code, Normalisations, Report},
+    schema::{Schema, SchemaColumn, ValueType},
+    survey::Doubt,
+};
+use crate::wording::format_names;
+
+/// Must change whenever the same source and schema yield other rows, so that a refresh uploads all parts again.
+const FINGERPRINT_CONTEXT: &[u8] = b"cgs typed table 1";
+
+/// An inspected table, ready to be written.
+#[derive(Debug)]
+pub struct Plan {
+    pub(super) listing: Listing,
+    pub(super) schema: Schema,
+    /// For each column, its name among the columns of a part.
+    pub(super) sources: Vec<String>,
+    /// `None` unless the source is Parquet. Lists the columns whose parts have different units of time.
+    pub(super) mixed_units: Option<HashSet<String>>,
+    parts: Vec<Part>,
+    report: Report,
+    changes: Vec<String>,
+}
+
+/// A source file, and the Parquet file that it becomes.
+#[derive(Debug, Clone)]
+pub struct Part {
+    /// The source file, if it is on disk.
+    pub source: Option<PathBuf>,
+    /// The output's relative name, which does not depend on the other parts.
+    pub path: String,
+    /// The size of the source, in bytes.
+    pub size: u64,
+    /// Whether the output is the source, byte for byte.
+    pub is_unchanged: bool,
+    facts: PartFacts,
+}
+
+/// What the first pass has found in a part.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct PartFacts {
+    pub(super) rows: u64,
+    /// The CRC-32 of the source, which reveals a change between the passes.
+    pub(super) checksum: u32,
+    /// The separator and the index of the header row. `None` for Parquet and for a blank file.
+    pub(super) layout: Option<(u8, usize)>,
+    pub(super) is_unchanged: bool,
+}
+
+/// The result of reading all rows.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// The settings for reading the files, without the columns.
+    pub(super) schema: Schema,
+    pub(super) columns: Vec<Column>,
+    pub(super) parts: Vec<PartFacts>,
+    pub(super) normalisations: Normalisations,
+    pub(super) mixed_units: Option<HashSet<String>>,
+    pub(super) stored_partitions: Vec<String>,
+}
+
+/// Reads every row of a table, and decides how to store it. `progress` receives the number of bytes read since its
+/// last call, and stops the reading by returning an error.
+///
+/// # Errors
+/// Returns [`ImportError::Ambiguous`] if the data owner must choose how to read some columns, and another error if the
+/// table cannot be imported without loss.
+pub fn inspect(
+    input: &Input,
+    options: &Options,
+    progress: &mut dyn FnMut(u64) -> io::Result<()>,
+) -> Result<Plan, ImportError> {
+    let (listing, findings) = read_all(input, options, progress)?;
+    Plan::new(listing, findings, options.agreed.as_ref())
+}
+
+#[cfg(feature = "formats")]
+fn read_all(
+    input: &Input,
+    options: &Options,
+    progress: &mut dyn FnMut(u64) -> io::Result<()>,
+) -> Result<(Listing, Findings), ImportError> {
+    let listing = Listing::new(input)?;
+    let is_parquet = listing.open(0).and_then(crate::Source::starts_like_parquet);
+    let findings = if is_parquet.map_err(|why| ImportError::from(why).in_part(listing.name(0)))? {
+        super::stored::inspect(&listing, options, progress)?
+    } else {
+        super::rows::inspect(&listing, options, progress)?
+    };
+    Ok((listing, findings))
+}
+
+#[cfg(not(feature = "formats"))]
+fn read_all(
+    _: &Input,
+    _: &Options,
+    _: &mut dyn FnMut(u64) -> io::Result<()>,
+) -> Result<(Listing, Findings), ImportError> {
+    Err(crate::Omitted("the import of tables for jobs").into())
+}
+
+impl Plan {
+    fn new(listing: Listing, findings: Findings, agreed: Option<&Schema>) -> Result<Self, ImportError> {
+        let Findings {
+            mut schema,
+            mut columns,
+            mut normalisations,
+            ..
+        } = findings;
+        let all = columns.len();
+        columns.retain(|column| !(column.is_dispensable && column.survey.is_empty()));
+        let empty = (all - columns.len()) as u64;
+        normalisations.count(
+            Code::EmptyColumns,
+            empty,
+            "column",
+            "left out for lack of both a name and a value",
+        );
+        if columns.is_empty() {
+            return Err(ImportError::NoHeader);
+        }
+        let (mut sources, mut reports) = (Vec::new(), Vec::new());
+        let (mut questions, mut misfits) = (Vec::new(), Vec::new());
+        for mut column in columns {
+            let is_fixed = column.agreed.is_some() || !column.choice.is_empty();
+            let verdict = match column.doubt.map_or_else(|| column.survey.conclude(), Err) {
+                Ok(verdict) => verdict,
+                Err(doubt) => {
+                    let is_misfit = is_fixed && doubt.kind == QuestionKind::Misfit;
+                    let list = if is_misfit { &mut misfits } else { &mut questions };
+                    list.push(ask(doubt, column.name, &column.choice, &listing));
+                    continue;
+                }
+            };
+            if agreed.is_some() && column.agreed.is_none() {
+                column
+                    .normalisations
+                    .state(Code::NewColumn, 1, "The column is new.".to_owned());
+            }
+            column.normalisations.0.extend(verdict.normalisations.0);
+            reports.push(ColumnReport {
+                name: column.name.clone(),
+                kind: verdict.kind,
+                missing: (verdict.kind != ValueType::Nested).then_some(verdict.missing),
+                normalisations: column.normalisations.0,
+            });
+            sources.push(column.source);
+            schema.columns.push(SchemaColumn {
+                name: column.name,
+                kind: verdict.kind,
+                reading: verdict.reading,
+                unit: verdict.unit,
+            });
+        }
+        if !misfits.is_empty() {
+            misfits.extend(questions);
+            return Err(ImportError::Misfits(misfits));
+        }
+        if !questions.is_empty() {
+            return Err(ImportError::Ambiguous(questions));
+        }
+        for (code, names, noun, rest) in [
+            (Code::IgnoredFiles, listing.skipped(), "file", "ignored"),
+            (
+                Code::Partition,
+                &findings.stored_partitions,
+                "partition column",
+                "read from the files instead of the directory names",
+            ),
+        ] {
+            normalisations.count(
+                code,
+                names.len() as u64,
+                noun,
+                format_args!("{rest}: {}", format_names(names)),
+            );
+        }
+        let parts = findings.parts.iter().enumerate().map(|(at, facts)| Part {
+            source: listing.source_path(at),
+            path: listing.output_path(at),
+            size: listing.size(at),
+            is_unchanged: facts.is_unchanged,
+            facts: *facts,
+        });
+        Ok(Self {
+            report: Report {
+                rows: findings.parts.iter().map(|part| part.rows).sum(),
+                parts: findings.parts.len(),
+                unchanged_parts: findings.parts.iter().filter(|part| part.is_unchanged).count(),
+                columns: reports,
+                normalisations: normalisations.0,
+            },
+            changes: agreed
+                .map(|agreed| describe_changes(agreed, &schema))
+                .unwrap_or_default(),
+            parts: parts.collect(),
+            mixed_units: findings.mixed_units,
+            listing,
+            schema,
+            sources,
+        })
+    }
+
+    #[must_use]
+    pub fn schema(&self) -> &Schema {
+        &self.schema
+    }
+
+    #[must_use]
+    pub fn report(&self) -> &Report {
+        &self.report
+    }
+
+    /// Returns a sentence for each name or type that differs from the agreed schema.
+    #[must_use]
+    pub fn changes(&self) -> &[String] {
+        &self.changes
+    }
+
+    #[must_use]
+    pub fn is_folder(&self) -> bool {
+        self.listing.is_folder()
+    }
+
+    #[must_use]
+    pub fn parts(&self) -> &[Part] {
+        &self.parts
+    }
+
+    /// Returns a digest of everything that determines a part's rows, apart from the bytes and the path of its source.
+    #[must_use]
+    pub fn fingerprint(&self) -> [u8; 32] {
+        let schema = serde_json::json!(self.schema).to_string();
+        crypto::sha256_parts(&[FINGERPRINT_CONTEXT, schema.as_bytes()])
+    }
+
+    /// Reads a part again, and writes it as a Parquet file. `progress` works as for [`inspect`].
+    ///
+    /// # Errors
+    /// Returns [`ImportError::Changed`] if the source differs from the first pass. After any error, the output is
+    /// incomplete or wrong and must be discarded.
+    pub fn write_part(
+        &self,
+        index: usize,
+        output: &mut (dyn Write + Send),
+        progress: &mut dyn FnMut(u64) -> io::Result<()>,
+    ) -> Result<(), ImportError> {
+        let missing = || ImportError::Read(io::Error::new(io::ErrorKind::NotFound, "the table has no such part"));
+        let facts = self.parts.get(index).ok_or_else(missing)?.facts;
+        Meter::measure(&self.listing, index, progress, |meter| {
+            let checksum = self.convert(index, facts, output, meter)?;
+            (checksum == facts.checksum).then_some(()).ok_or(ImportError::Changed)
+        })
+    }
+
+    /// Returns the checksum of the source.
+    #[cfg(feature = "formats")]
+    fn convert(
+        &self,
+        part: usize,
+        facts: PartFacts,
+        output: &mut (dyn Write + Send),
+        meter: &mut Meter<'_>,
+    ) -> Result<u32, ImportError> {
+        match self.mixed_units {
+            Some(_) => super::stored::write(self, part, facts, output, meter),
+            None => super::rows::write(self, part, facts, output, meter),
+        }
+    }
+
+    #[cfg(not(feature = "formats"))]
+    fn convert(
+        &self,
+        _: usize,
+        _: PartFacts,
+        _: &mut (dyn Write + Send),
+        _: &mut Meter<'_>,
+    ) -> Result<u32, ImportError> {
+        Err(crate::Omitted("the import of tables for jobs").into())
+    }
+}
+
+fn ask(doubt: Doubt, column: String, chosen: &super::ColumnChoice, listing: &Listing) -> Question {
+    let choices = doubt.choices.into_iter();
+    Question {
+        kind: doubt.kind,
+        column,
+        part: listing.name(doubt.place.part).map(str::to_owned),
+        line: doubt.place.line,
+        explanation: doubt.explanation,
+        choices: choices
+            .map(|(choice, meaning)| (chosen.clone().merged(&choice), meaning))
+            .collect(),
+    }
+}
+
+fn describe_changes(agreed: &Schema, current: &Schema) -> Vec<String> {
+    let mut previous: indexmap::IndexMap<&str, Option<ValueType>> =
+        agreed.columns().map(|(name, kind)| (name, Some(kind))).collect();
+    let mut changes = Vec::new();
+    for (name, kind) in current.columns() {
+        match previous.get_mut(name).and_then(Option::take) {
+            None => changes.push(format!("Column {name:?} is new, and has the type {kind}.")),
+            Some(old) if old != kind => changes.push(format!("Column {name:?} changes from {old} to {kind}.")),
+            Some(_) => {}
+        }
+    }
+    let removed = previous.into_iter().filter(|(_, kind)| kind.is_some());
+    changes.extend(removed.map(|(name, _)| format!("Column {name:?} is removed.")));
+    changes
+}

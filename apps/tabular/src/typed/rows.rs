@@ -1,0 +1,264 @@
+//! Imports text files and workbooks, which are read row by row.
+
+mod fields;
+mod layout;
+mod notes;
+
+use std::io::{self, Write};
+
+use self::{
+    fields::{Decoder, Field},
+    notes::FileNotes,
+};
+use super::{
+    Options,
+    cell::Cell,
+    choice::Flag,
+    columns::{self, Column, PartColumns, Slot},
+    error::ImportError,
+    input::{Listing, Meter},
+    output::{self, ColumnBuffer, FileWriter},
+    plan::{Findings, PartFacts, Plan},
+    schema::{Schema, ValueType},
+    survey::{Goal, Place},
+};
+use crate::{
+    CellChange, FileError, FileFormat, FolderProblem,
+    file::{CellKind, ExactRows, ExactStart},
+    key::is_total,
+};
+
+/// Memory for the cells of one row group.
+const GROUP_BYTES: usize = 48 << 20;
+const GROUP_ROWS: u64 = 1 << 20;
+
+pub(super) fn inspect(
+    listing: &Listing,
+    options: &Options,
+    progress: &mut dyn FnMut(u64) -> io::Result<()>,
+) -> Result<Findings, ImportError> {
+    let agreed = options.agreed.as_ref();
+    let mut settings = Schema {
+        columns: Vec::new(),
+        header: (options.header.clone()).or_else(|| agreed?.header.clone()),
+        sheet: (options.sheet.clone()).or_else(|| agreed?.sheet.clone()),
+        encoding: (options.encoding.clone()).or_else(|| agreed?.encoding.clone()),
+        has_backslash_escapes: agreed.is_some_and(|agreed| agreed.has_backslash_escapes),
+    };
+    let (mut findings, mut notes) = read_parts(listing, options, &settings, progress)?;
+    // A part whose backslashes fit both conventions follows the other parts.
+    if notes.has_escapes && !settings.has_backslash_escapes {
+        settings.has_backslash_escapes = true;
+        if notes.has_doubtful_backslashes {
+            (findings, notes) = read_parts(listing, options, &settings, &mut |_| progress(0))?;
+        }
+    }
+    findings.normalisations = notes.into_normalisations(&settings);
+    findings.schema = settings;
+    Ok(findings)
+}
+
+fn read_parts(
+    listing: &Listing,
+    options: &Options,
+    settings: &Schema,
+    progress: &mut dyn FnMut(u64) -> io::Result<()>,
+) -> Result<(Findings, FileNotes), ImportError> {
+    let mut findings = Findings::default();
+    let mut notes = FileNotes::default();
+    let agreed = options.agreed.iter().flat_map(Schema::columns);
+    let mut known: Vec<String> = agreed.map(|(name, _)| name.to_owned()).collect();
+    for part in listing.indices() {
+        let facts = Meter::measure(listing, part, progress, |meter| {
+            let start = start(listing, part, settings, meter)?;
+            if start.readings().iter().all(|(_, rows)| rows.is_empty()) && settings.header.is_none() {
+                return Ok(PartFacts::default());
+            }
+            let is_first = findings.columns.is_empty();
+            let layout = layout::find(start.readings(), settings.header.as_deref(), &known, is_first)?;
+            let position = (layout.separator, layout.at);
+            let own = PartColumns::new(layout.headers.clone(), listing.partition(part));
+            if is_first {
+                known.clone_from(&layout.headers);
+                findings.stored_partitions.clone_from(&own.stored_partitions);
+            }
+            let mut rows = Rows::new(start, layout, settings)?;
+            notes::check_source(&rows.reader.notes(), options)?;
+            if is_first {
+                findings.columns = resolve(&own, options)?;
+            }
+            let slots = own.slots(findings.columns.iter().map(|column| &column.source));
+            let Some(slots) = slots.filter(|slots| slots.len() == own.names.len()) else {
+                return Err(FileError::from(FolderProblem::OtherColumns(own.differences(&findings.columns))).into());
+            };
+            let count = survey(&mut rows, &slots, &mut findings.columns, part)?;
+            notes.add(&rows.reader, rows.decoder.assumed, listing.name(part));
+            Ok(PartFacts {
+                rows: count,
+                checksum: rows.reader.checksum(),
+                layout: Some(position),
+                is_unchanged: false,
+            })
+        })?;
+        findings.parts.push(facts);
+    }
+    Ok((findings, notes))
+}
+
+fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<Column>, ImportError> {
+    let columns = columns::resolve(part, options)?;
+    match columns
+        .iter()
+        .find(|column| column.survey.goal == Goal::Exactly(ValueType::Nested))
+    {
+        Some(nested) => Err(ImportError::NestedColumn(nested.name.clone())),
+        None => Ok(columns),
+    }
+}
+
+/// Adds all rows of a part to the columns' surveys, and returns their number.
+fn survey(rows: &mut Rows<'_>, slots: &[Slot<'_>], columns: &mut [Column], part: usize) -> Result<u64, ImportError> {
+    let mut count = 0;
+    while rows.advance()? {
+        count += 1;
+        let place = Place {
+            part,
+            line: rows.reader.line(),
+        };
+        let row = fields::Row::new(&rows.reader);
+        let label = row.first_filled();
+        for (slot, Column { survey, .. }) in slots.iter().zip(&mut *columns) {
+            let at = match *slot {
+                Slot::Field(at) => at,
+                Slot::Partition(value) => {
+                    survey.add(Cell::written(value), place);
+                    continue;
+                }
+            };
+            let field = rows.decoder.field(&row, at, survey.reading.has(Flag::Verbatim))?;
+            survey.trimmed += u64::from(field.is_trimmed);
+            survey.recomposed += u64::from(field.is_recomposed);
+            survey.line_breaks += u64::from(rows.is_text && row.has_line_break && field.text.contains('\n'));
+            match field.kind {
+                CellKind::Unusable(CellChange::FormulaError) => survey.formula_errors += 1,
+                CellKind::Unusable(_) => survey.unreadable.add_if(true, place),
+                _ if label == Some(at) && is_total(&field.text) => {
+                    let is_declared = survey.reading.missing.iter().any(|word| *word == field.text);
+                    survey.totals.add_if(!is_declared && slots.len() > 1, place);
+                }
+                _ => {}
+            }
+            survey.add(field.cell(), place);
+        }
+    }
+    Ok(count)
+}
+
+/// Writes a part, and returns the checksum of its source.
+pub(super) fn write(
+    plan: &Plan,
+    part: usize,
+    facts: PartFacts,
+    output: &mut (dyn Write + Send),
+    meter: &mut Meter<'_>,
+) -> Result<u32, ImportError> {
+    let schema = &plan.schema;
+    let fields = schema.columns().map(|(name, kind)| output::field(name, kind));
+    let mut file = output::start_file(fields.collect::<Result<_, _>>()?, output)?;
+    let start = start(&plan.listing, part, schema, meter)?;
+    let Some(position) = facts.layout else {
+        let is_blank = start.readings().iter().all(|(_, rows)| rows.is_empty());
+        file.close()?;
+        return is_blank.then_some(facts.checksum).ok_or(ImportError::Changed);
+    };
+    let layout = layout::at(start.readings(), position, schema.header.as_deref()).ok_or(ImportError::Changed)?;
+    let own = PartColumns::new(layout.headers.clone(), plan.listing.partition(part));
+    let slots = own.slots(plan.sources.iter()).ok_or(ImportError::Changed)?;
+    let mut rows = Rows::new(start, layout, schema)?;
+    let mut buffers: Vec<ColumnBuffer> = schema.columns().map(|(_, kind)| ColumnBuffer::new(kind)).collect();
+    let (mut count, mut buffered) = (0, 0);
+    while rows.advance()? {
+        count += 1;
+        let row = fields::Row::new(&rows.reader);
+        for ((slot, column), buffer) in slots.iter().zip(&schema.columns).zip(&mut buffers) {
+            let field = match *slot {
+                Slot::Field(at) => rows.decoder.field(&row, at, column.reading.has(Flag::Verbatim))?,
+                Slot::Partition(value) => Field::plain(value),
+            };
+            let value = field.cell().convert(column.kind, &column.reading);
+            buffered += buffer.push(value.ok_or(ImportError::Changed)?);
+        }
+        if buffered >= GROUP_BYTES || count % GROUP_ROWS == 0 {
+            write_group(&mut file, &mut buffers)?;
+            buffered = 0;
+        }
+    }
+    if count != facts.rows {
+        return Err(ImportError::Changed);
+    }
+    if buffered > 0 {
+        write_group(&mut file, &mut buffers)?;
+    }
+    file.close()?;
+    Ok(rows.reader.checksum())
+}
+
+fn write_group(file: &mut FileWriter<'_>, buffers: &mut [ColumnBuffer]) -> Result<(), ImportError> {
+    let mut group = file.next_row_group()?;
+    for buffer in buffers {
+        if let Some(mut column) = group.next_column()? {
+            buffer.drain_into(column.untyped())?;
+            column.close()?;
+        }
+    }
+    group.close()?;
+    Ok(())
+}
+
+fn start<'a>(
+    listing: &Listing,
+    part: usize,
+    settings: &Schema,
+    meter: &'a mut Meter<'_>,
+) -> Result<ExactStart<'a>, ImportError> {
+    let source: crate::Source<'a> = listing.open(part)?;
+    let source = source
+        .with_sheet(settings.sheet.clone())
+        .with_encoding(settings.encoding.clone());
+    let start = ExactStart::read(source.on_progress(|bytes| meter.add(bytes as u64)))?;
+    match start.format() {
+        Some(FileFormat::Workbook) if !listing.is_folder() => Ok(start),
+        Some(_) => Err(FileError::from(FolderProblem::OtherFormat).into()),
+        None => Ok(start),
+    }
+}
+
+/// The data rows of a part.
+struct Rows<'a> {
+    reader: ExactRows<'a>,
+    decoder: Decoder,
+    is_text: bool,
+    /// The number of fields up to the last named column of a text file.
+    required_fields: usize,
+}
+
+impl<'a> Rows<'a> {
+    fn new(start: ExactStart<'a>, layout: crate::file::Layout, settings: &Schema) -> Result<Self, ImportError> {
+        let is_text = start.format().is_none();
+        let last_named = layout.headers.iter().rposition(|header| is_text && !header.is_empty());
+        Ok(Self {
+            reader: start.into_rows(layout, settings.header.is_none(), settings.has_backslash_escapes)?,
+            decoder: Decoder::new(is_text && settings.encoding.is_some()),
+            is_text,
+            required_fields: last_named.map_or(0, |at| at + 1),
+        })
+    }
+
+    fn advance(&mut self) -> Result<bool, ImportError> {
+        match self.reader.advance()? {
+            true if self.reader.is_too_long() => Err(ImportError::LongRow(self.reader.line())),
+            true if self.reader.width() < self.required_fields => Err(ImportError::ShortRow(self.reader.line())),
+            has_row => Ok(has_row),
+        }
+    }
+}

@@ -1,0 +1,396 @@
+//! Decides a column's type and format from all of its values.
+
+mod numbers;
+mod times;
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use self::{numbers::NumberSurvey, times::TimeSurvey};
+use super::{
+    cell::{Absence, Cell, is_word, read_boolean},
+    choice::{ChosenType, ColumnChoice, Flag},
+    error::QuestionKind,
+    report::{NormalisationKind as Code, Normalisations},
+    schema::{SchemaColumn, Unit, ValueType},
+};
+
+/// A column with numbers or dates and at most this many distinct words is never taken for text without a question.
+const FEW_WORDS: usize = 3;
+/// Number of varied text values after which a column with hardly any numbers or dates is no longer parsed.
+const CERTAIN_TEXTS: u64 = 10_000;
+
+/// The position of a value.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    pub(super) part: usize,
+    pub(super) line: u64,
+}
+
+/// A number of values, and the place of the first.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Occurrences {
+    pub(super) count: u64,
+    place: Place,
+}
+
+impl Occurrences {
+    pub(super) fn add_if(&mut self, occurs: bool, place: Place) {
+        if occurs {
+            if self.count == 0 {
+                self.place = place;
+            }
+            self.count += 1;
+        }
+    }
+
+    pub(super) fn first(self) -> Option<Place> {
+        (self.count > 0).then_some(self.place)
+    }
+}
+
+/// What is known about a column's type before its values are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    Any,
+    Numbers,
+    Decimal,
+    Times,
+    Exactly(ValueType),
+}
+
+impl Goal {
+    pub(super) fn exactly(self) -> Option<ValueType> {
+        match self {
+            Self::Exactly(kind) => Some(kind),
+            _ => None,
+        }
+    }
+}
+
+/// A question that still lacks its column.
+#[derive(Debug)]
+pub(super) struct Doubt {
+    pub(super) kind: QuestionKind,
+    pub(super) place: Place,
+    pub(super) explanation: String,
+    pub(super) choices: Vec<(ColumnChoice, String)>,
+}
+
+impl Doubt {
+    /// Creates a question whose only answer so far is to keep the column as text.
+    pub(super) fn new(kind: QuestionKind, place: Place, explanation: impl Into<String>) -> Self {
+        Self {
+            kind,
+            place,
+            explanation: explanation.into(),
+            choices: vec![(ValueType::Text.into(), "Keep the column as text.".to_owned())],
+        }
+    }
+
+    /// Adds an answer before the last one.
+    fn or(mut self, choice: impl Into<ColumnChoice>, meaning: impl Into<String>) -> Self {
+        let at = self.choices.len().saturating_sub(1);
+        self.choices.insert(at, (choice.into(), meaning.into()));
+        self
+    }
+
+    fn only(mut self, choice: impl Into<ColumnChoice>, meaning: &str) -> Self {
+        self.choices = vec![(choice.into(), meaning.to_owned())];
+        self
+    }
+
+    fn misfit(place: Place, kind: impl std::fmt::Display) -> Self {
+        let explanation = format!("The value does not fit the type {kind}.");
+        Self::new(QuestionKind::Misfit, place, explanation)
+    }
+}
+
+/// The outcome for a column.
+#[derive(Debug)]
+pub(super) struct Verdict {
+    pub(super) kind: ValueType,
+    pub(super) reading: ColumnChoice,
+    pub(super) unit: Option<Unit>,
+    pub(super) missing: u64,
+    pub(super) normalisations: Normalisations,
+}
+
+#[derive(Debug)]
+pub(super) struct Survey {
+    pub(super) goal: Goal,
+    pub(super) reading: ColumnChoice,
+    agreed: Option<(ValueType, Option<Unit>)>,
+    pub(super) nulls: u64,
+    declared: u64,
+    missing_words: u64,
+    /// The number of values that are missing in no type of column.
+    filled: u64,
+    booleans: u64,
+    /// Boxed, because most columns of a wide table need at most one of them.
+    numbers: Option<Box<NumberSurvey>>,
+    times: Option<Box<TimeSurvey>>,
+    /// The values that are neither numbers nor dates, or that do not fit a goal other than those.
+    others: Occurrences,
+    /// The hashes of the first distinct `others`.
+    distinct_others: Vec<u64>,
+    are_others_words: bool,
+    is_certainly_text: bool,
+    pub(super) trimmed: u64,
+    pub(super) recomposed: u64,
+    pub(super) line_breaks: u64,
+    pub(super) formula_errors: u64,
+    /// The cells that have a value which cannot be read.
+    pub(super) unreadable: Occurrences,
+    pub(super) totals: Occurrences,
+}
+
+impl Survey {
+    pub(super) fn new(choice: &ColumnChoice, agreed: Option<&SchemaColumn>) -> Self {
+        let mut reading = agreed.map(|agreed| agreed.reading.clone()).unwrap_or_default();
+        let kind = agreed.map(|agreed| agreed.kind);
+        let implies_numbers = choice.number.is_some() || choice.has(Flag::AnyUnit);
+        let implies_times = choice.date.is_some() || choice.first_year.is_some();
+        let goal = match choice.kind {
+            Some(ChosenType::Exactly(kind)) => Goal::Exactly(kind),
+            Some(ChosenType::Decimal) => Goal::Decimal,
+            None if choice.has(Flag::Verbatim) => Goal::Exactly(ValueType::Text),
+            None if choice.has(Flag::Utc) => Goal::Exactly(ValueType::TimestampTz),
+            None if implies_numbers && !kind.is_some_and(ValueType::is_number) => Goal::Numbers,
+            None if implies_times && !kind.is_some_and(ValueType::is_time) => Goal::Times,
+            None => kind.map_or(Goal::Any, Goal::Exactly),
+        };
+        if goal.exactly() != kind {
+            reading.kind = None;
+        }
+        Self {
+            goal,
+            reading: reading.merged(choice),
+            agreed: agreed.map(|agreed| (agreed.kind, agreed.unit)),
+            nulls: 0,
+            declared: 0,
+            missing_words: 0,
+            filled: 0,
+            booleans: 0,
+            numbers: None,
+            times: None,
+            others: Occurrences::default(),
+            distinct_others: Vec::new(),
+            are_others_words: true,
+            is_certainly_text: false,
+            trimmed: 0,
+            recomposed: 0,
+            line_breaks: 0,
+            formula_errors: 0,
+            unreadable: Occurrences::default(),
+            totals: Occurrences::default(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.filled + self.declared + self.missing_words + self.formula_errors + self.unreadable.count == 0
+    }
+
+    pub(super) fn add(&mut self, cell: Cell<'_>, place: Place) {
+        match (cell, cell.absence(&self.reading)) {
+            (Cell::Null, _) => self.nulls += 1,
+            (_, Some(Absence::Declared)) => self.declared += 1,
+            (_, Some(Absence::Word)) => self.missing_words += 1,
+            (_, None) => {
+                self.filled += 1;
+                if !self.is_certainly_text && !self.add_typed(cell, place) {
+                    self.add_other(cell, place);
+                }
+            }
+        }
+    }
+
+    /// Returns whether the value is of a kind that the goal allows.
+    fn add_typed(&mut self, cell: Cell<'_>, place: Place) -> bool {
+        match self.goal {
+            Goal::Any => {
+                let is_typed = self.add_number(cell, place) || self.add_time(cell, place);
+                self.booleans += u64::from(!is_typed && cell.text().and_then(read_boolean).is_some());
+                is_typed
+            }
+            Goal::Numbers | Goal::Decimal => self.add_number(cell, place),
+            Goal::Times => self.add_time(cell, place),
+            Goal::Exactly(kind) if kind.is_number() => self.add_number(cell, place),
+            Goal::Exactly(kind) if kind.is_time() => self.add_time(cell, place),
+            Goal::Exactly(kind) => cell.convert(kind, &self.reading).is_some(),
+        }
+    }
+
+    fn add_number(&mut self, cell: Cell<'_>, place: Place) -> bool {
+        let Some(readings) = numbers::read(cell) else {
+            return false;
+        };
+        let unit = self.agreed.and_then(|(_, unit)| unit);
+        let numbers = self.numbers.get_or_insert_with(|| Box::new(NumberSurvey::new(unit)));
+        numbers.add(cell, &readings, place, self.goal, &self.reading);
+        true
+    }
+
+    fn add_time(&mut self, cell: Cell<'_>, place: Place) -> bool {
+        let Some(text) = cell.text().filter(|text| times::may_be_time(text)) else {
+            return false;
+        };
+        self.times
+            .get_or_insert_default()
+            .add(text, place, self.goal, &self.reading)
+    }
+
+    fn add_other(&mut self, cell: Cell<'_>, place: Place) {
+        self.others.add_if(true, place);
+        self.are_others_words = self.are_others_words && cell.text().is_some_and(is_word);
+        if self.distinct_others.len() <= FEW_WORDS {
+            let mut hasher = DefaultHasher::new();
+            cell.text().hash(&mut hasher);
+            let hash = hasher.finish();
+            if !self.distinct_others.contains(&hash) {
+                self.distinct_others.push(hash);
+            }
+        } else if self.goal == Goal::Any && self.others.count >= CERTAIN_TEXTS {
+            self.is_certainly_text = (self.filled - self.others.count) * 100 < self.filled;
+        }
+    }
+
+    pub(super) fn conclude(self) -> Result<Verdict, Doubt> {
+        self.check_cells()?;
+        let mut verdict = Verdict {
+            kind: self.goal.exactly().unwrap_or(ValueType::Text),
+            reading: self.reading.clone(),
+            unit: self.agreed.and_then(|(_, unit)| unit),
+            missing: self.nulls + self.declared,
+            normalisations: Normalisations::default(),
+        };
+        let numbers = self.numbers.as_ref().map_or(0, |numbers| numbers.finite);
+        let times = self.times.as_ref().map_or(0, |times| times.count);
+        let is_times = match self.goal {
+            Goal::Any => times > numbers,
+            Goal::Times => true,
+            Goal::Numbers | Goal::Decimal => false,
+            Goal::Exactly(kind) => kind.is_time(),
+        };
+        let has_codes = !is_times && self.numbers.as_ref().is_some_and(|numbers| numbers.are_codes());
+        if self.goal == Goal::Any && self.filled > 0 && self.booleans == self.filled {
+            verdict.kind = ValueType::Boolean;
+        } else if self.goal == Goal::Any && (has_codes || !self.is_mostly(numbers.max(times))) {
+            let why = "kept as text, because the column seems to hold codes, such as numbers with leading zeros";
+            verdict
+                .normalisations
+                .values(Code::KeptAsText, if has_codes { numbers } else { 0 }, why);
+        } else if is_times {
+            self.check_others("dates", self.numbers.as_ref().and_then(|numbers| numbers.first))?;
+            let times = self.times.as_deref().cloned().unwrap_or_default();
+            times.conclude(self.goal, &mut verdict)?;
+        } else {
+            self.check_others("numbers", self.times.as_ref().and_then(|times| times.first))?;
+            if self.goal.exactly().is_none_or(ValueType::is_number) {
+                let numbers = self
+                    .numbers
+                    .as_deref()
+                    .cloned()
+                    .unwrap_or_else(|| NumberSurvey::new(verdict.unit));
+                numbers.conclude(self.goal, self.agreed.map(|(kind, _)| kind), &mut verdict)?;
+            }
+        }
+        self.report(&mut verdict);
+        Ok(verdict)
+    }
+
+    fn check_cells(&self) -> Result<(), Doubt> {
+        let is_confirmed = self.reading.kind == Some(ChosenType::Exactly(ValueType::Text));
+        if let Some(place) = self.totals.first().filter(|_| !is_confirmed) {
+            let explanation = "The row starts with a label such as \"Total\". If it sums up other rows, a job would \
+                               count those twice.";
+            let doubt = Doubt::new(QuestionKind::Totals, place, explanation);
+            return Err(doubt.only(ValueType::Text, "Keep such rows as data."));
+        }
+        match self
+            .unreadable
+            .first()
+            .filter(|_| !self.reading.has(Flag::MissingWords))
+        {
+            Some(place) => {
+                let explanation = "The cell holds a date outside the calendar, or a formula without a stored result. \
+                                   To compute formulas, open the workbook in a spreadsheet program and save it.";
+                let doubt = Doubt::new(QuestionKind::UnreadableCells, place, explanation);
+                Err(doubt.only(
+                    Flag::MissingWords,
+                    "Read such cells, and words among numbers or dates, as missing.",
+                ))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether so many numbers or dates suggest that the other values are mistakes or placeholders.
+    fn is_mostly(&self, typed: u64) -> bool {
+        let has_few_words = self.are_others_words && self.distinct_others.len() <= FEW_WORDS;
+        typed > 0 && !self.is_certainly_text && (typed * 2 >= self.filled || has_few_words)
+    }
+
+    /// Fails if any value is not one of the `expected` kind. `rival` is the first value of the other parsed kind.
+    fn check_others(&self, expected: &str, rival: Option<Place>) -> Result<(), Doubt> {
+        let Some(place) = self.others.first().into_iter().chain(rival).min() else {
+            return Ok(());
+        };
+        let mut doubt = match self.goal.exactly() {
+            Some(ValueType::Text) => {
+                let doubt = Doubt::new(QuestionKind::Misfit, place, "The value is not valid UTF-8.");
+                return Err(doubt.only(ValueType::Binary, "Keep the column as bytes."));
+            }
+            Some(kind) => Doubt::misfit(place, kind),
+            None => {
+                let explanation = format!("The column has {expected}, but this value is something else.");
+                Doubt::new(QuestionKind::MixedValues, place, explanation)
+            }
+        };
+        doubt.explanation += " To read one particular value as missing, use the choice missing:VALUE.";
+        if self.are_others_words && rival.is_none() && !self.reading.has(Flag::MissingWords) {
+            let meaning = format!(
+                "Read every value without a digit as missing ({} now).",
+                self.others.count
+            );
+            doubt = doubt.or(Flag::MissingWords, meaning);
+        }
+        Err(doubt)
+    }
+
+    fn report(&self, verdict: &mut Verdict) {
+        let notes = &mut verdict.normalisations;
+        if matches!(verdict.kind, ValueType::Text | ValueType::Binary) {
+            notes.values(
+                Code::UnicodeForm,
+                self.recomposed,
+                "converted to the composed form of Unicode (NFC)",
+            );
+            notes.values(
+                Code::LineBreaks,
+                self.line_breaks,
+                "stored with \\n for each line break",
+            );
+        } else {
+            verdict.missing += self.missing_words;
+            let words = if self.reading.has(Flag::MissingWords) {
+                "words"
+            } else {
+                "words such as NA and NULL"
+            };
+            notes.values(
+                Code::MissingWords,
+                self.missing_words,
+                format_args!("read as missing ({words})"),
+            );
+        }
+        notes.values(Code::DeclaredMissing, self.declared, "declared as missing");
+        notes.values(Code::Padding, self.trimmed, "trimmed of surrounding spaces");
+        let unreadable = self.formula_errors + self.unreadable.count;
+        notes.count(
+            Code::UnreadableCells,
+            unreadable,
+            "cell",
+            "read as missing, because of a formula error or no readable value",
+        );
+    }
+}

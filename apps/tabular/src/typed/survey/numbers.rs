@@ -1,0 +1,378 @@
+//! Finds the format and the type that keep all of a column's numbers.
+
+use std::net::Ipv4Addr;
+
+use super::{Doubt, Goal, Occurrences, Place, Verdict};
+use crate::{
+    NumberForm, Reason,
+    typed::{
+        cell::{Cell, Number},
+        choice::{ChosenType, ColumnChoice, Flag},
+        error::QuestionKind,
+        report::{NormalisationKind as Code, Normalisations},
+        schema::{Unit, ValueType},
+    },
+    values::ExactNumber,
+};
+
+const FORMS: [NumberForm; 2] = [NumberForm::DecimalPoint, NumberForm::DecimalComma];
+/// Numbers with more decimal places than this, in varying lengths, were printed from floating-point values.
+const MAX_PLACES: u32 = 12;
+/// The number of digits from which an integer after a plus sign is taken for a phone number.
+const PHONE_DIGITS: u32 = 7;
+
+/// Returns the number that a cell holds in each of the [`FORMS`], or `None` if it is no number at all.
+pub(super) fn read(cell: Cell<'_>) -> Option<[Option<Number>; 2]> {
+    let text = cell.text()?;
+    // No number starts with a letter, apart from `inf` and `NaN`.
+    if text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.len() != 3 && text.len() != 8 {
+        return None;
+    }
+    match cell.number(None) {
+        Ok(number @ Number::Finite(ExactNumber { form: Some(own), .. })) => {
+            Some(FORMS.map(|form| (form == own).then_some(number)))
+        }
+        Ok(number) => Some([Some(number); 2]),
+        Err(Reason::NumberTwoWays) => Some(FORMS.map(|form| cell.number(Some(form)).ok()))
+            .filter(|[point, comma]| point.is_some() || comma.is_some()),
+        Err(_) => None,
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct NumberSurvey {
+    pub(super) first: Option<Place>,
+    pub(super) finite: u64,
+    /// The values with leading zeros, and the phone numbers.
+    codes: Occurrences,
+    /// The number of values that can be codes too, such as `123 456 789` and IP addresses.
+    possible_codes: u64,
+    has_fractions: bool,
+    shortened: Occurrences,
+    unit: Option<Unit>,
+    other_units: Occurrences,
+    currencies: u64,
+    percentages: u64,
+    parenthesised: u64,
+    has_exponents: bool,
+    /// The values whose meaning depends on the format.
+    ambiguous: Occurrences,
+    fits: [FormFit; 2],
+}
+
+/// The numbers as read in one of the [`FORMS`].
+#[derive(Debug, Clone, Default)]
+struct FormFit {
+    /// The values in the other format.
+    foreign: Occurrences,
+    /// The number of values that have a separator of this format.
+    marked: u64,
+    grouped: u64,
+    with_decimal_mark: u64,
+    whole_digits: u32,
+    /// The smallest and largest number of decimal places.
+    places: Option<(u32, u32)>,
+    special: Occurrences,
+    /// The values that the goal's type cannot hold, or else a 64-bit integer.
+    outside: Occurrences,
+    /// The values that lose digits as floating-point numbers.
+    rounded: Occurrences,
+}
+
+impl NumberSurvey {
+    pub(super) fn new(unit: Option<Unit>) -> Self {
+        Self {
+            first: None,
+            finite: 0,
+            codes: Occurrences::default(),
+            possible_codes: 0,
+            has_fractions: false,
+            shortened: Occurrences::default(),
+            unit,
+            other_units: Occurrences::default(),
+            currencies: 0,
+            percentages: 0,
+            parenthesised: 0,
+            has_exponents: false,
+            ambiguous: Occurrences::default(),
+            fits: Default::default(),
+        }
+    }
+
+    pub(super) fn add(
+        &mut self,
+        cell: Cell<'_>,
+        readings: &[Option<Number>; 2],
+        place: Place,
+        goal: Goal,
+        reading: &ColumnChoice,
+    ) {
+        self.first.get_or_insert(place);
+        if let Some(Number::Finite(number)) = readings.iter().flatten().next() {
+            self.add_notation(cell.text().unwrap_or_default(), number, place);
+            self.ambiguous
+                .add_if(number.form.is_some() && readings.iter().all(Option::is_some), place);
+        }
+        for ((fit, number), form) in self.fits.iter_mut().zip(readings).zip(FORMS) {
+            fit.foreign.add_if(number.is_none(), place);
+            // The details matter only while the format is still possible.
+            if let Some(number) = number
+                .as_ref()
+                .filter(|_| fit.foreign.count == 0 && reading.number.is_none_or(|own| own == form))
+            {
+                fit.add(number, place, goal, reading.kind.is_some());
+            }
+        }
+    }
+
+    fn add_notation(&mut self, text: &str, number: &ExactNumber, place: Place) {
+        self.finite += 1;
+        let is_phone = text.starts_with('+') && number.places == 0 && number.whole_digits >= PHONE_DIGITS;
+        self.codes
+            .add_if(number.has_leading_zeros || (is_phone && !number.has_exponent), place);
+        self.possible_codes += u64::from(match number.thousands_separator {
+            Some(' ') => number.places == 0 && number.symbol.is_none() && number.whole_digits == 9,
+            Some('.') => text.parse::<Ipv4Addr>().is_ok(),
+            _ => false,
+        });
+        self.has_fractions |= number.places > 0;
+        self.has_exponents |= number.has_exponent;
+        self.shortened.add_if(number.is_shortened, place);
+        self.parenthesised += u64::from(number.is_parenthesised);
+        let unit = match number.symbol {
+            None => Unit::Plain,
+            Some('%') => Unit::Percent,
+            Some(symbol) => Unit::Currency(symbol),
+        };
+        self.percentages += u64::from(unit == Unit::Percent);
+        self.currencies += u64::from(matches!(unit, Unit::Currency(_)));
+        match (self.unit, unit) {
+            (None, _) | (Some(Unit::Plain), Unit::Currency(_)) => self.unit = Some(unit),
+            (Some(Unit::Currency(_)), Unit::Plain) => {}
+            (Some(known), _) => self.other_units.add_if(known != unit, place),
+        }
+    }
+
+    /// Returns whether the values are identifiers, which must stay as they are written.
+    pub(super) fn are_codes(&self) -> bool {
+        (self.codes.count > 0 && !self.has_fractions) || (self.finite > 0 && self.possible_codes == self.finite)
+    }
+
+    pub(super) fn conclude(&self, goal: Goal, agreed: Option<ValueType>, verdict: &mut Verdict) -> Result<(), Doubt> {
+        let (form, fit) = self.choose_form(&verdict.reading)?;
+        self.check_notation(&verdict.reading)?;
+        let kind = match goal {
+            Goal::Exactly(kind) => fit.check(kind, self.has_exponents)?,
+            Goal::Decimal => fit.decimal_above(agreed)?,
+            _ => fit.infer(goal, self.has_exponents)?,
+        };
+        verdict.kind = kind;
+        let notes = &mut verdict.normalisations;
+        if kind == ValueType::Text {
+            let why = "kept as text, because the column has integers beyond 64 bits, which are usually IDs";
+            notes.values(Code::KeptAsText, self.finite, why);
+            return Ok(());
+        }
+        if fit.marked > 0 {
+            verdict.reading.number = Some(form);
+        }
+        verdict.unit = self.unit;
+        self.report(form, fit, notes);
+        if matches!(kind, ValueType::Float | ValueType::Double) {
+            notes.values(
+                Code::Rounded,
+                fit.rounded.count,
+                "rounded to the nearest floating-point number",
+            );
+        }
+        Ok(())
+    }
+
+    fn choose_form(&self, reading: &ColumnChoice) -> Result<(NumberForm, &FormFit), Doubt> {
+        let offer = |doubt: Doubt, form: NumberForm| {
+            let mut choice = ColumnChoice::default();
+            choice.number = Some(form);
+            doubt.or(choice, format!("The numbers have {}.", form.meaning()))
+        };
+        let all = || FORMS.into_iter().zip(&self.fits);
+        let possible: Vec<_> = all().filter(|(_, fit)| fit.foreign.count == 0).collect();
+        let chosen = all().find(|(form, _)| reading.number == Some(*form));
+        match (chosen, possible.as_slice(), self.ambiguous.first()) {
+            (Some((form, fit)), ..) => fit.foreign.first().map_or(Ok((form, fit)), |place| {
+                let explanation = format!("The column's numbers have {}, but this one does not.", form.meaning());
+                let doubt = Doubt::new(QuestionKind::Misfit, place, explanation);
+                Err(possible.iter().map(|(form, _)| *form).fold(doubt, offer))
+            }),
+            (None, [_, _], Some(place)) => {
+                let explanation = "A point or comma before three digits can separate decimals or thousands, and no \
+                                   other value decides it.";
+                Err(FORMS
+                    .into_iter()
+                    .fold(Doubt::new(QuestionKind::NumberForm, place, explanation), offer))
+            }
+            (None, [first, ..], _) => Ok(*first),
+            (None, [], _) => {
+                let place = self.fits.iter().filter_map(|fit| fit.foreign.first()).max();
+                let explanation = "Some numbers have a decimal point, and others a decimal comma.";
+                Err(Doubt::new(
+                    QuestionKind::MixedValues,
+                    place.unwrap_or_default(),
+                    explanation,
+                ))
+            }
+        }
+    }
+
+    fn check_notation(&self, reading: &ColumnChoice) -> Result<(), Doubt> {
+        if let Some(place) = self.other_units.first().filter(|_| !reading.has(Flag::AnyUnit)) {
+            let explanation = "The number differs from previous ones in its currency symbol or percent sign.";
+            let doubt = Doubt::new(QuestionKind::Units, place, explanation);
+            return Err(doubt.or(Flag::AnyUnit, "Remove all symbols, and keep the numbers as written."));
+        }
+        if reading.kind.is_some() {
+            return Ok(());
+        }
+        let (kind, place, explanation) = match (self.codes.first(), self.shortened.first()) {
+            (Some(place), _) => (
+                QuestionKind::LeadingZeros,
+                place,
+                "The value has leading zeros or a plus sign, which a number would lose.",
+            ),
+            (_, Some(place)) => (
+                QuestionKind::ShortenedNumbers,
+                place,
+                "A spreadsheet seems to have shortened the number to a form such as 4.9E+12. If it is an ID, its last \
+                 digits are lost.",
+            ),
+            (None, None) => return Ok(()),
+        };
+        let choice = if self.has_fractions {
+            ChosenType::Decimal
+        } else {
+            ChosenType::Exactly(ValueType::Integer)
+        };
+        Err(Doubt::new(kind, place, explanation).or(choice, "Read the values as numbers."))
+    }
+
+    fn report(&self, form: NumberForm, fit: &FormFit, notes: &mut Normalisations) {
+        if form == NumberForm::DecimalComma {
+            notes.values(Code::DecimalComma, fit.with_decimal_mark, "read with a decimal comma");
+        }
+        notes.values(
+            Code::ThousandsSeparators,
+            fit.grouped,
+            "stored without thousands separators",
+        );
+        notes.values(Code::Currency, self.currencies, "stored without the currency symbol");
+        notes.values(
+            Code::Percent,
+            self.percentages,
+            "stored without the percent sign, so that 45% becomes 45",
+        );
+        notes.values(Code::Parentheses, self.parenthesised, "negative because of parentheses");
+        notes.values(
+            Code::LeadingZeros,
+            self.codes.count,
+            "stored without leading zeros or a plus sign",
+        );
+    }
+}
+
+impl FormFit {
+    fn add(&mut self, number: &Number, place: Place, goal: Goal, may_round: bool) {
+        let kind = goal.exactly().unwrap_or(ValueType::Integer);
+        let Number::Finite(exact) = number else {
+            self.special.add_if(true, place);
+            return self.outside.add_if(number.value(kind, false).is_none(), place);
+        };
+        self.marked += u64::from(exact.form.is_some());
+        self.grouped += u64::from(exact.thousands_separator.is_some());
+        self.with_decimal_mark += u64::from(exact.form.is_some() && exact.places > 0);
+        self.whole_digits = self.whole_digits.max(exact.whole_digits);
+        let (least, most) = self.places.unwrap_or((exact.places, exact.places));
+        self.places = Some((least.min(exact.places), most.max(exact.places)));
+        if self.outside.count == 0 && (goal.exactly().is_some() || exact.whole_digits > 18) {
+            self.outside.add_if(number.value(kind, may_round).is_none(), place);
+        }
+        let is_rounded = match kind {
+            ValueType::Float => number.value(kind, false).is_none(),
+            // Without a chosen type, one such value rules out a double.
+            _ => (kind == ValueType::Double || self.rounded.count == 0) && !exact.survives_as_double(),
+        };
+        self.rounded.add_if(is_rounded, place);
+    }
+
+    fn most_places(&self) -> u32 {
+        self.places.map_or(0, |(_, most)| most)
+    }
+
+    fn decimal(&self) -> Option<ValueType> {
+        ValueType::decimal_for(self.whole_digits, self.most_places()).filter(|_| self.special.count == 0)
+    }
+
+    /// Returns a decimal that holds the values, and all values of an `agreed` decimal.
+    fn decimal_above(&self, agreed: Option<ValueType>) -> Result<ValueType, Doubt> {
+        let Some(ValueType::Decimal { precision, scale }) = self.decimal() else {
+            return Err(self.too_many_digits());
+        };
+        let Some(ValueType::Decimal {
+            precision: least_precision,
+            scale: least_scale,
+        }) = agreed
+        else {
+            return Ok(ValueType::Decimal { precision, scale });
+        };
+        match ValueType::decimal_for(self.whole_digits, scale.max(least_scale).into()) {
+            Some(ValueType::Decimal { precision, scale }) => {
+                let precision = precision.max(least_precision);
+                Ok(ValueType::Decimal { precision, scale })
+            }
+            _ => Ok(ValueType::Decimal { precision, scale }),
+        }
+    }
+
+    fn infer(&self, goal: Goal, has_exponents: bool) -> Result<ValueType, Doubt> {
+        let (least, most) = self.places.unwrap_or_default();
+        let is_whole = most == 0 && self.special.count == 0;
+        let is_printed_float = most > MAX_PLACES && (least < most || has_exponents);
+        match self.decimal() {
+            _ if is_whole && self.outside.count == 0 => Ok(ValueType::Integer),
+            _ if is_whole && !has_exponents && goal == Goal::Any => Ok(ValueType::Text),
+            Some(decimal) if !is_printed_float || self.rounded.count > 0 => Ok(decimal),
+            _ if self.rounded.count == 0 => Ok(ValueType::Double),
+            _ => Err(self.too_many_digits()),
+        }
+    }
+
+    fn too_many_digits(&self) -> Doubt {
+        let place = self.special.first().or(self.rounded.first()).or(self.outside.first());
+        let explanation = "A decimal cannot hold all of the column's numbers, because it has at most 38 digits.";
+        Doubt::new(
+            QuestionKind::TooManyDigits,
+            place.unwrap_or(Place { part: 0, line: 1 }),
+            explanation,
+        )
+        .or(
+            ValueType::Double,
+            "Use floating-point numbers, which keep 15 to 17 digits.",
+        )
+    }
+
+    fn check(&self, kind: ValueType, has_exponents: bool) -> Result<ValueType, Doubt> {
+        let Some(place) = self.outside.first() else {
+            return Ok(kind);
+        };
+        let doubt = Doubt::misfit(place, kind);
+        Err(
+            match (self.infer(Goal::Numbers, has_exponents), self.decimal_above(Some(kind))) {
+                (Ok(ValueType::Decimal { .. } | ValueType::Integer), Ok(wider)) => {
+                    doubt.or(wider, "Change the type to a decimal that holds every value.")
+                }
+                _ => doubt.or(
+                    ValueType::Double,
+                    "Change the type to floating-point numbers, which keep 15 to 17 digits.",
+                ),
+            },
+        )
+    }
+}

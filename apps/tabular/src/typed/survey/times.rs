@@ -1,0 +1,230 @@
+//! Finds the order of day, month and year, and the type that keeps all of a column's dates and times.
+
+use super::{Doubt, Goal, Occurrences, Place, Verdict};
+use crate::{
+    DateForm,
+    typed::{
+        cell::{has_dotted_date, read_time, time_value},
+        choice::{ColumnChoice, Flag},
+        error::QuestionKind,
+        report::NormalisationKind as Code,
+        schema::ValueType,
+    },
+    values::{TimeOfDay, WrittenDay},
+};
+
+const FORMS: [DateForm; 3] = [DateForm::DayFirst, DateForm::MonthFirst, DateForm::YearFirst];
+/// The first years of the centuries that a question offers. Excel uses the first one.
+const FIRST_YEARS: [i32; 2] = [1930, 2000];
+
+/// Rules out most other text quickly.
+pub(super) fn may_be_time(text: &str) -> bool {
+    let digits = || text.bytes().filter(u8::is_ascii_digit).count();
+    (6..=80).contains(&text.len())
+        && (text.starts_with(|c: char| c.is_ascii_digit()) || (text.contains([' ', '-', '/', '.']) && digits() >= 3))
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct TimeSurvey {
+    pub(super) first: Option<Place>,
+    pub(super) count: u64,
+    /// The dates without dots that change if day and month are swapped.
+    ambiguous: Occurrences,
+    /// Whether any date has dots, which imply that the day comes first.
+    has_dots: bool,
+    fits: [FormFit; 3],
+}
+
+/// The dates as read in one of the [`FORMS`].
+#[derive(Debug, Clone, Default)]
+struct FormFit {
+    /// The values that are dates only in another order.
+    foreign: Occurrences,
+    /// The number of values that are read in this order, unlike `2025-01-31` and `31 Jan 2025`.
+    ordered: u64,
+    short_years: Occurrences,
+    /// The values without an offset.
+    local: Occurrences,
+    has_local_clock: bool,
+    instants: Occurrences,
+    shifted: u64,
+    truncated: Occurrences,
+    /// The values that the goal's type cannot hold.
+    outside: Occurrences,
+}
+
+impl TimeSurvey {
+    /// Returns whether the text is a date in any order.
+    pub(super) fn add(&mut self, text: &str, place: Place, goal: Goal, reading: &ColumnChoice) -> bool {
+        let read = |form| {
+            let day = read_time(text, Some(form)).ok()?;
+            day.unix_micros(reading.century(day.year)).map(|_| day)
+        };
+        let starts_with_year = text
+            .as_bytes()
+            .first_chunk::<4>()
+            .is_some_and(|year| year.iter().all(u8::is_ascii_digit));
+        let mut days = [None; 3];
+        if starts_with_year {
+            days = [read(DateForm::DayFirst); 3];
+        } else {
+            // The orders that have been ruled out matter only for a value that fits no other.
+            for is_possible in [true, false] {
+                for ((day, fit), form) in days.iter_mut().zip(&self.fits).zip(FORMS) {
+                    if (fit.foreign.count == 0) == is_possible {
+                        *day = read(form);
+                    }
+                }
+                if days.iter().any(Option::is_some) {
+                    break;
+                }
+            }
+        }
+        if days.iter().all(Option::is_none) {
+            return false;
+        }
+        self.first.get_or_insert(place);
+        self.count += 1;
+        if let [Some(day_first), Some(month_first), _] = days
+            && day_first.day != month_first.day
+        {
+            let has_dots = has_dotted_date(text);
+            self.has_dots |= has_dots;
+            self.ambiguous.add_if(!has_dots, place);
+        }
+        for (fit, day) in self.fits.iter_mut().zip(days) {
+            fit.foreign.add_if(day.is_none(), place);
+            if let Some(day) = day {
+                fit.add(day, place, goal, reading);
+            }
+        }
+        true
+    }
+
+    pub(super) fn conclude(&self, goal: Goal, verdict: &mut Verdict) -> Result<(), Doubt> {
+        let (form, fit) = self.choose_form(&verdict.reading)?;
+        verdict.kind = fit.choose_type(goal, &verdict.reading)?;
+        // Dates such as 02/02/2025 fit both orders, and must not settle the order for a refresh.
+        let is_settled = self.has_dots || self.fits.iter().take(2).any(|fit| fit.foreign.count > 0);
+        if fit.ordered > 0 && is_settled {
+            verdict.reading.date = Some(form);
+        }
+        let notes = &mut verdict.normalisations;
+        notes.values(Code::DateOrder, fit.ordered, format_args!("read as {}", form.meaning()));
+        if let Some(first) = verdict.reading.first_year {
+            let years = format_args!("read as a year from {first} to {}", first + 99);
+            notes.count(Code::TwoDigitYears, fit.short_years.count, "two-digit year", years);
+        }
+        notes.count(Code::Offsets, fit.shifted, "time", "converted from an offset to UTC");
+        if verdict.kind == ValueType::TimestampTz {
+            notes.count(
+                Code::AssumedUtc,
+                fit.local.count,
+                "time",
+                "taken as UTC, for lack of an offset",
+            );
+        }
+        notes.count(Code::Truncated, fit.truncated.count, "time", "cut to microseconds");
+        Ok(())
+    }
+
+    fn choose_form(&self, reading: &ColumnChoice) -> Result<(DateForm, &FormFit), Doubt> {
+        let all = || FORMS.into_iter().zip(&self.fits);
+        let mut possible: Vec<_> = all().filter(|(_, fit)| fit.foreign.count == 0).collect();
+        // An order that no value uses reads the same dates as the first one.
+        let first = possible.first().map(|(form, _)| *form);
+        possible.retain(|(form, fit)| fit.ordered > 0 || Some(*form) == first);
+        let ask = |kind, place, explanation: &str, forms: &[(DateForm, &FormFit)], years: &[Option<i32>]| {
+            let mut doubt = Doubt::new(kind, place, explanation);
+            for ((form, _), first_year) in forms.iter().flat_map(|form| years.iter().map(move |year| (form, year))) {
+                let mut choice = ColumnChoice::default();
+                (choice.date, choice.first_year) = (Some(*form), *first_year);
+                let years = first_year.map(|first| format!(", in the years {first} to {}", first + 99));
+                doubt = doubt.or(
+                    choice,
+                    format!("The order is {}{}.", form.meaning(), years.unwrap_or_default()),
+                );
+            }
+            doubt
+        };
+        if let Some((form, fit)) = all().find(|(form, _)| reading.date == Some(*form)) {
+            if let Some(place) = fit.foreign.first() {
+                let explanation = format!("The column's dates are {}, but this one is not.", form.meaning());
+                return Err(ask(QuestionKind::Misfit, place, &explanation, &possible, &[None]));
+            }
+            possible = vec![(form, fit)];
+        }
+        let Some(&(form, fit)) = possible.first() else {
+            let place = self.fits.iter().filter_map(|fit| fit.foreign.first()).max();
+            let explanation = "The dates have different orders of day, month and year.";
+            return Err(Doubt::new(
+                QuestionKind::MixedValues,
+                place.unwrap_or_default(),
+                explanation,
+            ));
+        };
+        let short_year = fit.short_years.first();
+        if let Some(place) = short_year.filter(|_| reading.first_year.is_none()) {
+            let explanation = "The year has two digits, so its century is unknown.";
+            return Err(ask(
+                QuestionKind::TwoDigitYears,
+                place,
+                explanation,
+                &possible,
+                &FIRST_YEARS.map(Some),
+            ));
+        }
+        match self.ambiguous.first().or(short_year).filter(|_| possible.len() > 1) {
+            Some(place) => {
+                let explanation = "The date can be read in more than one order, and no other value decides it.";
+                Err(ask(QuestionKind::DateOrder, place, explanation, &possible, &[None]))
+            }
+            None => Ok((form, fit)),
+        }
+    }
+}
+
+impl FormFit {
+    fn add(&mut self, day: WrittenDay, place: Place, goal: Goal, reading: &ColumnChoice) {
+        let is_instant = matches!(day.time, TimeOfDay::Instant(_));
+        self.ordered += u64::from(day.form.is_some());
+        self.short_years.add_if(!day.has_century, place);
+        self.local.add_if(!is_instant, place);
+        self.has_local_clock |= day.time == TimeOfDay::Local;
+        self.instants.add_if(is_instant, place);
+        self.shifted += u64::from(day.has_offset());
+        self.truncated.add_if(day.is_truncated(), place);
+        if let Some(kind) = goal.exactly() {
+            self.outside.add_if(time_value(day, kind, reading).is_none(), place);
+        }
+    }
+
+    fn choose_type(&self, goal: Goal, reading: &ColumnChoice) -> Result<ValueType, Doubt> {
+        if let Some(place) = self.truncated.first().filter(|_| !reading.has(Flag::Microseconds)) {
+            let explanation = "The time is more precise than a microsecond, which Spark cannot represent.";
+            let doubt = Doubt::new(QuestionKind::Nanoseconds, place, explanation);
+            return Err(doubt.or(Flag::Microseconds, "Cut the times to microseconds."));
+        }
+        let in_utc = || ColumnChoice::from(ValueType::TimestampTz).merged(&Flag::Utc.into());
+        let found = match (self.instants.first(), self.local.first()) {
+            (Some(instant), Some(local)) if !reading.has(Flag::Utc) => {
+                let explanation = "Some times have a UTC offset, and others do not.";
+                let doubt = Doubt::new(QuestionKind::Offsets, instant.max(local), explanation);
+                return Err(doubt.or(in_utc(), "Times without an offset are in UTC."));
+            }
+            (Some(_), _) => ValueType::TimestampTz,
+            (None, _) if self.has_local_clock => ValueType::Timestamp,
+            (None, _) => ValueType::Date,
+        };
+        match (goal.exactly(), self.outside.first()) {
+            (Some(kind), Some(place)) => {
+                let mut doubt = Doubt::misfit(place, kind);
+                if kind == ValueType::TimestampTz {
+                    doubt = doubt.or(in_utc(), "Times without an offset are in UTC.");
+                }
+                Err(doubt.or(found, "Change the type."))
+            }
+            (kind, _) => Ok(kind.unwrap_or(found)),
+        }
+    }
+}
