@@ -1,5 +1,7 @@
 """Inputs that DuckDB and Spark must read alike, with the right results."""
 
+from dataclasses import dataclass
+
 import duckdb
 
 COLUMNS = """
@@ -36,3 +38,104 @@ def write_table(directory):
             if rows:
                 connection.execute(f"INSERT INTO part VALUES {rows}")
             connection.table("part").write_parquet(str(directory / name))
+
+
+@dataclass
+class RawCase:
+    """A query with one value, on raw inputs. The first input is `name`, for which the log must have `warning`."""
+
+    name: str
+    #: The content of a CSV file, or the queries for the parts of a Parquet data set.
+    content: str | dict[str, str]
+    query: str
+    expected: str
+    warning: str | None = None
+
+
+RAW_CASES = [
+    RawCase(
+        "times",
+        "zulu,shifted,paid,billed,dose\n"
+        "2026-03-01T08:00:00Z,2026-03-01T13:00:00+02:00,12/25/2025,12/01/2025,.5\n"
+        "2026-03-01T20:00:00Z,2026-03-01T11:00:00-05:00,01/15/2026,01/01/2026,9.5\n"
+        "2026-03-02T02:00:00Z,2026-03-01T09:00:00+00:00,9/30/2025,09/01/2025,12.5\n",
+        "concat_ws(' ', count_if(zulu >= '2026-03-01 12:00:00'), count_if(shifted >= '2026-03-01 12:00:00'), "
+        "count_if(paid >= '2026-01-01'), min(billed), max(dose)) FROM times",
+        "2 1 1 2025-09-01 12.5",
+        "column 4 (billed) is read with the date format %m/%d/%Y",
+    ),
+    RawCase(
+        "months",
+        "iso,named,slashed\n2024-01-31,31 Jan 2024,2024/01/31\n2024-02-01,1 Feb 2024,2024/02/01\n",
+        "count_if(named = iso AND slashed = iso AND named >= '2024-02-01') FROM months",
+        "1",
+    ),
+    RawCase("headless", "1,heart,70\n2,lungs,71\n", "sum(column2) FROM headless", "141", "read as a row"),
+    RawCase(
+        "padded",
+        "visit, ward,town,remark\n1, heart,Bern  ,a \n2, lungs,Zurich,bcd\n,,,\n",
+        "concat_ws(' ', count(*), count_if(ward = 'heart' AND town = 'Bern'), count_if(remark = 'a')) FROM padded",
+        "2 1 0",
+        "column 4 (remark) has values that start or end with a space",
+    ),
+    # An approved script can already work around a column of text.
+    RawCase(
+        "parsed",
+        "n,written\n1,31 Jan 2024\n",
+        "max(substr(written, 4, 3)) FROM parsed",
+        "Jan",
+        "column 2 (written) is read as text",
+    ),
+    RawCase(
+        "unsure",
+        'gaps,commas,twins\n9,"1,5",250.1\nNA,"2,5",250.10\n10,"3,5",3\n',
+        "concat_ws(' ', count(gaps), count(commas), count(DISTINCT twins)) FROM unsure",
+        "3 3 3",
+        "(gaps), 2 (commas) is read as text",
+    ),
+    RawCase(
+        "widened",
+        {"year=1/a.parquet": "SELECT 0::BIGINT AS cost", "year=2/b.parquet": "SELECT 0.4 AS cost FROM range(45)"},
+        "concat_ws(' ', sum(cost), max(year)) FROM widened",
+        "18.0 2",
+    ),
+    RawCase(
+        "codes",
+        "person,n\n007,1\n0007,1\n12,1\n",
+        "count(*) FROM codes JOIN numbers USING (person)",
+        "1",
+        "column 1 (person) has leading zeros",
+    ),
+    RawCase(
+        "numbers",
+        {"a.parquet": "SELECT unnest([7, 12]) AS person, person AS member, person AS rank"},
+        "count(*) FROM numbers AS x JOIN codes c ON x.member = c.person WHERE x.rank > 0",
+        "1",
+        "column 2 (member) is compared with codes",
+    ),
+]
+RAW_QUERY = "SELECT " + ",\n".join(f"(SELECT {case.query}) AS {case.name}_value" for case in RAW_CASES)
+
+
+def write_raw_inputs(directory):
+    """Returns the inputs of `RAW_QUERY`, by their file names."""
+    inputs = {}
+    for case in RAW_CASES:
+        path = directory / (f"{case.name}.csv" if isinstance(case.content, str) else case.name)
+        inputs[path.name] = path
+        if isinstance(case.content, str):
+            path.write_text(case.content)
+            continue
+        for name, query in case.content.items():
+            (path / name).parent.mkdir(parents=True, exist_ok=True)
+            duckdb.sql(query).write_parquet(str(path / name))
+    return inputs
+
+
+def check_raw_run(result, log):
+    assert result.splitlines()[1].split(",") == [case.expected for case in RAW_CASES], log
+    for case in RAW_CASES:
+        lines = "\n".join(line for line in log.splitlines() if line.startswith(f"Input {case.name}"))
+        assert case.warning in lines and "cgs data provide --table" in lines if case.warning else not lines, log
+    assert "padded: lines that consist only of separators are skipped" in log
+    assert not any(value in log for value in ("heart", "Bern", "007", "2024", "250"))

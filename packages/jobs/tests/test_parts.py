@@ -44,13 +44,25 @@ def test_parts_have_one_view_with_their_partitions(select, kind, first, second):
     [
         ("csv", {"a.csv": "x,y\n1,2\n", "b.csv": "y,x\n1,2\n"}),
         ("csv", {"x=5/a.csv": "x,y\n1,2\n"}),
-        ("parquet", {"a.parquet": "SELECT 1 AS x", "b.parquet": "SELECT 0.5 AS x"}),
+        ("parquet", {"a.parquet": "SELECT 1 AS x", "b.parquet": "SELECT '007' AS x"}),
+        ("parquet", {"a.parquet": "SELECT 1::DECIMAL(38, 0) AS x", "b.parquet": "SELECT 0.5 AS x"}),
+        ("parquet", {"a.parquet": "SELECT 1 AS x", "metadata/v1.metadata.json": "{}"}),
         ("parquet", {"a.parquet": "SELECT 1 AS x", "_delta_log/0.json": "{}"}),
     ],
 )
 def test_files_that_could_be_misread_get_no_view(select, kind, files):
     rows, log = select(kind, files, "FROM claims")
     assert not rows and "claims has no view" in log
+    assert "cgs data provide --table" in log and "inputs/" not in log
+
+
+@pytest.mark.parametrize(
+    "source", ["claims", "read_parquet('inputs/*/*.parquet')", "'inputs/*/*.parquet'", "parquet_scan(['inputs/*/*'])"]
+)
+def test_integer_and_decimal_parts_are_widened(select, source):
+    files = {"a.parquet": "SELECT 0::BIGINT AS x", "b.parquet": "SELECT 0.4 AS x FROM range(45)"}
+    rows, log = select("parquet", files, f"SELECT sum(x) FROM {source}")
+    assert (rows, log) == (["18.0"], "")
 
 
 @pytest.mark.parametrize(("kind", "content"), [("csv", "x,y\n1,2\n"), ("parquet", "SELECT 1 AS x")])

@@ -1,16 +1,22 @@
 """Scripts on real Spark, through `try`. Each test takes about a CPU minute, so `cargo xtask seeds` runs them."""
 
 import json
+import tarfile
+from dataclasses import replace
 from pathlib import Path
 
 import duckdb
 import pytest
+from table_cases import RAW_QUERY, TABLE_QUERY, TABLE_RESULT, check_raw_run, write_raw_inputs, write_table
 
 from cgs_jobs import local_run
+from cgs_jobs.execution import WITHHELD, execute
+from cgs_jobs.group import local
 
 PYSPARK = """
 import cgs_job, helpers
 from pyspark import SparkFiles
+from pyspark.ml import Pipeline
 from pyspark.ml.feature import StringIndexer, StringIndexerModel
 from pyspark.sql import SparkSession, functions
 
@@ -21,6 +27,7 @@ print(len(stays.groupBy("ward").applyInPandas(lambda rows: rows.head(1), stays.s
 stays.groupBy("ward").count().write.parquet("outputs/the-number-of-stays-in-each-ward", compression="zstd")
 StringIndexer(inputCol="ward", outputCol="index").fit(stays).save("/tmp/model")
 print(*StringIndexerModel.load("/tmp/model").labels)
+Pipeline(stages=[StringIndexer(inputCol="ward", outputCol="index")]).fit(stays).save("outputs/a-model-of-the-wards")
 spark.stop()
 
 context = SparkSession.builder.getOrCreate().sparkContext
@@ -38,6 +45,19 @@ from pyspark.sql import SparkSession, functions
 rows = SparkSession.builder.getOrCreate().range(20000, numPartitions=1)
 rows = rows.where("id < 19999 OR java_method('java.lang.Thread', 'sleep', 35000L) IS NOT NULL")
 print(len(rows.select(functions.udf(lambda n: 2 * n, "long", useArrow=False)("id")).collect()))
+"""
+
+WITHHOLDING = """
+import cgs_job, threading
+from pyspark.sql import functions
+
+claims = cgs_job.table("claims").coalesce(1).where("code = '007'")
+print(*(kind for _, kind in claims.dtypes))
+for value in (functions.col("code").cast("date"), functions.raise_error("code")):
+    thread = threading.Thread(target=lambda: claims.select(value).collect())
+    thread.start()
+    thread.join()
+claims.select(functions.udf(lambda code: print(code) or {}[code])("code")).collect()
 """
 
 SQL = """
@@ -73,6 +93,24 @@ def run(tmp_path, monkeypatch):
     return run
 
 
+@pytest.fixture
+def imported(monkeypatch, tmp_path):
+    """Makes the input `claims` an imported table of a job that withholds errors."""
+    write_table(tmp_path / "claims")
+
+    def execute_approved(script, *arguments, **options):
+        return execute(approved(script), *arguments, **options)
+
+    def approved(script):
+        return replace(script, tables=frozenset(["claims"]), shows_errors=False)
+
+    group = local.local_group
+    monkeypatch.setattr(local_run, "execute", execute_approved)
+    monkeypatch.setattr(
+        local, "local_group", lambda script, *rest, **options: group(approved(script), *rest, **options)
+    )
+
+
 def output(name):
     return Path("job-output", name).read_text()
 
@@ -83,6 +121,8 @@ def test_pyspark_runs_udfs_and_writes_to_the_leader(run):
     assert output("stdout.txt").splitlines() == ["89700", "3", "0 1 2", "\ufeffid", "True"]
     counts = duckdb.sql("FROM 'job-output/outputs/*/*.parquet' ORDER BY ALL").fetchall()
     assert counts == [(0, 100), (1, 100), (2, 100)]
+    with tarfile.open("job-output/outputs/a-model-of-the-wards.tar") as model:
+        assert {Path(name).parent.name for name in model.getnames()} == {"metadata", "data"}
 
 
 def test_udf_survives_a_pause_in_its_input(run):
@@ -107,6 +147,33 @@ def test_input_is_read_exactly_or_has_no_view(run):
     assert output("outputs/result.csv") == "code,year,ward,month\n250.1,07,heart,bigint\n250.10,07,heart,bigint\n"
     assert "coerce_timestamps" in output("stderr.txt")
     assert all(f"{name} has no view" in output("stderr.txt") for name in damaged)
+
+
+@pytest.mark.usefixtures("imported")
+def test_tables_and_raw_files_give_the_same_results_as_in_duckdb(run, tmp_path):
+    text = f"INSERT OVERWRITE DIRECTORY 'outputs/table' USING csv {as_text(TABLE_QUERY)};\n{RAW_QUERY}"
+    assert run("spark-sql", text, "claims", *write_raw_inputs(tmp_path)) == "succeeded", output("stderr.txt")
+    assert [part.read_text() for part in Path("job-output/outputs/table").iterdir()] == [TABLE_RESULT]
+    check_raw_run(output("outputs/result.csv"), output("stderr.txt"))
+
+
+def as_text(query):
+    names = [f"c{number}" for number in range(TABLE_RESULT.count(",") + 1)]
+    return f"SELECT {', '.join(f'string({name})' for name in names)} FROM ({query}) AS t({', '.join(names)})"
+
+
+@pytest.mark.usefixtures("imported")
+def test_failures_on_a_worker_give_only_their_class_and_line(run):
+    assert run("pyspark", WITHHOLDING, "claims") == "failed"
+    assert output("stdout.txt") == (
+        "bigint string decimal(18,2) decimal(9,0) decimal(38,0) tinyint float boolean date timestamp_ntz timestamp\n"
+    )
+    assert output("stderr.txt").splitlines() == [
+        "job.py, line 8: DateTimeException [CAST_INVALID_INPUT] in a thread",
+        "job.py, line 8: SparkRuntimeException [USER_RAISED_EXCEPTION] in a thread",
+        "job.py, line 11: PythonException [PYTHON_EXCEPTION]",
+        WITHHELD,
+    ]
 
 
 def test_sql_error_gives_the_statement_with_the_smallest_limits(run):

@@ -1,7 +1,7 @@
-"""Imported tables in DuckDB and pandas. `test_spark_scripts.py` reads the same table in Spark."""
+"""Imported tables and raw files in DuckDB and pandas. `test_spark_scripts.py` reads the same files in Spark."""
 
 import pytest
-from table_cases import TABLE_QUERY, TABLE_RESULT, write_table
+from table_cases import RAW_QUERY, TABLE_QUERY, TABLE_RESULT, check_raw_run, write_raw_inputs, write_table
 
 from cgs_jobs.model import Outcome
 
@@ -77,3 +77,23 @@ def test_table_starts_no_thread_that_could_abort_the_exit(run_script, tables):
 def test_raw_input_is_not_a_table(run_script, tables):
     run = run_script("import cgs_job\ncgs_job.table('first')", inputs=tables["inputs"])
     assert run.record.outcome is Outcome.FAILED and "cgs data provide --table" in run.stderr
+
+
+def test_raw_files_are_read_correctly_or_with_a_warning(run_script, tmp_path):
+    run = run_script(RAW_QUERY, kind="sql", inputs=write_raw_inputs(tmp_path))
+    assert run.files, run.stderr
+    check_raw_run(run.files["result.csv"].decode(), run.stderr)
+
+
+@pytest.mark.parametrize(
+    ("condition", "count", "warning"),
+    [
+        ("c.person IN (SELECT member FROM numbers) AND n.rank = 7", 1, "therefore read as text"),
+        ("c.person::BIGINT = n.member", 3, "has leading zeros"),
+        ("c.person = n.member AND n.member > 0", 3, "Different codes can match one number"),
+    ],
+)
+def test_key_stays_a_number_if_the_script_needs_one(run_script, tmp_path, condition, count, warning):
+    inputs = {name: path for name, path in write_raw_inputs(tmp_path).items() if name in ("codes.csv", "numbers")}
+    run = run_script(f"SELECT count(*) AS n FROM codes c, numbers n WHERE {condition}", kind="sql", inputs=inputs)
+    assert run.files == {"result.csv": f"n\n{count}\n".encode()} and warning in run.stderr, run.stderr

@@ -33,4 +33,4 @@ def partition_types(files: Iterable[Path]) -> dict[str, str]:
 
 def is_table_log(path: Path) -> bool:
     """Returns whether a path belongs to a transaction log, which determines which of the other files are current."""
-    return not {"_delta_log", ".hoodie"}.isdisjoint(path.parts)
+    return not {"_delta_log", ".hoodie"}.isdisjoint(path.parts) or path.match("metadata/*.metadata.json")

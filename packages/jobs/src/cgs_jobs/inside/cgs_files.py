@@ -3,7 +3,7 @@
 import glob
 from pathlib import Path
 
-from cgs_columns import literal
+from cgs_dialects import literal
 from cgs_file_names import format_of, is_data, is_table_log, partition_types
 
 

@@ -1,6 +1,7 @@
-"""Rewrites a statement that reads a text file itself, so that DuckDB detects the types from all rows of all files.
+"""Rewrites a statement that reads files itself, so that DuckDB takes the types from all rows of all files.
 
-By default, DuckDB detects them from a sample and rounds later values to fit. It has no setting that changes this.
+By default, DuckDB takes them from a sample of a text file or from the first Parquet file, and rounds later values to
+fit. It has no setting that changes this.
 """
 
 import re
@@ -9,9 +10,11 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 import duckdb
-from cgs_columns import identifier, literal
+from cgs_dialects import identifier, literal
 
 _READER = re.compile(r"(read|sniff)_(single_)?(csv|json|ndjson)(_auto|_file)?", re.IGNORECASE)
+_PARQUET_READERS = ("read_parquet", "parquet_scan")
+_PARQUET_FILES = re.compile(r"[*?[].*\.parquet$", re.IGNORECASE)
 _TEXT_FILE = re.compile(r"\.([ct]sv|jsonl?|ndjson)(\.gz|\.zst)?$", re.IGNORECASE)
 _READ_IN_STRING = re.compile(rf"\.([ct]sv|jsonl?|ndjson)(\.gz|\.zst)?(['\"]|$)|\b{_READER.pattern}\s*\(", re.IGNORECASE)
 _WHOLE_FILE = re.compile(r"\bsample_size\s*:?=>?\s*-1", re.IGNORECASE)
@@ -102,6 +105,8 @@ def _top_level(tokens: list[_Token], opening: int) -> list[int]:
 
 
 def _options(reader: str, given: set[str]) -> str:
+    if reader in _PARQUET_READERS:
+        return "" if given & {"union_by_name", "schema"} else "union_by_name = true"
     names = ("sample_size", "files_to_sniff" if "csv" in reader else "maximum_sample_files")
     return ", ".join(f"{name} = -1" for name in names if name not in given)
 
@@ -109,7 +114,7 @@ def _options(reader: str, given: set[str]) -> str:
 def _call_edits(tokens: list[_Token]) -> Iterator[_Edit]:
     """Adds the options to calls such as `read_csv(...)`."""
     for index in _calls(tokens):
-        if _READER.fullmatch(tokens[index].name):
+        if _READER.fullmatch(tokens[index].name) or tokens[index].word in _PARQUET_READERS:
             *inner, closing = _top_level(tokens, index + 1)
             given = {tokens[position + 1].word for position in inner if tokens[position].text == ","}
             last = tokens[closing - 1]
@@ -135,9 +140,10 @@ def _copy_edits(tokens: list[_Token]) -> Iterator[_Edit]:
 
 
 def _file_edits(connection: duckdb.DuckDBPyConnection, query: str, tokens: list[_Token]) -> Iterator[_Edit]:
-    """Replaces each text file that is used as a table by a call, with the alias that DuckDB gives the file."""
+    """Replaces each file name that is used as a table by a call, with the alias that DuckDB gives the file."""
     for before, first, last, path in _file_names(connection, tokens):
         reader = "read_csv" if path.lower().removesuffix(".gz").removesuffix(".zst").endswith("sv") else "read_json"
+        reader = "read_parquet" if _PARQUET_FILES.search(path) else reader
         call = f"{reader}({literal(path)}, {_options(reader, set())})"
         stem = next(part for part in path.rpartition("/")[2].split(".") if part)
         alias = identifier(path if re.search(r"[*?[]", path) else stem)
@@ -158,7 +164,7 @@ def _file_edits(connection: duckdb.DuckDBPyConnection, query: str, tokens: list[
 def _file_names(
     connection: duckdb.DuckDBPyConnection, tokens: list[_Token]
 ) -> Iterator[tuple[_Token, _Token, _Token, str]]:
-    """Yields each string or name that may be a text file: the token before it, its first and last, and the path."""
+    """Yields each string or name of files to rewrite: the token before it, its first and last, and the path."""
     for index, (before, first) in enumerate(pairwise(tokens), 1):
         if before.text in (".", "$") or not (first.is_string or first.text[0] == '"' or first.text.isidentifier()):
             continue
@@ -166,13 +172,13 @@ def _file_names(
         while end + 2 < len(tokens) and tokens[end + 1].text == ".":
             end += 2
         parts = tokens[index : end + 1 : 2]
-        if not re.search(r"\.([ct]sv|(nd)?json)", ".".join(part.word for part in parts)):
+        if not re.search(r"\.([ct]sv|(nd)?json|parquet)", ".".join(part.word for part in parts)):
             continue
         path = ".".join(
             connection.execute(f"SELECT {part.text}").fetchall()[0][0] if part.is_string else part.name
             for part in parts
         )
-        if not _TEXT_FILE.search(path) or _is_table(connection, tokens, path):
+        if not (_TEXT_FILE.search(path) or _PARQUET_FILES.search(path)) or _is_table(connection, tokens, path):
             continue
         # DuckDB reads `x.csv` as a file, but it can also be a table in a schema.
         if end == index or connection.execute("FROM glob(?)", [path]).fetchall():

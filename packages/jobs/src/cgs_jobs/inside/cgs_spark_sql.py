@@ -23,12 +23,15 @@ def run(file_name: str, text: str, tables: Collection[str]) -> None:
     place = file_name
     try:
         spark = SparkSession.builder.getOrCreate()
+        views = []
         for name, path in cgs_job.inputs.items():
             place = f"input {name}"
             if name in tables:
                 cgs_job.table(name).createTempView(f"`{name}`")
-            else:
-                cgs_spark_views.create(spark, name, path)
+            if name in tables or cgs_spark_views.create(spark, name, path, text):
+                views.append(name)
+        place = file_name
+        cgs_spark_views.align_keys(spark, views, tables, text)
         rows = None
         for number, (line, statement) in enumerate(statements(text), 1):
             if rows is not None and rows.columns:

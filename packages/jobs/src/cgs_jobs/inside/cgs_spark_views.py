@@ -1,31 +1,32 @@
 """Creates the views through which a Spark SQL script reads its inputs, without dropping a file or altering a value."""
 
 import re
+from collections.abc import Collection, Iterator, Sequence
+from functools import reduce
 from pathlib import Path
 from urllib.parse import unquote
 
-import cgs_log
+import cgs_raw
+from cgs_columns import Column
+from cgs_conversions import ALL, Conversion
+from cgs_dialects import Spark
 from cgs_file_names import format_of, is_data, is_table_log, partition_types
 from cgs_log import UsageError
+from cgs_raw import NoViewError, Warnings
+from cgs_script_text import handles_as_text, refers_to
 from cgs_spark_inputs import file_sizes, root_of
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
-from pyspark.sql import Column, DataFrame, SparkSession, functions
+from pyspark.sql import DataFrame, DataFrameReader, SparkSession, functions
 from pyspark.sql.types import DataType, StructField, StructType
 
-#: A text column gets the first type whose pattern all its values match. Spark's own detection would turn 007 into 7.
-_TYPES = {
-    "bigint": r"0|-?[1-9]\d*",
-    "double": r"-?(0|[1-9]\d{0,14})(\.\d+([eE][-+]?\d{1,2})?|[eE]-\d{1,2})?",
-    "date": r"\d{4}-\d\d-\d\d",
-    "timestamp_ntz": r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d(:\d\d(\.\d{1,6})?)?",
-    "boolean": r"(?i)true|false",
-}
 _DELIMITERS = ",;\t|"
-
-
-class _NoViewError(Exception):
-    """The message completes a sentence that ends in "because", and never quotes the input."""
+#: The first rows show whether a file has a header, and which conversions are worth checking against all rows.
+_SAMPLE_ROWS = 1000
+#: Values that Spark turns back into much the same text, if a script passes them to a text function.
+_PLAIN = re.compile(r"-?\d+(\.\d+)?(e[-+]?\d+)?|\d{4}-\d\d-\d\d([ T][\d:.]+)?|true|false", re.IGNORECASE)
+#: The name of a text file's unconverted rows during the checks. No input's identifier has a space.
+_UNTYPED = "`raw text`"
 
 
 def read_table(name: str, location: str) -> DataFrame:
@@ -43,54 +44,95 @@ def _exact_paths(location: str, files: list[Path]) -> list[str]:
     return [re.sub(r"[\\*?\[\]{}]", r"\\\g<0>", str(root_of(location) / path)) for path in files]
 
 
-def create(spark: SparkSession, name: str, location: str) -> None:
-    """Creates the view for an input, or logs why it has none."""
+def create(spark: SparkSession, name: str, location: str, script: str) -> bool:
+    """Creates the view for a raw input, or logs why it has none. Returns whether it has one."""
+    listed = file_sizes(location)
+    if any(map(is_table_log, listed)):
+        cgs_raw.log_table_with_history(name)
+        return False
     try:
-        _read(spark, name, location).createTempView(f"`{name}`")
-        return
-    except _NoViewError as error:
+        rows, warnings = _read(
+            spark, location, [path for path, size in listed.items() if size and is_data(path)], script
+        )
+        rows.createTempView(f"`{name}`")
+        warnings.log(name, script)
+        return True
+    except NoViewError as error:
         reason = str(error)
     except (PySparkException, Py4JJavaError) as error:
         # Spark's message is omitted because it can quote a row.
         reason = "its rows or files differ in their fields or types, or Spark cannot handle a file's name or content"
         if "[PARQUET_TYPE_ILLEGAL]" in str(error):
             reason = (
-                "Spark does not support a column's type, such as nanosecond timestamps. Its owner must write it again, "
-                "in pandas with coerce_timestamps='us'"
+                "Spark does not support a column's type, such as nanosecond timestamps, which pandas writes unless it "
+                "has coerce_timestamps='us'"
             )
-    cgs_log.note(
-        f"The input {name} has no view, because {reason}. To read it with your own options, use CREATE TEMPORARY VIEW "
-        f"{name} USING format OPTIONS (path 'inputs/{Path(location).name}')."
-    )
+    cgs_raw.log_no_view(name, reason)
+    return False
 
 
-def _read(spark: SparkSession, name: str, location: str) -> DataFrame:
+def align_keys(spark: SparkSession, views: list[str], tables: Collection[str], script: str) -> None:
+    """Replaces the views that have integer columns which must be compared as text."""
+    sql = Spark(spark)
+    for name, keys in cgs_raw.keys_to_read_as_text(sql, views, tables, script).items():
+        texts = {key: functions.col(sql.identifier(key)).cast("string") for key in keys}
+        spark.table(f"`{name}`").withColumns(texts).createOrReplaceTempView(f"`{name}`")
+
+
+def _read(spark: SparkSession, location: str, files: list[Path], script: str) -> tuple[DataFrame, Warnings]:
     root = root_of(location)
-    listed = file_sizes(location)
-    if any(map(is_table_log, listed)):
-        raise _NoViewError("a Delta or Hudi table keeps superseded files")
-    files = [path for path, size in listed.items() if size and is_data(path)]
     # Given a directory, Spark would skip any subdirectory that is not a partition.
     paths = _exact_paths(location, files)
+    partitions = {unquote(column): kind for column, kind in partition_types(files).items()}
+
+    def load(reader: DataFrameReader, paths: list[str], schema: StructType) -> DataFrame:
+        fields, options = list(schema), {}
+        # A partition's value would replace a column of the same name.
+        if added := [column for column in partitions if column.lower() not in map(str.lower, schema.names)]:
+            if len(added) < len(partitions):
+                raise NoViewError("some of its partitions have the name of a column")
+            fields += [StructField(column, DataType.fromDDL(kind)) for column, kind in partitions.items()]
+            options["basePath"] = str(root)
+        rows = reader.load(paths, schema=StructType(fields), **options)
+        if len(rows.inputFiles()) != len(paths):
+            raise NoViewError("Spark would skip some of its files")
+        return rows
+
     match list({format_of((root / path).name) for path in files}):
         case ["parquet"]:
-            reader, is_text = spark.read.format("parquet").option("mergeSchema", True), False
+            groups: dict[StructType, list[str]] = {}
+            for schema, some in _parquet_schemas(spark, paths):
+                groups.setdefault(schema, []).extend(some)
+            warnings = cgs_raw.check_widening(
+                {one.name: one.dataType.simpleString() for one in each} for each in groups
+            )
+            parts = [load(spark.read.format("parquet"), some, schema) for schema, some in groups.items()]
+            return reduce(lambda rows, part: rows.unionByName(part, allowMissingColumns=True), parts), warnings
         case ["csv" | "tsv"]:
-            reader, is_text = spark.read.format("csv").options(**_csv_options(spark, paths)), True
+            options = _csv_options(spark, paths)
+            reader = spark.read.format("csv").options(**options)
+            first, *sample = reader.load(paths[0]).take(_SAMPLE_ROWS) or [()]
+            has_header = _is_header(first, sample, script)
+            schema = reader.option("header", has_header).load(paths).schema
+            rows = load(reader, paths, schema)
+            last = functions.col(Spark(spark).identifier(schema.names[-1]))
+            # Only the parser for values with several lines expects one kind of line ending.
+            if options["multiLine"] and not rows.where(last.endswith("\r")).isEmpty():
+                raise NoViewError("it has mixed line endings")
+            return _with_types(rows, len(schema), sample if has_header else [first, *sample], has_header, script)
         case _:
-            raise _NoViewError("its files are not all Parquet, all CSV or all TSV")
-    rows = reader.load(paths)
-    own_columns = rows.columns
-    partitions = {unquote(column): kind for column, kind in partition_types(files).items()}
-    # A partition's value would replace a column of the same name.
-    if added := [column for column in partitions if column.lower() not in map(str.lower, own_columns)]:
-        if len(added) < len(partitions):
-            raise _NoViewError("some of its partitions have the name of a column")
-        fields = [StructField(column, DataType.fromDDL(kind)) for column, kind in partitions.items()]
-        rows = reader.load(paths, schema=StructType([*rows.schema, *fields]), basePath=str(root))
-    if len(rows.inputFiles()) != len(files):
-        raise _NoViewError("Spark would skip some of its files")
-    return _with_types(name, rows, len(own_columns)) if is_text else rows
+            raise NoViewError("its files are not all Parquet, all CSV or all TSV")
+
+
+def _parquet_schemas(spark: SparkSession, paths: list[str]) -> Iterator[tuple[StructType, list[str]]]:
+    """Divides the files until Spark can merge the schemas of each share, which it cannot if a column's type differs."""
+    try:
+        yield spark.read.option("mergeSchema", True).parquet(*paths).schema, paths
+    except (PySparkException, Py4JJavaError) as error:
+        if len(paths) == 1 or "CANNOT_MERGE_" not in str(error):
+            raise
+        for half in (paths[: len(paths) // 2], paths[len(paths) // 2 :]):
+            yield from _parquet_schemas(spark, half)
 
 
 def _csv_options(spark: SparkSession, paths: list[str]) -> dict[str, object]:
@@ -102,42 +144,67 @@ def _csv_options(spark: SparkSession, paths: list[str]) -> dict[str, object]:
     )
     _, odd_lines, damage = zip(*each.collect() or [("", 0, False)], strict=True)
     if any(damage):
-        raise _NoViewError("it is not UTF-8 text")
+        raise NoViewError("it is not UTF-8 text")
     header = re.sub(r'"[^"]*"', "", "".join(spark.read.text(paths[0]).first() or ()))
     delimiter = max(_DELIMITERS, key=header.count)
     if any(count % 2 or (count and delimiter not in header) for count in odd_lines):
-        raise _NoViewError("it has an unmatched quotation mark")
+        raise NoViewError("it has an unmatched quotation mark")
     strict = {"enforceSchema": False, "mode": "FAILFAST", "unescapedQuoteHandling": "RAISE_ERROR"}
     # Only line by line can Spark split a file among tasks, and accept mixed line endings.
-    return {"header": True, "sep": delimiter, "escape": '"', "multiLine": any(odd_lines), **strict}
+    return {"sep": delimiter, "escape": '"', "multiLine": any(odd_lines), **strict}
 
 
-def _with_types(name: str, rows: DataFrame, count: int) -> DataFrame:
-    """Detects the types of the first `count` columns from all rows."""
-    numbered = rows.toDF(*(f"c{number}" for number in range(len(rows.columns))))
-    columns = [numbered[column] for column in numbered.columns]
-    has_stray_return = functions.bool_or(columns[count - 1].endswith("\r"))
-    is_mixed, *findings = numbered.agg(has_stray_return, *map(_possible_types, columns[:count])).first()
-    if is_mixed:
-        raise _NoViewError("it has mixed line endings")
-    types = [next((kind for kind in _TYPES if found[kind]), "string") for found in findings]
-    types += [kind for _, kind in rows.dtypes[count:]]
-    if decimals := {number: columns[number] for number, kind in enumerate(types) if kind == "double"}:
-        for number, has_twins in zip(decimals, numbered.agg(*map(_has_twins, decimals.values())).first(), strict=True):
-            types[number] = "string" if has_twins else "double"
-    cgs_log.note(f"Input {name}: the column types are {', '.join(types)}.")
-    return numbered.select([one.cast(kind) for one, kind in zip(columns, types, strict=True)]).toDF(*rows.columns)
+def _values(sample: Sequence[Sequence[str | None]], position: int) -> set[str]:
+    return {value for row in sample if (value := row[position]) is not None}
 
 
-def _has_twins(column: Column) -> Column:
-    """Returns whether decimals differ only as text, as the codes 250.1 and 250.10 do."""
-    decimal = functions.when(column.contains("."), column)
-    return functions.count_distinct(decimal) > functions.count_distinct(decimal.cast("double"))
+def _conversions(values: set[str]) -> list[Conversion]:
+    return [conversion for conversion in ALL if values and conversion.could_read(values)]
 
 
-def _possible_types(column: Column) -> Column:
-    def fits(kind: str) -> Column:
-        is_exact = column.rlike(rf"\A(?:{_TYPES[kind]})\z") & column.try_cast(kind).isNotNull()
-        return functions.bool_and(functions.when(column.isNotNull(), is_exact)).alias(kind)
+def _is_header(first: Sequence[str | None], sample: Sequence[Sequence[str | None]], script: str) -> bool:
+    """As in DuckDB, the first line is a row if some columns are not text, and it suits the types of all those."""
+    if any(refers_to(script, name) for name in first if name):
+        return True
+    typed = [(value, _conversions(_values(sample, position))) for position, value in enumerate(first) if value]
+    fits = [any(one.could_read([value]) for one in conversions) for value, conversions in typed if conversions]
+    return not (fits and all(fits))
 
-    return functions.struct(*map(fits, _TYPES))
+
+def _with_types(
+    rows: DataFrame, count: int, sample: Sequence[Sequence[str | None]], has_header: bool, script: str
+) -> tuple[DataFrame, Warnings]:
+    """Converts the first `count` columns, which are the file's own."""
+    names = [name if refers_to(script, name) else name.strip() for name in rows.columns]
+    if not has_header:
+        names[:count] = [f"column{number:0{len(str(count - 1))}}" for number in range(count)]
+    columns = []
+    for position, name in enumerate(names[:count]):
+        values = _values(sample, position)
+        is_text = handles_as_text(script, name)
+        column = Column(f"c{position}", _conversions(values), fallbacks=() if values else ALL, can_trim=not is_text)
+        if is_text and not all(map(_PLAIN.fullmatch, values)):
+            column.conversions.clear()
+        columns.append(column)
+    # As in DuckDB, a column whose dates can only start with the month decides for the other columns.
+    if any(column.conversions and _starts_with_month(column.conversions[0]) for column in columns):
+        for column in columns:
+            column.conversions.sort(key=lambda conversion: not _starts_with_month(conversion))
+
+    spark = rows.sparkSession
+    sql = Spark(spark)
+    numbered = rows.toDF(*(f"c{position}" for position in range(len(names))))
+    numbered.createOrReplaceTempView(_UNTYPED)
+    try:
+        condition, warnings = cgs_raw.check_text_file(
+            sql, _UNTYPED, columns, names[:count] if has_header else None, script
+        )
+    finally:
+        spark.sql(f"DROP VIEW {_UNTYPED}")
+    warnings.columns = [(name, column.notes) for name, column in zip(names, columns, strict=False)]
+    selected = [*(column.value(sql) for column in columns), *numbered.columns[count:]]
+    return numbered.where(condition).selectExpr(*selected).toDF(*names), warnings
+
+
+def _starts_with_month(conversion: Conversion) -> bool:
+    return (conversion.format or "").startswith("%m")

@@ -34,14 +34,8 @@ def run(file_name: str, text: str, tables: Collection[str]) -> None:
         connection.execute("SET python_enable_replacements = false")
         connection.execute("SET enable_progress_bar = false")
         connection.execute("SET TimeZone = 'UTC'")
-        for name, path in cgs_job.inputs.items():
-            place = f"input {name}"
-            if name in tables:
-                cgs_views.create_for_table(connection, name, path)
-            else:
-                cgs_views.create(connection, name, path, text)
+        cgs_views.create(connection, cgs_job.inputs, tables, text)
 
-        place = file_name
         statements = _parse(connection, text)
         if cgs_reads.reads_indirectly(text, cgs_job.parameters):
             raise UsageError(

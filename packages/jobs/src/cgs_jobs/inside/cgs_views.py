@@ -1,21 +1,25 @@
 """Creates the views through which an SQL script reads its inputs.
 
-By default, DuckDB detects a text file's layout and types from its first rows, again for each query. Here they are
+By default, DuckDB detects a raw text file's layout and types from its first rows, again for each query. Here they are
 detected once from the whole file, checked, and written into the view.
 """
 
-import re
-from collections.abc import Callable, Iterable
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import cast
 
-import cgs_log
+import cgs_raw
 import duckdb
-from cgs_columns import Column, Expression, check, conversions_for, identifier, literal
+from cgs_columns import Column, Expression, check
+from cgs_conversions import DATES, conversions_for
+from cgs_dialects import DuckDb, identifier, literal
 from cgs_file_names import table_parts
 from cgs_files import InputFiles, file_list
+from cgs_log import StatementError
+from cgs_raw import NoViewError, Warnings
+from cgs_script_text import handles_as_text
 from duckdb.sqltypes import DuckDBPyType
 
 _READ_ERRORS = (
@@ -45,18 +49,40 @@ _JSON_FORMATS = {
 }
 
 
-def create_for_table(connection: duckdb.DuckDBPyConnection, name: str, path: Path) -> None:
-    """Creates the view for an imported table."""
-    source = f"read_parquet({file_list(table_parts(path))}, hive_partitioning = false, union_by_name = true)"
-    connection.execute(f"CREATE VIEW {identifier(name)} AS FROM {source}")
+def create(
+    connection: duckdb.DuckDBPyConnection, inputs: Mapping[str, Path], tables: Collection[str], script: str
+) -> None:
+    """Creates a view for each imported table, and for each raw input that can be read as a table."""
+    queries = {}
+    for name, path in inputs.items():
+        with _reading(name):
+            if name in tables:
+                options = "hive_partitioning = false, union_by_name = true"
+                queries[name] = f"FROM read_parquet({file_list(table_parts(path))}, {options})"
+                connection.execute(f"CREATE VIEW {identifier(name)} AS {queries[name]}")
+            elif query := _create_raw(connection, name, path, script):
+                queries[name] = query
+    for name, keys in cgs_raw.keys_to_read_as_text(DuckDb(connection), list(queries), tables, script).items():
+        texts = ", ".join(f"CAST({key} AS VARCHAR) AS {key}" for key in map(identifier, keys))
+        connection.execute(
+            f"CREATE OR REPLACE VIEW {identifier(name)} AS SELECT * REPLACE ({texts}) FROM ({queries[name]})"
+        )
 
 
-def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script: str) -> None:
-    """Creates the view for an input, unless its format is not a table's or the file cannot be read as one."""
+@contextmanager
+def _reading(name: str) -> Iterator[None]:
+    try:
+        yield
+    except duckdb.Error as error:
+        raise StatementError(f"input {name}", str(error)) from error
+
+
+def _create_raw(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script: str) -> str | None:
+    """Returns the query of the view that it has created, if any."""
     files = InputFiles(path)
     if files.has_log:
-        cgs_log.note(f"The input {name} has no view, because a Delta or Hudi table keeps superseded files.")
-        return
+        cgs_raw.log_table_with_history(name)
+        return None
     try:
         match files.format:
             case "csv":
@@ -68,32 +94,19 @@ def create(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script:
             case "parquet":
                 view = _parquet_view(connection, files)
             case None:
-                cgs_log.note(
-                    f"The input {name} has no view, because its files differ in their format. Read them with "
-                    f"read_parquet('inputs/{path.name}/**/*.parquet')."
-                )
-                return
+                raise NoViewError("its files differ in their format")
             case _:
-                return
+                return None
         connection.execute(f"CREATE VIEW {identifier(name)} AS {view.query}")
+    except NoViewError as error:
+        cgs_raw.log_no_view(name, error)
     except (*_READ_ERRORS, _LayoutError):
-        # The script may read the file with its own options. DuckDB's message is omitted because it can quote a row.
-        cgs_log.note(
-            f"The input {name} has no view, because DuckDB cannot read it with the default options. It may not be "
-            f"UTF-8 text, or its rows or files may differ in their fields. Read 'inputs/{path.name}' directly, with "
-            "options such as encoding = 'latin-1'."
-        )
-        return
-    for note in view.notes:
-        cgs_log.note(f"Input {name}: {note}")
-    # A name can be a value from a row, if the file has no header. The log therefore repeats only the script's names.
-    subjects: dict[str, list[str]] = {}
-    for number, (column, notes) in enumerate(view.column_notes.items(), 1):
-        for note in dict.fromkeys(notes):
-            subjects.setdefault(note, []).append(f"{number} ({column})" if _mentions(script, column) else str(number))
-    for note, columns in subjects.items():
-        subject = "column" if len(columns) == 1 else "each of the columns"
-        cgs_log.note(f"Input {name}: {subject} {', '.join(columns)} {note}")
+        # DuckDB's message is omitted because it can quote a row.
+        cgs_raw.log_no_view(name, "it is damaged or is not UTF-8 text, or its rows or files differ in their fields")
+    else:
+        view.warnings.log(name, script)
+        return view.query
+    return None
 
 
 class _LayoutError(Exception):
@@ -103,9 +116,7 @@ class _LayoutError(Exception):
 @dataclass
 class _View:
     query: str
-    notes: list[str] = field(default_factory=list)
-    #: Has an entry for every column, in order.
-    column_notes: dict[str, list[str]] = field(default_factory=dict)
+    warnings: Warnings
 
 
 @dataclass
@@ -129,10 +140,6 @@ class _CsvLayout:
     def formats(self, detected: str) -> list[str]:
         found = {"DATE": self.date_format, "TIMESTAMP": self.timestamp_format}.get(detected)
         return [found] if found and found != "%Y-%m-%d" else []
-
-
-def _mentions(script: str, name: str) -> bool:
-    return re.search(rf"(?<!\w){re.escape(name)}(?!\w)", script, re.IGNORECASE) is not None
 
 
 def _struct(types: dict[str, str]) -> str:
@@ -171,18 +178,19 @@ def _require_distinct(files: InputFiles, columns: Iterable[str]) -> None:
 
 
 def _parquet_view(connection: duckdb.DuckDBPyConnection, files: InputFiles) -> _View:
-    plain = f"FROM read_parquet({files.plain})"
     described = (f"DESCRIBE FROM read_parquet({one}, hive_partitioning = false)" for one in files.each)
-    schemas = {frozenset(row[:2] for row in connection.execute(query).fetchall()) for query in described}
-    # DuckDB would convert the other files' values to the first file's types.
-    if len(schemas) > 1:
+    schemas = dict.fromkeys(tuple(row[:2] for row in connection.execute(query).fetchall()) for query in described)
+    warnings = cgs_raw.check_widening(map(dict, schemas))
+    columns = [name for name, _ in warnings.columns]
+    if any(len(schema) < len(columns) for schema in schemas):
         raise _LayoutError
-    columns = [name for name, _ in schemas.pop()]
     # Polars also writes the partition columns into the files.
-    if set(files.partitions) <= set(columns):
-        return _View(plain)
-    _require_distinct(files, columns)
-    return _View(f"FROM read_parquet({files.partitioned})")
+    has_partitions = set(files.partitions) <= set(columns)
+    if not has_partitions:
+        _require_distinct(files, columns)
+    # Without this option, DuckDB converts the other files' values to the first file's types.
+    by_name = f"union_by_name = {len(schemas) > 1}"
+    return _View(f"FROM read_parquet({files.plain if has_partitions else files.partitioned}, {by_name})", warnings)
 
 
 def _csv_view(connection: duckdb.DuckDBPyConnection, files: InputFiles, delimiter: str | None, script: str) -> _View:
@@ -206,6 +214,10 @@ def _csv_view(connection: duckdb.DuckDBPyConnection, files: InputFiles, delimite
         Column(column["name"], conversions_for(column["type"], layout.formats(column["type"])))
         for column in layout.columns
     ]
+    for column in columns:
+        # DuckDB detects only one date format in a file, and no names of months.
+        if not handles_as_text(script, column.name):
+            column.fallbacks, column.can_trim = DATES, True
     options = (
         f"auto_detect = false, delim = {literal(layout.delimiter)}, quote = {literal(layout.quote)}, "
         f"escape = {literal(layout.escape)}, comment = {literal(layout.comment)}, skip = {layout.skip}, "
@@ -217,23 +229,20 @@ def _csv_view(connection: duckdb.DuckDBPyConnection, files: InputFiles, delimite
             raise _LayoutError
     _require_distinct(files, (column.name for column in columns))
     source = f"read_csv({files.partitioned}, {options}, header = {layout.header})"
-    check(connection, source, columns)
-
-    values = ", ".join(f"{column.value()} AS {identifier(column.name)}" for column in columns)
-    view = _View(_select(values, files, source), column_notes={column.name: column.notes for column in columns})
+    sql = DuckDb(connection)
+    header = [column.name for column in columns] if layout.header else None
+    condition, warnings = cgs_raw.check_text_file(sql, source, columns, header, script)
+    warnings.columns = [(column.name, column.notes) for column in columns]
     if layout.skip:
-        view.notes.append(f"the header is taken to be line {layout.skip + 1}, and the lines before it are skipped.")
+        warnings.general.append(
+            f"the header is taken to be line {layout.skip + 1}, and the lines before it are skipped."
+        )
     if layout.comment:
-        view.notes.append("the text from # to the end of a line is skipped as a comment.")
+        warnings.general.append("the text from # to the end of a line is skipped as a comment.")
     if layout.quote == "'":
-        view.notes.append("an apostrophe at the start of a value is read as a quotation mark.")
-    if not layout.header:
-        view.notes.append("the first line is read as a row, because it does not look like a header.")
-    elif not any(_mentions(script, column.name) for column in columns) and (
-        layout.is_all_text or any(re.fullmatch(r"[-+.\d]+", column.name) for column in columns)
-    ):
-        view.notes.append("the first line is read as the header, but it could be a row.")
-    return view
+        warnings.general.append("an apostrophe at the start of a value is read as a quotation mark.")
+    values = ", ".join(f"{column.value(sql)} AS {identifier(column.name)}" for column in columns)
+    return _View(_select(values, files, f"(FROM {source} WHERE {condition})"), warnings)
 
 
 @dataclass
@@ -299,23 +308,29 @@ def _json_view(connection: duckdb.DuckDBPyConnection, files: InputFiles) -> _Vie
     _require_distinct(files, types)
     source = f"read_json({files.partitioned}, records = {records}, columns = {read_as})"
     keys = [Column(name, [], declared=True) for name, kind, *_ in described if records and kind != '"NULL"']
-    check(connection, source, [*keys, *(column for _, column in fields)])
+    check(DuckDb(connection), source, [*keys, *(column for _, column in fields)])
     if any(key.rows == 0 for key in keys):
         if files.partitions:
             raise _LayoutError
         # DuckDB renames keys that differ only in case, and a list of columns cannot refer to them.
-        return _View(whole_file, ["some keys are renamed, so numbers and dates are not checked for lost precision."])
+        return _View(
+            whole_file, Warnings(["some keys are renamed, so numbers and dates are not checked for lost precision."])
+        )
 
     for detected, column in fields:
         if detected == "JSON" and column.rows and column.nesting is None:
             column.notes.append("is read as JSON, because its values have no common type. Cast it to compare them.")
     values = ", ".join(
-        (kind.column.value() if kind.column else f"CAST({identifier(name)} AS {kind.sql(converted=True)})")
+        (
+            kind.column.value(DuckDb(connection))
+            if kind.column
+            else f"CAST({identifier(name)} AS {kind.sql(converted=True)})"
+        )
         + f" AS {identifier(name)}"
         for name, kind in types.items()
     )
-    notes = {name: [note for _, column in kind.fields() for note in column.notes] for name, kind in types.items()}
-    return _View(_select(values, files, source), column_notes=notes)
+    notes = [(name, [note for _, column in kind.fields() for note in column.notes]) for name, kind in types.items()]
+    return _View(_select(values, files, source), Warnings(columns=notes))
 
 
 def _has_only_key_json(connection: duckdb.DuckDBPyConnection, file: str) -> bool:
