@@ -179,6 +179,7 @@ impl Context {
             profiles: self.profiles()?,
             name,
             pin: self.pin,
+            agent: None,
             reporter: &self.reporter,
         })
     }

@@ -1,17 +1,24 @@
 //! An owner's data, from its files to a grant in the service.
 //!
-//! Every grant is decided and stored by [`services`], whichever front end makes it. [`provide`] also encrypts and uploads.
+//! [`provide`] is the life cycle that every front end calls: it provides, refreshes, widens and removes data. A table is
+//! read first, by [`import`] for jobs or by [`table`] for queries. [`key_file`] grants files that the owner has encrypted
+//! with its own key. Either way, [`services`] decides and stores the grant.
 
 pub mod column_check;
 pub mod copy;
 pub mod folder;
+pub mod import;
 pub mod input_version;
+pub mod key_file;
+mod original;
 mod owner;
 pub mod provide;
 pub mod record;
 pub mod secret;
 pub mod services;
 pub mod setups;
+pub mod table;
 pub mod trusted_hosts;
 
-pub use owner::Owner;
+pub use original::Original;
+pub use owner::{AgentFiles, Owner};

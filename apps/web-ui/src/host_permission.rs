@@ -17,11 +17,16 @@ pub(crate) const FIELD: &str = "allow-trusted-host";
 const OPERATORS_CHANGED: &str = "The contract's trusted hosts have changed since you loaded the form. Check which \
      operators it lists now, and try again.";
 
+const PERMISSION_NEEDED: &str = "This contract admits only trusted hosts, so no clean room could read the data. If you \
+     accept that their operators can read it, tick the box and try again.";
+
 /// The trusted hosts that a contract's policy admits, and whether the owner allows them to receive a key.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HostPermission {
     /// Each operator's name and key ID.
     operators: Vec<(String, String)>,
+    /// Whether the contract admits no other clean room.
+    is_needed: bool,
     pub(crate) is_allowed: bool,
 }
 
@@ -48,6 +53,7 @@ impl HostPermission {
     }
 
     pub(crate) fn new(hosts: TrustedHosts) -> Self {
+        let is_needed = hosts.is_permission_needed();
         let mut operators: Vec<_> = hosts
             .operators
             .into_iter()
@@ -57,6 +63,7 @@ impl HostPermission {
         operators.dedup();
         Self {
             operators,
+            is_needed,
             is_allowed: false,
         }
     }
@@ -69,6 +76,18 @@ impl HostPermission {
     /// Returns a digest of the operators.
     pub(crate) fn digest(&self) -> String {
         seen(&self.operators)
+    }
+
+    /// Like [`Self::choose`], for data that is uploaded with its key.
+    ///
+    /// # Errors
+    /// Also returns an explanation if no clean room could read the data.
+    pub(crate) fn choose_for_upload(&mut self, submitted: &str) -> Result<(), &'static str> {
+        self.choose(submitted)?;
+        if self.is_needed && !self.is_allowed {
+            return Err(PERMISSION_NEEDED);
+        }
+        Ok(())
     }
 
     /// Applies the submitted value of the checkbox, which is empty if the box was not ticked.
@@ -132,6 +151,7 @@ pub(crate) mod tests {
     pub(crate) fn trusted_host_of(operator: &str) -> HostPermission {
         HostPermission {
             operators: vec![(operator.into(), "ab".repeat(32))],
+            is_needed: false,
             is_allowed: false,
         }
     }

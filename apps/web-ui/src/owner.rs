@@ -1,14 +1,21 @@
 //! Runs the workflows of [`operations::data`] for the agent's member.
 
+use std::path::Path;
+
 use agent::Agent;
 use client::{ClientError, Profiles, Service};
-use operations::data::Owner;
+use operations::data::{AgentFiles, Owner};
 use toolkit::{error::CliError, reporter::Reporter};
+
+/// The error code of a failure in the owner's files, key service or storage.
+pub(crate) const FAILED: &str = "OwnerDataFailed";
 
 /// The parts of an [`Owner`] besides its connection.
 #[derive(Debug)]
 pub(crate) struct AgentOwner {
     profile: Option<(Profiles, String)>,
+    /// Absent if the agent's directory cannot be written.
+    files: Option<AgentFiles>,
     reporter: Reporter,
 }
 
@@ -16,6 +23,10 @@ impl AgentOwner {
     pub(crate) fn new(agent: &Agent) -> Self {
         Self {
             profile: agent.profile(),
+            files: agent.page_files().ok().map(|own| AgentFiles {
+                own,
+                shared: agent.data_store().map(Path::to_owned),
+            }),
             reporter: Reporter::new(Default::default(), |note| tracing::warn!(note, "while granting data")),
         }
     }
@@ -24,6 +35,7 @@ impl AgentOwner {
         Owner {
             service,
             profile: self.profile.as_ref().map(|(profiles, name)| (profiles, name.as_str())),
+            agent: self.files.as_ref(),
             reporter: &self.reporter,
         }
     }

@@ -1,5 +1,7 @@
 //! The page on which a member provides a data set to a contract, refreshes it and removes it.
 
+mod import;
+
 use std::{io, sync::Arc};
 
 use askama::{Template, filters::Safe};
@@ -11,13 +13,12 @@ use client::{AccessWithdrawal, Service};
 use http::StatusCode;
 use operations::data::{
     column_check,
-    provide::{self, ProvidedData, Removal, Request, Source},
+    provide::{self, Content, CurrentData, Handling, ProvidedData, Removal, Request, Source, Wish},
     services::KeyChoices,
-    trusted_hosts::TrustedHosts,
 };
 use serde::Deserialize;
 use toolkit::error::CliError;
-use workflows::{TextKind, owner_store::ProfileStore};
+use workflows::{TextKind, jobs::StoppedJob, owner_store::ProfileStore, purpose::Purpose};
 
 use crate::{
     FormPermission,
@@ -26,7 +27,7 @@ use crate::{
     file_download::download_file,
     form::{EmptyForm, Form},
     host_permission::HostPermission,
-    owner::{AgentOwner, to_client_error},
+    owner::{AgentOwner, FAILED, to_client_error},
     page::{PageLayout, Section, redirect_to},
     risks::deposit_notice,
     routes::Routes,
@@ -37,11 +38,8 @@ use crate::{
     user::{ApprovalPage, FormAction, approval_page, describe_signature},
 };
 
-/// The error code of a failure in the owner's files, key service or storage.
-const FAILED: &str = "OwnerDataFailed";
-
-const PERMISSION_NEEDED: &str = "This contract admits only trusted hosts, so no clean room could read the data. If you accept \
-     that their operators can read it, tick the box and choose the file again.";
+const FOR_QUERIES: &str = "Queries can use this file only as a table. Add or replace it under Tables on the contract's \
+     page. To store the file as it is instead, tick the box below and choose the file again.";
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
@@ -51,6 +49,17 @@ pub(crate) fn routes() -> Routes {
             FormPermission::Keys,
             MAX_UPLOAD_BYTES,
             receive,
+        )
+        .page("/ui/contracts/{id}/import/{file}", import::show)
+        .form(
+            "/ui/contracts/{id}/import/{file}/look",
+            FormPermission::Look,
+            import::preview,
+        )
+        .form(
+            "/ui/contracts/{id}/import/{file}/describe",
+            FormPermission::Keys,
+            import::sign,
         )
         .page("/ui/contracts/{id}/data/{name}/file", encrypted_file)
         .form(
@@ -68,7 +77,10 @@ struct DataPage<'a> {
     contract: &'a str,
     /// URL of the contract's page.
     address: String,
-    data_sets: Vec<ProvidedData>,
+    /// Each data set, with the jobs that a refresh would stop.
+    data_sets: Vec<(ProvidedData, Vec<StoppedJob>)>,
+    /// Whether the contract imports tables, unless the owner declines.
+    has_purpose: bool,
     /// The data set that has just been provided.
     provided: Option<&'a str>,
     name: &'a str,
@@ -84,13 +96,20 @@ impl<'a> DataPage<'a> {
     async fn read(visit: &PageContext, contract: &'a str, host: HostPermission) -> Result<Self> {
         let secrets = visit.service().secrets(contract).await?;
         let me = visit.session.member_id().unwrap_or_default();
-        let mut data_sets = data_sets(visit, contract).await?;
-        data_sets.retain(|data| secrets.contains(&format!("{me}_{}", data.name)));
+        let mut listed = Vec::new();
+        for data in data_sets(visit, contract).await? {
+            // A table for queries has its own page.
+            if data.table.is_none() && secrets.contains(&format!("{me}_{}", data.name)) {
+                let stopped = provide::pinned_jobs(contract, &data.name, visit.service()).await?;
+                listed.push((data, stopped));
+            }
+        }
         Ok(Self {
             frame: visit.frame(Section::Contracts),
             contract,
             address: TextKind::Contract.address(contract),
-            data_sets,
+            data_sets: listed,
+            has_purpose: Purpose::read(visit.service(), contract).await?.is_some(),
             provided: None,
             name: "",
             problem: None,
@@ -109,7 +128,7 @@ impl ApprovalPage for DataPage<'_> {
 
     fn actions(&self) -> Vec<FormAction> {
         let page = page_url(self.contract);
-        let remove = |ProvidedData { name, .. }: &ProvidedData| {
+        let remove = |(ProvidedData { name, .. }, _): &(ProvidedData, _)| {
             FormAction::from_label(format!("{page}/{name}/remove-data"), &format!("remove {name}"))
         };
         self.data_sets
@@ -131,7 +150,7 @@ async fn show(visit: PageContext, Path(contract): Path<String>, Query(notice): Q
     page.provided = notice
         .provided
         .as_deref()
-        .filter(|name| page.data_sets.iter().any(|data| data.name == *name));
+        .filter(|name| page.data_sets.iter().any(|(data, _)| data.name == *name));
     Ok(approval_page(StatusCode::OK, &page))
 }
 
@@ -143,15 +162,17 @@ async fn receive(
 ) -> Result {
     let file = files.receive(&visit.site, &contract, None, form).await;
     let file = file.map_err(|why| why.with_next_step(page_url(&contract), "Choose another file"))?;
-    files.remove(&file.id);
-    let hosts = TrustedHosts::read(visit.service(), &contract).await?;
-    let needs_permission = hosts.is_permission_needed();
-    let mut host = HostPermission::new(hosts);
-    let prepared = match host.choose(&file.host_choice) {
-        Ok(()) if needs_permission && !host.is_allowed => Err(PERMISSION_NEEDED.to_owned()),
-        Ok(()) => open(&file).map_err(|why| format!("{why}.")),
-        Err(why) => Err(why.to_owned()),
+    let mut host = HostPermission::read(visit.service(), &contract).await?;
+    let mut prepared = match host.choose_for_upload(&file.host_choice) {
+        Ok(()) => read_current(&visit, &file).await,
+        Err(why) => Err(CliError::usage(why)),
     };
+    match prepared.as_ref().map(|(_, handling)| *handling) {
+        Ok(Handling::Table(Purpose::Jobs)) => return Ok(redirect_to(&import::url(&contract, &file.id))),
+        Ok(Handling::Table(Purpose::Queries)) => prepared = Err(CliError::usage(FOR_QUERIES)),
+        _ => {}
+    }
+    files.remove(&file.id);
     let mut is_taken = file.is_replacing;
     let column_warnings = match prepared {
         Ok(_) => check_columns(Arc::clone(&file)).await?,
@@ -161,21 +182,24 @@ async fn receive(
         Ok(_) if !column_warnings.is_empty() && !file.accepts_columns => {
             "Correct the file or tick the box below, and then choose the file again.".to_owned()
         }
-        Ok((name, source)) => match send(&visit, &file, &name, source, &host).await {
-            Ok(()) => {
-                return Ok(redirect_to(&format!(
-                    "{}?provided={}",
-                    page_url(&contract),
-                    segment(&name)
-                )));
-            }
+        Ok((current, _)) => match send(
+            &visit,
+            &file,
+            &current,
+            Content::Raw(source(&file)?),
+            &host,
+            file.is_replacing,
+        )
+        .await
+        {
+            Ok(()) => return Ok(redirect_to(&provided_url(&current))),
             Err(why) => {
                 stop_if_blocked(&why, &contract)?;
                 is_taken |= why.code().as_deref() == Some(provide::NAME_TAKEN);
                 user_message(&why)
             }
         },
-        Err(problem) => problem,
+        Err(why) => user_message(&to_client_error(why, FAILED).into()),
     };
     let page = DataPage {
         name: &file.data_name,
@@ -195,13 +219,20 @@ async fn check_columns(file: Arc<PendingUpload>) -> Result<Vec<String>> {
         .map_err(|why| disk_refusal(&why))
 }
 
-fn open(file: &PendingUpload) -> Result<(String, Source), CliError> {
+fn source(file: &PendingUpload) -> Result<Source> {
+    let content = file.open().map_err(|why| disk_refusal(&why))?;
+    Ok(Source::Stream(Box::new(content), file.name.clone()))
+}
+
+/// Returns the state of the data set for which a file is meant, and how the file is to be read.
+async fn read_current(visit: &PageContext, file: &Arc<PendingUpload>) -> Result<(CurrentData, Handling), CliError> {
     provide::check_content(file.open()?, &file.name)?;
-    let source = Source::Stream(Box::new(file.open()?), file.name.clone());
-    Ok((
-        source.data_name(Some(file.data_name.trim()).filter(|name| !name.is_empty()))?,
-        source,
-    ))
+    let name = provide::data_name(&file.name, Some(file.data_name.trim()).filter(|name| !name.is_empty()))?;
+    let owner = AgentOwner::new(visit.site.agent());
+    let current = CurrentData::read(&file.contract, &name, &owner.on(visit.service())).await?;
+    let wish = if file.is_raw { Wish::Raw } else { Wish::Default };
+    let handling = current.handling(wish, file.original().is_table())?;
+    Ok((current, handling))
 }
 
 /// The upload is part of the signed action, so a team portal authorises and logs it before the organisation's storage
@@ -209,17 +240,18 @@ fn open(file: &PendingUpload) -> Result<(String, Source), CliError> {
 async fn send(
     visit: &PageContext,
     file: &PendingUpload,
-    name: &str,
-    source: Source,
+    current: &CurrentData,
+    content: Content,
     host: &HostPermission,
+    is_replacing: bool,
 ) -> Result<(), agent::Failure> {
     let agent = visit.site.agent();
     let owner = &AgentOwner::new(agent);
-    let contract = &file.contract;
+    let CurrentData { contract, name, .. } = current;
     let failed = |why| to_client_error(why, FAILED);
     let store = match agent.data_store() {
         Some(shared) => ProfileStore::Folder(shared.to_owned()),
-        None => match provide::default_store(contract, name, file.is_replacing, &owner.on(visit.service()))
+        None => match provide::default_store(contract, name, is_replacing, &owner.on(visit.service()))
             .await
             .map_err(failed)?
         {
@@ -241,12 +273,13 @@ async fn send(
             ..KeyChoices::default()
         },
         job_outputs: None,
-        is_replacing: file.is_replacing,
+        is_replacing,
+        read_at: current.read_at,
     };
     visit
         .session
         .signed(|service| async move {
-            provide::provide(request, source, &owner.on(&service))
+            provide::provide(request, content, &owner.on(&service))
                 .await
                 .map(drop)
                 .map_err(failed)
@@ -298,6 +331,10 @@ async fn data_sets(visit: &PageContext, contract: &str) -> client::Result<Vec<Pr
     provide::provided(contract, &AgentOwner::new(visit.site.agent()).on(visit.service()))
         .await
         .map_err(|why| to_client_error(why, FAILED))
+}
+
+fn provided_url(current: &CurrentData) -> String {
+    format!("{}?provided={}", page_url(&current.contract), segment(&current.name))
 }
 
 fn page_url(contract: &str) -> String {

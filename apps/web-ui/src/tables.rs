@@ -11,7 +11,6 @@ mod owner_view;
 mod problem;
 mod section;
 mod sign;
-mod store;
 mod structure;
 mod summary;
 mod update;
@@ -41,7 +40,7 @@ use crate::{
     uploads::{Attempt, MAX_UPLOAD_BYTES, PendingUploads},
     user::{ApprovalPage, FormAction, approval_page},
 };
-use delivery::{Delivery, Destination, FileStatus};
+use delivery::{Destination, FileStatus};
 use owner_view::{OwnerView, WaitingFile};
 use problem::Problem;
 pub(crate) use section::section;
@@ -252,15 +251,6 @@ impl LoadedTable {
         format!("{}_{}", self.0.owner, self.0.name)
     }
 
-    fn delivery(&self, visit: &PageContext, contract: &str) -> Result<Delivery> {
-        Ok(Delivery::new(
-            visit.site.agent(),
-            contract,
-            &self.0.owner,
-            &self.0.name,
-        )?)
-    }
-
     async fn page(
         &self,
         visit: &PageContext,
@@ -277,8 +267,7 @@ impl LoadedTable {
             .iter()
             .filter(|version| version.document != self.0.document);
         let own = if row.is_mine && successor.is_none() {
-            let delivery = self.delivery(visit, contract)?;
-            Some(OwnerView::read(visit, contract, &row.name, &self.secret_id(), delivery).await?)
+            Some(OwnerView::read(visit, contract, &row.name, &self.secret_id()).await?)
         } else {
             None
         };
@@ -319,11 +308,13 @@ async fn show(
 /// Serves the encrypted file as a download, for an owner whose clean room reads from a different location.
 async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
     let found = LoadedTable::read(&visit, &contract, &name).await?;
-    let delivery = found.delivery(&visit, &contract)?;
-    let current = delivery.current().filter(|_| found.check_owner(&visit).is_ok());
-    let current = current.ok_or_else(|| {
+    let current = match found.check_owner(&visit) {
+        Ok(()) => delivery::recorded(&visit, &contract, &name).await?.granted,
+        Err(_) => None,
+    };
+    let path = current.and_then(|data| data.local_file()).ok_or_else(|| {
         let why = "The encrypted file for this table is not stored on this machine.";
         Refusal::new(StatusCode::NOT_FOUND, "File not found.", why)
     })?;
-    download_file(&delivery.files.path_of(&current), &format!("{name}.age"))
+    download_file(&path, &format!("{name}.age"))
 }

@@ -15,6 +15,7 @@ use axum::extract::{Multipart, multipart::MultipartError};
 use client::Precondition;
 use crypto::age::Decryptor;
 use http::StatusCode;
+use operations::data::Original;
 use supervisor::Mutex;
 use tabular::{ContractKey, ConversionSummary, FileError, Guess, Source};
 
@@ -94,6 +95,8 @@ pub(crate) struct PendingUpload {
     pub(crate) is_replacing: bool,
     /// Whether the owner provides the data set despite the warnings about its columns.
     pub(crate) accepts_columns: bool,
+    /// Whether the file is stored as it is, although the contract would import it as a table.
+    pub(crate) is_raw: bool,
     attempt: Mutex<Attempt>,
     /// The file's inferred structure, computed with the most recently selected person column.
     pub(crate) guess: Mutex<Option<InferredStructure>>,
@@ -139,6 +142,7 @@ struct UploadFields {
     data_name: String,
     is_replacing: bool,
     accepts_columns: bool,
+    is_raw: bool,
     leaves_out: bool,
     moves_key: bool,
     host_choice: String,
@@ -152,6 +156,7 @@ impl UploadFields {
             "name" => self.data_name = value,
             "replace" => self.is_replacing = true,
             "accept-columns" => self.accepts_columns = true,
+            "raw" => self.is_raw = true,
             LEAVE_OUT => self.leaves_out = true,
             MOVE_KEY => self.moves_key = true,
             host_permission::FIELD => self.host_choice = value,
@@ -204,6 +209,12 @@ impl PendingUpload {
     /// Returns the uploaded file or folder as the source of a table.
     pub(crate) fn table_source(&self) -> Result<Source<'static>, FileError> {
         self.content.table_source()
+    }
+
+    /// Returns the upload as a table that can be read repeatedly.
+    pub(crate) fn original(self: &Arc<Self>) -> Original {
+        let file = Arc::clone(self);
+        Original::from_upload(&self.name, move || file.table_source())
     }
 }
 
@@ -336,6 +347,7 @@ impl PendingUploads {
             data_name: fields.data_name,
             is_replacing: fields.is_replacing,
             accepts_columns: fields.accepts_columns,
+            is_raw: fields.is_raw,
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),
@@ -352,14 +364,14 @@ fn assemble(files: Vec<ReceivedFile>) -> Result<(String, SealedContent)> {
     let count = files.len();
     if count > MAX_PARTS {
         return Err(upload_refusal(&format!(
-            "The folder has more than {MAX_PARTS} files. Use the command line: cgs table describe FOLDER"
+            "The folder has more than {MAX_PARTS} files. Use the command line: cgs data provide CONTRACT FOLDER"
         )));
     }
     let length: u64 = files.iter().map(|file| file.length).sum();
     if length > MAX_FILE_BYTES {
         let why = format!(
             "The {kind} is {} MB, but the upload limit is {} MB. For larger files, use the command line: cgs data \
-             provide CONTRACT FILE, or for a table: cgs data encrypt FILE --table TABLE.json",
+             provide CONTRACT FILE",
             length.div_ceil(1 << 20),
             MAX_FILE_BYTES >> 20
         );
@@ -465,6 +477,7 @@ pub(crate) mod tests {
             data_name: String::new(),
             is_replacing: false,
             accepts_columns: false,
+            is_raw: false,
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),

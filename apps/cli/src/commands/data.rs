@@ -11,9 +11,9 @@ mod kek_options;
 mod key_option;
 mod provide;
 mod publish;
+mod remove;
 mod services;
 mod setup;
-mod signed_table;
 mod store;
 mod table;
 
@@ -32,7 +32,7 @@ use key_option::DEFAULT_KEY_FILE;
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum DataCommand {
-    /// Encrypt a file or directory, upload it and grant it to one contract
+    /// Provide a table, a file or a directory to one contract
     ///
     /// Creates a key for this version, encrypts the data, checks that it arrives in your profile's store, and
     /// grants the key to the contract's clean rooms. Without a store, the encrypted data is written to a
@@ -42,24 +42,28 @@ pub(crate) enum DataCommand {
     /// a directory are uploaded again. The key service from `cgs data setup` and your earlier choices apply
     /// until you change them.
     ///
-    /// The command first warns about columns of numbers that contain text, because a script could expose their
-    /// values. On a terminal, it then asks whether to continue.
+    /// Under a contract for jobs or queries, or with --table, a CSV file, a workbook, a Parquet file or a
+    /// directory of such parts is imported as a table, and the command shows what it found before anything is
+    /// signed. A table for jobs is stored as typed Parquet, and a refresh keeps its types. A table for queries
+    /// is described and published. Any other data is stored as it is, with a warning about columns of numbers
+    /// that contain text.
     ///
-    ///   cgs data provide trial patients.csv
+    ///   cgs data provide trial patients.csv --share-columns
+    ///   cgs data provide study claims.csv --person email
     ///   cgs data provide trial exports/claims --allow-trusted-host --to /mnt/share
     #[command(verbatim_doc_comment)]
     Provide(Box<provide::ProvideArgs>),
     /// Withdraw a data set or a table, and delete its key
     ///
-    /// Deletes the grant and the files that `cgs data provide` uploaded. For a table, the command also
-    /// withdraws your consent to queries, but you must delete the encrypted files yourself.
+    /// Deletes the grant and the files that `cgs data provide` uploaded. For a table for queries, the
+    /// command also withdraws your consent. Delete the files of `cgs data encrypt` yourself.
     ///
     /// Clean rooms keep what they have already read. To undo the configuration of your key service and
     /// storage as well, run `cgs data setup CONTRACT --remove`.
     ///
     ///   cgs data remove trial patients
     #[command(verbatim_doc_comment)]
-    Remove(provide::RemoveArgs),
+    Remove(remove::RemoveArgs),
     /// Generate a key for encrypting your data
     ///
     /// Writes the key to a new file without encrypting anything. Keep the file private, because anyone who
@@ -199,6 +203,8 @@ pub(crate) enum TableCommand {
     Describe(table::DescribeArgs),
     /// Publish a table description and grant a contract's clean rooms access to the table
     ///
+    /// Use this command only if you manage the key yourself, because `cgs data provide` does all steps at once.
+    ///
     /// Once the table is published, analyses that you approve can query it. The signed description cannot
     /// be changed, and is permanently visible to anyone with a copy of the ledger. Pass the key that you
     /// used to encrypt the table. To update the data later, run `cgs data encrypt --table` and
@@ -260,7 +266,7 @@ pub(crate) async fn run_table(verb: TableCommand, context: &Context) -> Result {
 pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
     match verb {
         DataCommand::Provide(args) => provide::run(&args, context).await,
-        DataCommand::Remove(args) => provide::remove(&args, context).await,
+        DataCommand::Remove(args) => remove::run(&args, context).await,
         DataCommand::Keygen(args) => generate(&args, context),
         DataCommand::Encrypt(args) => encrypt::run(args, context).await,
         DataCommand::Describe(args) => run_table(TableCommand::Describe(args), context).await,

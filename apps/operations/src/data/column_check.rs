@@ -12,8 +12,8 @@ use super::folder::Folder;
 
 /// The explanation that follows the warnings.
 pub const ADVICE: &str = "One cell of text can make a script read a whole column of numbers as text. A sum or an error \
-    message can then show every value to whoever reads the output first. Write plain numbers such as 1200.50, and leave \
-    missing values empty.";
+    message can then show every value to whoever reads the output first. Provide the file as a table (--table), or \
+    write plain numbers such as 1200.50 and leave missing values empty.";
 
 const TABLE_FORMATS: [&str; 4] = ["csv", "tsv", "xlsx", "parquet"];
 /// Formats that are often something other than a table, so that a failure to read them is not reported.

@@ -110,6 +110,12 @@ impl<'a> Progress<'a> {
         Ok(())
     }
 
+    /// Like [`Self::add`], for a reader that reports its own progress.
+    pub fn add_or_stop(&mut self, bytes: usize) -> io::Result<()> {
+        self.add(bytes)
+            .map_err(|_| io::Error::other("the command was interrupted"))
+    }
+
     /// Clears the progress line.
     pub fn end(self) {
         self.line.end();

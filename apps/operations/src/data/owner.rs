@@ -1,5 +1,7 @@
 //! The member or user that provides data.
 
+use std::path::PathBuf;
+
 use client::{Profiles, Service};
 use serde::{Serialize, de::DeserializeOwned};
 use toolkit::{error::Result, reporter::Reporter};
@@ -9,9 +11,20 @@ use workflows::owner_store::ProfileStore;
 #[derive(Debug, Clone, Copy)]
 pub struct Owner<'a> {
     pub service: &'a Service,
-    /// An agent that was configured through its API has no profile, and remembers nothing.
+    /// An agent that was configured through its API has no profile, and remembers no choices.
     pub profile: Option<(&'a Profiles, &'a str)>,
+    /// The folders of the agent that serves the web UI, if the owner acts through it.
+    pub agent: Option<&'a AgentFiles>,
     pub reporter: &'a Reporter,
+}
+
+/// The folders in which the web UI keeps encrypted files if the profile has no store.
+#[derive(Debug, Clone)]
+pub struct AgentFiles {
+    /// The folder in the agent's directory, from which the owner downloads a file to deliver it.
+    pub own: PathBuf,
+    /// The folder that clean rooms read, as they do with `cgs dev`.
+    pub shared: Option<PathBuf>,
 }
 
 impl Owner<'_> {
@@ -24,6 +37,15 @@ impl Owner<'_> {
     /// Returns the ID of the owner's secret `name`. A user with a token does not know its own ID.
     pub(super) fn secret_id(&self, name: &str) -> Option<String> {
         Some(format!("{}_{name}", self.service.connection().identity().ok()?.id()))
+    }
+
+    /// Returns the directory that has the records of the owner's uploads. An agent without a profile can change its
+    /// identity, so it has a directory for each.
+    pub(super) fn records(&self) -> Option<PathBuf> {
+        match self.profile {
+            Some((profiles, name)) => Some(profiles.directory().join(name)),
+            None => Some(self.agent?.own.join(self.service.connection().identity().ok()?.id())),
+        }
     }
 
     pub(super) fn recall<T: DeserializeOwned + Default>(&self, file: &str) -> Result<T> {

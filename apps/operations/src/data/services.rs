@@ -10,9 +10,13 @@ mod storing;
 mod uploads;
 
 use client::{ClientError, ContractState, SecretOptions, Service};
-use crypto::dataset::GrantedFiles;
+use crypto::{Zeroizing, dataset::GrantedFiles};
 use owner_services::{Grant, Kek, KeyService, Network};
-use protocol::{owner_access::OwnGrant, terms::Terms};
+use protocol::{
+    imported_tables::{SharedColumn, columns_line},
+    owner_access::{MAX_SECRET_UTF16_UNITS, OwnGrant},
+    terms::Terms,
+};
 use serde_json::{Map, Value};
 use toolkit::{
     error::{CliError, Result, argument, usage},
@@ -260,6 +264,19 @@ async fn refuse_existing_secret(data: &GrantedData<'_>, secret_id: Option<&Strin
     }
 }
 
+/// Returns the grant `text` with the columns that the owner shows to the parties.
+fn with_columns(text: &str, columns: &[SharedColumn]) -> Result<Zeroizing<String>> {
+    let text = Zeroizing::new([text.trim_end_matches('\n'), "\n", &columns_line(columns)].concat());
+    if text.encode_utf16().count() > MAX_SECRET_UTF16_UNITS {
+        return Err(usage!(
+            "nothing was provided, because a grant has no room for the names of {} columns. Provide the table \
+             without sharing its columns (--no-share-columns), or split it",
+            columns.len()
+        ));
+    }
+    Ok(text)
+}
+
 impl ChosenServices {
     /// Stores the grant as a secret for the contract's clean rooms, and returns the secret's ID.
     pub async fn store(&self, mut data: GrantedData<'_>, owner: &Owner<'_>) -> Result<String> {
@@ -271,17 +288,15 @@ impl ChosenServices {
                  files that contain only the certificate that each server needs",
             );
         }
+        let text = with_input.unwrap_or(text);
+        let text = match data.columns {
+            Some(columns) => with_columns(&text, columns)?,
+            None => text,
+        };
         let options = SecretOptions::default()
             .allow_trusted_host(self.allows_trusted_host)
             .replace(data.is_replacing || self.replaces_own_grant);
-        let id = storing::store(
-            &data,
-            with_input.as_ref().unwrap_or(&text),
-            &self.grant,
-            options,
-            owner.service,
-        )
-        .await?;
+        let id = storing::store(&data, &text, &self.grant, options, owner.service).await?;
         self.remember(&data, &id, owner).await;
         Ok(id)
     }

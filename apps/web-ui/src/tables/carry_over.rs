@@ -6,7 +6,6 @@ use client::UserDocument;
 use protocol::JsonFields as _;
 use workflows::{TextKind, tables::CarryOver};
 
-use super::delivery::Delivery;
 use crate::{
     context::PageContext,
     error_page::{Refusal, Result},
@@ -93,11 +92,6 @@ pub(super) async fn sign(
         return Err(refusal.with_next_step(back, "Back to the contract"));
     }
     let plan = &plan;
-    let agent = visit.site.agent();
-    let owner = visit.session.member_id().unwrap_or_default();
-    for table in plan.tables.iter().filter(|table| table.is_new) {
-        Delivery::carry_over(agent, &table.from, &contract, owner, &table.name)?;
-    }
     visit
         .session
         .signed(|service| async move { plan.sign(&service).await })

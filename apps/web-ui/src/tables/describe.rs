@@ -10,21 +10,18 @@ use axum::{
     response::Html,
 };
 use http::StatusCode;
+use operations::data::table::{self, Publication};
 use protocol::terms::Budget;
 use tabular::{ConversionSummary, Guess, Table, TableWarning, convert_leaving_out};
 use tokio::task::spawn_blocking;
-use workflows::{
-    analyses::supports_people_3,
-    tables::{NewTable, Progress},
-};
+use workflows::analyses::supports_people_3;
 
 use super::{
-    delivery::{Delivery, Destination},
+    delivery::Destination,
     fields::{ColumnFieldKind, TableFields},
     new_table_url,
     problem::Problem,
-    sign::{NewVersion, UPLOAD_FAILED},
-    store::Version,
+    sign::{NewVersion, UPLOAD_FAILED, check_file},
     structure::infer_structure,
     summary, table_url,
 };
@@ -241,7 +238,7 @@ impl<'a> DescriptionDraft<'a> {
         fields.fill(form);
         let mut host = HostPermission::read(visit.service(), contract).await?;
         let choice = value_of(form, host_permission::FIELD);
-        let host_problem = host.choose(choice.unwrap_or_default()).err();
+        let host_problem = host.choose_for_upload(choice.unwrap_or_default()).err();
         Ok(Self {
             visit,
             contract,
@@ -304,29 +301,14 @@ impl<'a> DescriptionDraft<'a> {
     }
 }
 
-/// Returns the name under which clean rooms look up the current member's data: the member's name if it is unique and
-/// usable, and otherwise its ID.
 fn owner_name(visit: &PageContext) -> String {
-    let id = visit.session.member_id().unwrap_or_default();
-    let name = visit.my_record().and_then(client::Member::name).unwrap_or_default();
-    let bearers = visit
-        .members
-        .iter()
-        .filter(|member| member.name() == Some(name))
-        .count();
-    let is_clear = bearers == 1 && !name.is_empty() && !name.contains('/') && name.trim() == name;
-    if is_clear { name.to_owned() } else { id.to_owned() }
+    table::owner_name(&visit.members, visit.session.member_id().unwrap_or_default())
 }
 
-/// Returns the budgets that protect the current member's data.
+/// Returns the budgets that protect the current member's data, of which a table needs one.
 async fn own_budgets(visit: &PageContext, contract: &str) -> Result<Vec<Budget>> {
-    let terms = workflows::terms::in_force(&visit.service().contract_terms(contract).await?);
     let me = visit.session.member_id().unwrap_or_default();
-    let is_own = |budget: &Budget| {
-        let owners = budget.owners.as_ref();
-        owners.is_none_or(|owners| owners.iter().any(|owner| owner == me))
-    };
-    let budgets: Vec<Budget> = terms.budgets.into_iter().filter(is_own).collect();
+    let budgets = table::own_budgets(visit.service(), contract, me).await?;
     if budgets.is_empty() {
         let why = "The terms of this contract do not include a privacy budget for your data. You can add one in the \
              next version of the contract.";
@@ -390,33 +372,25 @@ pub(super) async fn sign_for(
     let attempt = pending.begin_attempt();
     let _one = files.changing.lock().await;
     let name = described.fields.name.clone();
-    let owner = visit.session.member_id().unwrap_or_default();
-    let new = NewTable::new(&contract, &name, owner, &table);
     let read_at = visit.service().precondition(&contract).await?;
-    let progress = match new.progress(visit.service()).await? {
-        Progress::Taken(why) => return again(format!("{why} Choose a different name for the table.")).await,
-        progress => progress,
-    };
+    if let Err(why) = Publication::plan(&contract, &name, &table, false, visit.service()).await? {
+        return again(format!("{why} Choose a different name for the table.")).await;
+    }
     if own_grant(visit.service(), &contract, &name).await?.has_key_service {
         return again(KEY_IS_IN_KEY_SERVICE.into()).await;
     }
-    let mut delivery = Delivery::new(visit.site.agent(), &contract, owner, &name)?;
-    // Upload to the store that the page showed, even if the setting has changed while this request was waiting.
-    delivery.destination = described.destination.clone();
-    let leaves_out = value_of(&form, LEAVE_OUT).is_some();
-    let version = match encrypt_file(&delivery, table, &described.file, leaves_out).await? {
-        Ok(version) => version,
+    let checked = match check_file(table, &described.file, value_of(&form, LEAVE_OUT).is_some()).await? {
+        Ok(checked) => checked,
         Err(problem) => return described.page(Some(problem)).await,
     };
     let version = NewVersion {
         contract: &contract,
         name: &name,
-        version: &version,
-        delivery: &delivery,
+        destination: &described.destination,
         allows_trusted_host: described.host.is_allowed,
         read_at,
     };
-    if let Err(why) = version.publish(&new, progress, &visit.session).await {
+    if let Err(why) = version.sign(checked, &visit).await {
         stop_if_blocked(&why, &contract)?;
         let mut text = words_of(&why);
         if why.code().as_deref() == Some(UPLOAD_FAILED) {
@@ -426,30 +400,10 @@ pub(super) async fn sign_for(
         return again(text).await;
     }
     files.remove(&described.file.id);
-    Ok(redirect_to(&match delivery.destination {
+    Ok(redirect_to(&match described.destination {
         Destination::SharedFolder => format!("{}#tables", workflows::TextKind::Contract.address(&contract)),
         _ => table_url(&contract, &name),
     }))
-}
-
-/// Validates and encrypts the rows of a file on a blocking thread.
-///
-/// # Errors
-/// Fails on disk I/O errors.
-pub(super) async fn encrypt_file(
-    delivery: &Delivery,
-    table: Table,
-    file: &Arc<PendingUpload>,
-    leaves_out: bool,
-) -> Result<Result<Version, Problem>> {
-    delivery.prepare();
-    let store = delivery.files.clone();
-    let source = Arc::clone(file);
-    let added = spawn_blocking(move || store.add(&table, &source, leaves_out)).await;
-    match added.map_err(|why| disk_refusal(&io::Error::other(why)))? {
-        Ok(version) => Ok(Ok(version)),
-        Err(why) => Problem::from_file_error(why, &file.name).map(Err),
-    }
 }
 
 #[cfg(test)]

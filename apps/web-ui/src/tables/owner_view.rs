@@ -2,10 +2,10 @@
 
 use askama::filters::Safe;
 use client::{InboxKind, Service};
-use protocol::owner_access::OwnGrant;
+use operations::data::provide::ProvidedData;
 
 use super::{
-    delivery::{Delivery, Destination, FileStatus},
+    delivery::{Destination, FileStatus, is_delivered_by_owner, recorded},
     usage::OpenedFiles,
 };
 use crate::{
@@ -13,6 +13,7 @@ use crate::{
     error_page::Result,
     host_permission::HostPermission,
     own_grant::own_grant,
+    owner::{AgentOwner, FAILED, to_client_error},
     questions::catalog,
     risks::deposit_notice,
     uploads::{Attempt, PendingUpload},
@@ -44,36 +45,42 @@ impl OwnerView {
     ///
     /// # Errors
     /// Fails if a request to the service fails.
-    pub(super) async fn read(
-        visit: &PageContext,
-        contract: &str,
-        name: &str,
-        secret: &str,
-        delivery: Delivery,
-    ) -> Result<Self> {
+    pub(super) async fn read(visit: &PageContext, contract: &str, name: &str, secret: &str) -> Result<Self> {
         let service = visit.service();
-        let (grant, host, opened, kept) = tokio::join!(
+        let agent = visit.site.agent();
+        let (grant, host, opened, recorded) = tokio::join!(
             own_grant(service, contract, name),
             HostPermission::read(service, contract),
             OpenedFiles::read(service, contract),
-            delivery.reusable_key(service, contract, secret)
+            recorded(visit, contract, name)
         );
+        let recorded = recorded?;
         let grant = grant?;
         let mut host = host?;
         if host.is_offered() {
             let allowed = service.trusted_host_secrets(contract).await?;
             host.is_allowed = allowed.iter().any(|id| id == secret);
         }
+        let destination = Destination::read(agent);
+        let owner = AgentOwner::new(agent);
+        let keeps_key = matches!(destination, Destination::Unset)
+            && !needs_new_key(visit, name)
+            && (recorded.has_reusable_key(contract, &owner.on(service)).await)
+                .map_err(|why| to_client_error(why, FAILED))?;
+        let data = recorded.granted.as_ref();
         Ok(Self {
-            file: delivery.status(&grant),
-            is_read: is_read(service, contract, name, &delivery, &opened).await?,
-            shares_key: delivery.shares_key(),
-            keeps_key: kept?.is_some() && !needs_new_key(visit, name),
+            file: FileStatus::new(data, &grant, agent),
+            is_read: match data {
+                Some(data) => is_read(service, contract, data, &opened).await?,
+                None => false,
+            },
+            shares_key: data.is_some_and(shares_key),
+            keeps_key,
             risks: deposit_notice(visit, contract).await?,
             has_key_service: grant.has_key_service,
             host,
-            leftovers: delivery.leftovers(),
-            destination: delivery.destination,
+            leftovers: recorded.leftovers,
+            destination,
         })
     }
 }
@@ -93,36 +100,35 @@ pub(super) fn needs_new_key(visit: &PageContext, name: &str) -> bool {
 /// # Errors
 /// Fails if a request to the service fails.
 pub(super) async fn is_undelivered(
-    service: &Service,
+    visit: &PageContext,
     contract: &str,
     name: &str,
-    delivery: &Delivery,
     opened: &OpenedFiles,
 ) -> Result<bool> {
-    let is_by_hand = |grant: &OwnGrant| matches!(delivery.status(grant), Some(FileStatus::DeliveredByOwner { .. }));
-    // Most tables need no request.
-    Ok(is_by_hand(&OwnGrant::default())
-        && is_by_hand(&own_grant(service, contract, name).await?)
-        && !is_read(service, contract, name, delivery, opened).await?)
+    let service = visit.service();
+    let agent = visit.site.agent();
+    let recorded = recorded(visit, contract, name).await?.granted;
+    // Most tables need no further request.
+    let Some(data) = recorded.filter(|data| is_delivered_by_owner(data, agent)) else {
+        return Ok(false);
+    };
+    let status = FileStatus::new(Some(&data), &own_grant(service, contract, name).await?, agent);
+    Ok(matches!(status, Some(FileStatus::DeliveredByOwner { .. }))
+        && !is_read(service, contract, &data, opened).await?)
 }
 
-/// Returns whether a clean room has read the latest file that this web UI encrypted.
-async fn is_read(
-    service: &Service,
-    contract: &str,
-    name: &str,
-    delivery: &Delivery,
-    opened: &OpenedFiles,
-) -> Result<bool> {
-    if let Some(is_last) = delivery.current_id().and_then(|id| opened.is_last(name, &id)) {
+/// Returns whether a clean room has read the latest file that was encrypted on this machine.
+async fn is_read(service: &Service, contract: &str, data: &ProvidedData, opened: &OpenedFiles) -> Result<bool> {
+    let id = data.table.as_ref().and_then(|table| table.id.as_ref());
+    if let Some(is_last) = id.and_then(|id| opened.is_last(&data.name, id)) {
         return Ok(is_last);
     }
     // Without a report, an answer proves that the file was read only if its key opens no other file.
-    let time = delivery.current().and_then(|file| delivery.files.time_of(&file));
-    Ok(match time.filter(|_| !delivery.shares_key()) {
-        Some(time) => catalog::was_read_since(service, contract, name, time).await?,
-        None => false,
-    })
+    Ok(!shares_key(data) && catalog::was_read_since(service, contract, &data.name, data.time()).await?)
+}
+
+fn shares_key(data: &ProvidedData) -> bool {
+    data.table.as_ref().is_some_and(|table| table.shares_key)
 }
 
 /// A file that the viewer has chosen to replace a table's data, and whose key has not been stored.

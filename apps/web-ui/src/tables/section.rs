@@ -5,13 +5,7 @@ use client::TermsStatus;
 use protocol::terms::Terms;
 use workflows::{TextKind, owner_store::ProfileStore, tables::TableState};
 
-use super::{
-    TableRow, carry_over,
-    delivery::{Delivery, Destination},
-    owner_view::is_undelivered,
-    tables_url,
-    usage::OpenedFiles,
-};
+use super::{TableRow, carry_over, delivery::Destination, owner_view::is_undelivered, tables_url, usage::OpenedFiles};
 use crate::{
     context::PageContext,
     error_page::Result,
@@ -127,11 +121,9 @@ async fn rows(visit: &PageContext, contract: &str) -> Result<Vec<(TableRow, Usag
             true => Usage::InUse,
             false => Usage::Unread,
         };
-        if row.is_mine && row.state == TableState::Available {
-            let delivery = Delivery::new(visit.site.agent(), contract, &table.owner, &table.name)?;
-            if is_undelivered(service, contract, &table.name, &delivery, &opened).await? {
-                usage = Usage::Undelivered;
-            }
+        let is_own = row.is_mine && row.state == TableState::Available;
+        if is_own && is_undelivered(visit, contract, &table.name, &opened).await? {
+            usage = Usage::Undelivered;
         }
         rows.push((row, usage));
     }

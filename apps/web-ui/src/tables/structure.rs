@@ -2,6 +2,7 @@
 
 use std::{io, sync::Arc};
 
+use operations::data::table::own_key;
 use tabular::{ContractKey, FileError, Guess, KeyHints, Table, guess_with_hints};
 use tokio::task::spawn_blocking;
 
@@ -54,18 +55,13 @@ pub(super) async fn infer_for_table(file: &Arc<PendingUpload>, current: &Table) 
     if let Some((known, _)) = cached {
         return Ok(known);
     }
-    let own = ContractKey {
-        table: current.data.clone(),
-        column: current.person.column.clone(),
-        key: current.person.key(),
-    };
     let person = current.person.header().to_owned();
     read_structure(
         file,
         current.sheet.clone(),
         current.encoding.clone(),
         Some(person),
-        Some(own),
+        Some(own_key(current)),
     )
     .await
 }

@@ -9,11 +9,18 @@ use axum::{
 use client::Precondition;
 use futures_util::future::join;
 use http::request::Parts;
+use operations::data::provide::delete_withdrawn;
 use serde::Deserialize;
+use toolkit::error::CliError;
 use workflows::tables::{TableState, data_name, withdrawals};
 
 use super::{
-    LoadedTable, describe::encrypt_file, owner_view::needs_new_key, problem::Problem, sign::NewVersion, table_url,
+    LoadedTable,
+    delivery::Destination,
+    owner_view::needs_new_key,
+    problem::Problem,
+    sign::{NewVersion, check_file},
+    table_url,
 };
 use crate::{
     context::PageContext,
@@ -21,6 +28,7 @@ use crate::{
     form::{EmptyForm, Form},
     host_permission::HostPermission,
     own_grant::own_grant,
+    owner::{AgentOwner, FAILED, to_client_error},
     page::redirect_to,
     state::Site,
     uploads::{PendingUpload, PendingUploads},
@@ -83,39 +91,36 @@ async fn use_file(
         found.page(visit, files, contract, Some(problem), None)
     };
     let mut host = HostPermission::read(visit.service(), contract).await?;
-    if let Err(why) = host.choose(&file.host_choice) {
+    if let Err(why) = host.choose_for_upload(&file.host_choice) {
         return reject(Problem::new(why)).await;
     }
     if own_grant(visit.service(), contract, name).await?.has_key_service && !file.moves_key {
         return reject(Problem::new(KEY_WOULD_MOVE)).await;
     }
     let changing = files.changing.lock().await;
-    let mut delivery = found.delivery(visit, contract)?;
-    // The permission for trusted hosts is stored with the key, so changing it needs a new key.
-    let secret = found.secret_id();
-    let service = visit.service();
-    let was_allowed = host.is_offered() && service.trusted_host_secrets(contract).await?.contains(&secret);
-    if found.0.state() == TableState::Available && host.is_allowed == was_allowed && !needs_new_key(visit, name) {
-        delivery.files.reused_key = delivery.reusable_key(service, contract, &secret).await?;
-    }
-    let version = match encrypt_file(&delivery, found.0.table.clone(), file, file.leaves_out).await? {
-        Ok(version) => version,
+    let mut table = match check_file(found.0.table.clone(), file, file.leaves_out).await? {
+        Ok(table) => table,
         Err(problem) => return reject(problem).await,
     };
+    let destination = Destination::read(visit.site.agent());
+    let is_by_hand = matches!(destination, Destination::Unset);
+    table.keeps_key = is_by_hand && found.0.state() == TableState::Available && !needs_new_key(visit, name);
+    // Giving consent requires a different role and possibly a second approver, so the portal has a separate form for it.
+    table.gives_consent = crate::user::current_user().is_none();
+    let report = table.report.clone();
     crate::user::describe_signature(&format!(
         "replace the file of the table {name} in {contract}{}{}",
-        delivery.destination.intent_suffix(),
+        destination.intent_suffix(),
         host.intent_suffix()
     ));
     let new = NewVersion {
         contract,
         name,
-        version: &version,
-        delivery: &delivery,
+        destination: &destination,
         allows_trusted_host: host.is_allowed,
         read_at: read_at.unwrap_or(found.1),
     };
-    let failure = new.replace(&visit.session).await.err();
+    let failure = new.sign(table, visit).await.err();
     let problem = failure.as_ref().map(user_message);
     if problem.is_none() {
         files.remove_replacements(contract, name);
@@ -125,7 +130,7 @@ async fn use_file(
     if let Some(why) = &failure {
         stop_if_blocked(why, contract)?;
     }
-    let report = problem.is_none().then_some(&version.report);
+    let report = problem.is_none().then_some(&report);
     let found = LoadedTable::read(visit, contract, name).await?;
     found
         .page(visit, files, contract, problem.map(Problem::new), report)
@@ -151,10 +156,11 @@ pub(super) async fn take_back(
         site.withdraw(&withdrawals(&contract, &name, data)).await?;
     }
     let _one = files.changing.lock().await;
-    // A colleague may have restored the table in the meantime, and the contract's next version may use the same files.
-    let is_replaced = visit.service().contract_terms(&contract).await?.replaced_by.is_some();
-    if !is_replaced && !visit.service().secrets(&contract).await?.contains(&found.secret_id()) {
-        found.delivery(&visit, &contract)?.delete_all().await;
+    let owner = AgentOwner::new(site.agent());
+    match delete_withdrawn(&contract, &name, &owner.on(visit.service())).await {
+        // The table's page lists the files that remain.
+        Ok(_) | Err(CliError::Done { .. }) => {}
+        Err(why) => return Err(to_client_error(why, FAILED).into()),
     }
     Ok(redirect_to(&table_url(&contract, &name)))
 }

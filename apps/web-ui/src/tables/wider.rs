@@ -9,18 +9,16 @@ use axum::{
 };
 use futures_util::future::join;
 use http::StatusCode;
+use operations::data::table::Publication;
 use tabular::Table;
-use workflows::{
-    analyses::supports_people_3,
-    tables::{NewTable, Progress},
-};
+use workflows::analyses::supports_people_3;
 
 use super::{
     LoadedTable,
     delivery::Destination,
-    describe::{DescriptionPreview, dry_run_conversion, encrypt_file},
+    describe::{DescriptionPreview, dry_run_conversion},
     problem::Problem,
-    sign::NewVersion,
+    sign::{NewVersion, check_file},
     structure::infer_for_table,
     table_url,
     wider_fields::{FieldValues, WiderFields},
@@ -145,7 +143,9 @@ impl<'a> WiderDraft<'a> {
             return refuse("The table is paused or withdrawn. Restore it first.");
         }
         if own_grant(service, contract, name).await?.has_key_service {
-            return refuse("Your key service holds the table's key. To keep the key there, use `cgs table publish`.");
+            return refuse(
+                "Your key service holds the table's key. To keep the key there, use `cgs data provide --widen`.",
+            );
         }
         let file = files.get(contract, Some(&upload_label(name)), file).map_err(back)?;
         let proposed = propose_description(&file, &found.0.table).await.map_err(back)?;
@@ -153,7 +153,7 @@ impl<'a> WiderDraft<'a> {
         let mut host_problem = None;
         if !form.is_empty() {
             host_problem = host
-                .choose(value_of(form, host_permission::FIELD).unwrap_or_default())
+                .choose_for_upload(value_of(form, host_permission::FIELD).unwrap_or_default())
                 .err();
         } else if host.is_offered() {
             host.is_allowed = service
@@ -254,27 +254,21 @@ pub(super) async fn sign(
         return again(why.into()).await;
     }
     let _one = files.changing.lock().await;
-    let new = NewTable::new(contract, name, &draft.found.0.owner, &table);
-    let progress = match new.progress(visit.service()).await? {
-        Progress::Taken(why) => return again(why).await,
-        progress => progress,
-    };
-    let mut delivery = draft.found.delivery(&visit, contract)?;
-    // Upload to the store that the page showed, even if the setting has changed while this request was waiting.
-    delivery.destination = draft.destination.clone();
-    let version = match encrypt_file(&delivery, table, &draft.file, value_of(&form, LEAVE_OUT).is_some()).await? {
-        Ok(version) => version,
+    if let Err(why) = Publication::plan(contract, name, &table, false, visit.service()).await? {
+        return again(why).await;
+    }
+    let checked = match check_file(table, &draft.file, value_of(&form, LEAVE_OUT).is_some()).await? {
+        Ok(checked) => checked,
         Err(problem) => return draft.page(Some(problem)).await,
     };
     let version = NewVersion {
         contract,
         name,
-        version: &version,
-        delivery: &delivery,
+        destination: &draft.destination,
         allows_trusted_host: draft.host.is_allowed,
         read_at: draft.found.1,
     };
-    if let Err(why) = version.publish(&new, progress, &visit.session).await {
+    if let Err(why) = version.sign(checked, &visit).await {
         stop_if_blocked(&why, contract)?;
         return again(user_message(&why)).await;
     }

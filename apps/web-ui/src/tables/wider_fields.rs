@@ -1,5 +1,6 @@
 //! The fields of the form for a wider description: the values and ranges of each column, and the columns to add.
 
+use operations::data::table::widen_to;
 use tabular::{Column, Table};
 
 use crate::form::value_of;
@@ -50,17 +51,9 @@ impl WiderFields {
     /// `proposed` is the description that the new file would get as a new table. `form` is empty for a new form.
     pub(super) fn new(name: &str, current: &Table, proposed: &Table, form: &[(String, String)]) -> Self {
         let header = |name: &str, column: &Column| column.from().unwrap_or(name).to_owned();
-        let mut columns: Vec<(String, Column)> = current.columns.clone().into_iter().collect();
-        for (name, suggested) in &proposed.columns {
-            let same = columns
-                .iter_mut()
-                .find(|(known, column)| header(known, column) == header(name, suggested));
-            match same {
-                Some((_, column)) => column.widen_to(suggested),
-                None if current.columns.contains_key(name) || *name == current.person.column => {}
-                None => columns.push((name.clone(), suggested.clone())),
-            }
-        }
+        let mut wider = current.clone();
+        let added = widen_to(&mut wider, proposed);
+        let columns: Vec<(String, Column)> = wider.columns.into_iter().chain(added).collect();
         let is_date = |(_, column): &&(String, Column)| matches!(column, Column::Date { .. });
         let has_periods = columns.iter().filter(is_date).count() > 1;
         let timed = proposed.columns.iter().filter(|(_, column)| column.has_time());

@@ -15,6 +15,7 @@ pub struct NewTable {
     owner: Approver,
     table: Table,
     data: Value,
+    replaces_data: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -58,7 +59,14 @@ impl NewTable {
             },
             table: table.clone(),
             data: table.to_document(),
+            replaces_data: false,
         }
+    }
+
+    /// Sets whether the table can take the name of other data that its owner has granted.
+    #[must_use]
+    pub fn replacing_data(self, replaces_data: bool) -> Self {
+        Self { replaces_data, ..self }
     }
 
     /// Prepares a copy of a signed description, which has the same digest.
@@ -78,8 +86,12 @@ impl NewTable {
         let taken = |why: &str| Ok(Progress::Taken(why.to_owned()));
         let Some(published) = PublishedTable::read(service, &self.contract, &self.name).await? else {
             let progress = self.progress_of_version(1, service).await?;
-            if matches!(progress, Some(Progress::New { .. })) && self.is_key_for_other_data(service).await? {
-                return taken("You have already stored a key with this name for other data.");
+            let is_new = matches!(progress, Some(Progress::New { .. }));
+            if is_new && !self.replaces_data && self.is_key_for_other_data(service).await? {
+                return taken(
+                    "You have already stored a key with this name for other data. The name becomes free if you \
+                     remove that data (`cgs data remove`).",
+                );
             }
             return progress.map_or_else(|| taken("Another document already uses this name."), Ok);
         };

@@ -9,6 +9,7 @@
 use std::{fs, path::PathBuf};
 
 use serde_json::json;
+use tabular::typed;
 use tempfile::TempDir;
 
 use crate::support::{CGS, Node, TestUser, open_service};
@@ -21,6 +22,7 @@ pub(crate) struct Site {
 }
 
 impl Site {
+    /// Each contract's ID can be followed by options for `cgs contract create`.
     pub(crate) fn new(contracts: &[&str]) -> Self {
         let (scratch, node, owner) = open_service();
         owner.write("text.json", &json!("Counts of people."));
@@ -30,6 +32,7 @@ impl Site {
         }
         for contract in contracts {
             owner.run_json(&format!("contract create {contract} --file text.json"));
+            let contract = contract.split(' ').next().unwrap();
             owner.decide(&format!("contract propose {contract}"));
             owner.decide(&format!(
                 "policy propose {contract} --trusted-host operator.key.pub --operator Elm"
@@ -62,6 +65,19 @@ impl Site {
     /// Returns a data set as a workload reads it, or the error message.
     pub(crate) fn read(&self, contract: &str, name: &str) -> Result<String, String> {
         self.run(contract, &format!("{CGS} data open member0/{name} --to -"))
+    }
+
+    /// Returns the columns and the number of rows of an imported table as a workload reads it.
+    pub(crate) fn read_table(&self, contract: &str, name: &str) -> Option<typed::Plan> {
+        let script = format!("rm -rf read.parquet; {CGS} data open member0/{name} --to read.parquet");
+        self.run(contract, &script).ok()?;
+        let input = typed::Input::path(&self.path("read.parquet"), false);
+        let plan = typed::inspect(&input, &typed::Options::default(), &mut |_| Ok(())).unwrap();
+        assert!(
+            plan.parts().iter().all(|part| part.is_unchanged),
+            "the data is not consistent Parquet"
+        );
+        Some(plan)
     }
 
     fn run(&self, contract: &str, script: &str) -> Result<String, String> {
@@ -119,6 +135,44 @@ fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
     );
     site.owner.run_json("data remove trial member0/claims");
     assert!(site.objects("").is_empty());
+}
+
+#[test]
+fn d120_imported_folder_uploads_changed_parts_and_lists_the_jobs_that_it_stops() {
+    let site = Site::new(&["trial --party member0 --reviewer member0 --recipient member0"]);
+    let provide = |options: &str| site.owner.run_json(&format!("data provide trial claims {options}"));
+    let rows = || json!(site.read_table("trial", "claims").unwrap().report())["rows"].take();
+    site.write("claims/year=2025/a.csv", "person,amount\n007,1\n008,2\n");
+    site.write("claims/year=2026/a.csv", "person,amount\n009,2.5\n");
+    let first = provide("--table --allow-trusted-host");
+    assert_eq!(first["parts"]["uploaded"], 2);
+    assert_eq!(first["table"]["columns"][1]["type"], "decimal(18,1)");
+    let listed = site
+        .owner
+        .online("me", async |service| service.described_inputs("trial").await);
+    assert_eq!(
+        (&*listed[0].input.format, &listed[0].columns),
+        ("table.parquet.parts", &None)
+    );
+
+    site.write("count.py", "print(1)\n");
+    site.owner.run_json("job propose trial count.py --input member0/claims");
+    // A refresh stays a table without the option.
+    site.write("claims/year=2027/a.csv", "person,amount\n010,4\n");
+    let second = provide("");
+    assert_eq!(second["parts"]["uploaded"], 1);
+    assert_eq!(second["stoppedJobs"][0]["name"], "count");
+    assert_eq!(rows(), 4);
+
+    site.write("claims/year=2027/a.csv", "person,amount\n010,4.125\n");
+    let refusal = site.owner.run_line("data provide trial claims").expect_exit(1);
+    assert!(
+        refusal.contains("--column amount=") && !refusal.contains("4.125"),
+        "{refusal}"
+    );
+    // Every part has to be converted to the new type.
+    assert_eq!(provide("--column amount=decimal(18,3)")["parts"]["uploaded"], 3);
+    assert_eq!(rows(), 4);
 }
 
 #[test]

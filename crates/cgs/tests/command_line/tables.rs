@@ -269,7 +269,7 @@ fn check_states(me: &TestUser, browser: &Browser) {
             "withdrawn",
             "can no longer obtain its key",
         ),
-        ("data remove study-2 patients", "withdrawn", "have not been deleted"),
+        ("data remove study-2 patients", "withdrawn", "Restore the table"),
         (
             "consent give study-2 --document study-2.patients",
             "keyMissing",
@@ -284,5 +284,6 @@ fn check_states(me: &TestUser, browser: &Browser) {
         let page = browser.get("/ui/contracts/study-2/tables/patients");
         assert!(page.contains(sentence), "{line}: {page}");
         assert_eq!(page.contains("/take-back"), state != "withdrawn");
+        assert!(!page.contains("have not been deleted"), "{line}: {page}");
     }
 }

@@ -183,7 +183,7 @@ async fn read_tables(contract: &str, session: &Session) -> Result<AvailableTable
     session.require_accepted(contract).await?;
     let tables = AvailableTables::read(session, contract).await?;
     if tables.all.is_empty() {
-        bail!("the contract {contract} has no tables yet. A data owner must first run `cgs table publish`");
+        bail!("the contract {contract} has no tables yet. A data owner must first run `cgs data provide --table`");
     }
     Ok(tables)
 }

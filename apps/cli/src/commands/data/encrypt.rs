@@ -29,7 +29,7 @@ use toolkit::{
 
 use super::{
     key_option::KeyOption,
-    signed_table, store,
+    store,
     table::{self, Conversion},
 };
 use crate::context::Context;
@@ -169,8 +169,8 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
 /// If no `contract` is given, it is inferred only for the first file of a table that was already signed for exactly one
 /// contract. Any other file could equally be meant for a different contract.
 fn bind(label: &mut DataLabel, table: &Table, contract: Option<&str>, record: &KeyRecord, context: &Context) -> Result {
-    let name = signed_table::data_name(table);
-    let description = signed_table::digest(table);
+    let name = workflows::tables::data_name(table);
+    let description = operations::data::key_file::description_digest(table);
     let granted = record.contracts(name);
     let contract = match (contract, record.awaiting_file(name, &description).as_slice()) {
         (Some(contract), _) => Some(contract),
@@ -235,7 +235,7 @@ fn build_label(to: &IoLocation, source_path: &Path, source: Option<&Source>, tab
     let name = match (table, to, source) {
         // Label a table's file with the table name rather than the file name, because grants identify a table's
         // versions by that name wherever the file is stored.
-        (Some(table), ..) => Some(signed_table::data_name(table).to_owned()),
+        (Some(table), ..) => Some(workflows::tables::data_name(table).to_owned()),
         (_, IoLocation::File(file), _) => name_of(file),
         (_, _, Some(Source::Folder(folder))) => Some(format!("{}.tar", folder.name())),
         (_, _, Some(Source::File(_) | Source::Parts(_))) => name_of(source_path),
@@ -299,11 +299,11 @@ fn target(args: &EncryptArgs, source: Option<&Source>, table: Option<&Table>) ->
     let to = match (&args.to, source) {
         (Some(to), _) => to.clone(),
         (None, Some(Source::File(_))) if table.is_some() => {
-            let name = table.map(signed_table::data_name).unwrap_or_default();
+            let name = table.map(workflows::tables::data_name).unwrap_or_default();
             args.source.with_file_name(format!("{name}.age"))
         }
         (None, Some(Source::Parts(_))) => {
-            let name = table.map(signed_table::data_name).unwrap_or_default();
+            let name = table.map(workflows::tables::data_name).unwrap_or_default();
             match args.source.file_name() {
                 Some(_) => args.source.with_file_name(format!("{name}.age")),
                 None => args.source.join(format!("../{name}.age")),

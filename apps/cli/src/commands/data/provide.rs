@@ -1,26 +1,31 @@
-//! `cgs data provide` and `cgs data remove`.
+//! `cgs data provide`.
+
+mod jobs;
+mod queries;
 
 use std::path::{Path, PathBuf};
 
 use operations::data::{
-    column_check,
-    provide::{self, Provided, Removal, Request, Source},
+    Original, column_check,
+    provide::{self, Content, CurrentData, Handling, Provided, Request, Source, Wish},
+    services::KeyChoices,
     setups,
+    trusted_hosts::TrustedHosts,
 };
 use process::signals::stop_requested;
-use serde_json::json;
+use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, bail},
     files,
     members::MemberDirectory,
     output::{confirmation, one_line},
 };
-use workflows::{owner_store::ProfileStore, tables};
+use workflows::{jobs::StoppedJob, owner_store::ProfileStore, purpose::Purpose, tables::data_name};
 
 use super::services::{KeyOptions, OutputOptions};
 use crate::{
     context::{Context, Session},
-    support::{gate::AcceptArgs, known_names::NameCache},
+    support::gate::AcceptArgs,
 };
 
 /// Arguments of `cgs data provide`.
@@ -36,12 +41,30 @@ pub(crate) struct ProvideArgs {
     #[arg(long)]
     name: Option<String>,
 
+    /// Import the data as a table, also under a contract without a purpose. There, the table is for queries if the
+    /// contract has a budget, and otherwise for jobs
+    #[arg(long)]
+    table: bool,
+
+    /// Store the bytes as they are, even if the contract would import them as a table
+    #[arg(long, conflicts_with_all = ["table", "sheet", "encoding"])]
+    raw: bool,
+
+    /// Sheet of the workbook to import [default: the first large visible sheet]
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+
+    /// Character encoding of the text to import, such as windows-1250 [default: UTF-8 or UTF-16, otherwise Windows-1252]
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<String>,
+
     /// Write the encrypted files to this directory [default: where the previous version is, or else your profile's
     /// store, or the current directory]
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
 
-    /// Replace any other data or secret with this name, and upload all files again to your profile's store
+    /// Replace any other data or secret with this name, infer the types anew, and upload all files again to your
+    /// profile's store
     #[arg(long)]
     replace: bool,
 
@@ -57,28 +80,45 @@ pub(crate) struct ProvideArgs {
 
     #[command(flatten)]
     key: KeyOptions,
+
+    #[command(flatten)]
+    jobs: jobs::JobTableArgs,
+
+    #[command(flatten)]
+    queries: queries::QueryTableArgs,
 }
 
-/// Arguments of `cgs data remove`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct RemoveArgs {
-    /// Contract ID
-    contract: String,
+impl ProvideArgs {
+    fn wish(&self) -> Wish {
+        if self.raw {
+            Wish::Raw
+        } else if self.jobs.is_given() {
+            Wish::TableFor(Purpose::Jobs)
+        } else if self.queries.is_given() {
+            Wish::TableFor(Purpose::Queries)
+        } else if self.table || self.sheet.is_some() || self.encoding.is_some() {
+            Wish::Table
+        } else {
+            Wish::Default
+        }
+    }
 
-    /// Name of the data set or table
-    name: String,
+    /// Returns the data set's name. A table's description specifies one.
+    fn data_name(&self, source: &Source) -> Result<String> {
+        let described = self
+            .queries
+            .description
+            .as_deref()
+            .map(super::table::read)
+            .transpose()?;
+        let given = self.name.as_deref().or(described.as_ref().map(data_name));
+        provide::data_name(&source.file_name(), given).map_err(|why| argument!("{why}, and pass it with --name"))
+    }
 }
 
 pub(super) async fn run(args: &ProvideArgs, context: &Context) -> Result {
     let source = Source::open(&args.path, args.follow_links)?;
-    let name = source
-        .data_name(args.name.as_deref())
-        .map_err(|why| argument!("{why}, and pass it with --name"))?;
-    if column_check::warn(&args.path, context.reporter())
-        && confirmation::ask("provide the data anyway?")? == Some(false)
-    {
-        bail!("nothing was provided");
-    }
+    let name = args.data_name(&source)?;
     context
         .online(async |session| {
             args.risks
@@ -88,9 +128,82 @@ pub(super) async fn run(args: &ProvideArgs, context: &Context) -> Result {
         .await
 }
 
+/// Reads the data as the contract and the owner require, and prints what was found. Also returns whether the owner has
+/// anything to confirm.
+async fn read(
+    args: &ProvideArgs,
+    source: Source,
+    current: &CurrentData,
+    session: &Session,
+    context: &Context,
+) -> Result<(Content, bool)> {
+    let original = Original::from_path(&args.path, args.follow_links);
+    let is_table = original.as_ref().is_ok_and(Original::is_table);
+    let content = match current.handling(args.wish(), is_table)? {
+        Handling::Table(Purpose::Jobs) => Content::Imported(jobs::import(args, original?, current, context).await?),
+        Handling::Table(Purpose::Queries) => {
+            let checked = Box::pin(queries::check(args, original?, current, session, context));
+            Content::Table(Box::new(checked.await?))
+        }
+        Handling::Raw => {
+            let has_warnings = column_check::warn(&args.path, context.reporter());
+            let is_for_queries = current
+                .purpose
+                .map_or(current.has_budget, |purpose| purpose == Purpose::Queries);
+            if is_for_queries && !args.raw {
+                context.note(
+                    "warning: no table is published, so queries cannot use this data. To publish one, pass --table",
+                );
+            } else if current.purpose.is_some() && !args.raw {
+                context.note("note: the data is stored as it is. To import it as a table, pass --table");
+            }
+            return Ok((Content::Raw(source), has_warnings));
+        }
+    };
+    Ok((content, true))
+}
+
+/// Asks on a terminal for the permission without which no clean room could read the data.
+async fn ask_about_trusted_hosts(key: &mut KeyChoices, current: &CurrentData, session: &Session) -> Result {
+    if key.trusted_host.is_some() || !confirmation::has_terminal() {
+        return Ok(());
+    }
+    let contract = &current.contract;
+    let hosts = TrustedHosts::read(session, contract).await?;
+    let secret = format!("{}_{}", session.me().unwrap_or_default(), current.name);
+    if hosts.is_permission_needed() && !session.trusted_host_secrets(contract).await?.contains(&secret) {
+        let question = format!(
+            "the contract admits only trusted hosts, where no hardware protects your data. Allow it to be read by {}?",
+            hosts.describe()
+        );
+        key.trusted_host = confirmation::ask(&question)?.filter(|is_allowed| *is_allowed);
+    }
+    Ok(())
+}
+
+fn warn_of_stopped_jobs(stopped: &[StoppedJob], context: &Context) {
+    if !stopped.is_empty() {
+        let lines: String = stopped.iter().map(|job| format!("\n  {job}")).collect();
+        context.note(format!(
+            "warning: the new version stops these jobs, until they are proposed and approved again:{lines}\nA job that is \
+             proposed with --later-versions also reads later versions"
+        ));
+    }
+}
+
 async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
     let owner = context.owner(session)?;
+    let current = Box::pin(CurrentData::read(contract, name, &owner)).await?;
+    let mut key = args.key.choices(contract, session, context).await?;
+    let (content, needs_confirmation) = Box::pin(read(args, source, &current, session, context)).await?;
+    let stopped = Box::pin(current.stopped_jobs(&content, session)).await?;
+    warn_of_stopped_jobs(&stopped, context);
+    ask_about_trusted_hosts(&mut key, &current, session).await?;
+    if (needs_confirmation || !stopped.is_empty()) && confirmation::ask("provide the data?")? == Some(false) {
+        bail!("nothing was provided");
+    }
+    let (table, summary) = describe_table(&content);
     let folder = |path: &Path| {
         std::path::absolute(path)
             .map(ProfileStore::Folder)
@@ -108,12 +221,13 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
         name,
         is_named: args.name.is_some(),
         store: store.clone(),
-        key: args.key.choices(contract, session, context).await?,
+        key,
         job_outputs: args.outputs.choice(),
         is_replacing: args.replace,
+        read_at: current.read_at,
     };
     let provided = tokio::select! {
-        provided = provide::provide(request, source, &owner) => provided,
+        provided = provide::provide(request, content, &owner) => provided,
         () = interrupted() => Err(CliError::Interrupted),
     };
     let provided = provided.map_err(|why| match why.code() {
@@ -139,15 +253,42 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
         "version": provided.input.as_ref().map(|input| input.root()),
         "parts": provided.parts,
         "missing": provided.missing,
+        "table": table,
+        "document": provided.document,
+        "stoppedJobs": stopped,
     });
     files::extend(&mut value, "", provided.services.to_json());
     let me = one_line(people.name(session.me().unwrap_or_default()));
     context.show(&value, || {
         context.complete(&format!(
-            "provided {me}/{name} to {contract}{}",
+            "provided {me}/{name} to {contract}{summary}{}",
             describe(&provided, &store)
         ))
     })
+}
+
+/// Returns the JSON and the words that say what kind of table has been provided, if any.
+fn describe_table(content: &Content) -> (Value, &'static str) {
+    match content {
+        Content::Raw(_) => (Value::Null, ""),
+        Content::Imported(table) => {
+            let value = json!({
+                "for": Purpose::Jobs, "columns": table.columns(), "sharesColumns": table.shares_columns,
+                "report": table.plan.report(),
+            });
+            match table.shares_columns {
+                true => (value, " as a table for jobs, whose columns the parties can see"),
+                false => (
+                    value,
+                    " as a table for jobs, without showing its columns to the parties (--share-columns)",
+                ),
+            }
+        }
+        Content::Table(table) => {
+            let value = json!({ "for": Purpose::Queries, "report": super::table::as_json(&table.report) });
+            (value, " as a table for queries")
+        }
+    }
 }
 
 /// Waits for a signal, and then leaves the encrypting thread a moment to delete its incomplete file.
@@ -177,43 +318,4 @@ fn describe(provided: &Provided, store: &ProfileStore) -> String {
         text += &format!("\nclean rooms cannot use it yet:\n  {}", provided.missing.join("\n  "));
     }
     text
-}
-
-pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
-    let RemoveArgs { contract, name } = args;
-    let (profiles, profile) = (context.profiles()?, context.profile()?);
-    let stored = profiles.load(&profile).ok();
-    let me = stored.and_then(|stored| NameCache::read(profiles, &profile, &stored).me);
-    let own_name = me.as_ref().map_or(&profile, |me| &me.name);
-    // Only the service knows whether the data is a table, so the profile keeps both requests until it responds.
-    let assumed_name = name.strip_prefix(&format!("{own_name}/")).unwrap_or(name);
-    let assumed = tables::withdrawals(contract, assumed_name, assumed_name);
-    let earlier = profiles.pending_withdrawals(&profile).unwrap_or_default();
-    let work = async |session: &Session| {
-        let people = MemberDirectory::new(session.members().await?);
-        let own = format!("{}/", people.name(session.me().unwrap_or_default()));
-        let name = name.strip_prefix(&own).unwrap_or(name);
-        let owner = context.owner(session)?;
-        let removal = Removal::plan(contract, name, &owner).await?;
-        for withdrawal in &assumed {
-            if !removal.withdrawals.contains(withdrawal) && !earlier.contains(withdrawal) {
-                // A profile that cannot be written must not stop the removal.
-                let _ = profiles.discard_withdrawal(&profile, withdrawal);
-            }
-        }
-        show_removal(contract, name, removal.is_table, removal.run().await?, context)
-    };
-    context.withdrawing(&assumed, work).await
-}
-
-fn show_removal(contract: &str, name: &str, is_table: bool, deleted: usize, context: &Context) -> Result {
-    context.note(crate::commands::consent::COPY_LIMITS);
-    let done = match is_table {
-        true => format!("withdrew the table {name} from {contract} and deleted its key, but not its encrypted files"),
-        false => format!("removed {name} from {contract} (encrypted files deleted: {deleted})"),
-    };
-    context.show(
-        &json!({ "contractId": contract, "name": name, "deletedObjects": deleted }),
-        || format!("{done}\nclean rooms keep what they have already read, and copies that you sent to others remain"),
-    )
 }

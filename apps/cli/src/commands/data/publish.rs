@@ -4,19 +4,16 @@ use std::path::PathBuf;
 
 use client::ClientError;
 use crypto::shell_path;
-use operations::data::record::file_time;
+use operations::data::{
+    key_file::{FileChoice, KeyPublication, KeyRequest},
+    record::file_time,
+};
 use serde_json::json;
 use tabular::{PUBLICATION_NOTICE, Table};
-use toolkit::{
-    error::{Result, usage},
-    files,
-    members::MemberDirectory,
-};
-use workflows::tables::{NewTable, Progress, PublishedTable, inherited_table, replaced_contracts};
+use toolkit::{error::Result, files};
+use workflows::tables::data_name;
 
-use super::{
-    grant::GrantArgs, join_key, key_option::KeyOption, services::ServiceOptions, signed_table::data_name, table::read,
-};
+use super::{join_key, key_option::KeyOption, services::ServiceOptions, table::read};
 use crate::{
     context::{Context, Session},
     support::gate::AcceptArgs,
@@ -60,61 +57,25 @@ async fn publish(args: SignArgs, session: &Session, context: &Context) -> Result
     let name = data_name(&table);
     session.require_accepted(&contract).await?;
     let me = session.me().ok_or(ClientError::NoIdentity)?;
-    check_owner(&table, me, &MemberDirectory::new(session.members().await?))?;
-    check_budget(&table, &contract, session).await?;
-    let new = NewTable::new(&contract, name, me, &table);
-    let progress = new.progress(session).await?;
-    if let Progress::Taken(why) = &progress {
-        return Err(usage!(
-            "{why} Correct {}, or choose a different table name in it",
-            file.display()
-        ));
-    }
-    let document = progress.document().unwrap_or_default().to_owned();
+    let (keys, key_file) = key.read_with_text(context)?;
+    let request = KeyRequest {
+        contract: &contract,
+        name,
+        key_path: &key.key,
+        keys: keys.into(),
+        key_file,
+        files: since.map_or(FileChoice::Newest, FileChoice::Since),
+        object_stem: services.object_stem(),
+        is_replacing: false,
+    };
+    let choices = services.choices(&contract, session, context).await?;
+    let owner = context.owner(session)?;
+    let plan = Box::pin(KeyPublication::plan((&table, &file), request, choices, &owner)).await?;
+    let document = plan.publication.document();
     let is_wider = document != workflows::tables::document(&contract, name);
-    let replaced = replaced_contracts(session, &contract).await?;
-    let is_signed = matches!(progress, Progress::Signed { .. });
-    // The table already has a key if this is a wider version of it, or if it comes from a replaced contract.
-    let current = match is_wider || !replaced.is_empty() {
-        true => current_table(&contract, name, me, session).await?,
-        false => None,
-    };
-    let granting =
-        GrantArgs::for_signing(&contract, name, key, since, services).replacing(current.is_some() && !is_signed);
-    let grant = granting.prepare(Some(&table), &replaced, context).await?;
-    // Granting no file would stop the questions that the table's current file can answer.
-    let keeps_grant = match current.filter(|_| grant.lacks_file()) {
-        None => false,
-        Some(current) if current.newest().table.file_schema() == table.file_schema() => true,
-        Some(_) => {
-            return Err(usage!(
-                "the table's current file does not fit this description. First encrypt a file with it: cgs data \
-                 encrypt FILE --table {} --contract {contract}\nor specify an encrypted file with --since FILE",
-                shell_path(&file)
-            ));
-        }
-    };
-    let services = match keeps_grant {
-        true => None,
-        false => Some(granting.choose_services(&grant, session, context).await?),
-    };
-    if let Some(warning) = table.version_warning()
-        && !workflows::analyses::supports_people_3(session, &contract).await?
-    {
-        context.note(format!("warning: {warning}"));
-    }
-    if !is_wider {
-        join_key::confirm(&table, &contract, session, context).await?;
-    }
-    context.note(PUBLICATION_NOTICE);
-    let proposal = new.propose(progress, session).await?;
-    if let Some(services) = &services {
-        granting.store(&grant, services, session, context).await?;
-    }
-    if let Some(proposal) = proposal {
-        new.accept(&proposal, session).await?;
-    }
-    if grant.lacks_file() && !keeps_grant {
+    announce(&table, is_wider, &contract, session, context).await?;
+    Box::pin(plan.sign(&owner)).await?;
+    if plan.file_number().is_none() && plan.services.is_some() {
         context.remark(&format!(
             "warning: clean rooms cannot read {name} yet, because no file has been encrypted on this machine with \
              this description. To encrypt one, run: cgs data encrypt FILE --table {} --contract {contract}\nor, to \
@@ -122,15 +83,15 @@ async fn publish(args: SignArgs, session: &Session, context: &Context) -> Result
             shell_path(&file)
         ));
     }
-    let signed = session.user_document(&document).await?.data;
+    let signed = session.user_document(document).await?.data;
     let digest = workflows::tables::digest(signed.get("table").unwrap_or(&signed));
     let mut value =
         json!({ "document": document, "secretId": format!("{me}_{name}"), "table": name, "digest": digest });
-    let granted = match &services {
+    let granted = match &plan.services {
         None => format!("kept its current grant. To change the grant, run: cgs data grant {contract} {name}"),
         Some(services) => {
             files::extend(&mut value, "", services.to_json());
-            let file = grant.table_file().map(file_time);
+            let file = plan.file_number().map(file_time);
             let file = file.map_or_else(String::new, |time| format!(" for the file encrypted at {time}"));
             format!("granted its clean rooms the key{file}{}", services.describe())
         }
@@ -150,47 +111,22 @@ async fn publish(args: SignArgs, session: &Session, context: &Context) -> Result
     })
 }
 
-/// Returns the caller's table whose key the contract holds, whether it was published under this contract or under a
-/// contract that it replaced.
-async fn current_table(contract: &str, name: &str, me: &str, session: &Session) -> Result<Option<PublishedTable>> {
-    if !session.secrets(contract).await?.contains(&format!("{me}_{name}")) {
-        return Ok(None);
+/// Says what the owner must know before it signs a description.
+pub(super) async fn announce(
+    table: &Table,
+    is_wider: bool,
+    contract: &str,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    if let Some(warning) = table.version_warning()
+        && !workflows::analyses::supports_people_3(session, contract).await?
+    {
+        context.note(format!("warning: {warning}"));
     }
-    Ok(match PublishedTable::read(session, contract, name).await? {
-        None => inherited_table(session, contract, name, me).await?,
-        published => published,
-    })
-}
-
-/// Rejects a table description that specifies a different owner, because clean rooms would look for that owner's data
-/// instead.
-fn check_owner(table: &Table, me: &str, people: &MemberDirectory) -> Result {
-    let owner = table.data.split_once('/').map_or("", |(owner, _)| owner);
-    if people.id(owner).is_ok_and(|id| id == me) {
-        return Ok(());
+    if !is_wider {
+        join_key::confirm(table, contract, session, context).await?;
     }
-    let own = people.name(me);
-    Err(usage!(
-        "table.data: the owner is {owner:?}, but you are {own:?}. Change the value to {own}/{}",
-        data_name(table)
-    ))
-}
-
-/// Rejects a table description whose budget does not exist in the contract, because the description cannot be changed
-/// after signing.
-async fn check_budget(table: &Table, contract: &str, session: &Session) -> Result {
-    let budgets = session.budgets(contract).await?;
-    if budgets.iter().any(|budget| budget.name == table.budget) {
-        return Ok(());
-    }
-    let names: Vec<String> = budgets.iter().map(|budget| format!("{:?}", budget.name)).collect();
-    let known = if names.is_empty() {
-        "none".to_owned()
-    } else {
-        names.join(", ")
-    };
-    Err(usage!(
-        "table.budget: {contract} has no budget named {:?}. Available budgets: {known}",
-        table.budget
-    ))
+    context.note(PUBLICATION_NOTICE);
+    Ok(())
 }

@@ -8,14 +8,17 @@ use std::{
 };
 
 use crypto::shell_path;
-use operations::data::copy::{IoLocation, Progress};
+use operations::data::{
+    copy::IoLocation,
+    table::{self, to_cli_error, unknown_person_error, with_progress},
+};
 use serde_json::{Value, json};
 use tabular::{
     ContractKey, ConversionSummary, FileError, Guess, KeyHints, PUBLICATION_NOTICE, PartFolder, Source, Table,
-    TableWarning, convert, convert_leaving_out, guess_with_hints,
+    TableWarning, convert_leaving_out, guess_with_hints,
 };
 use toolkit::{
-    error::{CliError, Result, usage},
+    error::{Result, usage},
     files,
     new_file::InterruptibleWork,
 };
@@ -24,8 +27,6 @@ use workflows::{analyses::supports_people_3, tables::DEFAULT_BUDGET};
 use super::join_key;
 use crate::context::{Context, Session};
 
-/// Maximum number of candidates for the person column to list in an error.
-const MAX_CANDIDATES: usize = 10;
 /// Maximum number of bytes from a pipe that are kept in memory, so that the import report can read them a second time.
 const MAX_RECORDED_BYTES: usize = 64 << 20;
 
@@ -129,7 +130,7 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     };
     context.remark(&format!(
         "found {} rows, with people identified by {:?}{guessed}. Review the description and correct it if needed. \
-         {PUBLICATION_NOTICE} Then run: cgs data encrypt {source} --table DESCRIPTION",
+         {PUBLICATION_NOTICE} Then run: cgs data provide CONTRACT {source} --description DESCRIPTION",
         found.rows,
         table.person.header()
     ));
@@ -244,26 +245,6 @@ fn table_name(file: &Path) -> String {
     }
 }
 
-/// Returns an error that asks the data owner to choose the person column.
-fn unknown_person_error(found: &Guess, from: &IoLocation) -> CliError {
-    let candidates = found.candidates.iter().filter_map(|at| found.columns.get(*at));
-    let candidates: Vec<String> = candidates
-        .take(MAX_CANDIDATES)
-        .map(|column| format!("{:?}", column.header))
-        .collect();
-    if candidates.is_empty() {
-        return usage!(
-            "{from} has no column that identifies a person, such as an email address or a customer ID. Add one, or \
-             specify the column with --person COLUMN"
-        );
-    }
-    usage!(
-        "cannot determine which column in {from} identifies a person. Candidates: {}. Specify the column with \
-         --person COLUMN. Do not use a visit or order ID, which would count one person several times",
-        candidates.join(", ")
-    )
-}
-
 /// Prints an import report to standard error.
 pub(super) fn print_report(report: &ConversionSummary, context: &Context) {
     context.note(report);
@@ -301,30 +282,8 @@ pub(super) fn write(
     work: &InterruptibleWork,
 ) -> Result<ConversionSummary> {
     let (from, to) = places;
-    let converted = with_progress(source, work, |source| {
-        if conversion.leaves_out {
-            convert_leaving_out(conversion.table, source, output)
-        } else {
-            convert(conversion.table, source, output)
-        }
-    });
+    let converted = table::write(conversion.table, conversion.leaves_out, source, output, work);
     converted.map_err(|why| to_cli_error(why, from, to))
-}
-
-/// Converts a `FileError` to a `CliError` that identifies the affected file.
-fn to_cli_error(why: FileError, from: &IoLocation, to: &IoLocation) -> CliError {
-    match why {
-        FileError::Read(why) => from.error_mapper()(why),
-        FileError::Write(why) => to.error_mapper()(why),
-        FileError::Misfits(misfits) if !misfits.excessive.is_empty() => usage!(
-            "{from}: {misfits}\nCorrect the file or its description. To accept these changes and omit any invalid \
-             values, pass --leave-out"
-        ),
-        FileError::Misfits(misfits) => {
-            usage!("{from}: {misfits}\nCorrect the file or its description, or pass --leave-out to omit these values")
-        }
-        why => usage!("{from}: {why}"),
-    }
 }
 
 /// Summarises how many rows were written and how many invalid values were omitted.
@@ -362,17 +321,6 @@ impl<R: Read> Read for RecordingReader<R> {
         }
         Ok(read)
     }
-}
-
-/// Passes `read` a source that reports its progress, and that fails once the command is interrupted.
-fn with_progress<T>(source: Source<'_>, work: &InterruptibleWork, read: impl FnOnce(Source<'_>) -> T) -> T {
-    let mut progress = Progress::new(source.size(), work);
-    let result = read(source.on_progress(|bytes| {
-        let added = progress.add(bytes);
-        added.map_err(|_| io::Error::other("the command was interrupted"))
-    }));
-    progress.end();
-    result
 }
 
 #[cfg(test)]

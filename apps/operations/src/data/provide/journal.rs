@@ -1,15 +1,15 @@
-//! The profile's record of the objects that it has uploaded for one data set. An object is recorded before its upload, so
+//! The owner's record of the objects that it has uploaded for one data set. An object is recorded before its upload, so
 //! that it can always be deleted, and no other object is ever deleted.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File, TryLockError},
-    path::PathBuf,
+    io,
+    path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use client::Profiles;
 use crypto::{
     age::Identity,
     dataset::{DataVersion, GrantedFiles, InputVersion, Part},
@@ -17,10 +17,20 @@ use crypto::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use toolkit::error::{CliError, Result, usage};
+use toolkit::{
+    error::{CliError, Result, usage},
+    new_file::{make_directory, replace},
+};
 use workflows::owner_store::ProfileStore;
 
-use crate::data::{owner::Owner, record::fingerprints};
+use super::{
+    RecordedData,
+    version::{ProvidedData, address},
+};
+use crate::data::{
+    owner::Owner,
+    record::{fingerprints, version_now},
+};
 
 pub(super) const CONCURRENT_REQUESTS: usize = 4;
 
@@ -38,50 +48,50 @@ struct Record {
     salt: [u8; 32],
     /// The uploaded parts, by their keys' fingerprints.
     parts: BTreeMap<String, UploadedPart>,
+    /// The addresses of the objects that a removal could not delete.
+    #[serde(default)]
+    leftovers: Vec<String>,
+}
+
+impl Record {
+    fn read(path: &Path) -> Result<Self> {
+        let bytes = match fs::read(path) {
+            Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
+            bytes => bytes.map_err(CliError::file(path))?,
+        };
+        serde_json::from_slice(&bytes)
+            .map_err(|why| usage!("{} is not a valid file for this cgs version: {why}", path.display()))
+    }
+
+    fn add(&mut self, store: &ProfileStore, objects: impl IntoIterator<Item = String>) {
+        match self.objects.iter_mut().find(|(known, _)| known == store) {
+            Some((_, known)) => known.extend(objects),
+            None => self.objects.push((store.clone(), objects.into_iter().collect())),
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct UploadedPart {
     object: String,
     version: Value,
+    /// The size of the unencrypted part. Version 0.2 did not record it, because it was always that of the owner's file.
+    #[serde(default)]
+    size: Option<u64>,
 }
 
-/// A version of a data set.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ProvidedData {
-    pub name: String,
-    pub store: ProfileStore,
-    /// The encrypted file or index.
-    pub object: String,
-    /// The parts' objects.
-    pub parts: BTreeSet<String>,
-    /// The name of the owner's file or folder.
-    pub(super) source: String,
-    /// The transaction that stored the grant.
-    pub(super) transaction: Option<String>,
-}
-
-impl ProvidedData {
-    /// Returns the path of the encrypted file, if the data set is a single file on this machine.
-    pub fn local_file(&self) -> Option<PathBuf> {
-        match &self.store {
-            ProfileStore::Folder(folder) if self.parts.is_empty() => Some(folder.join(&self.object)),
-            _ => None,
-        }
-    }
-
-    fn has(&self, object: &str) -> bool {
-        self.object == object || self.parts.contains(object)
-    }
+/// A part that is in the store.
+pub(super) struct StoredPart {
+    pub(super) object: String,
+    pub(super) version: Arc<DataVersion>,
+    pub(super) size: Option<u64>,
 }
 
 /// Returns the current version of each data set that is recorded under a contract.
 pub(super) fn granted(contract: &str, owner: &Owner<'_>) -> Result<Vec<ProvidedData>> {
-    let Some((profiles, profile)) = owner.profile else {
+    let Some(directory) = owner.records().filter(|directory| directory.exists()) else {
         return Ok(Vec::new());
     };
-    let directory = profiles.directory().join(profile);
     let prefix = file_prefix(contract);
     let mut found = Vec::new();
     for entry in fs::read_dir(&directory).map_err(CliError::file(&directory))? {
@@ -90,17 +100,15 @@ pub(super) fn granted(contract: &str, owner: &Owner<'_>) -> Result<Vec<ProvidedD
             .to_str()
             .filter(|file| file.starts_with(&prefix) && file.ends_with(".json"))
         {
-            found.extend(owner.recall::<Record>(file)?.granted);
+            found.extend(Record::read(&directory.join(file))?.granted);
         }
     }
     Ok(found)
 }
 
 /// A data set's record, which no other process changes while this value exists.
-pub(super) struct Journal<'a> {
-    profiles: &'a Profiles,
-    profile: &'a str,
-    file: String,
+pub(super) struct Journal {
+    path: PathBuf,
     record: Record,
     /// The version that is being uploaded.
     next: Option<ProvidedData>,
@@ -108,25 +116,24 @@ pub(super) struct Journal<'a> {
     _lock: File,
 }
 
-impl<'a> Journal<'a> {
-    pub(super) fn open(contract: &str, name: &str, owner: &Owner<'a>) -> Result<Self> {
-        let (profiles, profile) = owner
-            .profile
-            .ok_or_else(|| usage!("providing data needs a profile. Create one with `cgs join`"))?;
+impl Journal {
+    pub(super) fn open(contract: &str, name: &str, owner: &Owner<'_>) -> Result<Self> {
+        let directory = owner.records();
+        let directory =
+            directory.ok_or_else(|| usage!("providing data needs a profile. Create one with `cgs join`"))?;
+        make_directory(&directory)?;
         let stem = file_stem(contract, name);
-        let path = profiles.directory().join(profile).join(format!("{stem}.lock"));
+        let path = directory.join(format!("{stem}.lock"));
         let lock = File::create(&path).map_err(CliError::file(&path))?;
         if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
             return Err(usage!(
                 "{name} is being uploaded or removed. Wait until that has finished"
             ));
         }
-        let file = format!("{stem}.json");
+        let path = directory.join(format!("{stem}.json"));
         Ok(Self {
-            profiles,
-            profile,
-            record: owner.recall(&file)?,
-            file,
+            record: Record::read(&path)?,
+            path,
             next: None,
             saved: Instant::now(),
             _lock: lock,
@@ -138,6 +145,25 @@ impl<'a> Journal<'a> {
         self.record.granted.as_ref()
     }
 
+    /// Returns a version number above the current one, even if the clock was set back.
+    pub(super) fn next_number(&self) -> u64 {
+        version_now().max(self.granted().map_or(0, |granted| granted.number.saturating_add(1)))
+    }
+
+    /// Adds objects from an older kind of record, and the version among them that was granted last.
+    pub(super) fn adopt(&mut self, objects: Vec<(ProfileStore, String)>, granted: Option<ProvidedData>) -> Result {
+        for (store, object) in objects {
+            self.record.add(&store, [object]);
+        }
+        if granted.as_ref().map(|data| data.number) > self.granted().map(|data| data.number) {
+            self.record.granted = granted;
+        }
+        if self.record.granted.is_none() {
+            self.note_leftovers();
+        }
+        self.save()
+    }
+
     /// Starts the `next` version. `readers` identifies those who can obtain its key.
     pub(super) fn begin(&mut self, next: ProvidedData, readers: &Value, reuses_parts: bool) -> Result {
         let store = &next.store;
@@ -147,9 +173,6 @@ impl<'a> Journal<'a> {
             self.record.salt = crypto::random_bytes()?;
             self.record.parts.clear();
         }
-        if self.record.objects.iter().all(|(known, _)| known != store) {
-            self.record.objects.push((store.clone(), BTreeSet::new()));
-        }
         self.next = Some(next);
         self.save()
     }
@@ -158,13 +181,20 @@ impl<'a> Journal<'a> {
         self.record.salt
     }
 
-    /// Returns the object and the version of the part that was uploaded with `key`.
-    pub(super) fn uploaded_part(&self, key: &Identity) -> Option<(String, Arc<DataVersion>)> {
+    /// Returns the part that was uploaded with `key`.
+    pub(super) fn uploaded_part(&self, key: &Identity) -> Option<StoredPart> {
         let part = self.record.parts.get(&fingerprint(key))?;
-        Some((
-            part.object.clone(),
-            InputVersion::from_json(&part.version, &GrantedFiles::Any)?.version,
-        ))
+        Some(StoredPart {
+            object: part.object.clone(),
+            version: InputVersion::from_json(&part.version, &GrantedFiles::Any)?.version,
+            size: part.size,
+        })
+    }
+
+    pub(super) fn record_file_id(&mut self, id: String) {
+        if let Some(table) = self.next.as_mut().and_then(|next| next.table.as_mut()) {
+            table.id = Some(id);
+        }
     }
 
     /// Adds the parts' objects to the new version.
@@ -183,6 +213,7 @@ impl<'a> Journal<'a> {
         let uploaded = UploadedPart {
             object: part.object.clone(),
             version: input.to_json(&GrantedFiles::Any),
+            size: Some(part.size),
         };
         self.record.parts.insert(fingerprint(&part.key), uploaded);
         if self.saved.elapsed() >= SAVE_INTERVAL {
@@ -192,20 +223,33 @@ impl<'a> Journal<'a> {
     }
 
     pub(super) fn save(&mut self) -> Result {
-        if let Some(next) = &self.next
-            && let Some((_, objects)) = self.record.objects.iter_mut().find(|(store, _)| *store == next.store)
-        {
-            objects.extend(next.parts.iter().chain([&next.object]).cloned());
+        if let Some(next) = &self.next {
+            self.record
+                .add(&next.store, next.parts.iter().chain([&next.object]).cloned());
         }
-        self.profiles.remember(self.profile, &self.file, &self.record)?;
+        replace(&self.path, &serde_json::to_vec(&self.record).map_err(io::Error::other)?)?;
         self.saved = Instant::now();
         Ok(())
+    }
+
+    /// Deletes the object of a version that the service has refused. Its parts stay for the next attempt, and an object that
+    /// cannot be deleted now stays recorded.
+    pub(super) async fn abandon(&mut self) {
+        let Some(next) = self.next.take() else { return };
+        if next.store.delete(&next.object).await.is_ok() {
+            for (_, objects) in &mut self.record.objects {
+                objects.remove(&next.object);
+            }
+            self.record.objects.retain(|(_, objects)| !objects.is_empty());
+        }
+        let _ = self.save();
     }
 
     /// Records that the new version is granted. The previous version stays, because a clean room may still be reading it,
     /// and all older objects are deleted.
     pub(super) async fn commit(mut self, transaction: Option<String>) -> Result {
         let next = self.next.take().map(|next| ProvidedData { transaction, ..next });
+        self.record.leftovers.clear();
         let previous = std::mem::replace(&mut self.record.granted, next);
         self.delete_unused(previous.as_ref()).await.map(drop)
     }
@@ -214,9 +258,20 @@ impl<'a> Journal<'a> {
     pub(super) async fn delete_all(mut self) -> Result<usize> {
         self.record.granted = None;
         self.record.scope = Value::Null;
-        let count = self.delete_unused(None).await?;
-        self.profiles.forget(self.profile, &self.file)?;
-        Ok(count)
+        let deleted = self.delete_unused(None).await;
+        if deleted.is_ok() {
+            fs::remove_file(&self.path).map_err(CliError::file(&self.path))?;
+        } else {
+            self.note_leftovers();
+            self.save()?;
+        }
+        deleted
+    }
+
+    fn note_leftovers(&mut self) {
+        let stores = self.record.objects.iter();
+        let addresses = stores.flat_map(|(store, objects)| objects.iter().map(move |object| address(store, object)));
+        self.record.leftovers = addresses.collect();
     }
 
     async fn delete_unused(&mut self, previous: Option<&ProvidedData>) -> Result<usize> {
@@ -248,7 +303,7 @@ impl<'a> Journal<'a> {
     }
 }
 
-impl Drop for Journal<'_> {
+impl Drop for Journal {
     /// Saves the progress of a failed upload. If that fails too, the next attempt only uploads some parts again.
     fn drop(&mut self) {
         if self.next.is_some() {
@@ -263,10 +318,19 @@ fn fingerprint(key: &Identity) -> String {
 
 /// Returns whether the profile has uploaded anything for a data set, even if that is still in progress.
 pub(super) fn has_objects(contract: &str, name: &str, owner: &Owner<'_>) -> Result<bool> {
-    Ok(!owner
-        .recall::<Record>(&format!("{}.json", file_stem(contract, name)))?
-        .objects
-        .is_empty())
+    Ok(!peek(contract, name, owner)?.objects.is_empty())
+}
+
+pub(super) fn recorded(contract: &str, name: &str, owner: &Owner<'_>) -> Result<RecordedData> {
+    let Record { granted, leftovers, .. } = peek(contract, name, owner)?;
+    Ok(RecordedData { granted, leftovers })
+}
+
+/// Reads a record without locking it.
+fn peek(contract: &str, name: &str, owner: &Owner<'_>) -> Result<Record> {
+    let file = format!("{}.json", file_stem(contract, name));
+    let record = owner.records().map(|directory| Record::read(&directory.join(file)));
+    Ok(record.transpose()?.unwrap_or_default())
 }
 
 fn file_stem(contract: &str, name: &str) -> String {

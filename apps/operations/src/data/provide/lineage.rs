@@ -4,7 +4,7 @@ use client::Service;
 use toolkit::error::{Result, usage};
 use workflows::tables::replaced_contracts;
 
-use super::journal;
+use super::{agent_notes, journal};
 use crate::data::{
     owner::Owner,
     secret::{last_change, successor},
@@ -38,6 +38,7 @@ impl Lineage {
     pub(super) fn holders(&self, name: &str, owner: &Owner<'_>) -> Result<Vec<&str>> {
         let mut holders = Vec::new();
         for contract in self.contracts() {
+            agent_notes::migrate(contract, name, owner)?;
             if journal::has_objects(contract, name, owner)? {
                 holders.push(contract);
             }

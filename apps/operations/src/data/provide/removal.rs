@@ -1,16 +1,16 @@
 //! Withdraws a data set or a table from a contract.
 
-use client::{AccessWithdrawal, Service};
+use client::{AccessWithdrawal, ClientError, Service};
 use futures_util::future::BoxFuture;
 use toolkit::error::{CliError, Result, usage};
-use workflows::tables::{self, PublishedTable, data_name, inherited_table};
+use workflows::tables::{self, data_name, inherited_table};
 
 use super::{journal::Journal, lineage::Lineage, provided};
-use crate::data::{owner::Owner, services::forget_location};
+use crate::data::{owner::Owner, secret::successor, services::forget_location, table::own_table};
 
 /// The steps that remove the owner's data set or table.
 pub struct Removal<'a> {
-    /// Whether the data is a published table, whose encrypted files remain.
+    /// Whether the data is a table for queries.
     pub is_table: bool,
     pub withdrawals: Vec<AccessWithdrawal>,
     name: &'a str,
@@ -57,30 +57,47 @@ impl<'a> Removal<'a> {
             let Self { name, owner, .. } = *self;
             // The withdrawals come first, so that they wait neither for the store nor for an upload.
             owner.service.withdraw_access(&self.withdrawals).await?;
-            let mut count = 0;
-            for holder in self.lineage.holders(name, owner)? {
-                let deleted = async { Journal::open(holder, name, owner)?.delete_all().await }.await;
-                count += deleted.map_err(|why| {
-                    let advice = "Remove the data again to delete them";
-                    CliError::done(
-                        format!("the grant is deleted, but some encrypted files remain: {why}\n{advice}"),
-                        &why,
-                    )
-                })?;
-            }
-            for contract in self.lineage.contracts().filter(|_| !self.is_table || count > 0) {
-                forget_location(contract, name, owner)?;
-            }
-            Ok(count)
+            delete_objects(&self.lineage, name, self.is_table, owner).await
         })
     }
+}
+
+/// Deletes the objects of a table whose withdrawal the caller has sent itself. Nothing is deleted if a colleague has restored
+/// the table in the meantime, or if the contract's next version may use the same files.
+pub fn delete_withdrawn<'a>(contract: &'a str, name: &'a str, owner: &'a Owner<'a>) -> BoxFuture<'a, Result<usize>> {
+    Box::pin(async move {
+        let service = owner.service;
+        let id = owner.secret_id(name).ok_or(ClientError::NoIdentity)?;
+        if successor(contract, service).await?.is_some() || service.secrets(contract).await?.contains(&id) {
+            return Ok(0);
+        }
+        delete_objects(&Lineage::read(contract, service).await?, name, true, owner).await
+    })
+}
+
+async fn delete_objects(lineage: &Lineage, name: &str, is_table: bool, owner: &Owner<'_>) -> Result<usize> {
+    let mut count = 0;
+    for holder in lineage.holders(name, owner)? {
+        let deleted = async { Journal::open(holder, name, owner)?.delete_all().await }.await;
+        count += deleted.map_err(|why| {
+            let advice = "Remove the data again to delete them";
+            CliError::done(
+                format!("the grant is deleted, but some encrypted files remain: {why}\n{advice}"),
+                &why,
+            )
+        })?;
+    }
+    // The file of a table that the owner has encrypted itself is still where the grant said.
+    for contract in lineage.contracts().filter(|_| !is_table || count > 0) {
+        forget_location(contract, name, owner)?;
+    }
+    Ok(count)
 }
 
 /// Returns nothing unless the caller owns a table called `name`.
 async fn table_withdrawals(contract: &str, name: &str, service: &Service) -> Result<Vec<AccessWithdrawal>> {
     let me = service.connection().identity()?.id();
-    let published = PublishedTable::read(service, contract, name).await?;
-    if let Some(table) = published.filter(|table| table.is_signed_by(me)) {
+    if let Some(table) = own_table(contract, name, service).await? {
         return Ok(tables::withdrawals(contract, name, data_name(&table.first.table)).into());
     }
     // The contract inherits the key even if the table is never carried over.

@@ -37,29 +37,28 @@ impl Source {
         Ok(Self::File(file, path.to_owned()))
     }
 
-    pub(super) fn file_name(&self) -> String {
+    pub fn file_name(&self) -> String {
         match self {
             Self::File(_, path) => path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
             Self::Folder(folder) => folder.name(),
             Self::Stream(_, name) => name.clone(),
         }
     }
+}
 
-    /// Returns the name of the data set, which by default is the file's name without its extensions.
-    pub fn data_name(&self, given: Option<&str>) -> Result<String> {
-        let file_name = self.file_name();
-        let name = given.or(file_name.split('.').next()).unwrap_or_default();
-        let is_plain = name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-        if is_plain && (1..=MAX_NAME_BYTES).contains(&name.len()) {
-            return Ok(name.to_owned());
-        }
-        Err(argument!(
-            "{name:?} cannot be a data set's name. Choose a name of 1 to {MAX_NAME_BYTES} ASCII letters, digits, hyphens or \
-             underscores"
-        ))
+/// Returns the name of a data set, which by default is the file's name without its extensions.
+pub fn data_name(file_name: &str, given: Option<&str>) -> Result<String> {
+    let name = given.or(file_name.split('.').next()).unwrap_or_default();
+    let is_plain = name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if is_plain && (1..=MAX_NAME_BYTES).contains(&name.len()) {
+        return Ok(name.to_owned());
     }
+    Err(argument!(
+        "{name:?} cannot be a data set's name. Choose a name of 1 to {MAX_NAME_BYTES} ASCII letters, digits, hyphens or \
+         underscores"
+    ))
 }
 
 /// Refuses a file that is empty, already encrypted or a private key.

@@ -7,6 +7,7 @@ use crypto::{
     age::Identity,
     dataset::{GrantedFiles, InputVersion, TableGrant},
 };
+use protocol::imported_tables::SharedColumn;
 
 use crate::data::record::KeyRecord;
 
@@ -22,6 +23,8 @@ pub struct GrantedData<'a> {
     pub files: &'a GrantedFiles,
     /// The exact file that jobs read, if it is known.
     pub input: Option<&'a InputVersion>,
+    /// The columns that the owner shows to the contract's parties.
+    pub columns: Option<&'a [SharedColumn]>,
     /// The encrypted file that the owner selected with `--only` or `--since`.
     pub selected_file: Option<&'a std::path::Path>,
     pub record: &'a KeyRecord,
@@ -46,6 +49,7 @@ impl<'a> GrantedData<'a> {
             keys: std::slice::from_ref(key),
             files,
             input: None,
+            columns: None,
             selected_file: None,
             record: &NO_RECORD,
             is_replacing: true,
@@ -57,7 +61,7 @@ impl<'a> GrantedData<'a> {
             .map_or_else(|| "the key".to_owned(), |path| path.display().to_string())
     }
 
-    pub(super) fn lacks_file(&self) -> bool {
+    pub(in crate::data) fn lacks_file(&self) -> bool {
         matches!(self.files, GrantedFiles::Table(table) if table.since == TableGrant::NO_FILE)
     }
 }

@@ -1,6 +1,7 @@
 //! Checks, for each refusal of the deposit gate, that no secret leaves the web UI, the team portal or the agent.
 
 mod grants;
+mod life_cycle;
 mod other_users;
 mod servers;
 

@@ -1,0 +1,96 @@
+//! Imports a table for jobs, and asks the owner about whatever the file leaves open.
+
+use operations::data::{
+    Original,
+    import::{ImportedTable, describe_question, merge_choices, parse_choice, to_cli_error},
+    provide::CurrentData,
+};
+use tabular::typed::{ColumnChoice, ImportError, Options, Question};
+use toolkit::{
+    error::{Result, bail},
+    output::confirmation,
+};
+
+use super::ProvideArgs;
+use crate::context::Context;
+
+/// The options that apply only to a table for jobs.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Tables for jobs")]
+#[group(id = "for_jobs", conflicts_with_all = ["raw", "for_queries"])]
+pub(super) struct JobTableArgs {
+    /// Show the columns' names and types to the contract's parties, who never see the values [default: as before, or
+    /// else asked on a terminal]
+    #[arg(long, conflicts_with = "no_share_columns")]
+    share_columns: bool,
+    /// Keep the columns' names and types from the other parties
+    #[arg(long)]
+    no_share_columns: bool,
+    /// Say how to read a column, as in amount=text, price=decimal-comma or paid=day-first; can be repeated
+    #[arg(long = "column", value_name = "NAME=TYPE", value_parser = parse_choice)]
+    columns: Vec<(String, ColumnChoice)>,
+    /// Names of the columns, for a file without a header row
+    #[arg(long, value_name = "NAME,NAME", value_delimiter = ',')]
+    header: Option<Vec<String>>,
+}
+
+impl JobTableArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.share_columns || self.no_share_columns || !self.columns.is_empty() || self.header.is_some()
+    }
+}
+
+/// Reads the table, and prints what was found.
+pub(super) async fn import(
+    args: &ProvideArgs,
+    original: Original,
+    current: &CurrentData,
+    context: &Context,
+) -> Result<ImportedTable> {
+    let mut options = Options {
+        columns: merge_choices(args.jobs.columns.clone()),
+        header: args.jobs.header.clone(),
+        sheet: args.sheet.clone(),
+        encoding: args.encoding.clone(),
+        agreed: current.agreed_schema().filter(|_| !args.replace),
+    };
+    let mut table = loop {
+        match ImportedTable::inspect(original.clone(), options.clone()).await? {
+            Ok(table) => break table,
+            Err(ImportError::Ambiguous(questions) | ImportError::Misfits(questions))
+                if confirmation::has_terminal() =>
+            {
+                for question in &questions {
+                    options.columns.insert(question.column.clone(), ask(question, context)?);
+                }
+            }
+            Err(why) => return Err(to_cli_error(&why, &original)),
+        }
+    };
+    context.note(table.plan.report());
+    for change in table.plan.changes() {
+        context.note(format!("warning: {change}"));
+    }
+    let given = (args.jobs.share_columns || args.jobs.no_share_columns).then_some(args.jobs.share_columns);
+    table.shares_columns = match given.or(current.shares_columns()) {
+        Some(shares) => shares,
+        None => {
+            confirmation::ask("show these names and types, but no values, to the contract's parties?")? == Some(true)
+        }
+    };
+    Ok(table)
+}
+
+fn ask(question: &Question, context: &Context) -> Result<ColumnChoice> {
+    let listed = question.choices.iter().zip(1..);
+    let listed: String = listed
+        .map(|((choice, meaning), number)| format!("\n  {number}. {meaning} ({choice})"))
+        .collect();
+    context.note(format!("{}{listed}", describe_question(question)));
+    let answer = confirmation::ask_line("type a number, or press Enter to stop:")?.unwrap_or_default();
+    let index = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+    match index.and_then(|index| question.choices.get(index)) {
+        Some((choice, _)) => Ok(choice.clone()),
+        None => bail!("nothing was provided"),
+    }
+}

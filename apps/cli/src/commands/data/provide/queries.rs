@@ -1,0 +1,210 @@
+//! Describes a new table for queries, or checks a file against the published description and offers to widen it.
+
+use std::path::PathBuf;
+
+use operations::data::{
+    Original,
+    provide::CurrentData,
+    table::{self, CheckedTable, Publication, ReadOptions},
+};
+use tabular::{Column, FileError, Rows, Table, TableWarning};
+use toolkit::{
+    error::{Result, argument, usage},
+    output::confirmation,
+};
+use workflows::tables::{TableState, inherited_table};
+
+use super::ProvideArgs;
+use crate::{
+    commands::data::{
+        publish::announce,
+        table::{print_report, read},
+    },
+    context::{Context, Session},
+};
+
+/// The options that apply only to a table for queries.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Tables for queries")]
+#[group(id = "for_queries", conflicts_with = "raw")]
+pub(super) struct QueryTableArgs {
+    /// Column that identifies a person [default: the only plausible column]
+    #[arg(long, value_name = "COLUMN")]
+    person: Option<String>,
+    /// Sign this description instead of a suggested one. `cgs table describe` writes one for you to edit
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["person", "widen", "sheet", "encoding"])]
+    pub(super) description: Option<PathBuf>,
+    /// Extend the published description to the file's new values and ranges
+    #[arg(long)]
+    widen: bool,
+    /// Omit invalid values, and accept many values outside the description
+    #[arg(long)]
+    leave_out: bool,
+}
+
+impl QueryTableArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.person.is_some() || self.description.is_some() || self.widen || self.leave_out
+    }
+}
+
+/// Checks the file against the description that it will have, and prints both.
+pub(super) async fn check(
+    args: &ProvideArgs,
+    original: Original,
+    current: &CurrentData,
+    session: &Session,
+    context: &Context,
+) -> Result<CheckedTable> {
+    let CurrentData { contract, name, .. } = current;
+    session.require_accepted(contract).await?;
+    let published = current.table.as_ref().map(|table| &table.newest().table);
+    let mut warnings = Vec::new();
+    let description = match (&args.queries.description, published) {
+        (Some(file), _) => {
+            let description = read(file)?;
+            table::check_description(&description, contract, session).await?;
+            // The name is checked again later, but a large file takes long to read.
+            let plan = Publication::plan(contract, name, &description, true, session).await?;
+            plan.map_err(|why| usage!("{why} Correct {}", file.display()))?;
+            description
+        }
+        (None, Some(published)) => refreshed(args, published, &original).await?,
+        (None, None) => {
+            let (description, notes) = Box::pin(suggest(args, &original, current, session)).await?;
+            warnings = notes;
+            description
+        }
+    };
+    let offers_widening = published.is_some() && args.queries.description.is_none() && !args.queries.widen;
+    let mut checked = convert(description, offers_widening, args.queries.leave_out, &original, context).await?;
+    print_report(&checked.report.clone().with_warnings(warnings), context);
+    if published != Some(checked.description()) {
+        context.note(describe(checked.description(), published));
+        announce(checked.description(), published.is_some(), contract, session, context).await?;
+    }
+    if let Some(table) = &current.table {
+        // Providing a removed table restores it, as for any other data. A pause is meant to outlast a refresh.
+        let state = TableState::read(session, contract, table).await?;
+        checked.gives_consent = state == TableState::Withdrawn;
+        if state == TableState::Paused {
+            let document = &table.first.document;
+            context.remark(&format!(
+                "note: {name} stays paused. To allow queries again, run: cgs consent give {contract} --document {document}"
+            ));
+        }
+    }
+    Ok(checked)
+}
+
+/// Returns the description for a later file of a published table.
+async fn refreshed(args: &ProvideArgs, published: &Table, original: &Original) -> Result<Table> {
+    let person = &published.person;
+    let chosen = args.queries.person.as_deref();
+    if chosen.is_some_and(|chosen| chosen != person.header() && chosen != person.column) {
+        return Err(argument!(
+            "--person: the published table identifies people by {:?}, which cannot change. To publish another table, \
+             pass --name",
+            person.header()
+        ));
+    }
+    let mut description = Table {
+        sheet: args.sheet.clone().or(published.sheet.clone()),
+        encoding: args.encoding.clone().or(published.encoding.clone()),
+        ..published.clone()
+    };
+    if args.queries.widen {
+        description = table::suggest_wider(&description, original).await?;
+    }
+    Ok(description)
+}
+
+async fn suggest(
+    args: &ProvideArgs,
+    original: &Original,
+    current: &CurrentData,
+    session: &Session,
+) -> Result<(Table, Vec<TableWarning>)> {
+    let CurrentData { contract, name, .. } = current;
+    let me = session.me().unwrap_or_default();
+    if args.queries.person.is_none() && inherited_table(session, contract, name, me).await?.is_some() {
+        return Err(usage!(
+            "{name} is a table of the contract that {contract} has replaced. To keep its description and its analyses, \
+             first run `cgs table carry-over {contract}`. To describe it anew, pass --person COLUMN"
+        ));
+    }
+    let options = ReadOptions {
+        person: args.queries.person.clone(),
+        sheet: args.sheet.clone(),
+        encoding: args.encoding.clone(),
+    };
+    let (description, found) = table::suggest(contract, name, original, options, session).await?;
+    // The privacy guarantee depends on this column, and it cannot be corrected later.
+    let person = description.person.header();
+    if found.is_person_guessed && confirmation::ask(&format!("does {person:?} identify a person?"))? != Some(true) {
+        return Err(usage!(
+            "nothing was provided, because it is only a guess that {person:?} identifies a person. Specify the column \
+             with --person COLUMN"
+        ));
+    }
+    Ok((description, found.warnings()))
+}
+
+/// Converts the rows. If some do not fit a published description, a wider one is offered.
+async fn convert(
+    description: Table,
+    offers_widening: bool,
+    leaves_out: bool,
+    original: &Original,
+    context: &Context,
+) -> Result<CheckedTable> {
+    let mut checked = CheckedTable::new(description.clone(), original.clone(), leaves_out).await?;
+    let is_narrow = match &checked {
+        Ok(table) => {
+            (table.report.columns.iter()).any(|column| column.out_of_range + column.folded + column.invalid > 0)
+        }
+        Err(why) => matches!(why, FileError::Misfits(_)),
+    };
+    if offers_widening && is_narrow {
+        let wider = table::suggest_wider(&description, original).await?;
+        if wider != description {
+            let changes = column_lines(&wider, Some(&description));
+            context.note(format!(
+                "warning: the file has values outside the description, which could become:{changes}"
+            ));
+            match confirmation::ask("widen the description?")? {
+                Some(true) => checked = CheckedTable::new(wider, original.clone(), leaves_out).await?,
+                Some(false) => {}
+                None => context.note("note: to widen the description, pass --widen"),
+            }
+        }
+    }
+    checked.map_err(|why| table::to_cli_error(why, &original.place(), &original.place()))
+}
+
+/// Lists everything about the data that a description makes public, or only what it adds to the `published` one.
+fn describe(table: &Table, published: Option<&Table>) -> String {
+    let rows = match table.rows {
+        Rows::One => "one row".to_owned(),
+        Rows::Several(_) => format!("up to {} rows", table.row_limit()),
+    };
+    let heading = match published {
+        Some(_) => "changes to the description:".to_owned(),
+        None => format!(
+            "description: {rows} for each person, identified by {:?}",
+            table.person.header()
+        ),
+    };
+    heading + &column_lines(table, published)
+}
+
+fn column_lines(table: &Table, published: Option<&Table>) -> String {
+    let is_changed =
+        |(name, column): &(&String, &Column)| published.and_then(|old| old.columns.get(*name)) != Some(column);
+    let line = |(name, column): (&String, &Column)| match column {
+        Column::Text { choices, .. } => format!("\n  {name}: {choices:?}"),
+        Column::Date { least, most, .. } => format!("\n  {name}: {least} to {most}"),
+        Column::Integer { least, most, .. } => format!("\n  {name}: {least} to {most}"),
+    };
+    table.columns.iter().filter(is_changed).map(line).collect()
+}

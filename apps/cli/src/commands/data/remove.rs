@@ -1,0 +1,64 @@
+//! `cgs data remove`.
+
+use operations::data::provide::Removal;
+use serde_json::json;
+use toolkit::{error::Result, members::MemberDirectory};
+use workflows::tables;
+
+use crate::{
+    context::{Context, Session},
+    support::known_names::NameCache,
+};
+
+/// Arguments of `cgs data remove`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RemoveArgs {
+    /// Contract ID
+    contract: String,
+
+    /// Name of the data set or table
+    name: String,
+}
+
+pub(super) async fn run(args: &RemoveArgs, context: &Context) -> Result {
+    let RemoveArgs { contract, name } = args;
+    let (profiles, profile) = (context.profiles()?, context.profile()?);
+    let stored = profiles.load(&profile).ok();
+    let me = stored.and_then(|stored| NameCache::read(profiles, &profile, &stored).me);
+    let own_name = me.as_ref().map_or(&profile, |me| &me.name);
+    // Only the service knows whether the data is a table, so the profile keeps both requests until it responds.
+    let assumed_name = name.strip_prefix(&format!("{own_name}/")).unwrap_or(name);
+    let assumed = tables::withdrawals(contract, assumed_name, assumed_name);
+    let earlier = profiles.pending_withdrawals(&profile).unwrap_or_default();
+    let work = async |session: &Session| {
+        let people = MemberDirectory::new(session.members().await?);
+        let own = format!("{}/", people.name(session.me().unwrap_or_default()));
+        let name = name.strip_prefix(&own).unwrap_or(name);
+        let owner = context.owner(session)?;
+        let removal = Removal::plan(contract, name, &owner).await?;
+        for withdrawal in &assumed {
+            if !removal.withdrawals.contains(withdrawal) && !earlier.contains(withdrawal) {
+                // A profile that cannot be written must not stop the removal.
+                let _ = profiles.discard_withdrawal(&profile, withdrawal);
+            }
+        }
+        show_removal(contract, name, removal.is_table, removal.run().await?, context)
+    };
+    context.withdrawing(&assumed, work).await
+}
+
+fn show_removal(contract: &str, name: &str, is_table: bool, deleted: usize, context: &Context) -> Result {
+    context.note(crate::commands::consent::COPY_LIMITS);
+    let done = match is_table {
+        true if deleted == 0 => format!(
+            "withdrew the table {name} from {contract} and deleted its key, but not any files that were encrypted \
+             elsewhere or with `cgs data encrypt`"
+        ),
+        true => format!("withdrew the table {name} from {contract} (encrypted files deleted: {deleted})"),
+        false => format!("removed {name} from {contract} (encrypted files deleted: {deleted})"),
+    };
+    context.show(
+        &json!({ "contractId": contract, "name": name, "deletedObjects": deleted }),
+        || format!("{done}\nclean rooms keep what they have already read, and copies that you sent to others remain"),
+    )
+}

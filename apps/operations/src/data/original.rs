@@ -1,0 +1,105 @@
+//! An owner's unencrypted table, which is read once to check it and again to encrypt it.
+
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use tabular::{FileError, PartFolder, Source, typed};
+use toolkit::error::{CliError, Result, argument};
+
+use super::{copy::IoLocation, folder::Folder};
+
+type Opener = Arc<dyn Fn() -> Result<Source<'static>, FileError> + Send + Sync>;
+
+/// A file, a folder of parts or an upload that can be opened repeatedly.
+#[derive(Clone)]
+pub struct Original {
+    /// The name of the file or folder.
+    pub name: String,
+    /// The size in bytes.
+    pub(super) size: Option<u64>,
+    location: Location,
+}
+
+#[derive(Clone)]
+enum Location {
+    Path { path: PathBuf, follows_links: bool },
+    Upload(Opener),
+}
+
+impl Original {
+    /// Fails for a pipe, and for a folder with entries that cannot be read.
+    pub fn from_path(path: &Path, follows_links: bool) -> Result<Self> {
+        let found = path.metadata().map_err(CliError::file(path))?;
+        let (name, size) = if found.is_dir() {
+            let folder = Folder::new(path, follows_links)?;
+            (folder.name(), folder.size())
+        } else if found.is_file() {
+            let name = path.file_name().unwrap_or_default();
+            (name.to_string_lossy().into_owned(), found.len())
+        } else {
+            return Err(argument!(
+                "{} cannot be imported, because a table is read twice and a pipe only once. Save it as a file first",
+                path.display()
+            ));
+        };
+        Ok(Self {
+            name,
+            size: Some(size),
+            location: Location::Path {
+                path: path.to_owned(),
+                follows_links,
+            },
+        })
+    }
+
+    /// Describes a file that the web UI has received.
+    pub fn from_upload(
+        name: &str,
+        open: impl Fn() -> Result<Source<'static>, FileError> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            name: name.to_owned(),
+            size: None,
+            location: Location::Upload(Arc::new(open)),
+        }
+    }
+
+    /// Returns whether the data has a table's format, unlike a model or an image.
+    pub fn is_table(&self) -> bool {
+        typed::is_table(&self.input())
+    }
+
+    /// Returns the path or name for messages.
+    pub fn place(&self) -> IoLocation {
+        IoLocation::File(match &self.location {
+            Location::Path { path, .. } => path.clone(),
+            Location::Upload(_) => self.name.as_str().into(),
+        })
+    }
+
+    pub(super) fn open(&self) -> Result<Source<'static>, FileError> {
+        match &self.location {
+            Location::Path { path, .. } if path.is_dir() => PartFolder::open(path).map(Source::folder),
+            Location::Path { path, .. } => File::open(path).map(Source::file).map_err(FileError::Read),
+            Location::Upload(open) => open(),
+        }
+    }
+
+    pub(super) fn input(&self) -> typed::Input {
+        match &self.location {
+            Location::Path { path, follows_links } => typed::Input::path(path, *follows_links),
+            Location::Upload(open) => {
+                let open = Arc::clone(open);
+                typed::Input::opener(
+                    self.name.as_str(),
+                    self.size.unwrap_or_default(),
+                    Arc::new(move || open().map_err(io::Error::other)),
+                )
+            }
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! What a contract and the owner's machine already have under a data set's name. This decides how a new file is read.
+
+use client::{ClientError, Precondition, Service};
+use protocol::imported_tables::{DescribedInput, is_imported};
+use tabular::typed::Schema;
+use toolkit::error::{Result, argument};
+use workflows::{
+    jobs::{StoppedJob, stopped_by},
+    purpose::Purpose,
+    tables::PublishedTable,
+};
+
+use super::{Content, ProvidedData, journal, lineage::Lineage};
+use crate::data::{import::schema_of, owner::Owner, table::own_table};
+
+/// What the owner's machine has recorded about a data set.
+#[derive(Debug, Default)]
+pub struct RecordedData {
+    /// The version that was granted last from this machine.
+    pub granted: Option<ProvidedData>,
+    /// The addresses of the encrypted files that a removal could not delete.
+    pub leftovers: Vec<String>,
+}
+
+impl RecordedData {
+    /// Reads the record under the contract, or under the latest contract that it has replaced.
+    pub async fn read(contract: &str, name: &str, owner: &Owner<'_>) -> Result<Self> {
+        Self::in_lineage(&Lineage::read(contract, owner.service).await?, name, owner)
+    }
+
+    /// Returns whether a table's next file can be encrypted for the key that clean rooms already receive.
+    pub async fn has_reusable_key(&self, contract: &str, owner: &Owner<'_>) -> Result<bool> {
+        let Some(granted) = self.granted.as_ref().filter(|granted| granted.reusable_key().is_some()) else {
+            return Ok(false);
+        };
+        is_current(granted, &Lineage::read(contract, owner.service).await?, owner).await
+    }
+
+    fn in_lineage(lineage: &Lineage, name: &str, owner: &Owner<'_>) -> Result<Self> {
+        let holders = lineage.holders(name, owner)?;
+        let recorded = holders.first().map(|holder| journal::recorded(holder, name, owner));
+        Ok(recorded.transpose()?.unwrap_or_default())
+    }
+}
+
+/// Returns whether the service still has the grant of this version.
+async fn is_current(granted: &ProvidedData, lineage: &Lineage, owner: &Owner<'_>) -> Result<bool> {
+    let id = owner.secret_id(&granted.name).ok_or(ClientError::NoIdentity)?;
+    Ok(granted.is_stored_by(lineage.last_change(&id, owner.service).await?.as_deref()))
+}
+
+/// How the owner wants a file to be read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Wish {
+    /// As the previous version or the contract's purpose suggests.
+    #[default]
+    Default,
+    Raw,
+    /// As a table, for whatever the contract suits.
+    Table,
+    /// As a table, with options that apply only to this purpose.
+    TableFor(Purpose),
+}
+
+/// How a file is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Handling {
+    Raw,
+    Table(Purpose),
+}
+
+/// The state of one data set, before the owner provides a new version.
+#[derive(Debug)]
+pub struct CurrentData {
+    pub contract: String,
+    pub name: String,
+    pub purpose: Option<Purpose>,
+    /// Whether the contract has a privacy budget, which queries need.
+    pub has_budget: bool,
+    /// The ledger position from just before this state was read.
+    pub read_at: Precondition,
+    /// The owner's table for queries with this name.
+    pub table: Option<PublishedTable>,
+    /// The grant, as the parties see it.
+    granted: Option<DescribedInput>,
+    /// The record of that grant, if it was made on this machine.
+    recorded: Option<ProvidedData>,
+}
+
+impl CurrentData {
+    pub async fn read(contract: &str, name: &str, owner: &Owner<'_>) -> Result<Self> {
+        let service = owner.service;
+        let lineage = Lineage::read_current(contract, service).await?;
+        let read_at = service.precondition(contract).await?;
+        let mut recorded = RecordedData::in_lineage(&lineage, name, owner)?.granted;
+        if let Some(granted) = &recorded
+            && !is_current(granted, &lineage, owner).await?
+        {
+            recorded = None;
+        }
+        Ok(Self {
+            contract: contract.to_owned(),
+            name: name.to_owned(),
+            purpose: Purpose::read(service, contract).await?,
+            has_budget: !or_default(service.budgets(contract).await)?.is_empty(),
+            read_at,
+            table: own_table(contract, name, service).await?,
+            granted: own_input(contract, name, service).await?,
+            recorded,
+        })
+    }
+
+    /// Decides how a file is read. `is_table` says whether its format is that of a table.
+    pub fn handling(&self, wish: Wish, is_table: bool) -> Result<Handling> {
+        let previous = match &self.table {
+            Some(_) => Some(Purpose::Queries),
+            None => self.is_imported().then_some(Purpose::Jobs),
+        };
+        let settled = previous.or(self.purpose);
+        let purpose = match (wish, settled) {
+            (Wish::Raw, _) => None,
+            (Wish::Default, _) => previous.or(self.purpose.filter(|_| is_table)),
+            (Wish::TableFor(wanted), Some(settled)) if wanted != settled => {
+                let subject = if previous.is_some() { &self.name } else { &self.contract };
+                return Err(argument!(
+                    "these options apply to tables for {}, but {subject} is for {}",
+                    noun(wanted),
+                    noun(settled)
+                ));
+            }
+            (Wish::TableFor(wanted), _) => Some(wanted),
+            (Wish::Table, None) if self.has_budget => Some(Purpose::Queries),
+            (Wish::Table, _) => settled.or(Some(Purpose::Jobs)),
+        };
+        Ok(purpose.map_or(Handling::Raw, Handling::Table))
+    }
+
+    /// Returns the names and types of the current version, as far as this machine or the service knows them.
+    pub fn agreed_schema(&self) -> Option<Schema> {
+        let recorded = self.recorded.as_ref().and_then(|data| data.import.as_ref());
+        let shared = || schema_of(self.granted.as_ref()?.columns.as_ref()?).ok();
+        recorded.map(|import| import.schema.clone()).or_else(shared)
+    }
+
+    /// Returns whether the owner shares the columns of the current version, or `None` unless that is an imported table.
+    pub fn shares_columns(&self) -> Option<bool> {
+        let recorded = self.recorded.as_ref().and_then(|data| data.import.as_ref());
+        let granted = self.granted.as_ref().filter(|_| self.is_imported());
+        let shown = granted.map(|granted| granted.columns.is_some());
+        recorded.map(|import| import.shares_columns).or(shown)
+    }
+
+    /// Returns the jobs that can read the current version, and that could not run on `content`.
+    pub async fn stopped_jobs(&self, content: &Content, service: &Service) -> Result<Vec<StoppedJob>> {
+        let changes_columns = match content {
+            Content::Imported(table) => !self.agreed_schema().is_some_and(|agreed| table.keeps(&agreed)),
+            _ => false,
+        };
+        let Some(DescribedInput { input, .. }) = &self.granted else {
+            return Ok(Vec::new());
+        };
+        let format = content.format()?;
+        Ok(stopped_by(
+            service,
+            &self.contract,
+            &input.owner,
+            &input.data,
+            &format,
+            changes_columns,
+        )
+        .await?)
+    }
+
+    fn is_imported(&self) -> bool {
+        let is_recorded = self.recorded.as_ref().is_some_and(|data| data.import.is_some());
+        is_recorded
+            || self
+                .granted
+                .as_ref()
+                .is_some_and(|granted| is_imported(&granted.input.format))
+    }
+}
+
+/// Returns the jobs that any refresh of the caller's data set `name` would stop.
+pub async fn pinned_jobs(contract: &str, name: &str, service: &Service) -> client::Result<Vec<StoppedJob>> {
+    match own_input(contract, name, service).await? {
+        Some(DescribedInput { input, .. }) => {
+            stopped_by(service, contract, &input.owner, name, &input.format, false).await
+        }
+        None => Ok(Vec::new()),
+    }
+}
+
+async fn own_input(contract: &str, name: &str, service: &Service) -> client::Result<Option<DescribedInput>> {
+    let me = service.connection().identity()?.id();
+    let mut inputs = or_default(service.described_inputs(contract).await)?.into_iter();
+    Ok(inputs.find(|described| described.input.owner == me && described.input.data == name))
+}
+
+/// The service has no list until the contract is accepted, and shows none to a member that is not a party.
+fn or_default<T: Default>(listed: client::Result<T>) -> client::Result<T> {
+    match listed {
+        Err(ClientError::Refused { status: 403..=405, .. }) => Ok(T::default()),
+        listed => listed,
+    }
+}
+
+fn noun(purpose: Purpose) -> &'static str {
+    match purpose {
+        Purpose::Jobs => "jobs",
+        Purpose::Queries => "queries",
+    }
+}

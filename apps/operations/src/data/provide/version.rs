@@ -1,0 +1,95 @@
+//! What the owner's machine remembers about one version of a data set.
+
+use std::{collections::BTreeSet, path::PathBuf};
+
+use crypto::age::Recipient;
+use serde::{Deserialize, Serialize};
+use tabular::typed::Schema;
+use workflows::owner_store::ProfileStore;
+
+/// A version of a data set.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ProvidedData {
+    pub name: String,
+    pub store: ProfileStore,
+    /// The encrypted file or index.
+    pub object: String,
+    /// The parts' objects.
+    pub parts: BTreeSet<String>,
+    /// The time of encryption in milliseconds since the Unix epoch, or 0 if version 0.2 provided the data.
+    #[serde(default)]
+    pub number: u64,
+    /// Present for a table for queries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table: Option<TableFile>,
+    /// Present for a table that was imported for jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import: Option<ImportRecord>,
+    /// The name of the owner's file or folder.
+    pub(super) source: String,
+    /// The transaction that stored the grant.
+    pub(super) transaction: Option<String>,
+}
+
+/// The encrypted file of a table for queries.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TableFile {
+    /// The ID by which clean rooms report that they have opened the file.
+    pub id: Option<String>,
+    /// The public half of the granted key, which can encrypt files but not read them.
+    pub(super) public_key: Option<String>,
+    /// Whether the granted key also opens the file before this one.
+    pub shares_key: bool,
+    pub has_key_service: bool,
+}
+
+/// The choices that a refresh of an imported table keeps.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ImportRecord {
+    pub schema: Schema,
+    pub shares_columns: bool,
+}
+
+impl ProvidedData {
+    /// Returns the path of the encrypted file, if the data set is a single file on this machine.
+    pub fn local_file(&self) -> Option<PathBuf> {
+        match &self.store {
+            ProfileStore::Folder(folder) if self.parts.is_empty() => Some(folder.join(&self.object)),
+            _ => None,
+        }
+    }
+
+    /// Returns the path or URL of the encrypted file.
+    pub fn address(&self) -> String {
+        address(&self.store, &self.object)
+    }
+
+    /// Returns the time of encryption, in seconds since the Unix epoch.
+    pub fn time(&self) -> i64 {
+        i64::try_from(self.number / 1000).unwrap_or_default()
+    }
+
+    pub(super) fn has(&self, object: &str) -> bool {
+        self.object == object || self.parts.contains(object)
+    }
+
+    /// Returns whether the secret that `transaction` wrote is this version's grant.
+    pub(super) fn is_stored_by(&self, transaction: Option<&str>) -> bool {
+        transaction.is_some() && self.transaction.as_deref() == transaction
+    }
+
+    /// Returns the key for which a table's next file can be encrypted without a new grant. The grant of a file in a remote
+    /// store names that file.
+    pub(super) fn reusable_key(&self) -> Option<Recipient> {
+        let table = self.table.as_ref()?;
+        let is_plain = !table.has_key_service && matches!(self.store, ProfileStore::Folder(_));
+        table.public_key.as_ref().filter(|_| is_plain)?.parse().ok()
+    }
+}
+
+pub(super) fn address(store: &ProfileStore, object: &str) -> String {
+    format!("{}/{object}", store.to_string().trim_end_matches('/'))
+}

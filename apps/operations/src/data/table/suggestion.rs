@@ -1,0 +1,155 @@
+//! Suggests the description of a new table, or a wider version of a published one.
+
+use client::{ClientError, Member, Service};
+use protocol::terms::Budget;
+use tabular::{Column, ContractKey, Guess, KeyHints, Table, guess_with_hints};
+use toolkit::{
+    error::{CliError, Result, argument, usage},
+    new_file::InterruptibleWork,
+};
+use workflows::{analyses::supports_people_3, tables::contract_key, terms::in_force};
+
+use super::{to_cli_error, with_progress};
+use crate::data::{Original, copy::IoLocation};
+
+/// Maximum number of candidates for the person column to list in an error.
+const MAX_CANDIDATES: usize = 10;
+
+/// What the owner says about a file that cgs cannot tell for certain.
+#[derive(Debug, Clone, Default)]
+pub struct ReadOptions {
+    /// The column that identifies a person.
+    pub person: Option<String>,
+    pub sheet: Option<String>,
+    pub encoding: Option<String>,
+}
+
+/// Reads every row, and suggests the description of the caller's table `name`. Its person column follows the contract's
+/// first table, so that the two can be joined.
+pub async fn suggest(
+    contract: &str,
+    name: &str,
+    original: &Original,
+    options: ReadOptions,
+    service: &Service,
+) -> Result<(Table, Guess)> {
+    if !tabular::is_name(name) {
+        return Err(argument!(
+            "{name:?} cannot be a table's name in a query. Choose a name of letters, digits and underscores that \
+             starts with a letter, and pass it with --name"
+        ));
+    }
+    let me = service.connection().identity()?.id();
+    let budget = own_budgets(service, contract, me).await?.into_iter().next();
+    let budget = budget.ok_or_else(|| {
+        usage!("{contract} has no privacy budget for your data, so queries cannot use it. Add one in its next version")
+    })?;
+    let mut found = read(original, options, contract_key(service, contract).await?).await?;
+    if !supports_people_3(service, contract).await? {
+        found.restrict_to_people_2();
+    }
+    let data = format!("{}/{name}", owner_name(&service.members().await?, me));
+    let table = found.table(&data, &budget.name);
+    let table = table.ok_or_else(|| unknown_person_error(&found, &original.place()))?;
+    table.check().map_err(|why| usage!("{}: {why}", original.place()))?;
+    Ok((table, found))
+}
+
+/// Returns the published description `current`, extended to the values and ranges that the file suggests. No column is
+/// added, because the owner may have left it out on purpose.
+pub async fn suggest_wider(current: &Table, original: &Original) -> Result<Table> {
+    let options = ReadOptions {
+        person: Some(current.person.header().to_owned()),
+        sheet: current.sheet.clone(),
+        encoding: current.encoding.clone(),
+    };
+    let found = read(original, options, Some(own_key(current))).await?;
+    let mut wider = current.clone();
+    if let Some(suggested) = found.table(&current.data, &current.budget) {
+        widen_to(&mut wider, &suggested);
+    }
+    Ok(wider)
+}
+
+/// Extends each column of `table` to the column of `suggested` that has the same header. Returns the other columns of
+/// `suggested` whose names are free.
+pub fn widen_to(table: &mut Table, suggested: &Table) -> Vec<(String, Column)> {
+    let header = |name: &str, column: &Column| column.from().unwrap_or(name).to_owned();
+    let mut others = Vec::new();
+    for (name, column) in &suggested.columns {
+        let is_free = !table.columns.contains_key(name) && *name != table.person.column;
+        let mut known = table.columns.iter_mut();
+        match known.find(|(known, current)| header(known, current) == header(name, column)) {
+            Some((_, current)) => current.widen_to(column),
+            None if is_free => others.push((name.clone(), column.clone())),
+            None => {}
+        }
+    }
+    others
+}
+
+/// Returns the join key that a new file for a published table must follow.
+pub fn own_key(current: &Table) -> ContractKey {
+    ContractKey {
+        table: current.data.clone(),
+        column: current.person.column.clone(),
+        key: current.person.key(),
+    }
+}
+
+/// Returns the name under which clean rooms look up a member's data: its name if that is unique and usable, and otherwise
+/// its ID.
+pub fn owner_name(members: &[Member], id: &str) -> String {
+    let own = members.iter().find(|member| member.id == id);
+    let name = own.and_then(Member::name).unwrap_or_default();
+    let bearers = members.iter().filter(|member| member.name() == Some(name)).count();
+    let is_clear = bearers == 1 && !name.is_empty() && !name.contains('/') && name.trim() == name;
+    if is_clear { name.to_owned() } else { id.to_owned() }
+}
+
+/// Returns the budgets that protect a member's data.
+pub async fn own_budgets(service: &Service, contract: &str, member: &str) -> Result<Vec<Budget>, ClientError> {
+    let mut budgets = in_force(&service.contract_terms(contract).await?).budgets;
+    budgets.retain(|budget| {
+        let owners = budget.owners.as_ref();
+        owners.is_none_or(|owners| owners.iter().any(|owner| owner == member))
+    });
+    Ok(budgets)
+}
+
+/// Returns an error that asks the data owner to choose the person column.
+pub fn unknown_person_error(found: &Guess, from: &IoLocation) -> CliError {
+    let candidates = found.candidates.iter().filter_map(|at| found.columns.get(*at));
+    let candidates: Vec<String> = candidates
+        .take(MAX_CANDIDATES)
+        .map(|column| format!("{:?}", column.header))
+        .collect();
+    if candidates.is_empty() {
+        return usage!(
+            "{from} has no column that identifies a person, such as an email address or a customer ID. Add one, or \
+             specify the column with --person COLUMN"
+        );
+    }
+    usage!(
+        "cannot determine which column in {from} identifies a person. Candidates: {}. Specify the column with \
+         --person COLUMN. Do not use a visit or order ID, which would count one person several times",
+        candidates.join(", ")
+    )
+}
+
+async fn read(original: &Original, options: ReadOptions, key: Option<ContractKey>) -> Result<Guess> {
+    let original = original.clone();
+    InterruptibleWork::run(move |work| {
+        let hints = KeyHints {
+            person: options.person.as_deref(),
+            region: None,
+            contract: key.as_ref(),
+        };
+        let found = original.open().and_then(|source| {
+            let source = source.with_sheet(options.sheet).with_encoding(options.encoding);
+            with_progress(source, work, |source| guess_with_hints(source, u64::MAX, hints))
+        });
+        found.map_err(|why| to_cli_error(why, &original.place(), &original.place()))
+    })
+    .await
+}

@@ -1,0 +1,267 @@
+//! The page that shows what the importer has found in a table for jobs, before its owner signs for it.
+
+use std::sync::Arc;
+
+use askama::{Template, filters::Safe};
+use axum::{Extension, extract::Path};
+use http::StatusCode;
+use operations::data::{
+    import::{ImportedTable, describe_question, merge_choices, parse_choice},
+    provide::{Content, CurrentData, Handling, NAME_TAKEN},
+};
+use tabular::typed::{ImportError, Options, Question};
+use workflows::{jobs::StoppedJob, purpose::Purpose};
+
+use super::{page_url, provided_url, read_current, send};
+use crate::{
+    context::PageContext,
+    error_page::{Refusal, Result, stop_if_blocked, user_message},
+    form::{Form, seen, value_of},
+    host_permission::HostPermission,
+    owner::{FAILED, to_client_error},
+    page::{PageLayout, Section, redirect_to},
+    risks::deposit_notice,
+    text::segment,
+    uploads::{PendingUpload, PendingUploads},
+    user::{ApprovalPage, FormAction, approval_page},
+};
+
+/// The contract's ID and the upload's ID.
+type UploadPath = Path<(String, String)>;
+type Submitted = Form<Vec<(String, String)>>;
+
+pub(super) fn url(contract: &str, file: &str) -> String {
+    format!("/ui/contracts/{}/import/{}", segment(contract), segment(file))
+}
+
+/// The owner's choices, as they are typed.
+struct ImportFields {
+    /// One `NAME=TYPE` on each line.
+    columns: String,
+    header: String,
+    sheet: String,
+    encoding: String,
+    shares_columns: bool,
+    is_replacing: bool,
+}
+
+impl ImportFields {
+    /// `form` is empty for a new form. The answers to questions become lines of `columns`.
+    fn new(form: &[(String, String)], file: &PendingUpload, current: &CurrentData) -> Self {
+        let text = |name: &str| value_of(form, name).unwrap_or_default().trim().to_owned();
+        let choices = form.iter().filter(|(name, _)| name == "columns" || name == "answer");
+        let lines: Vec<&str> = choices
+            .flat_map(|(_, text)| text.lines())
+            .filter(|line| !line.is_empty())
+            .collect();
+        Self {
+            columns: lines.join("\n"),
+            header: text("header"),
+            sheet: text("sheet"),
+            encoding: text("encoding"),
+            shares_columns: match form {
+                [] => current.shares_columns() == Some(true),
+                _ => value_of(form, "share-columns").is_some(),
+            },
+            is_replacing: file.is_replacing || value_of(form, "replace").is_some(),
+        }
+    }
+
+    fn options(&self, current: &CurrentData) -> Result<Options, String> {
+        let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+        Ok(Options {
+            columns: merge_choices(self.columns.lines().map(parse_choice).collect::<Result<Vec<_>, _>>()?),
+            header: given(&self.header).map(|names| names.split(',').map(str::to_owned).collect()),
+            sheet: given(&self.sheet),
+            encoding: given(&self.encoding),
+            agreed: current.agreed_schema().filter(|_| !self.is_replacing),
+        })
+    }
+}
+
+/// What the importer has found in a table that it can read.
+struct Findings {
+    report: String,
+    changes: Vec<String>,
+    stopped: Vec<StoppedJob>,
+    /// The digest of the above.
+    seen: String,
+}
+
+#[derive(Template)]
+#[template(path = "contracts/import.html")]
+struct ImportPage<'a> {
+    frame: PageLayout,
+    current: &'a CurrentData,
+    /// URL of the page with the owner's data.
+    back: String,
+    /// URL of this page.
+    here: String,
+    file: &'a str,
+    fields: &'a ImportFields,
+    host: &'a HostPermission,
+    risks: Safe<String>,
+    findings: Option<&'a Findings>,
+    questions: &'a [Question],
+    problem: Option<&'a str>,
+    /// Whether a secret that was stored in another way has the name.
+    is_taken: bool,
+}
+
+impl ApprovalPage for ImportPage<'_> {
+    fn plain_headline(&self) -> String {
+        format!("Import {} as the table {}.", self.file, self.current.name)
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        let CurrentData { contract, name, .. } = self.current;
+        let sharing = if self.fields.shares_columns {
+            ", show its columns to the parties"
+        } else {
+            ""
+        };
+        let wants = format!(
+            "provide the table {name} to {contract}{sharing}{}",
+            self.host.intent_suffix()
+        );
+        let action =
+            |found: &Findings| FormAction::new(format!("{}/describe", self.here), &wants).with_digest(&found.seen);
+        self.findings.map(action).into_iter().collect()
+    }
+}
+
+/// An upload that has been read with the submitted choices.
+struct ImportDraft<'a> {
+    visit: &'a PageContext,
+    file: Arc<PendingUpload>,
+    current: CurrentData,
+    fields: ImportFields,
+    host: HostPermission,
+    content: Option<Content>,
+    findings: Option<Findings>,
+    questions: Vec<Question>,
+    problem: Option<String>,
+}
+
+impl<'a> ImportDraft<'a> {
+    async fn read(
+        visit: &'a PageContext,
+        files: &PendingUploads,
+        (contract, file): &(String, String),
+        form: &[(String, String)],
+    ) -> Result<Self> {
+        let back = |why: Refusal| why.with_next_step(page_url(contract), "Choose the file again");
+        let refuse = |why: &str| back(Refusal::invalid("The data was not provided.", why));
+        let file = files.get(contract, None, file).map_err(back)?;
+        let read = read_current(visit, &file).await;
+        let (current, handling) = read.map_err(|why| to_client_error(why, FAILED))?;
+        if handling != Handling::Table(Purpose::Jobs) {
+            return Err(refuse("The data set has changed since you chose the file."));
+        }
+        let mut host = HostPermission::read(visit.service(), contract).await?;
+        host.choose_for_upload(&file.host_choice).map_err(refuse)?;
+        let mut draft = Self {
+            visit,
+            fields: ImportFields::new(form, &file, &current),
+            file,
+            current,
+            host,
+            content: None,
+            findings: None,
+            questions: Vec::new(),
+            problem: None,
+        };
+        match draft.fields.options(&draft.current) {
+            Ok(options) => draft
+                .inspect(options)
+                .await
+                .map_err(|why| to_client_error(why, FAILED))?,
+            Err(why) => draft.problem = Some(text_diff::sentence(&why)),
+        }
+        Ok(draft)
+    }
+
+    async fn inspect(&mut self, options: Options) -> toolkit::error::Result {
+        match ImportedTable::inspect(self.file.original(), options).await? {
+            Ok(mut table) => {
+                table.shares_columns = self.fields.shares_columns;
+                let report = table.plan.report().to_string();
+                let changes = table.plan.changes().to_vec();
+                let content = Content::Imported(table);
+                let stopped = self.current.stopped_jobs(&content, self.visit.service()).await?;
+                self.findings = Some(Findings {
+                    seen: seen(&(&report, &changes, &stopped, self.host.digest())),
+                    report,
+                    changes,
+                    stopped,
+                });
+                self.content = Some(content);
+            }
+            Err(ImportError::Ambiguous(questions) | ImportError::Misfits(questions)) => self.questions = questions,
+            Err(why) => self.problem = Some(text_diff::sentence(&why.to_string())),
+        }
+        Ok(())
+    }
+
+    async fn page(&self, is_taken: bool) -> Result {
+        let contract = &self.current.contract;
+        let page = ImportPage {
+            frame: self.visit.frame(Section::Contracts),
+            current: &self.current,
+            back: page_url(contract),
+            here: url(contract, &self.file.id),
+            file: &self.file.name,
+            fields: &self.fields,
+            host: &self.host,
+            risks: deposit_notice(self.visit, contract).await?,
+            findings: self.findings.as_ref(),
+            questions: &self.questions,
+            problem: self.problem.as_deref(),
+            is_taken: is_taken || self.fields.is_replacing,
+        };
+        Ok(approval_page(StatusCode::OK, &page))
+    }
+}
+
+pub(super) async fn show(
+    visit: PageContext,
+    Extension(files): Extension<PendingUploads>,
+    Path(path): UploadPath,
+) -> Result {
+    ImportDraft::read(&visit, &files, &path, &[]).await?.page(false).await
+}
+
+/// Shows the form again, with what the importer finds under the submitted choices.
+pub(super) async fn preview(
+    visit: PageContext,
+    Extension(files): Extension<PendingUploads>,
+    Path(path): UploadPath,
+    Form(form): Submitted,
+) -> Result {
+    ImportDraft::read(&visit, &files, &path, &form).await?.page(false).await
+}
+
+/// Provides the table, unless the findings differ from those that the owner has seen.
+pub(super) async fn sign(
+    visit: PageContext,
+    Extension(files): Extension<PendingUploads>,
+    Path(path): UploadPath,
+    Form(form): Submitted,
+) -> Result {
+    let mut draft = ImportDraft::read(&visit, &files, &path, &form).await?;
+    let (Some(content), Some(found)) = (draft.content.take(), &draft.findings) else {
+        return draft.page(false).await;
+    };
+    if value_of(&form, "seen") != Some(&found.seen) {
+        draft.problem = Some("The report has changed since the last preview. Review it before you sign.".into());
+        return draft.page(false).await;
+    }
+    let is_replacing = draft.fields.is_replacing;
+    if let Err(why) = send(&visit, &draft.file, &draft.current, content, &draft.host, is_replacing).await {
+        stop_if_blocked(&why, &draft.current.contract)?;
+        draft.problem = Some(user_message(&why));
+        return draft.page(why.code().as_deref() == Some(NAME_TAKEN)).await;
+    }
+    files.remove(&draft.file.id);
+    Ok(redirect_to(&provided_url(&draft.current)))
+}
