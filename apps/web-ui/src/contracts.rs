@@ -2,6 +2,7 @@
 
 mod annexes;
 mod contents;
+mod data_sets;
 mod in_force;
 mod index;
 mod keys;

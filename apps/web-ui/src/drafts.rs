@@ -316,7 +316,8 @@ pub(crate) async fn render_next_steps(
 /// Warns of each term that a draft drops from the contract that it replaces, because its proposer also votes for it.
 async fn removed_terms(now: &CurrentText, visit: &PageContext) -> client::Result<Vec<ProposalFinding>> {
     let Some(terms) = &now.terms else { return Ok(Vec::new()) };
-    let Some(Replacement { replaced, changes }) = Replacement::fetch(visit.service(), terms, &visit.names).await?
+    let Some(Replacement { replaced, changes }) =
+        Replacement::fetch(visit.service(), terms, now.stated_purpose(), &visit.names).await?
     else {
         return Ok(Vec::new());
     };

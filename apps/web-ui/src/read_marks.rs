@@ -10,6 +10,7 @@ use agent::Agent;
 use client::{ClientError, DraftId, EarlierDraft, LogEntry, LogFilter, Service, TxId, sealed_commitment};
 use serde::{Deserialize, Serialize};
 use supervisor::Mutex;
+use workflows::{TextKind, purpose::Purpose};
 
 /// Name of the member agent's note that stores the shown versions.
 const NOTE_NAME: &str = "read";
@@ -174,7 +175,13 @@ impl DraftReadState<'_> {
             return Ok(None);
         };
         match self.service.draft_version(self.draft, last).await {
-            Ok(draft) => Ok(Some(LastRead { how, draft })),
+            Ok(mut draft) => {
+                let is_contract = matches!(self.draft, DraftId::Contract(_));
+                let purpose = is_contract
+                    .then(|| TextKind::Contract.take_purpose(&mut draft.data))
+                    .flatten();
+                Ok(Some(LastRead { how, draft, purpose }))
+            }
             Err(ClientError::Refused { .. } | ClientError::NotYet { .. } | ClientError::Malformed { .. }) => Ok(None),
             Err(other) => Err(other),
         }
@@ -193,6 +200,8 @@ pub(crate) enum ReadKind {
 pub(crate) struct LastRead {
     pub(crate) how: ReadKind,
     pub(crate) draft: EarlierDraft,
+    /// That version's purpose, which is unknown for sealed text.
+    pub(crate) purpose: Option<Purpose>,
 }
 
 impl LastRead {

@@ -6,9 +6,10 @@ use protocol::terms::{Budget, BudgetUnit, Terms, TermsDocument};
 use serde_json::Value;
 use workflows::{
     Phrase,
+    purpose::Purpose,
     terms::{
         comparison::overview,
-        label::{BUDGETS, END, REPLACES},
+        label::{BUDGETS, END, PURPOSE, REPLACES},
     },
 };
 
@@ -43,19 +44,28 @@ struct Facts {
     facts: Vec<Fact>,
 }
 
-/// Renders a contract's terms as a list of facts. `status` is given for an accepted contract, whose terms may have been
+/// Renders a contract's purpose and terms as a list of facts. `status` is given for an accepted contract, whose terms may have been
 /// extended since.
 pub(crate) fn html(
+    purpose: Option<Purpose>,
     terms: Option<&Value>,
     status: Option<&TermsStatus>,
     privacy_budgets: &[&str],
     names: &Names,
 ) -> askama::Result<Safe<String>> {
     Facts {
-        facts: facts(terms, status, privacy_budgets, names),
+        facts: purpose
+            .map(purpose_fact)
+            .into_iter()
+            .chain(facts(terms, status, privacy_budgets, names))
+            .collect(),
     }
     .render()
     .map(Safe)
+}
+
+pub(crate) fn purpose_fact(purpose: Purpose) -> Fact {
+    fact(PURPOSE, escape(&text_diff::sentence(purpose.meaning())))
 }
 
 /// Converts a contract's terms into labelled, readable facts.

@@ -19,7 +19,7 @@ use client::Action;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use crate::policy_change::PolicyChange;
+use crate::{policy_change::PolicyChange, purpose::Purpose};
 pub use current_state::{CurrentContract, CurrentState, Decision};
 pub use drift::{Drift, DriftKind, drift};
 pub use plan::{
@@ -88,6 +88,7 @@ pub struct WantedContract {
     pub id: String,
     /// The contract text.
     pub data: Value,
+    pub purpose: Option<Purpose>,
     /// The terms that the service enforces.
     pub terms: Option<Value>,
     /// The clean room attestation policy, with one part for each kind of evidence. Empty if the consortium file does

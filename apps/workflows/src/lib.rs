@@ -8,6 +8,7 @@
 //! | `answers` | Clean room answers to queries |
 //! | `jobs` | Proposing, approving and running scripts, and reading their outputs |
 //! | `tables` | Signing and withdrawing table descriptions |
+//! | `data_sets` | The data that a contract's parties have provided, with the columns that they share |
 //! | `owner_store` | The storage that a profile uploads encrypted files to |
 //! | `terms` | Contract terms in plain language |
 //! | `purpose` | Whether a contract is for jobs or for queries |
@@ -49,6 +50,7 @@ pub mod check;
 pub mod checklist;
 mod consequences;
 pub mod consortium;
+pub mod data_sets;
 pub mod delegations;
 pub mod description;
 pub mod execution;
@@ -85,6 +87,17 @@ pub use text::{CurrentText, DraftDetails, Seal, TextKind, title};
 fn format_date(seconds: i64) -> String {
     let date = time::OffsetDateTime::from_unix_timestamp(seconds).map(time::OffsetDateTime::date);
     date.map_or_else(|_| seconds.to_string(), |date| date.to_string())
+}
+
+/// Formats a byte count in kB, MB or GB.
+#[expect(clippy::cast_precision_loss, reason = "one decimal is shown")]
+#[must_use]
+pub fn format_size(bytes: u64) -> String {
+    match bytes {
+        0..100_000 => format!("{:.1} kB", bytes as f64 / 1e3),
+        100_000..1_000_000_000 => format!("{:.1} MB", bytes as f64 / 1e6),
+        _ => format!("{:.1} GB", bytes as f64 / 1e9),
+    }
 }
 
 /// Formats a budget amount from its two fields in a record.

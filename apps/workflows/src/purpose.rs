@@ -1,9 +1,18 @@
 //! What a contract is for. The purpose decides how an owner's tables are imported, and which defaults jobs get.
+//!
+//! The constitution of 0.2 refuses unknown terms, so the purpose is part of the contract's data, which the parties sign
+//! and which never changes once it is accepted. [`crate::CurrentText`] holds the text and the purpose separately.
 
-use client::Service;
+mod marker;
+
+use std::fmt;
+
+use client::{ClientError, Service, sealed_commitment};
+use protocol::terms::Terms;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::TextKind;
+pub use marker::{join, split};
 
 /// A contract's purpose. A contract without one treats all data as raw files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,13 +22,163 @@ pub enum Purpose {
     Queries,
 }
 
+/// A term that a purpose needs, but that a contract lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MissingTerm {
+    /// The reviewers and recipients of results.
+    Results,
+    /// A budget that queries can charge.
+    Budget,
+}
+
+/// A contract's purpose, as far as the caller can read it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StatedPurpose {
+    Readable(Option<Purpose>),
+    /// The purpose is part of a sealed text that the caller cannot open, or that the service no longer keeps.
+    Sealed,
+}
+
 impl Purpose {
-    /// Returns the purpose that a contract or its draft states.
+    pub const ALL: [Self; 2] = [Self::Jobs, Self::Queries];
+
+    /// Returns the purpose that a contract or its draft states, or `None` if its text is sealed from the caller.
     ///
     /// # Errors
     /// Fails if a request to the service fails.
     pub async fn read(service: &Service, contract: &str) -> client::Result<Option<Self>> {
-        let text = TextKind::Contract.read(service, contract).await?;
-        Ok(text.data.get("for").and_then(|purpose| Self::deserialize(purpose).ok()))
+        let recorded = service.contract(contract).await?.data;
+        Ok(StatedPurpose::open(service, contract, &recorded).await?.known())
+    }
+
+    /// Returns the value of `--for` that selects this purpose.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Jobs => "jobs",
+            Self::Queries => "queries",
+        }
+    }
+
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|purpose| purpose.name() == name)
+    }
+
+    /// Explains the purpose to a voter. It is shown beside the terms, so it must not read as a restriction.
+    #[must_use]
+    pub fn meaning(self) -> &'static str {
+        match self {
+            Self::Jobs => {
+                "jobs, so cgs imports each owner's tables for scripts. The service does not enforce the purpose"
+            }
+            Self::Queries => {
+                "queries, so cgs publishes each owner's tables for private queries. The service does not enforce the \
+                 purpose"
+            }
+        }
+    }
+
+    /// Checks that a contract with these terms can serve this purpose.
+    ///
+    /// # Errors
+    /// Returns the first term that is missing.
+    pub fn check_terms(self, terms: Option<&Value>) -> Result<(), MissingTerm> {
+        let terms = terms.map(Terms::from_json_lossy).unwrap_or_default();
+        if terms.results.is_none() {
+            return Err(MissingTerm::Results);
+        }
+        if self == Self::Queries && terms.budgets.is_empty() {
+            return Err(MissingTerm::Budget);
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a contract's clean room is the query engine. A contract without a purpose shows this by reserving a
+/// budget for approved analyses.
+#[must_use]
+pub fn is_for_queries(purpose: Option<Purpose>, terms: &Terms) -> bool {
+    match purpose {
+        Some(purpose) => purpose == Purpose::Queries,
+        None => terms.budgets.iter().any(|budget| budget.only_approved),
+    }
+}
+
+/// Returns a purpose as a line of text, for showing it in a diff.
+#[must_use]
+pub fn as_line(purpose: Option<Purpose>) -> String {
+    format!("{}\n", purpose.map_or("none", Purpose::name))
+}
+
+impl fmt::Display for Purpose {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl StatedPurpose {
+    /// Reads the purpose from a contract's data as the ledger records it, for example in a proposal. Sends a request
+    /// only if the text is sealed.
+    ///
+    /// # Errors
+    /// Fails if the service is unreachable.
+    pub async fn read(service: &Service, contract: &str, recorded: &Value) -> client::Result<Self> {
+        match Self::open(service, contract, recorded).await {
+            // The draft has changed since the proposal, and the service keeps only its latest text.
+            Err(ClientError::Malformed { .. }) => Ok(Self::Sealed),
+            purpose => purpose,
+        }
+    }
+
+    async fn open(service: &Service, contract: &str, recorded: &Value) -> client::Result<Self> {
+        if sealed_commitment(recorded).is_none() {
+            return Ok(Self::Readable(split(recorded).1));
+        }
+        match service.sealed_text(contract).await {
+            Err(
+                ClientError::Refused {
+                    status: 401 | 403 | 404,
+                    ..
+                }
+                | ClientError::Name { .. },
+            ) => Ok(Self::Sealed),
+            text => Ok(Self::Readable(split(&text?.open(contract, recorded)?.data).1)),
+        }
+    }
+
+    /// Returns the purpose, if there is one and the caller can read it.
+    #[must_use]
+    pub fn known(self) -> Option<Purpose> {
+        match self {
+            Self::Readable(purpose) => purpose,
+            Self::Sealed => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn jobs_need_reviewers_and_queries_also_need_a_budget() {
+        let results = json!({"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "ada", "idType": "member"}]});
+        let budgets = json!([{"name": "people", "most": 1000}]);
+        for (terms, jobs, queries) in [
+            (None, Err(MissingTerm::Results), Err(MissingTerm::Results)),
+            (
+                Some(json!({ "budgets": budgets })),
+                Err(MissingTerm::Results),
+                Err(MissingTerm::Results),
+            ),
+            (Some(json!({ "results": results })), Ok(()), Err(MissingTerm::Budget)),
+            (Some(json!({ "results": results, "budgets": budgets })), Ok(()), Ok(())),
+        ] {
+            let found = Purpose::ALL.map(|purpose| purpose.check_terms(terms.as_ref()));
+            assert_eq!(found, [jobs, queries], "{terms:?}");
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 mod budgets;
 pub mod comparison;
+pub mod default_budget;
 pub mod extension;
 
 pub use budgets::{budget, budget_option, charge, fetch_renewed_budgets};
@@ -26,6 +27,7 @@ pub const UNITS: [(&str, u64, &str); 5] = [
 
 /// Labels that other crates use to recognise a term's description, so that rewording one cannot change their behaviour.
 pub mod label {
+    pub const PURPOSE: &str = "Purpose";
     pub const PARTIES: &str = "Parties";
     pub const END: &str = "End";
     pub const BUDGETS: &str = "Budgets";

@@ -10,7 +10,10 @@ use protocol::terms::Terms;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::terms::is_sealed;
+use crate::{
+    purpose::{self, Purpose, StatedPurpose},
+    terms::is_sealed,
+};
 
 /// Maximum time to wait for a draft's timestamp and author, which are unavailable while the service is still reading
 /// its ledger.
@@ -47,6 +50,9 @@ pub struct CurrentText {
     pub version: String,
     /// The content or, if the [seal is closed](Seal::Closed) to the caller, the commitment to it.
     pub data: Value,
+    /// For a contract, what it is for, unless the seal is closed. The service stores it with the content.
+    #[serde(skip)]
+    pub purpose: Option<Purpose>,
     /// Whether the content is sealed, and whether the caller can read it.
     #[serde(skip)]
     pub seal: Seal,
@@ -88,6 +94,8 @@ pub struct DraftDetails {
     pub contract: Option<String>,
     /// For a contract, its terms.
     pub terms: Option<Value>,
+    /// For a contract, what it is for.
+    pub purpose: Option<Purpose>,
     /// For a user document, its labels.
     pub labels: BTreeMap<String, Value>,
     /// For a user document, its approvers, or `None` if they have not been chosen yet.
@@ -134,6 +142,7 @@ impl TextKind {
             Self::Contract => {
                 let mut contract = self.parse(service.contract_json(id).await?)?;
                 contract.unseal(service).await?;
+                contract.purpose = self.take_purpose(&mut contract.data);
                 Ok(contract)
             }
             Self::Document => self.parse(service.member_document_json(id).await?),
@@ -150,6 +159,16 @@ impl TextKind {
                 })
             }
         }
+    }
+
+    /// Removes the purpose from data as the service stores it, which leaves the text. Documents have no purpose.
+    pub fn take_purpose(self, data: &mut Value) -> Option<Purpose> {
+        if self != Self::Contract {
+            return None;
+        }
+        let (text, purpose) = purpose::split(data);
+        *data = text;
+        purpose
     }
 
     /// Parses a contract or document from the service's JSON response.
@@ -189,6 +208,7 @@ impl TextKind {
         version: Option<&str>,
     ) -> client::Result<TxId> {
         let contract = details.contract.as_deref().unwrap_or_default();
+        let data = &purpose::join(data, details.purpose);
         match (self, &details.terms) {
             (Self::Contract, Some(terms)) if is_sealed(Some(terms)) => {
                 service.put_sealed_contract(id, data, terms, version).await
@@ -258,6 +278,14 @@ impl CurrentText {
         Ok(())
     }
 
+    #[must_use]
+    pub fn stated_purpose(&self) -> StatedPurpose {
+        match self.seal {
+            Seal::Closed => StatedPurpose::Sealed,
+            Seal::None | Seal::Open => StatedPurpose::Readable(self.purpose),
+        }
+    }
+
     /// Returns the title, or `None` if there is no title or the text is sealed from the caller.
     #[must_use]
     pub fn title(&self) -> Option<&str> {
@@ -281,11 +309,11 @@ impl CurrentText {
         hex::encode(crypto::sha256(text.as_bytes()))
     }
 
-    /// Returns the fields that a proposal of this contract or document would sign: its version, data, terms and
-    /// contract ID. The web UI compares them with what it showed the user.
+    /// Returns the fields that a proposal of this contract or document would sign: its version, data, purpose,
+    /// terms and contract ID. The web UI compares them with what it showed the user.
     #[must_use]
-    pub fn signed(&self) -> (&str, &Value, &Option<Value>, &Option<String>) {
-        (&self.version, &self.data, &self.terms, &self.contract)
+    pub fn signed(&self) -> (&str, &Value, Option<Purpose>, &Option<Value>, &Option<String>) {
+        (&self.version, &self.data, self.purpose, &self.terms, &self.contract)
     }
 
     /// Returns the action with which members accept this contract or document. Returns `None` for a user document,
@@ -321,17 +349,31 @@ impl CurrentText {
             .ok()
     }
 
-    /// Fetches a previous version of the draft.
+    /// Fetches a previous version of the draft, with its text as `data`.
     ///
     /// # Errors
     /// Fails if the request to the service fails, with status 404 and code `VersionNotFound` for an unknown version.
     pub async fn earlier(&self, service: &Service, version: &str) -> client::Result<EarlierDraft> {
+        Ok(self.earlier_with_purpose(service, version).await?.0)
+    }
+
+    /// Like [`Self::earlier`], but also returns that version's purpose, unless its text was sealed.
+    ///
+    /// # Errors
+    /// See [`Self::earlier`].
+    pub async fn earlier_with_purpose(
+        &self,
+        service: &Service,
+        version: &str,
+    ) -> client::Result<(EarlierDraft, Option<Purpose>)> {
         let malformed = |_| ClientError::Malformed {
             what: "the version",
             why: "expected a transaction ID, such as 2.31".into(),
         };
         let version: TxId = version.parse().map_err(malformed)?;
-        service.draft_version(self.draft(), version).await
+        let mut draft = service.draft_version(self.draft(), version).await?;
+        let purpose = self.kind.take_purpose(&mut draft.data);
+        Ok((draft, purpose))
     }
 
     /// Returns the metadata that was written along with the content.
@@ -341,6 +383,7 @@ impl CurrentText {
         DraftDetails {
             contract: self.contract.clone(),
             terms: self.terms.clone(),
+            purpose: self.purpose,
             labels: document
                 .and_then(|document| document.labels.clone())
                 .unwrap_or_default(),
@@ -348,7 +391,7 @@ impl CurrentText {
         }
     }
 
-    /// Replaces the content of this draft version, keeping its terms, labels and approvers.
+    /// Replaces the content of this draft version, keeping its terms, purpose, labels and approvers.
     ///
     /// # Errors
     /// Fails if the request to the service fails, with status 412 if there is a newer version.

@@ -8,7 +8,7 @@ mod write;
 use std::path::PathBuf;
 
 use client::ContractState;
-use operations::terms::args::TermsArgs;
+use operations::terms::{args::TermsArgs, purpose::PurposeArgs};
 use toolkit::{error::Result, files::Source};
 use workflows::TextKind;
 
@@ -178,7 +178,12 @@ impl From<ListedState> for ContractState {
 /// terms in plain language, run `cgs contract show`. If the terms list parties, only those parties can
 /// edit the draft. A sealed text is checked like a secret before it is sent (see `cgs secret put --help`).
 ///
+/// Use --for to say whether the contract is for jobs or for queries. The parties vote on that too. A
+/// replacement has the purpose of the contract that it replaces, unless you pass --for.
+///
 ///   cgs contract create trial --file trial.json
+///   cgs contract create study --file study.md --for queries --party ada --party birch \
+///       --reviewer ada --recipient birch
 ///   cgs contract create trial --file trial.json --party ada --party birch --until 2027-06-30 \
 ///       --limit "secret data-key: 20" --limit "tokens: 1 an hour" \
 ///       --budget "privacy of vitals-2025: 8; warning at 80%; only approved analyses"
@@ -191,6 +196,8 @@ pub(crate) struct CreateArgs {
     id: String,
     #[command(flatten)]
     source: Source,
+    #[command(flatten)]
+    purpose: PurposeArgs,
     #[command(flatten)]
     terms: TermsArgs,
     #[command(flatten)]
@@ -205,7 +212,7 @@ pub(crate) struct CreateArgs {
 /// as long as they do not conflict. To update a proposed contract, withdraw the proposal first.
 ///
 /// The draft keeps its existing terms by default. If you specify any terms, they replace all of the
-/// existing terms.
+/// existing terms. The draft keeps its purpose unless you pass --for.
 ///
 ///   cgs contract show trial --to trial.json       # prints the version, such as 2.31
 ///   cgs contract update trial --file trial.json --version 2.31
@@ -218,6 +225,8 @@ pub(crate) struct UpdateArgs {
     source: Source,
     #[command(flatten)]
     base: Base,
+    #[command(flatten)]
+    purpose: PurposeArgs,
     #[command(flatten)]
     terms: TermsArgs,
     #[command(flatten)]
@@ -248,12 +257,12 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                 ContractCommand::VerifyText { .. } => Ok(()),
                 ContractCommand::Create(args) => {
                     let given = write::details(&args.terms, session, context).await?;
-                    let draft = target(&args.id).with_details(given);
+                    let draft = target(&args.id).with_details(given).with_purpose(args.purpose.purpose);
                     args.risks.deposit(context, draft.write(&args.source, None)).await
                 }
                 ContractCommand::Update(args) => {
                     let given = write::details(&args.terms, session, context).await?;
-                    let draft = target(&args.id).with_details(given);
+                    let draft = target(&args.id).with_details(given).with_purpose(args.purpose.purpose);
                     let update = draft.write(&args.source, Some(&args.base));
                     args.risks.deposit(context, update).await
                 }

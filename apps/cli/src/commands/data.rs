@@ -9,6 +9,7 @@ mod grant;
 mod join_key;
 mod kek_options;
 mod key_option;
+mod list;
 mod provide;
 mod publish;
 mod remove;
@@ -53,6 +54,15 @@ pub(crate) enum DataCommand {
     ///   cgs data provide trial exports/claims --allow-trusted-host --to /mnt/share
     #[command(verbatim_doc_comment)]
     Provide(Box<provide::ProvideArgs>),
+    /// List the data that a contract's parties have provided, with its columns
+    ///
+    /// Shows each data set's owner, name and kind, the size of its encrypted file, and when it was granted.
+    /// For tables, it also shows the column names and types that the owner shares, but never values. Only the
+    /// contract's parties can run this command.
+    ///
+    ///   cgs data list trial
+    #[command(verbatim_doc_comment)]
+    List(list::ListArgs),
     /// Withdraw a data set or a table, and delete its key
     ///
     /// Deletes the grant and the files that `cgs data provide` uploaded. For a table for queries, the
@@ -267,6 +277,11 @@ pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
     match verb {
         DataCommand::Provide(args) => provide::run(&args, context).await,
         DataCommand::Remove(args) => remove::run(&args, context).await,
+        DataCommand::List(args) => {
+            context
+                .online(async |session| list::run(&args, session, context).await)
+                .await
+        }
         DataCommand::Keygen(args) => generate(&args, context),
         DataCommand::Encrypt(args) => encrypt::run(args, context).await,
         DataCommand::Describe(args) => run_table(TableCommand::Describe(args), context).await,

@@ -5,10 +5,12 @@ mod change;
 mod edit;
 mod editor;
 mod output_file;
+mod purpose;
 mod version_lookup;
 mod versions;
 
 use client::{Action, ClientError, ContractState, TxId};
+use operations::terms::purpose::PurposeChoice;
 use protocol::terms::key;
 use serde_json::{Value, json};
 use toolkit::{
@@ -17,7 +19,11 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, short},
 };
-use workflows::{CurrentText, DraftDetails, Seal, TextKind, terms::is_sealed};
+use workflows::{
+    CurrentText, DraftDetails, Seal, TextKind,
+    purpose::{Purpose, join},
+    terms::is_sealed,
+};
 
 use crate::{
     context::{Context, Session},
@@ -29,6 +35,7 @@ use crate::{
     },
 };
 pub(crate) use output_file::OutputFile;
+pub(crate) use purpose::purpose_diff;
 pub(crate) use version_lookup::fetch_version;
 pub(crate) use versions::{is_version_not_found, show as show_earlier};
 
@@ -58,6 +65,8 @@ pub(crate) struct TextTarget<'a> {
     /// Details that the caller supplies in addition to the text, such as terms and labels. Details that are not
     /// supplied stay unchanged.
     pub(crate) given: DraftDetails,
+    /// The purpose that the caller has chosen for a contract.
+    purpose: Option<PurposeChoice>,
     pub(crate) session: &'a Session,
     pub(crate) context: &'a Context,
 }
@@ -65,6 +74,7 @@ pub(crate) struct TextTarget<'a> {
 struct WrittenDraft {
     version: TxId,
     data: Value,
+    purpose: Option<Purpose>,
     terms: Option<Value>,
 }
 
@@ -74,6 +84,7 @@ impl<'a> TextTarget<'a> {
             kind,
             id,
             given: DraftDetails::default(),
+            purpose: None,
             session,
             context,
         }
@@ -81,6 +92,10 @@ impl<'a> TextTarget<'a> {
 
     pub(crate) fn with_details(self, given: DraftDetails) -> Self {
         Self { given, ..self }
+    }
+
+    pub(crate) fn with_purpose(self, purpose: Option<PurposeChoice>) -> Self {
+        Self { purpose, ..self }
     }
 
     async fn fetch_current(&self) -> Result<CurrentText> {
@@ -96,12 +111,14 @@ impl<'a> TextTarget<'a> {
             context,
             ..
         } = self;
-        let details = self.details(before);
+        let mut details = self.details(before);
+        let notes = self.settle_purpose(&mut details, before).await?;
         if let Some(contract) = details.contract.as_deref() {
             note_document_not_sealed(contract, session, context).await;
         }
         let base = before.map(|before| before.version.as_str());
         let version = kind.write(session, id, data, &details, base).await?;
+        notes.iter().for_each(|note| context.note(format!("note: {note}")));
         if *kind == TextKind::Contract {
             deployment_check::warn_if_undeployable(id, data, context);
         }
@@ -114,7 +131,7 @@ impl<'a> TextTarget<'a> {
             noun: kind.name(),
             id,
             contract: details.contract.as_deref(),
-            data,
+            data: &join(data, details.purpose),
             terms: details.terms.as_ref(),
         };
         // Record an unsealed text as reviewed now. For a sealed text, members sign the commitment instead of the text,
@@ -125,6 +142,7 @@ impl<'a> TextTarget<'a> {
         Ok(WrittenDraft {
             version,
             data: data.clone(),
+            purpose: details.purpose,
             terms: details.terms,
         })
     }
@@ -156,6 +174,7 @@ impl<'a> TextTarget<'a> {
             // Convert empty terms (`{}`) to `None`, as the service does, so that the profile's record of the reviewed
             // text matches the stored draft.
             terms: terms.filter(|terms| terms.as_object().is_none_or(|terms| !terms.is_empty())),
+            purpose: self.purpose.map_or(kept.purpose, PurposeChoice::purpose),
             labels: if given.labels.is_empty() {
                 kept.labels
             } else {
@@ -187,7 +206,9 @@ impl<'a> TextTarget<'a> {
     /// draft was proposed before the write took effect.
     async fn finish_write(&self, written: &WrittenDraft) -> Result {
         let after = self.fetch_current().await?;
-        if is_sealed(written.terms.as_ref()) && after.data == written.data && after.terms == written.terms {
+        let is_unchanged =
+            (&after.data, after.purpose, &after.terms) == (&written.data, written.purpose, &written.terms);
+        if is_sealed(written.terms.as_ref()) && is_unchanged {
             text(&after).record_read(self.session, self.context)?;
         }
         if after.state == ContractState::Proposed && after.version != written.version.to_string() {
@@ -346,6 +367,9 @@ pub(crate) fn describe(now: &CurrentText, people: &MemberDirectory) -> Table {
     table.pair("version", &now.version);
     if let Some(form) = Form::detect(&now.data).name() {
         table.pair("format", form);
+    }
+    if let Some(purpose) = now.purpose {
+        table.pair("purpose", purpose.meaning());
     }
     if !now.proposal.is_empty() && now.kind != TextKind::UserDocument {
         table.pair("proposal", &now.proposal);

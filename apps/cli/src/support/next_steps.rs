@@ -166,14 +166,22 @@ fn command(action: &TaskAction, contract: &str) -> String {
         TaskAction::ProposeText => format!("contract show {contract}"),
         TaskAction::Vote { proposal } => format!("proposal show {}", shell_word(short(proposal))),
         TaskAction::ProposePolicy => format!("policy propose {contract} --help"),
-        TaskAction::ProvideData { trusted_host: false } => format!("data provide {contract} PATH"),
-        TaskAction::ProvideData { trusted_host: true } | TaskAction::AllowTrustedHost { tables: false } => {
-            format!("data provide {contract} PATH --allow-trusted-host")
-        }
-        TaskAction::AllowTrustedHost { tables: true } => {
+        TaskAction::PublishTable { has_purpose: false, .. } => "table publish --help".into(),
+        TaskAction::AllowTrustedHost {
+            tables: true,
+            has_purpose: false,
+        } => {
             format!("data grant {contract} TABLE --key KEY --allow-trusted-host")
         }
-        TaskAction::PublishTable => "table publish --help".into(),
+        TaskAction::ProvideData { trusted_host: false }
+        | TaskAction::PublishTable {
+            trusted_host: false, ..
+        } => {
+            format!("data provide {contract} PATH")
+        }
+        TaskAction::ProvideData { .. } | TaskAction::PublishTable { .. } | TaskAction::AllowTrustedHost { .. } => {
+            format!("data provide {contract} PATH --allow-trusted-host")
+        }
         TaskAction::RunCleanRoom {
             trusted_host,
             answers,

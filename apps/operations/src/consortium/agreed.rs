@@ -117,6 +117,7 @@ fn contract(id: &str, known: &CurrentContract) -> WantedContract {
     WantedContract {
         id: id.to_owned(),
         data: known.text.data.clone(),
+        purpose: known.text.purpose,
         terms: terms.filter(|terms| *terms != json!({})),
         policy: policy.by_kind(),
         next_policy: known.next_policy.as_ref().map(|next| ScheduledPolicy {

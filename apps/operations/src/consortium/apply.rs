@@ -221,6 +221,7 @@ async fn write(entry: &PlannedEntry, planned: &Comparison, proposer: &impl Propo
         let details = DraftDetails {
             // If `consortium.yaml` gives no terms, send an empty object, which clears any terms in the existing draft.
             terms: Some(terms.unwrap_or_else(|| json!({}))),
+            purpose: wanted.and_then(|contract| contract.purpose),
             ..DraftDetails::default()
         };
         (TextKind::Contract, wanted.map(|contract| &contract.data), details)

@@ -15,7 +15,10 @@ use toolkit::{
     members::{MemberDirectory, file_name},
     new_file::make_directory,
 };
-use workflows::consortium::{Consortium, WantedContract, WantedDocument, WantedIssuer};
+use workflows::{
+    consortium::{Consortium, WantedContract, WantedDocument, WantedIssuer},
+    purpose::{self, Purpose},
+};
 
 use super::text::{self, FORMAT_VERSION, NAME};
 use crate::terms::args::keys;
@@ -99,7 +102,16 @@ impl Export {
 
     fn contract(&mut self, contract: &WantedContract, people: &MemberDirectory) -> (String, Value) {
         let id = &contract.id;
-        let mut entry = self.source(id, &contract.data);
+        // Another client can have written a contract that the key `for` would refuse or change. The purpose then stays
+        // in the text file.
+        let has_key = |purpose: &Purpose| {
+            purpose.check_terms(contract.terms.as_ref()).is_ok() && purpose::split(&contract.data).1.is_none()
+        };
+        let in_file = contract.purpose.filter(|purpose| !has_key(purpose));
+        let mut entry = self.source(id, &purpose::join(&contract.data, in_file));
+        if let Some(purpose) = contract.purpose.filter(has_key) {
+            files::extend(&mut entry, "", json!({ "for": purpose }));
+        }
         if let Some(terms) = &contract.terms {
             let terms = round_trip_terms(terms, people)
                 .unwrap_or_else(|| json!({ "terms": self.json_file(&format!("{id}-terms"), terms) }));

@@ -23,6 +23,7 @@ use toolkit::{
 use workflows::{
     consortium::{Consortium, ScheduledPolicy, WantedContract, WantedDocument, WantedIssuer, WantedMember},
     policy_change::PolicyChange,
+    purpose,
     terms::is_sealed,
 };
 
@@ -31,7 +32,11 @@ use crate::{
     key_set,
     member_entry::MemberEntry,
     policy_input::InitialPolicyArgs,
-    terms::{args::TermsArgs, parse::parse_moment},
+    terms::{
+        args::TermsArgs,
+        parse::parse_moment,
+        purpose::{PurposeArgs, PurposeChoice, complete_terms},
+    },
 };
 use entry::{EntryContext, members, unknown};
 use folder::Folder;
@@ -70,6 +75,8 @@ struct ContractEntry {
     source: Source,
     #[command(flatten)]
     terms: TermsArgs,
+    #[command(flatten)]
+    purpose: PurposeArgs,
     #[command(flatten)]
     policy: InitialPolicyArgs,
     /// JSON file with the attestation policy that replaces the current policy on a later date
@@ -306,17 +313,25 @@ fn read_issuer(url: &str, entry: &Value, around: &EntryContext<'_>, reporter: &R
 
 fn read_contract(id: &str, entry: &Value, around: &EntryContext<'_>, reporter: &Reporter) -> Result<WantedContract> {
     let entry: ContractEntry = around.read(entry)?;
-    let terms = entry.terms.terms(around.people, None)?;
+    let mut terms = entry.terms.terms(around.people, None)?;
     if is_sealed(terms.as_ref()) {
         return Err(argument!(
             "sealed: storing a sealed contract in a repository would disclose its text. Use `cgs contract create \
              {id} --sealed` instead"
         ));
     }
+    let (data, in_file) = purpose::split(&entry.source.read()?);
+    let chosen = entry.purpose.purpose.map(PurposeChoice::purpose);
+    if let Some(purpose) = chosen.flatten()
+        && let Some(note) = complete_terms(purpose, &mut terms, false)?
+    {
+        reporter.note(format!("note: {}: {note}", toolkit::output::one_line(id)));
+    }
     let next_policy = entry.next_policy.as_deref().zip(entry.next_policy_from.as_deref());
     Ok(WantedContract {
         id: id.to_owned(),
-        data: entry.source.read()?,
+        data,
+        purpose: chosen.unwrap_or(in_file),
         terms,
         policy: entry.policy.parts(reporter)?,
         next_policy: next_policy

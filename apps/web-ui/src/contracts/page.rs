@@ -15,11 +15,11 @@ use http::StatusCode;
 use protocol::JsonFields as _;
 use serde::Deserialize;
 use serde_json::Value;
-use workflows::{CurrentText, TextKind};
+use workflows::{CurrentText, TextKind, purpose::is_for_queries};
 
 use super::{
     annexes::{Annex, AnnexCache},
-    in_force,
+    data_sets, in_force,
     in_force::RulesInForce,
     software, spending,
 };
@@ -91,6 +91,7 @@ struct ContractPage<'a> {
     /// The tables that can be queried.
     tables: FormSection,
     jobs: Safe<String>,
+    data_sets: Safe<String>,
     whole: DocumentView,
     annexes: Vec<Annex>,
     /// The draft's most recent proposal, if it was not accepted.
@@ -120,7 +121,7 @@ struct ContractPage<'a> {
     obstacle: Option<&'a str>,
     /// Whether `cgs dev` serves this page.
     is_simulation: bool,
-    /// Whether a budget is reserved for approved analyses, so that the contract's clean room is the query engine.
+    /// Whether the contract's clean room is the query engine.
     is_for_questions: bool,
 }
 
@@ -208,8 +209,7 @@ pub(super) async fn show(
     let next_steps = drafts::render_next_steps(&now, &visit, obstacle.as_ref()).await?;
     let policy = policy?;
     crate::risks::record_shown(&visit, &now, &policy);
-    let deployment = deployment?;
-    let deployment = is_agreed.then(|| AgreedImages::from_deployment(deployment));
+    let deployment = is_agreed.then_some(deployment?).map(AgreedImages::from_deployment);
     let changes = match &deployment {
         Some(deployment) => RulesInForce::new(status.as_ref(), &policy.present.claims, &deployment.images, &outputs)
             .changes(&id, &visit)?,
@@ -243,6 +243,7 @@ pub(super) async fn show(
         software: software?,
         tables: tables?,
         jobs: crate::jobs::section(&visit, &id, status.as_ref()).await?,
+        data_sets: data_sets::section(&visit, &now).await?,
         whole: read.render_text(&now, &discussions.beside, &signatures),
         annexes: annexes?,
         ended: read.ended,
@@ -261,7 +262,7 @@ pub(super) async fn show(
         next: next_steps,
         obstacle: obstacle.as_ref().map(|obstacle| obstacle.why.as_str()),
         is_simulation: visit.site.simulation().is_some(),
-        is_for_questions: status.as_ref().is_some_and(crate::results::is_for_questions),
+        is_for_questions: is_for_queries(now.purpose, &now.known_terms()) && is_agreed,
         draft: draft.as_ref(),
         now: &now,
         over: status.as_ref().and_then(|status| status.reason.as_ref()),
@@ -313,7 +314,13 @@ async fn terms_html(now: &CurrentText, status: Option<&TermsStatus>, visit: &Pag
         .iter()
         .map(|description| description.table.budget.as_str())
         .collect();
-    Ok(terms::html(now.terms.as_ref(), status, &privacy_budgets, &visit.names)?)
+    Ok(terms::html(
+        now.purpose,
+        now.terms.as_ref(),
+        status,
+        &privacy_budgets,
+        &visit.names,
+    )?)
 }
 
 impl AgreedPolicy {

@@ -4,7 +4,7 @@ use askama::{Template, filters::Safe};
 use client::{ClientError, ContractState};
 use serde::Deserialize;
 use serde_json::Value;
-use workflows::{CurrentText, Seal, TextKind};
+use workflows::{CurrentText, Seal, TextKind, purpose::Purpose};
 
 use super::removed;
 use crate::{
@@ -33,6 +33,8 @@ struct DraftsComparePage<'a> {
     right: &'a str,
     sides: Safe<String>,
     are_equal: bool,
+    /// The purposes of the two versions, if they differ.
+    purposes: Option<[&'static str; 2]>,
     is_sealed: bool,
 }
 
@@ -122,8 +124,8 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
         version_text(&now, &left.id, &visit),
         version_text(&now, &right.id, &visit)
     );
-    let one = one?;
-    let other = other?;
+    let (one, left_purpose) = one?;
+    let (other, right_purpose) = other?;
     // The service keeps only the latest version of sealed text, so show that version alone instead of a comparison.
     let is_sealed = now.seal != Seal::None;
     let sides = if is_sealed {
@@ -139,18 +141,20 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
         left: &left.id,
         right: &right.id,
         sides,
-        are_equal: one == other,
+        are_equal: one == other && left_purpose == right_purpose,
+        purposes: (!is_sealed && left_purpose != right_purpose)
+            .then(|| [left_purpose, right_purpose].map(|purpose| purpose.map_or("none", Purpose::name))),
         is_sealed,
     }))
 }
 
-async fn version_text(now: &CurrentText, version: &str, visit: &PageContext) -> Result<Value> {
+async fn version_text(now: &CurrentText, version: &str, visit: &PageContext) -> Result<(Value, Option<Purpose>)> {
     if now.version == version {
-        return Ok(now.data.clone());
+        return Ok((now.data.clone(), now.purpose));
     }
-    match now.earlier(visit.service(), version).await {
-        Ok(earlier) => Ok(earlier.data),
-        Err(ClientError::Refused { status: 404, .. }) => Ok("This version is no longer available.".into()),
+    match now.earlier_with_purpose(visit.service(), version).await {
+        Ok((earlier, purpose)) => Ok((earlier.data, purpose)),
+        Err(ClientError::Refused { status: 404, .. }) => Ok(("This version is no longer available.".into(), None)),
         Err(other) => Err(other.into()),
     }
 }

@@ -8,7 +8,10 @@ use protocol::{
     terms::{Limit, LimitedKind, MAX_NUMBER, Terms, key},
 };
 use serde_json::{Map, Value, json};
-use workflows::CurrentText;
+use workflows::{
+    CurrentText,
+    purpose::{MissingTerm, Purpose},
+};
 
 use super::{host::NodeHost, questions::BudgetFields};
 
@@ -35,6 +38,7 @@ const WINDOWS: [(&str, &str); 5] = [
 pub(super) struct TermFields {
     /// The draft version whose terms are being edited.
     pub(super) version: String,
+    pub(super) purpose: Option<Purpose>,
     parties: BTreeSet<String>,
     reviewers: BTreeSet<String>,
     recipients: BTreeSet<String>,
@@ -102,6 +106,7 @@ impl TermFields {
             let value = value.trim().to_owned();
             match name.as_str() {
                 "version" => fields.version = value,
+                "purpose" => fields.purpose = Purpose::from_name(&value),
                 "party" => drop(fields.parties.insert(value)),
                 "reviewer" => drop(fields.reviewers.insert(value)),
                 "recipient" => drop(fields.recipients.insert(value)),
@@ -128,10 +133,15 @@ impl TermFields {
         fields
     }
 
-    /// Fills the form fields from a draft's terms.
-    pub(super) fn from_terms(version: &str, terms: Option<&Value>) -> Self {
+    fn from_terms(version: &str, terms: Option<&Value>) -> Self {
+        Self::from_draft(version, terms, None)
+    }
+
+    /// Fills the form fields from a draft. If the draft has no purpose but the terms for queries, the form selects
+    /// queries.
+    pub(super) fn from_draft(version: &str, terms: Option<&Value>, purpose: Option<Purpose>) -> Self {
         let terms = terms.map(Terms::from_json_lossy).unwrap_or_default();
-        let budget = BudgetFields::from_terms(&terms);
+        let budget = BudgetFields::from_terms(&terms, purpose);
         let Terms {
             parties,
             sealed,
@@ -164,6 +174,7 @@ impl TermFields {
         });
         Self {
             version: version.to_owned(),
+            purpose: purpose.or(budget.is_chosen.then_some(Purpose::Queries)),
             parties: parties.into_iter().flatten().collect(),
             recipients: members.map(|member| member.id).collect(),
             first: first_reviewers.into_iter().flatten().collect(),
@@ -183,7 +194,7 @@ impl TermFields {
     /// Fills the form fields for a contract that replaces the accepted contract `earlier`. An expiry date in the past
     /// is dropped.
     pub(super) fn for_replacement(earlier: &CurrentText) -> Self {
-        let mut fields = Self::from_terms("", earlier.terms.as_ref());
+        let mut fields = Self::from_draft("", earlier.terms.as_ref(), earlier.purpose);
         if earlier
             .known_terms()
             .valid_until
@@ -215,6 +226,9 @@ impl TermFields {
         }
         if self.parties.is_empty() && self.budget.is_chosen {
             return Err("Select the parties. Only parties can publish tables and run queries.".into());
+        }
+        if self.parties.is_empty() && self.purpose == Some(Purpose::Jobs) {
+            return Err("Select the parties. Only parties can provide data and approve jobs.".into());
         }
         if self.parties.is_empty() && !self.reviewers.is_empty() {
             return Err("Select the parties. Only parties can approve results.".into());
@@ -249,7 +263,7 @@ impl TermFields {
         set(key::SEALED, self.sealed.then_some(Value::Bool(true)));
         set(key::BUDGETS, self.budget.apply(&old)?);
         let has_no_roles = self.reviewers.is_empty() && self.recipients.is_empty();
-        let needs_roles = self.budget.is_chosen && (has_no_roles || !old.contains_key(key::RESULTS));
+        let needs_roles = self.purpose.is_some() && (has_no_roles || !old.contains_key(key::RESULTS));
         let with_roles = needs_roles.then(|| self.with_default_roles());
         set(key::RESULTS, with_roles.as_ref().unwrap_or(self).results(&old)?);
         set(key::PRIVATE_OUTPUTS, self.private_outputs.then_some(Value::Bool(true)));
@@ -264,7 +278,11 @@ impl TermFields {
         if self.host == NodeHost::Unanswered && self.parties.len() > 1 && self.sets_review(terms, &new) {
             return Err("Select who hosts the service's nodes. The host must be the last to read each result.".into());
         }
-        Ok(new)
+        match self.purpose.map(|purpose| purpose.check_terms(Some(&new))) {
+            Some(Err(MissingTerm::Results)) => Err("Select who approves results and who receives them.".into()),
+            Some(Err(MissingTerm::Budget)) => Err("A contract for queries needs a privacy budget.".into()),
+            _ => Ok(new),
+        }
     }
 
     /// Returns whether the `new` terms have a review of results that this draft did not have in its `old` terms.
@@ -283,7 +301,7 @@ impl TermFields {
         new.get(key::RESULTS).is_some() && (self.version.is_empty() || roles(old) != roles(Some(new)))
     }
 
-    /// Gives all parties the roles for which nobody is selected, because questions need reviewers and recipients.
+    /// Gives all parties the roles for which nobody is selected, because jobs and queries need reviewers and recipients.
     fn with_default_roles(&self) -> Self {
         let mut fields = self.clone();
         if fields.recipients.is_empty() {
@@ -496,7 +514,7 @@ mod tests {
         let form = [
             ("party", "ada"),
             ("party", "birch"),
-            ("questions", "yes"),
+            ("purpose", "queries"),
             ("budget", "1"),
         ];
         let terms = fields(&form).apply(None).unwrap();
@@ -533,9 +551,35 @@ mod tests {
         );
     }
 
+    #[test]
+    fn contract_for_jobs_gets_reviewers_but_no_budget() {
+        let form = [("purpose", "jobs"), ("budget", "1"), ("party", "ada")];
+        let terms = Terms::parse(&fields(&form).apply(None).unwrap()).unwrap();
+        assert_eq!(fields(&form).purpose, Some(Purpose::Jobs));
+        assert!(terms.budgets.is_empty() && terms.results.unwrap().reviewers == ["ada"]);
+        assert!(
+            fields(&form[..2])
+                .apply(None)
+                .unwrap_err()
+                .contains("Select the parties")
+        );
+    }
+
+    #[test]
+    fn saving_an_unchanged_form_keeps_purpose_and_budgets() {
+        for (purpose, budget) in [(Purpose::Jobs, "privacy of people"), (Purpose::Queries, "patients")] {
+            let terms = json!({
+                "parties": ["ada"], "budgets": [{"name": budget, "most": 2000}],
+                "results": {"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "ada", "idType": "member"}]},
+            });
+            let read = TermFields::from_draft("2.1", Some(&terms), Some(purpose));
+            assert_eq!((read.purpose, read.apply(Some(&terms))), (Some(purpose), Ok(terms)));
+        }
+    }
+
     fn query_terms(more: &[(&str, &str)]) -> Result<ResultTerms, String> {
         let parties = ["ada", "birch", "cedar"].map(|name| ("party", name));
-        let terms = fields(&[&parties[..], &[("questions", "yes")], more].concat()).apply(None)?;
+        let terms = fields(&[&parties[..], &[("purpose", "queries")], more].concat()).apply(None)?;
         Ok(Terms::parse(&terms).unwrap().results.unwrap())
     }
 
@@ -548,7 +592,7 @@ mod tests {
         for answer in [&[][..], &[("host", "outsider")], &[("host", "several")]] {
             assert_eq!(query_terms(answer).unwrap().first_reviewers.unwrap().len(), 3);
         }
-        let alone = fields(&[("party", "ada"), ("questions", "yes"), ("host", "ada")]);
+        let alone = fields(&[("party", "ada"), ("purpose", "queries"), ("host", "ada")]);
         assert!(alone.apply(None).is_ok());
     }
 

@@ -245,6 +245,7 @@ mod tests {
             state: ContractState::Draft,
             version: "2.40".into(),
             data: Value::Null,
+            purpose: None,
             seal: Seal::None,
             proposal: String::new(),
             contract: None,

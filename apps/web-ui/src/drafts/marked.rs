@@ -137,6 +137,11 @@ fn terms_since(read: &LastRead, now: &CurrentText, visit: &PageContext) -> Resul
     let none = Value::Object(serde_json::Map::new());
     let earlier = read.draft.terms.as_ref().unwrap_or(&none);
     let present = now.terms.as_ref().unwrap_or(&none);
-    let terms = change::terms_section("", Some(earlier), Some(present), &visit.names)?;
-    Ok((terms.body, earlier != present))
+    let terms = change::contract_section(
+        "",
+        Some((read.purpose, earlier)),
+        (now.purpose, Some(present)),
+        &visit.names,
+    )?;
+    Ok((terms.body, earlier != present || read.purpose != now.purpose))
 }

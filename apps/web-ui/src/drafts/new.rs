@@ -5,7 +5,7 @@ use axum::{extract::Query, response::Response};
 use client::{ContractState, Service, TxId, sealed_commitment};
 use serde::{Deserialize, de::value::MapDeserializer};
 use serde_json::Value;
-use workflows::{DraftDetails, TextKind, terms::is_sealed, title};
+use workflows::{DraftDetails, TextKind, purpose::Purpose, terms::is_sealed, title};
 
 use super::{
     effect::UploadPreview,
@@ -132,16 +132,29 @@ impl NewDraftForm {
         Ok(format!("{why} Save it as {name}, or choose another name.{title}"))
     }
 
-    /// Returns whether a draft with exactly this text and these terms already exists.
-    async fn is_saved(&self, service: &Service, (data, terms): &(Value, Option<Value>)) -> bool {
+    /// Returns whether a draft with exactly this text, purpose and terms already exists.
+    async fn is_saved(
+        &self,
+        service: &Service,
+        (data, purpose, terms): &(Value, Option<Purpose>, Option<Value>),
+    ) -> bool {
         let now = self.kind().read(service, &self.name()).await;
-        now.is_ok_and(|now| now.state == ContractState::Draft && now.data == *data && now.terms == *terms)
+        now.is_ok_and(|now| {
+            now.state == ContractState::Draft && (&now.data, &now.purpose, &now.terms) == (data, purpose, terms)
+        })
     }
 
-    async fn write(&self, service: &Service, data: &Value, terms: Option<Value>) -> client::Result<TxId> {
+    async fn write(
+        &self,
+        service: &Service,
+        data: &Value,
+        purpose: Option<Purpose>,
+        terms: Option<Value>,
+    ) -> client::Result<TxId> {
         let details = DraftDetails {
             contract: Some(self.contract.trim().to_owned()),
             terms,
+            purpose,
             ..DraftDetails::default()
         };
         self.kind().write(service, &self.name(), data, &details, None).await
@@ -159,7 +172,7 @@ pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewDraftForm>
         ));
     }
     if !new.again.is_empty()
-        && let Some(last) = removed::last_version(new.kind(), &new.again, visit.service()).await?
+        && let Some((last, purpose)) = removed::last_version(new.kind(), &new.again, visit.service()).await?
     {
         new.id.clone_from(&new.again);
         new.contract = last.contract_id.unwrap_or_default();
@@ -170,7 +183,7 @@ pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewDraftForm>
         return Ok(render_form(
             &visit,
             &new,
-            &TermFields::from_terms("", last.terms.as_ref()),
+            &TermFields::from_draft("", last.terms.as_ref(), purpose),
             None,
         ));
     }
@@ -210,7 +223,7 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         ("", "") => None,
         ("", again) => {
             let last = removed::last_version(new.kind(), again, visit.service()).await?;
-            last.and_then(|last| last.terms)
+            last.and_then(|(last, _)| last.terms)
         }
         (after, _) => terms::read_with_current_terms(visit.service(), after).await?.terms,
     };
@@ -244,10 +257,11 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         return Ok(readers::confirm_disclosure(&visit, &readers, disclosing));
     }
     let written = new.clone();
-    let sent = (data.clone(), terms.clone());
+    let purpose = fields.purpose.filter(|_| new.kind() == TextKind::Contract);
+    let sent = (data.clone(), purpose, terms.clone());
     match visit
         .session
-        .signed(|service| async move { written.write(&service, &data, terms).await })
+        .signed(|service| async move { written.write(&service, &data, purpose, terms).await })
         .await
     {
         Ok(_) => Ok(redirect_to(&new.kind().address(&new.name()))),

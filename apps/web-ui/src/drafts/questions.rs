@@ -5,25 +5,25 @@ use axum::{extract::Query, response::Html};
 use client::Service;
 use protocol::{
     JsonFields as _,
-    terms::{Budget, BudgetUnit, Terms, key},
+    terms::{Budget, Terms, key},
 };
 use serde_json::{Map, Value};
-use strict_input::amount::Amount;
 use workflows::{
     privacy::{describe, format_amount},
-    tables::{DEFAULT_BUDGET, read_terms, replaced_contracts},
+    purpose::Purpose,
+    tables::DEFAULT_BUDGET,
+    terms::default_budget,
 };
 
 use crate::{error_page::Result, form::value_of, page::render};
-
-/// The proposed total of a new budget, in rho.
-const DEFAULT_TOTAL: &str = "1";
 
 /// The form's fields for the budget that table descriptions name by default. Other budgets have no fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct BudgetFields {
     /// Whether the submitted form had these fields. If not, the budgets stay as they are.
     is_shown: bool,
+    /// Whether the form omits these fields, because they would change budgets that were chosen outside the web UI.
+    pub(super) is_fixed: bool,
     pub(super) is_chosen: bool,
     total: String,
     /// Whether the budget is known to be in epsilon, which is the unit of a budget that specifies none.
@@ -43,29 +43,39 @@ impl BudgetFields {
     pub(super) fn from_form(form: &[(String, String)]) -> Self {
         let field = |name: &str| value_of(form, name).map(str::trim);
         let others = form.iter().filter(|(field, _)| field == "other-budget");
+        let is_chosen = field("purpose").and_then(Purpose::from_name) == Some(Purpose::Queries);
         Self {
-            is_shown: field("budget").or(field("questions")).is_some(),
-            is_chosen: field("questions").is_some(),
+            is_shown: is_chosen || field("budget").is_some(),
+            is_fixed: field("fixed-budgets").is_some(),
+            is_chosen,
             total: field("budget").unwrap_or_default().to_owned(),
             is_epsilon: field("budget-unit") == Some("epsilon"),
             others: others.map(|(_, name)| name.clone()).collect(),
         }
     }
 
-    pub(super) fn from_terms(terms: &Terms) -> Self {
-        let (own, others): (Vec<_>, Vec<_>) = terms.budgets.iter().partition(|budget| budget.name == DEFAULT_BUDGET);
-        let own = own.first();
+    pub(super) fn from_terms(terms: &Terms, purpose: Option<Purpose>) -> Self {
+        let own = terms.budget(DEFAULT_BUDGET);
+        let is_fixed = match purpose {
+            Some(Purpose::Jobs) => own.is_some(),
+            Some(Purpose::Queries) => own.is_none() && !terms.budgets.is_empty(),
+            None => false,
+        };
+        let others = terms
+            .budgets
+            .iter()
+            .filter(|budget| is_fixed || budget.name != DEFAULT_BUDGET);
         Self {
             is_shown: true,
-            is_chosen: is_for_questions(terms),
+            is_fixed,
+            is_chosen: purpose.map_or_else(|| is_for_questions(terms), |purpose| purpose == Purpose::Queries),
             total: own.map(|budget| format_amount(budget.total())).unwrap_or_default(),
             is_epsilon: own.is_some_and(|budget| budget.unit.is_none()),
-            others: others.iter().map(|budget| budget.name.clone()).collect(),
+            others: others.map(|budget| budget.name.clone()).collect(),
         }
     }
 
-    /// Takes the unit from the contracts that the draft replaces. Their charges carry over to a budget with the same
-    /// name, so that budget must keep its unit.
+    /// Takes the unit from the contracts that the draft replaces.
     ///
     /// # Errors
     /// Fails if a request to the service fails.
@@ -73,23 +83,14 @@ impl BudgetFields {
         if !self.is_chosen || replaces.is_empty() {
             return Ok(());
         }
-        let earlier = match replaced_contracts(service, replaces).await {
-            // The draft's page reports a contract that cannot be replaced.
-            Err(client::ClientError::Name { .. } | client::ClientError::Refused { .. }) => return Ok(()),
-            earlier => earlier?,
-        };
-        for contract in std::iter::once(replaces).chain(earlier.iter().map(String::as_str)) {
-            if let Some(budget) = read_terms(service, contract).await?.budget(DEFAULT_BUDGET) {
-                self.is_epsilon = budget.unit.is_none();
-                break;
-            }
-        }
+        let inherited = default_budget::is_in_epsilon(service, replaces).await?;
+        self.is_epsilon = inherited.unwrap_or(self.is_epsilon);
         Ok(())
     }
 
     pub(super) fn total(&self) -> &str {
         if self.total.is_empty() {
-            DEFAULT_TOTAL
+            default_budget::TOTAL
         } else {
             &self.total
         }
@@ -99,21 +100,17 @@ impl BudgetFields {
         if self.is_epsilon { "epsilon" } else { "rho" }
     }
 
-    fn unit(&self) -> Option<BudgetUnit> {
-        (!self.is_epsilon).then_some(BudgetUnit::Rho)
-    }
-
-    fn amount(&self) -> Result<Amount, String> {
+    fn budget(&self) -> Result<Budget, String> {
         let total = self.total();
-        let amount = Amount::parse(total).filter(|amount| !amount.is_zero());
-        amount.ok_or_else(|| {
+        default_budget::with_total(total, self.is_epsilon).ok_or_else(|| {
             format!("{total:?} is not a valid privacy budget. Enter a number above 0, such as 1 or 0.5.")
         })
     }
 
     /// Says what the total permits, or why it is invalid.
     pub(super) fn meaning(&self) -> Result<String, String> {
-        let described = describe(self.amount()?, self.unit().as_ref());
+        let budget = self.budget()?;
+        let described = describe(budget.total(), budget.unit.as_ref());
         Ok(match &described.risk {
             Some(risk) => format!("All answers together use at most {described}. For example, {risk}."),
             None => format!(
@@ -133,17 +130,14 @@ impl BudgetFields {
             .iter()
             .position(|budget| budget.text("name") == Some(DEFAULT_BUDGET));
         let known = Terms::from_json_lossy(&old.clone().into());
-        if !self.is_shown || !(self.is_chosen || is_for_questions(&known)) {
+        if !self.is_shown || self.is_fixed || !(self.is_chosen || is_for_questions(&known)) {
             return Ok(old.get(key::BUDGETS).cloned());
         }
         if !self.is_chosen {
             position.map(|position| budgets.remove(position));
             return Ok((!budgets.is_empty()).then(|| budgets.into()));
         }
-        let new = Budget {
-            unit: self.unit(),
-            ..Budget::new(DEFAULT_BUDGET, self.amount()?)
-        };
+        let new = self.budget()?;
         match position.and_then(|position| budgets.get_mut(position)?.as_object_mut()) {
             None => budgets.push(new.to_json()),
             Some(_) if known.budget(DEFAULT_BUDGET).map(Budget::total) == Some(new.total()) => {}
@@ -191,11 +185,11 @@ mod tests {
     fn choice_adds_a_rho_budget_beside_the_others() {
         let money = json!({"name": "money", "most": 5000, "moon": 1});
         assert_eq!(
-            applied(&[("questions", "yes"), ("budget", "")], &json!([money])),
+            applied(&[("purpose", "queries"), ("budget", "")], &json!([money])),
             Ok(json!([money, {"name": "privacy of people", "most": 1000, "unit": "rho"}]))
         );
         assert_eq!(applied(&[("budget", "1")], &json!([money])), Ok(json!([money])));
-        let refused = applied(&[("questions", "yes"), ("budget", "0")], &json!([]));
+        let refused = applied(&[("purpose", "queries"), ("budget", "0")], &json!([]));
         assert!(refused.unwrap_err().contains("\"0\" is not a valid privacy budget"));
     }
 
@@ -203,7 +197,12 @@ mod tests {
     fn existing_budget_keeps_everything_but_its_total() {
         let old =
             json!([{"name": "privacy of people", "most": 1, "exactMost": "0.0005", "warnAt": 50, "owners": ["ada"]}]);
-        let with_total = |total| applied(&[("questions", "yes"), ("budget", total), ("budget-unit", "rho")], &old);
+        let with_total = |total| {
+            applied(
+                &[("purpose", "queries"), ("budget", total), ("budget-unit", "rho")],
+                &old,
+            )
+        };
         assert_eq!(with_total("0.00050"), Ok(old.clone()));
         assert_eq!(
             with_total("16"),

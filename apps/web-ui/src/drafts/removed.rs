@@ -4,7 +4,7 @@
 use askama::{Template, filters::Safe};
 use client::{ClientError, EarlierDraft, LogEntry, LogFilter, Service, sealed_commitment};
 use http::StatusCode;
-use workflows::TextKind;
+use workflows::{TextKind, purpose::Purpose};
 
 use crate::{
     FormPermission,
@@ -45,11 +45,15 @@ impl ApprovalPage for DraftsRemovedPage<'_> {
     }
 }
 
-/// Returns the last version of a removed draft, or `None` if the draft never existed.
+/// Returns the last version of a removed draft with its purpose, or `None` if the draft never existed.
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(super) async fn last_version(kind: TextKind, id: &str, service: &Service) -> client::Result<Option<EarlierDraft>> {
+pub(super) async fn last_version(
+    kind: TextKind,
+    id: &str,
+    service: &Service,
+) -> client::Result<Option<(EarlierDraft, Option<Purpose>)>> {
     let draft = kind.draft(None, id);
     let versions = match service.draft_versions(draft) {
         Ok(versions) => versions.all().await,
@@ -63,7 +67,9 @@ pub(super) async fn last_version(kind: TextKind, id: &str, service: &Service) ->
     let Some(version) = last.and_then(|last| last.version.parse().ok()) else {
         return Ok(None);
     };
-    service.draft_version(draft, version).await.map(Some)
+    let mut last = service.draft_version(draft, version).await?;
+    let purpose = kind.take_purpose(&mut last.data);
+    Ok(Some((last, purpose)))
 }
 
 /// Shows the removed-draft page for a contract or document that could not be read. `why` is the error from that read.
@@ -75,7 +81,7 @@ pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: Cli
         return Err(why.into());
     }
     let service = visit.service();
-    let Some(last) = last_version(kind, id, service).await? else {
+    let Some((last, _)) = last_version(kind, id, service).await? else {
         return Err(why.into());
     };
     let removal = find_removal_entry(kind, id, service).await?;

@@ -98,7 +98,7 @@ pub(super) async fn form(visit: PageContext, Path(id): Path<String>) -> Result {
     if let Some(why) = locked_reason(&now) {
         return Err(Refusal::new(StatusCode::CONFLICT, "The terms cannot be edited.", why));
     }
-    let fields = TermFields::from_terms(&now.version, now.terms.as_ref());
+    let fields = TermFields::from_draft(&now.version, now.terms.as_ref(), now.purpose);
     Ok(render_form(&visit, &id, &fields, has_parties(&now), (None, None)))
 }
 
@@ -136,6 +136,7 @@ pub(super) async fn save(
         };
         return Ok(readers::confirm_disclosure(&visit, &readers, disclosing));
     }
+    now.purpose = fields.purpose;
     now.terms = terms
         .as_object()
         .is_some_and(|terms| !terms.is_empty())
@@ -164,18 +165,18 @@ async fn changed_since(version: &str, now: &CurrentText, visit: &PageContext) ->
     if now.version == version {
         return Ok(None);
     }
-    let earlier = match now.earlier(visit.service(), version).await {
+    let (earlier, purpose) = match now.earlier_with_purpose(visit.service(), version).await {
         // The version that the page showed is unavailable, so treat all terms as new.
-        Err(ClientError::Refused { .. } | ClientError::Malformed { .. }) => None,
-        earlier => earlier?.terms,
+        Err(ClientError::Refused { .. } | ClientError::Malformed { .. }) => (None, None),
+        earlier => earlier.map(|(draft, purpose)| (draft.terms, purpose))?,
     };
     let none = Value::Object(Map::new());
     let [before, after] = [&earlier, &now.terms].map(|terms| terms.as_ref().unwrap_or(&none));
-    if before == after {
+    if before == after && purpose == now.purpose {
         return Ok(None);
     }
     Ok(Some(
-        change::terms_section("", Some(before), Some(after), &visit.names)?.body,
+        change::contract_section("", Some((purpose, before)), (now.purpose, Some(after)), &visit.names)?.body,
     ))
 }
 

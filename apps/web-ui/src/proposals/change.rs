@@ -12,6 +12,7 @@ use protocol::tables::CONTRACT_TERMS;
 use serde_json::Value;
 use workflows::{
     check::{ProposalFinding, check_actions},
+    purpose::Purpose,
     terms::comparison::pair_up,
 };
 
@@ -254,10 +255,24 @@ pub(crate) fn terms_section(
     after: Option<&Value>,
     names: &Names,
 ) -> Result<ChangeSection> {
-    let old = before
-        .map(|before| facts(Some(before), None, &[], names))
-        .unwrap_or_default();
-    let pairs = pair_up(old, facts(after, None, &[], names), |old, new| old.label == new.label);
+    contract_section(title, before.map(|before| (None, before)), (None, after), names)
+}
+
+/// Like [`terms_section`], but also compares the contracts' purposes.
+pub(crate) fn contract_section(
+    title: &str,
+    before: Option<(Option<Purpose>, &Value)>,
+    after: (Option<Purpose>, Option<&Value>),
+    names: &Names,
+) -> Result<ChangeSection> {
+    let describe = |(purpose, terms): (Option<Purpose>, Option<&Value>)| -> Vec<Fact> {
+        let purpose = purpose.map(crate::terms::purpose_fact);
+        purpose.into_iter().chain(facts(terms, None, &[], names)).collect()
+    };
+    let old = before.map(|(purpose, terms)| describe((purpose, Some(terms))));
+    let pairs = pair_up(old.unwrap_or_default(), describe(after), |old, new| {
+        old.label == new.label
+    });
     let mut changes = 0;
     let mut shown = Vec::new();
     for (earlier, now) in pairs {

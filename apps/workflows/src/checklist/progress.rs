@@ -1,5 +1,5 @@
-//! Fetches the facts that a checklist is based on. Only the jobs of a contract without results take a varying
-//! number of requests.
+//! Fetches the facts that a checklist is based on. Only the tables of a contract for queries, and the jobs of a
+//! contract without results, take a varying number of requests.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,11 @@ use protocol::{SecretId, terms::Terms};
 use serde_json::{Map, Value};
 
 use super::jobs::JobTask;
-use crate::TextKind;
+use crate::{
+    TextKind,
+    purpose::{Purpose, is_for_queries},
+    tables::PublishedTable,
+};
 
 /// The owner in the ID of a secret that a clean room has stored.
 const CLEAN_ROOM: &str = "cleanroom";
@@ -18,13 +22,14 @@ const CLEAN_ROOM: &str = "cleanroom";
 pub(super) struct Progress {
     pub(super) is_accepted: bool,
     pub(super) terms: Terms,
+    pub(super) purpose: Option<Purpose>,
     pub(super) parties: Vec<String>,
     /// The parties that have been admitted, but have not joined.
     pub(super) invited: Vec<String>,
     /// The vote on the text or, once the text is accepted, on the first policy.
     pub(super) vote: Option<OpenVote>,
     pub(super) policy: Map<String, Value>,
-    /// The owners of the contract's secrets.
+    /// The owners of the contract's secrets or, in a contract for queries, of the tables that have a key.
     pub(super) owners: Vec<String>,
     /// The owners that allow trusted hosts to receive a secret.
     pub(super) trusting_owners: Vec<String>,
@@ -47,25 +52,35 @@ pub(super) struct OpenVote {
 impl Progress {
     pub(super) async fn read(service: &Service, id: &str, members: &[Member]) -> client::Result<Self> {
         let mut progress = Self::default();
-        // Ask for the terms first, so that an accepted contract's text, which can be long, is not fetched.
+        // Ask for the terms first, so that an accepted contract's text, which can be long, is fetched only if the
+        // terms allow a purpose.
         let proposal = match service.contract_terms(id).await {
             Ok(status) => {
                 progress.is_accepted = true;
                 progress.terms = crate::terms::in_force(&status);
                 progress.refusal = status.reason;
+                if progress.terms.results.is_some() {
+                    progress.purpose = Purpose::read(service, id).await?;
+                }
                 None
             }
             Err(ClientError::Refused { status: 404 | 405, .. }) => {
                 let text = TextKind::Contract.read(service, id).await?;
                 progress.is_accepted = text.state == ContractState::Accepted;
                 progress.terms = text.known_terms();
+                progress.purpose = text.purpose;
                 (text.state == ContractState::Proposed).then_some(text.proposal)
             }
             Err(why) => return Err(why),
         };
         progress.find_parties(members);
-        let (policy, secrets) = tokio::try_join!(service.policy(id), service.secrets(id))?;
+        let (policy, mut secrets) = tokio::try_join!(service.policy(id), service.secrets(id))?;
         progress.policy = policy.claims;
+        if progress.is_for_questions() && !secrets.is_empty() {
+            let tables = PublishedTable::read_all(service, id, &progress.terms).await?;
+            let is_table_key = |key: SecretId<'_>| tables.iter().any(|table| table.describes(key.owner, key.name));
+            secrets.retain(|secret| SecretId::parse(secret).is_some_and(is_table_key));
+        }
         progress.owners = owners(&secrets);
         let lacks_policy = progress.is_accepted && progress.policy.is_empty();
         let policy_proposal = policy.proposal_ids.into_iter().next().filter(|_| lacks_policy);
@@ -124,9 +139,8 @@ impl Progress {
         self.policy.len() == 1 && self.policy.contains_key(attestation::TrustedOperator::CLAIM)
     }
 
-    /// Returns whether a budget is reserved for approved analyses, so that the clean room is the query engine.
     pub(super) fn is_for_questions(&self) -> bool {
-        self.terms.budgets.iter().any(|budget| budget.only_approved)
+        is_for_queries(self.purpose, &self.terms)
     }
 }
 

@@ -145,12 +145,17 @@ fn policy(progress: &Progress, names: &Names) -> Step {
 fn data(progress: &Progress, names: &Names) -> Step {
     let kind = StepKind::Data;
     let owners = &progress.owners;
-    let provided = if owners.is_empty() {
+    let tables = progress.is_for_questions();
+    let has_purpose = progress.purpose.is_some();
+    let provided = if owners.is_empty() && tables {
+        "No table published".to_owned()
+    } else if owners.is_empty() {
         "None provided".to_owned()
     } else {
         format!("Provided by {}", list_members(owners, names))
     };
-    if progress.has_run {
+    // The query engine also runs without tables, but can then answer nothing.
+    if progress.has_run && !(tables && owners.is_empty()) {
         return if owners.is_empty() {
             kind.open(provided, None)
         } else {
@@ -160,15 +165,21 @@ fn data(progress: &Progress, names: &Names) -> Step {
     let trusted_host = progress.needs_trusted_host();
     let withholding = without(owners, &progress.trusting_owners);
     if trusted_host && progress.is_accepted && !withholding.is_empty() {
-        let tables = progress.is_for_questions();
-        let task = Task::for_each(TaskAction::AllowTrustedHost { tables }, &withholding, names);
+        let task = Task::for_each(
+            TaskAction::AllowTrustedHost { tables, has_purpose },
+            &withholding,
+            names,
+        );
         return kind.open(
             format!("The trusted host cannot receive the data of {}", task.who),
             Some(task),
         );
     }
-    let action = if progress.is_for_questions() {
-        TaskAction::PublishTable
+    let action = if tables {
+        TaskAction::PublishTable {
+            trusted_host,
+            has_purpose,
+        }
     } else {
         TaskAction::ProvideData { trusted_host }
     };

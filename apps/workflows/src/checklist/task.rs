@@ -31,10 +31,18 @@ pub enum TaskAction {
     ProvideData {
         trusted_host: bool,
     },
-    PublishTable,
+    PublishTable {
+        #[serde(skip)]
+        trusted_host: bool,
+        /// Whether the contract has a purpose, so that providing data publishes the table.
+        #[serde(skip)]
+        has_purpose: bool,
+    },
     /// The policy admits only trusted hosts, and the owner has not allowed them to receive its data.
     AllowTrustedHost {
         tables: bool,
+        #[serde(skip)]
+        has_purpose: bool,
     },
     RunCleanRoom {
         trusted_host: bool,
@@ -82,7 +90,11 @@ impl TaskAction {
             Self::ProposePolicy => "propose an attestation policy",
             Self::ProvideData { trusted_host: false } => "provide data",
             Self::ProvideData { trusted_host: true } => "provide data that the host's operator may read",
-            Self::PublishTable => "publish a table",
+            Self::PublishTable {
+                trusted_host: true,
+                has_purpose: true,
+            } => "publish a table that the host's operator may read",
+            Self::PublishTable { .. } => "publish a table",
             Self::AllowTrustedHost { .. } => "decide whether the trusted host's operator may read the data",
             Self::RunCleanRoom { jobs: Some(task), .. } => task.instruction(),
             Self::RunCleanRoom { .. } => "start the clean room",

@@ -99,6 +99,7 @@ pub(super) fn items(consortium: &Consortium) -> BTreeMap<(EntryKind, String), It
         let WantedContract {
             id,
             data,
+            purpose,
             terms,
             policy: _,
             next_policy,
@@ -106,6 +107,7 @@ pub(super) fn items(consortium: &Consortium) -> BTreeMap<(EntryKind, String), It
         } = contract;
         let values = vec![
             ("text", json!([same::data(data)])),
+            ("purpose", json!(purpose)),
             ("terms", json!(terms.as_ref().map(same::terms))),
             ("policy", same::claims(&contract.claims().into())),
         ];

@@ -9,6 +9,8 @@ use crypto::{Certificate, KeyParts, certificates_from_pem};
 use protocol::{JsonFields as _, terms::TermsDocument};
 use serde_json::{Map, Value, json};
 
+use crate::{TextKind, purpose::join};
+
 /// Fields that the service adds to a stored draft, which are ignored in comparisons.
 const DRAFT_METADATA_FIELDS: [&str; 5] = ["id", "state", "version", "proposalId", "finalVotes"];
 /// The arguments that identify the item on which an action operates.
@@ -28,7 +30,7 @@ pub(super) fn key(action: &Action) -> String {
 pub(super) fn arguments(action: &Action) -> Value {
     let mut args = action.args.clone().unwrap_or_default();
     match action.name.as_str() {
-        "set_contract" => update_field(&mut args, "contract", normalise_draft),
+        "set_contract" => update_field(&mut args, "contract", normalise_contract),
         "set_member_document" => update_field(&mut args, "document", normalise_draft),
         SET_POLICY => {
             update_field(&mut args, "claims", |values| *values = claims(values));
@@ -209,6 +211,14 @@ fn normalise_draft(draft: &mut Value) {
         let is_empty = |name: &str, value: &Value| name == "terms" && (value.is_null() || *value == json!({}));
         members.retain(|name, value| !DRAFT_METADATA_FIELDS.contains(&name.as_str()) && !is_empty(name, value));
     }
+}
+
+/// Like [`normalise_draft`], for a text that can be followed by its purpose.
+fn normalise_contract(draft: &mut Value) {
+    let mut purpose = None;
+    update_field(draft, "data", |text| purpose = TextKind::Contract.take_purpose(text));
+    normalise_draft(draft);
+    update_field(draft, "data", |text| *text = join(text, purpose));
 }
 
 /// Recursively sorts every array in a JSON value.

@@ -6,14 +6,18 @@ use serde_json::Value;
 
 use super::{
     TermDescription, facts,
-    label::{END, PARTIES, REPLACES, RESULTS},
+    label::{END, PARTIES, PURPOSE, REPLACES, RESULTS},
 };
-use crate::{Phrase, check::unless_refused};
+use crate::{
+    Phrase,
+    check::unless_refused,
+    purpose::{Purpose, StatedPurpose},
+};
 
 /// Labels of the terms that are listed first.
 const LEADING_LABELS: [&str; 3] = [PARTIES, END, RESULTS];
 
-/// How a contract's terms differ from the terms in force for the contract that it replaces.
+/// How a contract's purpose and terms differ from those in force for the contract that it replaces.
 #[derive(Debug)]
 pub struct Replacement {
     /// ID of the replaced contract.
@@ -31,18 +35,28 @@ pub struct TermChange {
 }
 
 impl Replacement {
-    /// Returns `None` if `terms` replace no contract.
+    /// Compares a contract with the one that it replaces. Returns `None` if `terms` replace no contract.
     ///
     /// # Errors
     /// Fails if the service is unreachable or its response is invalid.
-    pub async fn fetch(service: &Service, terms: &Value, names: &Names) -> client::Result<Option<Self>> {
+    pub async fn fetch(
+        service: &Service,
+        terms: &Value,
+        purpose: StatedPurpose,
+        names: &Names,
+    ) -> client::Result<Option<Self>> {
         let Some(replaced) = Terms::from_json_lossy(terms).replaces else {
             return Ok(None);
         };
         let status = unless_refused(service.contract_terms(&replaced).await)?;
         let before = status.map(|status| status.terms.as_ref().map(TermsDocument::from).unwrap_or_default());
         let both = before.zip(TermsDocument::read(terms));
-        let changes = both.map(|(before, after)| changes(&before, &after, names));
+        let mut changes = both.map(|(before, after)| changes(&before, &after, names));
+        if let Some(changes) = &mut changes {
+            let recorded = service.contract(&replaced).await?.data;
+            let before = StatedPurpose::read(service, &replaced, &recorded).await?;
+            changes.splice(..0, purpose_change(before, purpose));
+        }
         Ok(Some(Self { replaced, changes }))
     }
 }
@@ -91,6 +105,19 @@ fn changes(before: &TermsDocument, after: &TermsDocument, names: &Names) -> Vec<
         }
     }
     changes
+}
+
+/// Returns `None` if the purposes are equal, or if the caller cannot read both.
+fn purpose_change(before: StatedPurpose, after: StatedPurpose) -> Option<TermChange> {
+    let (StatedPurpose::Readable(before), StatedPurpose::Readable(after)) = (before, after) else {
+        return None;
+    };
+    let provisions = |purpose: Option<Purpose>| purpose.iter().map(Purpose::to_string).collect();
+    (before != after).then(|| TermChange {
+        label: PURPOSE.to_owned(),
+        removed: provisions(before),
+        added: provisions(after),
+    })
 }
 
 /// Returns the provisions of `term` that `other` lacks.

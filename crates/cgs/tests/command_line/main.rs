@@ -28,6 +28,7 @@ mod pilot;
 mod pin;
 mod provide;
 mod proxies;
+mod purpose;
 mod reading;
 mod recovery;
 mod recovery_drill;

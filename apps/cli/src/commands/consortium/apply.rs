@@ -2,6 +2,7 @@
 
 use client::{Action, Proposal};
 use operations::consortium::apply::{AppliedEntry, Applier, CheckedPlan, Proposer, Refusal, WantedDraft};
+use operations::terms::purpose::PurposeChoice;
 use process::signals::stop_requested;
 use serde_json::{Value, json};
 use toolkit::{
@@ -127,6 +128,7 @@ impl Proposer for CommandProposer<'_> {
         let target = TextTarget::new(draft.kind, draft.id, self.session, self.context);
         target
             .with_details(draft.details.clone())
+            .with_purpose(Some(PurposeChoice::new(draft.details.purpose)))
             .ensure(draft.data, replaced)
             .await
     }

@@ -446,6 +446,10 @@ fn describe_obstacle(entry: &PlannedEntry, obstacle: &Obstacle, command: &dyn Fn
                  other than {name}"
             )
         }
+        Obstacle::Text if entry.differences.iter().all(|difference| difference.of != "text") => format!(
+            "the contract was accepted with a different purpose, which cannot be changed. Correct `for`, or rename \
+             your entry and add `replaces: {name}`"
+        ),
         Obstacle::Text => format!(
             "the contract was accepted with different text and cannot be changed. Rename your entry and add \
              `replaces: {name}`"

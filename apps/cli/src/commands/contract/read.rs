@@ -8,7 +8,12 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, short},
 };
-use workflows::{CurrentText, Seal, TextKind, jobs::list_members, terms::comparison::Replacement};
+use workflows::{
+    CurrentText, Seal, TextKind,
+    jobs::list_members,
+    purpose::{self, Purpose},
+    terms::comparison::Replacement,
+};
 
 use super::write;
 use crate::{
@@ -148,6 +153,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     if let Some(value) = value.as_object_mut() {
         value.extend((!withdrawn.is_empty()).then(|| ("suspendedBy".to_owned(), json!(withdrawn))));
         value.extend(is_open_seal.then(|| ("text".to_owned(), now.data.clone())));
+        value.extend(now.purpose.map(|purpose| ("purpose".to_owned(), json!(purpose))));
         value.extend(voted.map(|voted| ("terms".to_owned(), voted.clone())));
         value.extend(status.map(|status| ("termsStatus".to_owned(), json!(status))));
     }
@@ -161,7 +167,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
         String::new()
     };
     let replacement = match voted.filter(|_| !is_accepted) {
-        Some(voted) => Replacement::fetch(session, voted, people.names()).await?,
+        Some(voted) => Replacement::fetch(session, voted, now.stated_purpose(), people.names()).await?,
         None => None,
     };
     let changes = replacement.as_ref().map(voting::format_replacement).unwrap_or_default();
@@ -314,21 +320,24 @@ pub(crate) struct DiffArgs {
 }
 
 pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) -> Result {
-    let (old, version, before) = load_diff_side(&args.id, args.from.as_deref(), session).await?;
-    let (new, after) = match &args.file {
+    let (old, version, (before, old_purpose)) = load_diff_side(&args.id, args.from.as_deref(), session).await?;
+    let (new, (after, new_purpose)) = match &args.file {
         Some(file) => {
             let source = Source {
                 file: file.clone(),
                 text: args.text,
             };
-            (file.display().to_string(), source.read()?)
+            // An update from a file without a purpose keeps the draft's purpose.
+            let (text, purpose) = purpose::split(&source.read()?);
+            (file.display().to_string(), (text, purpose.or(old_purpose)))
         }
         None => {
             let (name, _, data) = load_diff_side(&args.id, args.to.as_deref(), session).await?;
             (name, data)
         }
     };
-    let text = text_diff::documents(&old, &new, &before, &after);
+    let mut text = text_diff::documents(&old, &new, &before, &after);
+    text += &draft::purpose_diff((&old, old_purpose), (&new, new_purpose));
     let value = json!({ "equal": text.is_empty(), "version": version, "diff": text });
     context.show(&value, || {
         if text.is_empty() {
@@ -339,9 +348,13 @@ pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) 
     })
 }
 
-/// Loads one side of a diff, and returns its label, version and content. Uses the current version if `version` is
+/// Loads one side of a diff, and returns its label, version, text and purpose. Uses the current version if `version` is
 /// `None`.
-async fn load_diff_side(id: &str, version: Option<&str>, session: &Session) -> Result<(String, String, Value)> {
+async fn load_diff_side(
+    id: &str,
+    version: Option<&str>,
+    session: &Session,
+) -> Result<(String, String, (Value, Option<Purpose>))> {
     let earlier = match version {
         Some(version) => Some(draft::fetch_version(DraftId::Contract(id), version, session).await),
         None => None,
@@ -350,7 +363,7 @@ async fn load_diff_side(id: &str, version: Option<&str>, session: &Session) -> R
         Some(Ok(draft)) => Ok((
             format!("{id} ({}, version {})", ContractState::Draft, draft.version),
             draft.version,
-            draft.data,
+            purpose::split(&draft.data),
         )),
         Some(Err(why)) if !draft::is_version_not_found(&why) => Err(why),
         other => {
@@ -361,7 +374,7 @@ async fn load_diff_side(id: &str, version: Option<&str>, session: &Session) -> R
                 Some(Err(why)) if version != Some(&contract.version) => Err(why),
                 _ => {
                     let name = format!("{id} ({}, version {})", contract.state, contract.version);
-                    Ok((name, contract.version, contract.data))
+                    Ok((name, contract.version, (contract.data, contract.purpose)))
                 }
             }
         }

@@ -7,6 +7,7 @@ use toolkit::{
     error::{CliError, Exit, Result},
     output::ProgressLine,
 };
+use workflows::format_size;
 
 use crate::{context::Context, support::job_metrics::MonitoredJob};
 
@@ -134,16 +135,6 @@ fn repair_warning(restored: &[Damage]) -> String {
         "warning: the backup was damaged on disk: {named}{others}. The affected files were downloaded again, and the \
          backup is now intact"
     )
-}
-
-/// Formats a byte count in kB, MB or GB.
-#[expect(clippy::cast_precision_loss, reason = "one decimal is shown")]
-pub(crate) fn format_size(bytes: u64) -> String {
-    match bytes {
-        0..100_000 => format!("{:.1} kB", bytes as f64 / 1e3),
-        100_000..1_000_000_000 => format!("{:.1} MB", bytes as f64 / 1e6),
-        _ => format!("{:.1} GB", bytes as f64 / 1e9),
-    }
 }
 
 #[cfg(test)]

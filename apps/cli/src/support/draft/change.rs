@@ -2,6 +2,7 @@
 
 use client::ContractState;
 use crypto::{shell_path, shell_word};
+use operations::terms::purpose::PurposeChoice;
 use serde_json::{Value, json};
 use text_diff::{MergeOutcome, merge};
 use toolkit::{
@@ -12,13 +13,12 @@ use toolkit::{
 };
 use workflows::CurrentText;
 
-use super::{Base, TextTarget, WrittenDraft, versions};
+use super::{Base, TextTarget, WrittenDraft, purpose_diff, versions};
 use crate::support::terms;
 
 /// Writes the draft and prints its version. Nothing is written while a proposal is open, because changing the draft
 /// would not change the proposed text. A concurrent proposal is reported as a conflict.
-async fn write(target: &TextTarget<'_>, source: &Source, base: Option<&Base>) -> Result {
-    let data = &source.read()?;
+async fn write(target: &TextTarget<'_>, source: &Source, data: &Value, base: Option<&Base>) -> Result {
     let change = DraftChange {
         target,
         source,
@@ -94,7 +94,8 @@ impl DraftChange<'_> {
         let version = &now.version;
         let current = format!("{id}, version {version}");
         let base = self.base.map(|base| base.version.as_str()).unwrap_or_default();
-        let read = versions::merge_base(self.target, now, base).await;
+        let mut read = versions::merge_base(self.target, now, base).await;
+        let read_purpose = read.as_mut().and_then(|read| now.kind.take_purpose(read));
         let merged = match read.map(|read| merge(&read, self.data, &now.data, &current)) {
             Some(MergeOutcome::Clean(merged)) => merged,
             _ => return Err(self.explain_conflict(now, base, false)),
@@ -104,7 +105,10 @@ impl DraftChange<'_> {
         }
         // The profile will record the merged text as reviewed, so show the caller the changes made by others.
         let file = self.source.file.display().to_string();
-        let others = text_diff::documents(&file, "merged draft", self.data, &merged);
+        let mut others = text_diff::documents(&file, "merged draft", self.data, &merged);
+        if self.target.purpose.is_none() {
+            others += &purpose_diff((&file, read_purpose), ("merged draft", now.purpose));
+        }
         self.target.context.note(format!(
             "{id} has changed since version {base}. Your changes were merged into version {version}, so the draft \
              now differs from your file:\n\n{others}"
@@ -161,8 +165,13 @@ impl DraftChange<'_> {
 
 impl TextTarget<'_> {
     /// Creates the draft or, if `base` is given, replaces that version.
-    pub(crate) async fn write(&self, source: &Source, base: Option<&Base>) -> Result {
-        write(self, source, base).await
+    pub(crate) async fn write(mut self, source: &Source, base: Option<&Base>) -> Result {
+        let mut data = source.read()?;
+        // A file that was saved from the ledger or by an older client contains the purpose.
+        if let Some(purpose) = self.kind.take_purpose(&mut data) {
+            self.purpose.get_or_insert(PurposeChoice::new(Some(purpose)));
+        }
+        write(&self, source, &data, base).await
     }
 
     /// Returns an error explaining that editing the draft does not change the proposed text, and listing the steps to

@@ -14,6 +14,7 @@ use workflows::{CurrentText, Seal};
 use super::{
     TextTarget, WrittenDraft,
     editor::{EditedFile, confirm_edit_again},
+    purpose_diff,
 };
 
 /// Maximum number of concurrent changes to merge before the caller must start over.
@@ -193,7 +194,9 @@ impl EditSession<'_> {
             )));
         }
         let current = format!("{id}, version {version}");
-        let others = text_diff::documents(&format!("{id}, version {before}"), &current, &self.base.data, &now.data);
+        let previous = format!("{id}, version {before}");
+        let mut others = text_diff::documents(&previous, &current, &self.base.data, &now.data);
+        others += &purpose_diff((&previous, self.base.purpose), (&current, now.purpose));
         context.note(format!("{id} was changed while you were editing it:\n\n{others}"));
         let merged = match merge(&self.base.data, mine, &now.data, &current) {
             MergeOutcome::Clean(merged) => {

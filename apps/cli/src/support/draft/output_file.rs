@@ -81,7 +81,8 @@ impl TextTarget<'_> {
         }
         let Ok(text) = files::text(file) else { return Ok(true) };
         let json = files::parse(file, &text).ok();
-        let is_same = |version: &Value| version.as_str() == Some(&text) || json.as_ref() == Some(version);
+        let local = [Some(Value::from(text)), json].map(|data| data.map(|data| self.text_of(data)));
+        let is_same = |version: &Value| local.iter().flatten().any(|local| local == version);
         if is_same(content) {
             return Ok(false);
         }
@@ -101,7 +102,7 @@ impl TextTarget<'_> {
         };
         for version in versions.iter().rev() {
             match fetch_version(draft(), &version.version, self.session).await {
-                Ok(previous) if is_same(&previous.data) => return Ok(false),
+                Ok(previous) if is_same(&self.text_of(previous.data.clone())) => return Ok(false),
                 // Keep looking after a refusal, which rules out only this version: the service does not keep previous
                 // versions of a sealed text. Return any other error.
                 Err(why) if !matches!(why.exit(), Exit::Failed | Exit::Refused) => return Err(why),

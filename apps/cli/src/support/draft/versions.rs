@@ -171,24 +171,31 @@ pub(crate) async fn show(
     context: &Context,
 ) -> Result {
     let target = TextTarget::new(kind, &earlier.id, session, context);
-    target
-        .save(output, &earlier.data, is_sealed(earlier.terms.as_ref()))
-        .await?;
+    let mut text = earlier.data.clone();
+    let purpose = kind.take_purpose(&mut text);
+    target.save(output, &text, is_sealed(earlier.terms.as_ref())).await?;
     let people = MemberDirectory::new(session.members().await.unwrap_or_default());
-    context.show(earlier, || {
+    let mut value = json!(earlier);
+    if let Some(purpose) = purpose {
+        files::extend(&mut value, "", json!({ "purpose": purpose }));
+    }
+    context.show(&value, || {
         let mut table = Table::pairs();
         table.pair(kind.name(), &earlier.id);
         table.pair("state", "previous draft");
         table.pair("version", &earlier.version);
         table.pair("changed", date(earlier.time));
         table.pair("by", author(earlier.by.as_ref(), &people));
-        if let Some(form) = Form::detect(&earlier.data).name() {
+        if let Some(form) = Form::detect(&text).name() {
             table.pair("format", form);
+        }
+        if let Some(purpose) = purpose {
+            table.pair("purpose", purpose.meaning());
         }
         if let Some(terms) = &earlier.terms {
             crate::support::terms::describe(&mut table, terms, None, &people);
         }
-        format!("{table}\n{}", files::display_or_location(output.path(), &earlier.data))
+        format!("{table}\n{}", files::display_or_location(output.path(), &text))
     })
 }
 
@@ -204,7 +211,7 @@ fn author(by: Option<&Author>, people: &MemberDirectory) -> String {
     }
 }
 
-/// Returns the text of a previous version to use as a merge base. Tries the profile's review record first and then the
+/// Returns the data of a previous version to use as a merge base. Tries the profile's review record first and then the
 /// service, and returns `None` if neither has the version.
 pub(super) async fn merge_base(target: &TextTarget<'_>, now: &CurrentText, version: &str) -> Option<Value> {
     let TextTarget {

@@ -9,7 +9,7 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, one_line},
 };
-use workflows::Phrase;
+use workflows::{Phrase, TextKind, purpose::StatedPurpose};
 
 use crate::{
     context::Session,
@@ -37,7 +37,14 @@ pub(crate) async fn format_all_terms(
             Some((_, terms)) => terms::renewed_budgets(terms, session).await?,
             None => Vec::new(),
         };
-        all.extend(format_terms(action, &renewed, people));
+        let Some(mut terms) = format_terms(action, &renewed, people) else {
+            continue;
+        };
+        if let Some(purpose) = proposed_purpose(action, session).await?.known() {
+            let line = format!("{} is for {}.\n", one_line(&terms.contract), purpose.meaning());
+            terms.text.insert_str(0, &line);
+        }
+        all.push(terms);
     }
     Ok(all)
 }
@@ -47,6 +54,14 @@ pub(crate) async fn format_all_terms(
 pub(super) fn proposed_terms(action: &Action) -> Option<(&str, &Value)> {
     let contract = ReviewText::from_action(action)?;
     Some((contract.id, contract.terms?))
+}
+
+/// Returns the purpose of the contract that an action proposes.
+pub(super) async fn proposed_purpose(action: &Action, session: &Session) -> Result<StatedPurpose> {
+    match ReviewText::from_action(action) {
+        Some(contract) => Ok(StatedPurpose::read(session, contract.id, contract.data).await?),
+        None => Ok(StatedPurpose::Readable(None)),
+    }
 }
 
 /// Formats a proposed contract's terms. `renewed` describes which budgets carry over from the contract that it
@@ -70,8 +85,8 @@ fn format_terms(action: &Action, renewed: &[Phrase], people: &MemberDirectory) -
     })
 }
 
-/// Strips the terms and draft metadata from a `set_contract` action for display. [`format_all_terms`] formats the
-/// terms separately.
+/// Strips the terms, purpose and draft metadata from a `set_contract` action for display. [`format_all_terms`] formats
+/// the terms and purpose separately.
 pub(crate) fn without_terms(action: &Action) -> Action {
     let mut action = action.clone();
     let is_contract = action.name == "set_contract";
@@ -84,6 +99,9 @@ pub(crate) fn without_terms(action: &Action) -> Action {
         && let Some(fields) = contract.as_object_mut()
     {
         fields.retain(|name, _| !matches!(name.as_str(), "terms" | "id" | "state" | "version" | "proposalId"));
+        if let Some(data) = fields.get_mut("data") {
+            TextKind::Contract.take_purpose(data);
+        }
     }
     action
 }

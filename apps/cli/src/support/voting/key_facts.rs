@@ -14,7 +14,7 @@ use workflows::{
     terms::comparison::Replacement,
 };
 
-use super::action_summary::proposed_terms;
+use super::action_summary::{proposed_purpose, proposed_terms};
 use crate::context::{Context, Session};
 
 #[derive(Default)]
@@ -26,8 +26,10 @@ pub(crate) struct KeyFacts {
 impl KeyFacts {
     /// Makes no request unless the actions admit a member or replace a contract.
     pub(crate) async fn fetch(actions: &[Action], session: &Session) -> Result<Self> {
-        let terms = actions.iter().filter_map(proposed_terms).map(|(_, terms)| terms);
-        let replacing: Vec<_> = terms.filter(|terms| terms.get(key::REPLACES).is_some()).collect();
+        let terms = actions
+            .iter()
+            .filter_map(|action| Some((action, proposed_terms(action)?.1)));
+        let replacing: Vec<_> = terms.filter(|(_, terms)| terms.get(key::REPLACES).is_some()).collect();
         if replacing.is_empty() && !actions.iter().any(|action| action.name == "set_member") {
             return Ok(Self::default());
         }
@@ -35,8 +37,9 @@ impl KeyFacts {
         let newcomers = ProposalDescription::of_newcomers(actions, &members);
         let people = MemberDirectory::new(members);
         let mut replacements = Vec::new();
-        for terms in replacing {
-            replacements.extend(Replacement::fetch(session, terms, people.names()).await?);
+        for (action, terms) in replacing {
+            let purpose = proposed_purpose(action, session).await?;
+            replacements.extend(Replacement::fetch(session, terms, purpose, people.names()).await?);
         }
         Ok(Self {
             newcomers,

@@ -4,7 +4,7 @@ use askama::filters::Safe;
 use client::{Action, ClientError, DraftId, Names, Service, Write, sealed_commitment};
 use protocol::{JsonFields as _, tables::CONTRACT_TERMS, terms::key::REPLACES};
 use serde_json::{Value, json};
-use workflows::{TextKind, check::unless_refused};
+use workflows::{TextKind, check::unless_refused, purpose::Purpose};
 
 use super::{ChangeSection, key};
 use crate::{
@@ -45,6 +45,9 @@ pub(super) struct ProposedText {
     /// The proposed text, or `None` if it is sealed and the viewer is not a party.
     after: Option<Value>,
     terms: Option<Value>,
+    purpose: Option<Purpose>,
+    /// The purpose of the contract that this contract replaces.
+    replaced_purpose: Option<Purpose>,
 }
 
 /// Loads the text in a proposal's actions, along with the text being replaced.
@@ -162,13 +165,15 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
         version: None,
         after,
         terms: None,
+        purpose: None,
+        replaced_purpose: None,
     };
     Ok(Some(match action.name.as_str() {
         "set_contract" => {
             let id = id("contractId").unwrap_or_default();
             let terms = args.get("contract").and_then(|contract| contract.get("terms"));
             let replaces = terms.and_then(|terms| terms.text(REPLACES));
-            let before = match replaces {
+            let mut before = match replaces {
                 Some(earlier) => unseal(earlier, service.contract(earlier).await?.data, service).await?,
                 None => None,
             };
@@ -176,7 +181,11 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
                 Some(earlier) => unless_refused(service.contract_terms(earlier).await)?,
                 None => None,
             };
-            let after = unseal(&id, data("contract"), service).await?;
+            let mut after = unseal(&id, data("contract"), service).await?;
+            let take_purpose = |text: &mut Option<Value>| TextKind::Contract.take_purpose(text.as_mut()?);
+            let purpose = take_purpose(&mut after);
+            // A viewer who cannot read the new text cannot tell whether it drops the purpose.
+            let replaced_purpose = take_purpose(&mut before).filter(|_| after.is_some());
             let record = ("accepted_contracts", Some(id));
             let terms = Some(terms.cloned().unwrap_or_default());
             let replaces = replaces.map(str::to_owned);
@@ -184,6 +193,8 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
                 replaces,
                 replaced_terms: status.map(|status| status.terms.map_or_else(|| json!({}), |terms| json!(terms))),
                 terms,
+                purpose,
+                replaced_purpose,
                 ..text("The text", record, before, after)
             }
         }
@@ -393,8 +404,13 @@ impl ProposedText {
             let none = Value::Object(serde_json::Map::new());
             let before = read.draft.terms.as_ref().unwrap_or(&none);
             let after = after.unwrap_or(&none);
-            let mut part = change::terms_section("Terms", Some(before), Some(after), names)?;
-            part.note = if before == after {
+            let mut part = change::contract_section(
+                "Terms",
+                Some((read.purpose, before)),
+                (self.purpose, Some(after)),
+                names,
+            )?;
+            part.note = if before == after && read.purpose == self.purpose {
                 format!("Unchanged since {}", read.since())
             } else {
                 format!("Changes since {} are highlighted", read.since())
@@ -412,7 +428,8 @@ impl ProposedText {
             (_, true) if details.actions.len() == 1 => "Terms".to_owned(),
             (_, true) => "Contract terms".to_owned(),
         };
-        parts.push(change::terms_section(&title, before, after, names)?);
+        let before = before.map(|before| (self.replaced_purpose, before));
+        parts.push(change::contract_section(&title, before, (self.purpose, after), names)?);
         Ok(parts)
     }
 

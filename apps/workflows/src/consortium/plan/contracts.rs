@@ -10,6 +10,7 @@ use crate::{
     CurrentText, Seal,
     consortium::{Consortium, CurrentContract, CurrentState, WantedContract, WantedDocument},
     policy_change::{Operation, PolicyChange},
+    purpose,
     terms::extension::ContractExtension,
 };
 
@@ -138,7 +139,7 @@ fn plan_draft_contract(
     present: &CurrentState,
 ) {
     let terms = wanted.terms.clone().unwrap_or_else(|| json!({}));
-    let contract = json!({ "data": wanted.data, "terms": terms });
+    let contract = json!({ "data": purpose::join(&wanted.data, wanted.purpose), "terms": terms });
     let arguments = json!({ "contractId": wanted.id, "contract": contract });
     entry.actions.push(Action::new("set_contract", arguments));
     // For a contract without terms, the constitution allows a policy only after the contract has been accepted.
@@ -160,7 +161,8 @@ fn plan_draft_contract(
         if !has_same_terms {
             entry.add_difference("terms", same::terms(&known_terms), same::terms(&terms));
         }
-        if !(has_same_terms && has_same_text) {
+        let has_same_purpose = compare_purposes(entry, known, wanted);
+        if !(has_same_terms && has_same_text && has_same_purpose) {
             entry.below = Some(OverwrittenDraft::new(known));
         }
     }
@@ -199,6 +201,9 @@ fn plan_accepted_contract(entry: &mut PlannedEntry, wanted: &WantedContract, kno
         entry.add_difference("text", same::data(&known.text.data), same::data(&wanted.data));
         entry.step = Step::Blocked(Obstacle::Text);
     }
+    if !compare_purposes(entry, &known.text, wanted) {
+        entry.step = Step::Blocked(Obstacle::Text);
+    }
     let in_force = known
         .status
         .as_ref()
@@ -230,6 +235,15 @@ fn plan_accepted_contract(entry: &mut PlannedEntry, wanted: &WantedContract, kno
         }
         entry.add_difference("policy", if is_first { Value::Null } else { before }, after);
     }
+}
+
+/// Records a difference between the purposes, and returns whether they are equal.
+fn compare_purposes(entry: &mut PlannedEntry, known: &CurrentText, wanted: &WantedContract) -> bool {
+    if known.purpose != wanted.purpose {
+        let [before, after] = [known.purpose, wanted.purpose].map(|purpose| purpose::as_line(purpose).into());
+        entry.add_difference("purpose", before, after);
+    }
+    known.purpose == wanted.purpose
 }
 
 /// Returns the actions that set the desired policy. Only the first action uses the operation `first`, and the rest are

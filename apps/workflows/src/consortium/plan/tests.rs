@@ -46,6 +46,7 @@ fn contract(id: &str, text: &str, terms: Value) -> WantedContract {
     WantedContract {
         id: id.to_owned(),
         data: text.into(),
+        purpose: None,
         terms: Some(terms),
         policy: Vec::new(),
         next_policy: None,

@@ -1,0 +1,80 @@
+//! The option `--for`, and the terms that each purpose needs.
+
+use client::Names;
+use protocol::terms::key;
+use serde_json::{Value, json};
+use toolkit::error::{Result, argument};
+use workflows::{
+    purpose::{MissingTerm, Purpose},
+    terms::{budget_option, default_budget},
+};
+
+/// The purpose of a draft.
+#[derive(Debug, clap::Args)]
+pub struct PurposeArgs {
+    /// What the contract is for, which decides how `cgs data provide` imports tables. Jobs and queries both need
+    /// --reviewer and --recipient
+    #[arg(long = "for", value_enum, value_name = "PURPOSE")]
+    pub purpose: Option<PurposeChoice>,
+}
+
+/// Values of `--for`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum PurposeChoice {
+    /// SQL, Python and Spark scripts that the data owners approve
+    Jobs,
+    /// Private queries on tables. Adds a privacy budget unless you pass --budget
+    Queries,
+    /// Any other workload. Data is stored as it is
+    None,
+}
+
+impl PurposeChoice {
+    pub fn new(purpose: Option<Purpose>) -> Self {
+        match purpose {
+            Some(Purpose::Jobs) => Self::Jobs,
+            Some(Purpose::Queries) => Self::Queries,
+            None => Self::None,
+        }
+    }
+
+    pub fn purpose(self) -> Option<Purpose> {
+        match self {
+            Self::Jobs => Some(Purpose::Jobs),
+            Self::Queries => Some(Purpose::Queries),
+            Self::None => None,
+        }
+    }
+}
+
+/// Makes `terms` suit the purpose. If that adds the default budget, returns a note that says so. `is_epsilon` selects
+/// the unit of that budget.
+///
+/// # Errors
+/// Fails if the terms lack reviewers and recipients, which only their author can choose.
+pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>, is_epsilon: bool) -> Result<Option<String>> {
+    match purpose.check_terms(terms.as_ref()) {
+        Ok(()) => Ok(None),
+        Err(MissingTerm::Results) => Err(argument!(
+            "a contract for {purpose} must say who approves results and who receives them. Add --party, --reviewer \
+             and --recipient, or pass --for none if the contract is not for {purpose}"
+        )),
+        Err(MissingTerm::Budget) => {
+            let budget = default_budget::with_total(default_budget::TOTAL, is_epsilon);
+            let (Some(Value::Object(terms)), Some(budget)) = (terms, budget) else {
+                return Err(argument!("a contract for queries needs a privacy budget. Add --budget"));
+            };
+            if terms
+                .get(key::BUDGETS)
+                .is_some_and(|budgets| !budgets.is_null() && *budgets != json!([]))
+            {
+                return Err(argument!("the budgets in the terms are not valid"));
+            }
+            terms.insert(key::BUDGETS.into(), json!([budget.to_json()]));
+            Ok(Some(format!(
+                "queries need a privacy budget, so the terms include \"{}\". To choose another, pass --budget",
+                budget_option(&budget, &Names::default())
+            )))
+        }
+    }
+}
