@@ -17,12 +17,13 @@ const RERUN_COMMAND: &str = "cargo xtask lint";
 const REFERENCE_SCRIPT: &str = "packages/reference.py";
 
 /// The Python sources of the packages, their examples, tests and benchmarks.
-pub(crate) const PYTHON_SOURCES: [&str; 9] = [
+pub(crate) const PYTHON_SOURCES: [&str; 10] = [
     "packages",
     "examples",
     "tests/packages",
     "tests/workloads",
     "bench/answers.py",
+    "bench/imports.py",
     "bench/jobs.py",
     "bench/spark.py",
     "bench/spark_queries.py",
@@ -62,6 +63,7 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 13] = [
         &[
             "--ignore-missing-imports",
             "answers.py",
+            "imports.py",
             "jobs.py",
             "spark.py",
             "spark_queries.py",

@@ -14,7 +14,7 @@ mod numbers;
 mod people;
 mod placeholders;
 mod ranges;
-mod topics;
+pub(crate) mod topics;
 mod vocabulary;
 
 use std::collections::{HashMap, HashSet};

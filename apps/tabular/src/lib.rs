@@ -1,4 +1,4 @@
-//! Table descriptions, and the conversion of data files to the format that clean rooms read.
+//! Table descriptions, and the conversion of data files to the formats that clean rooms read.
 //!
 //! [`Table`] is the description that the data owner signs. [`guess()`] proposes a description for a file, and
 //! [`convert()`] validates each row of the file against it. Both accept CSV files as users and spreadsheets save them,
@@ -16,12 +16,16 @@
 //! # Ok::<(), tabular::FileError>(())
 //! ```
 //!
-//! This crate's `FORMATS.md` specifies source files, encrypted rows and the import report.
+//! The module [`typed`] imports the same files for jobs. It keeps every row and value, and writes typed Parquet.
+//!
+//! This crate's `FORMATS.md` specifies source files, encrypted rows and the import reports.
 //!
 //! # Invariants
 //!
 //! - Suggested descriptions count people, not rows.
 //! - Ambiguous input is rejected, and errors never include a value from a row.
+//! - An import for jobs infers its types from every row, and counts each change to a value in its report. Its schema,
+//!   report and questions contain no values from the rows.
 //! - Sizes that a compressed file claims are checked before a library allocates them.
 //! - Without the `formats` feature, every function either returns the same result or fails with [`Omitted`].
 

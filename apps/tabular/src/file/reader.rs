@@ -342,6 +342,9 @@ impl<'a> FileReader<'a> {
             return;
         }
         for (at, field) in self.record.fields.iter().enumerate().take(self.headers.len()) {
+            if field.is_ascii() {
+                continue;
+            }
             let change = match std::str::from_utf8(field) {
                 Err(_) => CellChange::AssumedEncoding,
                 Ok(text) if text.contains(char::REPLACEMENT_CHARACTER) => CellChange::Undecodable,

@@ -114,7 +114,7 @@ pub(super) fn suggests_dates(name: &str) -> bool {
 }
 
 /// Returns whether a column name indicates dates or points in time.
-pub(super) fn suggests_times(name: &str) -> bool {
+pub(crate) fn suggests_times(name: &str) -> bool {
     suggests_dates(name) || has_any_word(name, &TIME_WORDS)
 }
 

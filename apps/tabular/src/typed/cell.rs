@@ -160,7 +160,7 @@ pub(super) fn read_time(text: &str, form: Option<DateForm>) -> Result<WrittenDay
     if form == Some(DateForm::MonthFirst) && has_dotted_date(text) {
         return WrittenDay::read(&text.replacen('.', "/", 2), form);
     }
-    WrittenDay::read(text, form)
+    WrittenDay::read(text, form).map(WrittenDay::with_fraction_as_time)
 }
 
 pub(super) fn has_dotted_date(text: &str) -> bool {

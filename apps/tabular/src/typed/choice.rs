@@ -11,10 +11,11 @@ const NUMBER_FORMS: [(NumberForm, &str); 2] = [
     (NumberForm::DecimalPoint, "decimal-point"),
     (NumberForm::DecimalComma, "decimal-comma"),
 ];
-const DATE_FORMS: [(DateForm, &str); 3] = [
+const DATE_FORMS: [(DateForm, &str); 4] = [
     (DateForm::DayFirst, "day-first"),
     (DateForm::MonthFirst, "month-first"),
     (DateForm::YearFirst, "year-first"),
+    (DateForm::SpreadsheetSerial, "spreadsheet-dates"),
 ];
 const FLAGS: [(Flag, &str); 6] = [
     (Flag::MissingWords, "missing-words"),
@@ -67,7 +68,8 @@ pub(super) enum Flag {
 #[error(
     "{0:?} is not a choice for a column. Use a type (text, integer, decimal, decimal(P,S), double, boolean, date, \
      timestamp, timestamptz) or decimal-point, decimal-comma, day-first, month-first, year-first, years-from:YEAR, \
-     missing:WORD, missing-words, any-unit, utc, microseconds, verbatim or removed. Join several choices with +"
+     spreadsheet-dates, missing:WORD, missing-words, any-unit, utc, microseconds, verbatim or removed. Join several \
+     choices with +"
 )]
 pub struct InvalidChoice(String);
 

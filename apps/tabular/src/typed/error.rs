@@ -90,6 +90,12 @@ pub enum ImportError {
     /// The source differs from what the first pass read.
     #[error("the file changed while it was imported. Wait until it is complete, and try again")]
     Changed,
+    /// The source has neither a header row nor data.
+    #[error("the table is empty, and lacks even a header row. Export it again")]
+    Empty,
+    /// The workbook lacks the chosen sheet, or the chosen encoding is unknown. Holds the option.
+    #[error("{0}: {1}")]
+    InvalidOption(&'static str, FileError),
     /// The source cannot be read as a table.
     #[error("{0}. {RAW}")]
     File(FileError),
@@ -112,6 +118,8 @@ impl From<FileError> for ImportError {
             FileError::Write(why) => Self::Write(why),
             FileError::Omitted(why) => Self::Omitted(why),
             FileError::NoHeader => Self::NoHeader,
+            why @ FileError::UnknownSheet { .. } => Self::InvalidOption("--sheet", why),
+            why @ FileError::Encoding(_) => Self::InvalidOption("--encoding", why),
             why => Self::File(why),
         }
     }
@@ -162,6 +170,8 @@ pub enum QuestionKind {
     TooManyDigits,
     DateOrder,
     TwoDigitYears,
+    /// Numbers can be the serial numbers of dates.
+    SpreadsheetDates,
     /// Only some times have an offset.
     Offsets,
     /// Times are more precise than a microsecond.

@@ -129,13 +129,13 @@ impl Plan {
             "left out for lack of both a name and a value",
         );
         if columns.is_empty() {
-            return Err(ImportError::NoHeader);
+            return Err(ImportError::Empty);
         }
         let (mut sources, mut reports) = (Vec::new(), Vec::new());
         let (mut questions, mut misfits) = (Vec::new(), Vec::new());
         for mut column in columns {
             let is_fixed = column.agreed.is_some() || !column.choice.is_empty();
-            let verdict = match column.doubt.map_or_else(|| column.survey.conclude(), Err) {
+            let verdict = match column.doubt.map_or_else(|| column.survey.conclude(&column.name), Err) {
                 Ok(verdict) => verdict,
                 Err(doubt) => {
                     let is_misfit = is_fixed && doubt.kind == QuestionKind::Misfit;

@@ -94,7 +94,7 @@ impl ValueType {
         self.digits().is_some() || matches!(self, Self::Float | Self::Double)
     }
 
-    pub(super) fn is_time(self) -> bool {
+    pub(crate) fn is_time(self) -> bool {
         matches!(self, Self::Date | Self::Timestamp | Self::TimestampTz)
     }
 }

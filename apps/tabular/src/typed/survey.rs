@@ -13,6 +13,7 @@ use super::{
     report::{NormalisationKind as Code, Normalisations},
     schema::{SchemaColumn, Unit, ValueType},
 };
+use crate::guess::topics::suggests_times;
 
 /// A column with numbers or dates and at most this many distinct words is never taken for text without a question.
 const FEW_WORDS: usize = 3;
@@ -254,7 +255,7 @@ impl Survey {
         }
     }
 
-    pub(super) fn conclude(self) -> Result<Verdict, Doubt> {
+    pub(super) fn conclude(self, name: &str) -> Result<Verdict, Doubt> {
         self.check_cells()?;
         let mut verdict = Verdict {
             kind: self.goal.exactly().unwrap_or(ValueType::Text),
@@ -285,6 +286,13 @@ impl Survey {
             times.conclude(self.goal, &mut verdict)?;
         } else {
             self.check_others("numbers", self.times.as_ref().and_then(|times| times.first))?;
+            if let Some(numbers) = self
+                .numbers
+                .as_ref()
+                .filter(|_| self.goal == Goal::Any && suggests_times(name))
+            {
+                numbers.check_not_dates()?;
+            }
             if self.goal.exactly().is_none_or(ValueType::is_number) {
                 let numbers = self
                     .numbers

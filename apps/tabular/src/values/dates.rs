@@ -47,6 +47,49 @@ impl WrittenDay {
         {
             return Self::from_number(number, fraction, form).ok_or(Reason::NoDay);
         }
+        Self::read_canonical(text.as_bytes()).map_or_else(|| Self::read_text(text, form), Ok)
+    }
+
+    /// Reads the most common notations quickly: `2025-01-31`, and `2025-01-31T12:30:00` with an optional `Z`.
+    fn read_canonical(text: &[u8]) -> Option<Self> {
+        let pair = |tens: u8, ones: u8| {
+            (tens.is_ascii_digit() && ones.is_ascii_digit()).then(|| (tens - b'0') * 10 + (ones - b'0'))
+        };
+        let (&[c1, c2, y1, y2, b'-', m1, m2, b'-', d1, d2], rest) = text.split_first_chunk()? else {
+            return None;
+        };
+        let (time, reading) = match *rest {
+            [] => (TimeOfDay::Absent, None),
+            [b'T' | b' ', h1, h2, b':', m1, m2, b':', s1, s2, ref zone @ ..] if matches!(zone, [] | [b'Z']) => {
+                let at_most = |tens, ones, most| pair(tens, ones).filter(|number| *number <= most).map(i64::from);
+                let seconds = (at_most(h1, h2, 23)? * 60 + at_most(m1, m2, 59)?) * 60;
+                let reading = WrittenTime {
+                    seconds,
+                    micros: at_most(s1, s2, 59)? * MICROS_PER_SECOND,
+                    is_truncated: false,
+                };
+                let time = if zone.is_empty() {
+                    TimeOfDay::Local
+                } else {
+                    TimeOfDay::Instant(seconds)
+                };
+                (time, Some(reading))
+            }
+            _ => return None,
+        };
+        let read = Self {
+            year: i32::from(pair(c1, c2)?) * 100 + i32::from(pair(y1, y2)?),
+            has_century: true,
+            month: Month::try_from(pair(m1, m2)?).ok()?,
+            day: pair(d1, d2)?,
+            time,
+            reading,
+            form: None,
+        };
+        read.date(0, None).map(|_| read)
+    }
+
+    fn read_text(text: &str, form: Option<DateForm>) -> Result<Self, Reason> {
         let (text, time, reading) = split_time(text)?;
         let day = Self::read_date(without_weekday(text), form)?;
         Ok(Self { time, reading, ..day })
@@ -170,6 +213,14 @@ impl WrittenDay {
             (_, None) => return None,
         };
         (micros < 60 * MICROS_PER_SECOND).then_some((midnight + seconds) * MICROS_PER_SECOND + micros)
+    }
+
+    /// Makes the fraction of a spreadsheet's serial number a local time.
+    pub(crate) fn with_fraction_as_time(mut self) -> Self {
+        if self.time == TimeOfDay::Absent && self.reading.is_some_and(|time| time.seconds + time.micros > 0) {
+            self.time = TimeOfDay::Local;
+        }
+        self
     }
 
     /// Returns whether the time is more precise than a microsecond.
@@ -349,6 +400,35 @@ mod tests {
         ] {
             assert_eq!(read(text, None, Some(&TimeZone::UTC)).as_deref(), Ok(in_utc), "{text}");
             assert_eq!(read(text, None, Some(&pacific)).as_deref(), Ok(in_pacific), "{text}");
+        }
+    }
+
+    #[test]
+    fn fast_path_agrees_with_general_parser() {
+        for date in [
+            "2024-02-29",
+            "2025-02-29",
+            "0000-01-01",
+            "9999-12-31",
+            "2025-13-01",
+            "2025-1x-01",
+        ] {
+            for time in [
+                "",
+                "T00:00:00",
+                " 23:59:59Z",
+                "T24:00:00",
+                "T10:60:00",
+                "T23:59:60Z",
+                "T10:00:00z",
+            ] {
+                let text = format!("{date}{time}");
+                assert_eq!(
+                    WrittenDay::read(&text, None),
+                    WrittenDay::read_text(&text, None),
+                    "{text}"
+                );
+            }
         }
     }
 

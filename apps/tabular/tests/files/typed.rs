@@ -183,6 +183,12 @@ fn ambiguous_column_raises_a_question_whose_every_answer_settles_it() {
         ),
         ("17|8.765", Kind::NumberForm, 3, "decimal(18,3) 17.000 8.765"),
         ("8,765", Kind::NumberForm, 2, "integer 8765"),
+        (
+            "11/30/2025|01.02.2026",
+            Kind::DateOrder,
+            3,
+            "date 2025-11-30 2026-01-02",
+        ),
         ("$15|€16", Kind::Units, 3, "integer 15 16"),
         ("45%|0.5", Kind::Units, 3, "decimal(18,1) 45.0 0.5"),
         ("250.01|008.45", Kind::LeadingZeros, 3, "decimal(18,2) 250.01 8.45"),
@@ -239,6 +245,24 @@ fn ambiguous_column_raises_a_question_whose_every_answer_settles_it() {
             .map(|(choice, _)| values(file, &choices(&format!("v={choice}"))));
         assert_eq!(answers.collect::<Vec<_>>()[0], first_answer);
     }
+}
+
+#[test]
+fn serial_numbers_under_the_name_of_a_date_raise_a_question() {
+    let file = "day,start_time,salary\n45688,45688.75,45688\n";
+    let asked = questions(refusal(file, &Options::default()));
+    assert_eq!(
+        asked.iter().map(|question| question.kind).collect::<Vec<_>>(),
+        [Kind::SpreadsheetDates; 2]
+    );
+    let first = plan(
+        &upload(file),
+        &choices("day=spreadsheet-dates start_time=spreadsheet-dates"),
+    )
+    .unwrap();
+    let expected = "day date, start_time timestamp, salary integer / 2025-01-31|2025-01-31T18:00:00|45688";
+    assert_eq!(content(&first), expected);
+    assert_eq!(import(file, &after(&first, "")), expected);
 }
 
 #[test]
@@ -335,6 +359,7 @@ fn files_are_read_as_people_save_them() {
 #[test]
 fn doubtful_rows_and_encodings_are_refused() {
     let none = Options::default();
+    assert!(matches!(refusal("\n", &none), ImportError::Empty));
     assert!(matches!(
         refusal("a,b\n1,2\n3,4,5\n6,7\n", &none),
         ImportError::LongRow(3)

@@ -229,6 +229,12 @@ fn describe(metadata: &ParquetMetaData, recorded: &[RecordedType]) -> Result<Vec
             .ok_or_else(damaged)?
             .push((at, leaf));
     }
+    // Spark shifts the early dates in such a file from the Julian calendar, and other engines do not.
+    let mut entries = metadata.file_metadata().key_value_metadata().into_iter().flatten();
+    let has_julian_dates = entries.any(|entry| match entry.key.as_str() {
+        "org.apache.spark.version" => entry.value.as_ref().is_some_and(|version| version.starts_with("2.")),
+        key => key == "org.apache.spark.legacyDateTime",
+    });
     let planned = columns::plan(schema, recorded, None)?
         .into_iter()
         .zip(fields)
@@ -251,11 +257,12 @@ fn describe(metadata: &ParquetMetaData, recorded: &[RecordedType]) -> Result<Vec
             _ if column.kind.left_out == Some(crate::LeftOut::Nested) => nested_type(&leaves),
             _ => (StoredKind::Unsupported, false),
         };
+        let is_rebased = has_julian_dates && matches!(kind, StoredKind::Flat(kind) if kind.is_time());
         let leaves: Vec<usize> = leaves.iter().map(|(at, _)| *at).collect();
         let mut chunks = (metadata.row_groups().iter())
             .flat_map(|group| leaves.iter().filter_map(|leaf| group.columns().get(*leaf)));
         StoredColumn {
-            is_portable: is_portable && chunks.all(is_widely_readable),
+            is_portable: is_portable && !is_rebased && chunks.all(is_widely_readable),
             has_milliseconds: matches!(
                 format,
                 Some(CellFormat::Timestamp {

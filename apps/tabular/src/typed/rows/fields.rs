@@ -16,8 +16,9 @@ const UNDEFINED_BYTES: [u8; 5] = [0x81, 0x8d, 0x8f, 0x90, 0x9d];
 
 pub(super) struct Row<'a> {
     reader: &'a ExactRows<'a>,
-    /// All fields, if they are ASCII. Such a row needs no decoding.
-    ascii: Option<&'a str>,
+    /// All fields, if they are UTF-8.
+    text: Option<&'a str>,
+    is_ascii: bool,
     pub(super) has_line_break: bool,
 }
 
@@ -26,7 +27,8 @@ impl<'a> Row<'a> {
         let bytes = reader.bytes();
         Self {
             reader,
-            ascii: std::str::from_utf8(bytes).ok().filter(|text| text.is_ascii()),
+            text: std::str::from_utf8(bytes).ok(),
+            is_ascii: bytes.is_ascii(),
             has_line_break: memchr::memchr(b'\n', bytes).is_some(),
         }
     }
@@ -83,8 +85,9 @@ impl Decoder {
     #[inline]
     pub(super) fn field<'a>(&mut self, row: &Row<'a>, at: usize, is_verbatim: bool) -> Result<Field<'a>, ImportError> {
         let (range, kind) = row.reader.field(at);
-        let mut field = match row.ascii {
-            Some(text) => Field::plain(text.get(range).unwrap_or_default()),
+        let text = row.text.and_then(|text| text.get(range.clone()));
+        let mut field = match text.filter(|text| row.is_ascii || text.is_ascii()) {
+            Some(text) => Field::plain(text),
             None => {
                 let bytes = row.reader.bytes().get(range).unwrap_or_default();
                 self.decode(bytes, is_verbatim)

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use super::{Doubt, Goal, Occurrences, Place, Verdict};
 use crate::{
-    NumberForm, Reason,
+    DateForm, NumberForm, Reason,
     typed::{
         cell::{Cell, Number},
         choice::{ChosenType, ColumnChoice, Flag},
@@ -28,6 +28,13 @@ pub(super) fn read(cell: Cell<'_>) -> Option<[Option<Number>; 2]> {
     if text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.len() != 3 && text.len() != 8 {
         return None;
     }
+    // Most dates would otherwise go through the slower parser for numbers.
+    if matches!(
+        text.as_bytes(),
+        [b'0'..=b'9', _, _, b'0'..=b'9', b'-', b'0'..=b'9', ..] | [_, b'/', ..] | [_, _, b'/', ..]
+    ) {
+        return None;
+    }
     match cell.number(None) {
         Ok(number @ Number::Finite(ExactNumber { form: Some(own), .. })) => {
             Some(FORMS.map(|form| (form == own).then_some(number)))
@@ -47,6 +54,8 @@ pub(super) struct NumberSurvey {
     codes: Occurrences,
     /// The number of values that can be codes too, such as `123 456 789` and IP addresses.
     possible_codes: u64,
+    /// The number of values that can be a spreadsheet's dates.
+    serials: u64,
     has_fractions: bool,
     shortened: Occurrences,
     unit: Option<Unit>,
@@ -86,6 +95,7 @@ impl NumberSurvey {
             finite: 0,
             codes: Occurrences::default(),
             possible_codes: 0,
+            serials: 0,
             has_fractions: false,
             shortened: Occurrences::default(),
             unit,
@@ -135,6 +145,8 @@ impl NumberSurvey {
             Some('.') => text.parse::<Ipv4Addr>().is_ok(),
             _ => false,
         });
+        let is_bare = number.symbol.is_none() && number.thousands_separator.is_none();
+        self.serials += u64::from(is_bare && number.whole_digits == 5 && matches!(text.as_bytes(), [b'1'..=b'7', ..]));
         self.has_fractions |= number.places > 0;
         self.has_exponents |= number.has_exponent;
         self.shortened.add_if(number.is_shortened, place);
@@ -156,6 +168,30 @@ impl NumberSurvey {
     /// Returns whether the values are identifiers, which must stay as they are written.
     pub(super) fn are_codes(&self) -> bool {
         (self.codes.count > 0 && !self.has_fractions) || (self.finite > 0 && self.possible_codes == self.finite)
+    }
+
+    /// Fails if all numbers could be dates that a spreadsheet has saved without their format.
+    pub(super) fn check_not_dates(&self) -> Result<(), Doubt> {
+        let Some(place) = self.first.filter(|_| self.serials == self.finite) else {
+            return Ok(());
+        };
+        let explanation = "The column's name suggests dates, and its numbers can be a spreadsheet's count of days.";
+        let mut dates = ColumnChoice::default();
+        dates.date = Some(DateForm::SpreadsheetSerial);
+        Err(Doubt::new(QuestionKind::SpreadsheetDates, place, explanation)
+            .or(
+                dates,
+                format!("The values are {}.", DateForm::SpreadsheetSerial.meaning()),
+            )
+            .or(self.number_choice(), "Read the values as numbers."))
+    }
+
+    fn number_choice(&self) -> ChosenType {
+        if self.has_fractions {
+            ChosenType::Decimal
+        } else {
+            ChosenType::Exactly(ValueType::Integer)
+        }
     }
 
     pub(super) fn conclude(&self, goal: Goal, agreed: Option<ValueType>, verdict: &mut Verdict) -> Result<(), Doubt> {
@@ -246,12 +282,7 @@ impl NumberSurvey {
             ),
             (None, None) => return Ok(()),
         };
-        let choice = if self.has_fractions {
-            ChosenType::Decimal
-        } else {
-            ChosenType::Exactly(ValueType::Integer)
-        };
-        Err(Doubt::new(kind, place, explanation).or(choice, "Read the values as numbers."))
+        Err(Doubt::new(kind, place, explanation).or(self.number_choice(), "Read the values as numbers."))
     }
 
     fn report(&self, form: NumberForm, fit: &FormFit, notes: &mut Normalisations) {

@@ -20,7 +20,7 @@ const FIRST_YEARS: [i32; 2] = [1930, 2000];
 /// Rules out most other text quickly.
 pub(super) fn may_be_time(text: &str) -> bool {
     let digits = || text.bytes().filter(u8::is_ascii_digit).count();
-    (6..=80).contains(&text.len())
+    (5..=80).contains(&text.len())
         && (text.starts_with(|c: char| c.is_ascii_digit()) || (text.contains([' ', '-', '/', '.']) && digits() >= 3))
 }
 
@@ -30,8 +30,8 @@ pub(super) struct TimeSurvey {
     pub(super) count: u64,
     /// The dates without dots that change if day and month are swapped.
     ambiguous: Occurrences,
-    /// Whether any date has dots, which imply that the day comes first.
-    has_dots: bool,
+    /// The dates with dots, which imply that the day comes first.
+    dotted: Occurrences,
     fits: [FormFit; 3],
 }
 
@@ -66,8 +66,9 @@ impl TimeSurvey {
             .is_some_and(|year| year.iter().all(u8::is_ascii_digit));
         let mut days = [None; 3];
         if starts_with_year {
-            days = [read(DateForm::DayFirst); 3];
+            days = [read(reading.date.unwrap_or(DateForm::DayFirst)); 3];
         } else {
+            self.dotted.add_if(has_dotted_date(text), place);
             // The orders that have been ruled out matter only for a value that fits no other.
             for is_possible in [true, false] {
                 for ((day, fit), form) in days.iter_mut().zip(&self.fits).zip(FORMS) {
@@ -88,9 +89,7 @@ impl TimeSurvey {
         if let [Some(day_first), Some(month_first), _] = days
             && day_first.day != month_first.day
         {
-            let has_dots = has_dotted_date(text);
-            self.has_dots |= has_dots;
-            self.ambiguous.add_if(!has_dots, place);
+            self.ambiguous.add_if(!has_dotted_date(text), place);
         }
         for (fit, day) in self.fits.iter_mut().zip(days) {
             fit.foreign.add_if(day.is_none(), place);
@@ -105,7 +104,8 @@ impl TimeSurvey {
         let (form, fit) = self.choose_form(&verdict.reading)?;
         verdict.kind = fit.choose_type(goal, &verdict.reading)?;
         // Dates such as 02/02/2025 fit both orders, and must not settle the order for a refresh.
-        let is_settled = self.has_dots || self.fits.iter().take(2).any(|fit| fit.foreign.count > 0);
+        let is_settled = self.dotted.count > 0 || self.fits.iter().take(2).any(|fit| fit.foreign.count > 0);
+        let form = verdict.reading.date.unwrap_or(form);
         if fit.ordered > 0 && is_settled {
             verdict.reading.date = Some(form);
         }
@@ -173,6 +173,14 @@ impl TimeSurvey {
                 &possible,
                 &FIRST_YEARS.map(Some),
             ));
+        }
+        if let Some(place) = self
+            .dotted
+            .first()
+            .filter(|_| form == DateForm::MonthFirst && reading.date.is_none())
+        {
+            let explanation = "Dates with dots start with the day, but this column's dates cannot all do so.";
+            return Err(ask(QuestionKind::DateOrder, place, explanation, &possible, &[None]));
         }
         match self.ambiguous.first().or(short_year).filter(|_| possible.len() > 1) {
             Some(place) => {
