@@ -192,6 +192,33 @@ def test_a_faulty_answer_is_an_error_without_its_content(
     assert "hun" not in said
 
 
+FIRST_QUESTION = {
+    "python": "import cgs\nprint(next(cgs.CleanRoom().questions(wait=60, interval=0.01)).id)",
+    "node": 'import { CleanRoom } from "cgs";\n'
+    "for await (const { id } of new CleanRoom().questions({ wait: 60 })) { console.log(id); break; }",
+}
+
+
+def test_a_server_error_does_not_end_the_wait_for_questions(
+    installed: tools.Installed, language: str, tmp_path: Path
+) -> None:
+    question = dict.fromkeys(("id", "contractId", "analysis", "digest", "by", "time"), "first")
+    answers: list[tuple[int, object]] = [
+        (500, {"error": {"code": "InternalError", "message": "A passing fault."}}),
+        (200, {"value": [{**question, "parameters": {}, "state": "Asked"}]}),
+    ]
+
+    def respond(server: Server) -> None:
+        status, body = answers.pop(0)
+        server.answer(status, json.dumps(body).encode())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), type("Faulty", (Server,), {"fault": respond})) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        said = installed.run(FIRST_QUESTION[language], language, tmp_path, {"GOVERNANCE_PORT": str(server.server_port)})
+        server.shutdown()
+    assert said.endswith("first\n")
+
+
 def test_an_absent_sidecar_is_named_with_the_command_that_starts_it(
     installed: tools.Installed, language: str, tmp_path: Path
 ) -> None:

@@ -315,6 +315,20 @@ def test_a_question_outlasts_withdrawn_consent(tmp_path: Path, monkeypatch: pyte
         assert [str(budget.left) for budget in CleanRoom().budgets()] == ["30.000"]
 
 
+def test_a_question_outlasts_a_server_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise Refused("InternalError", "A passing fault.", 500)
+
+    with contract() as fake:
+        id = fake.ask("wards")
+        with monkeypatch.context() as patched:
+            patched.setattr(CleanRoom, "open", fail)
+            run(tmp_path)
+        assert (fake.answers, fake.failures) == ({}, {})
+        run(tmp_path)
+        assert "groups" in fake.answers[id]
+
+
 def test_a_question_waits_for_a_release_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object, **__: object) -> None:
         raise Refused("LimitReached", "Contract 'trial' has reached its limit of 1 secret releases.", 403)

@@ -92,6 +92,22 @@ def test_run_waits_at_a_release_limit(setup, monkeypatch):
     assert (setup.fake.obstacles, setup.fake.failures) == ({run: "LimitReached"}, {})
 
 
+@pytest.mark.parametrize("code", ["DataExchanged", "DataDamaged"])
+def test_run_on_later_versions_waits_uncounted_for_the_refreshed_file(setup, monkeypatch, code):
+    def refuse(*_arguments, **_options):
+        raise Refused(code, "patients.age is not the file that was granted", 400)
+
+    setup.approve()["job"]["inputs"]["patients"]["laterVersions"] = True
+    run = setup.fake.ask(NAME)
+    with monkeypatch.context() as patch:
+        patch.setattr(CleanRoom, "open", refuse)
+        setup.serve()
+    assert (setup.fake.obstacles, setup.fake.failures, setup.contract.charges) == ({run: "DataMissing"}, {}, [])
+    assert "is not the version that its owner granted last" in setup.events("message")[0]
+    setup.serve()
+    assert setup.manifest(run)["outcome"] == "succeeded"
+
+
 def test_server_error_does_not_cost_a_finished_output(setup, monkeypatch):
     answer = Question.answer
 

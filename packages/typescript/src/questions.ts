@@ -7,7 +7,7 @@ import { type Endpoint, list, member, path, text } from "./http.js";
 const POLL_MS = 2_000;
 const FIRST_PAUSE_MS = 10_000;
 const LONGEST_PAUSE_MS = 640_000;
-const PARTY_MISSING = "PartyMissing";
+const PASSING_CODES = ["PartyMissing", "AnswerInvalid", "ServiceAnswerInvalid", "NonceUnknown"];
 const ALREADY_BEGUN = "QuestionBegun";
 
 /**
@@ -254,6 +254,6 @@ class Inbox {
 
 /** Returns whether questions may come later although they cannot be read now. */
 function isPassing(error: unknown): error is CgsError {
-  const isMissing = error instanceof Refused && error.code === PARTY_MISSING;
-  return error instanceof Unavailable || error instanceof ConsentMissing || isMissing;
+  const isFault = error instanceof Refused && (error.status === 500 || PASSING_CODES.includes(error.code));
+  return error instanceof Unavailable || error instanceof ConsentMissing || isFault;
 }

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from cgs import CgsError, CleanRoom, ConsentMissing, DataIncomplete, NotFound, Question, Refused, Unavailable
+from cgs.errors import is_outage
 
 from . import __version__
 from .agreed import AcceptedTables, Described, RefusalError, agreed
@@ -167,7 +168,7 @@ class Room:
             return approved.mechanism.private_answer(exact_result(self._rows, approved.plan))
         except Refused as why:
             # These refusals can end, and the question is paid for. None of them depends on the rows.
-            if is_obstacle(why) or isinstance(why, ConsentMissing):
+            if is_obstacle(why) or is_outage(why) or isinstance(why, ConsentMissing):
                 raise
             return failure(str(why))
         except (RowsError, QueryError) as why:
@@ -207,7 +208,7 @@ class Room:
             if is_obstacle(why):
                 self._report(name, why)
             # The question stays open, and comes again.
-            if is_obstacle(why) or not isinstance(why, Refused):
+            if is_obstacle(why) or is_outage(why) or not isinstance(why, Refused):
                 raise
             raise RefusalError(failure_code(why), f"{name}: {why}") from None
         self._reported.pop(name, None)

@@ -6,10 +6,10 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from http import HTTPStatus
 from typing import TYPE_CHECKING, Self
 
-from cgs import CgsError, Refused, Unavailable
+from cgs import CgsError, Refused
+from cgs.errors import is_outage
 
 from .model import RunStoppedError
 
@@ -19,14 +19,6 @@ if TYPE_CHECKING:
 RENEWAL_SECONDS = 5.0
 MAX_OUTAGE_SECONDS = 600.0
 """How long a script continues, or its output is kept, while the service cannot confirm consent."""
-TRANSPORT_FAULTS = ("AnswerInvalid", "ServiceAnswerInvalid", "NonceUnknown")
-
-
-def is_outage(why: CgsError) -> bool:
-    """Returns whether a request failed for a reason that says nothing about consent or the data."""
-    return (
-        isinstance(why, Unavailable) or why.status == HTTPStatus.INTERNAL_SERVER_ERROR or why.code in TRANSPORT_FAULTS
-    )
 
 
 class ConsentWatch:

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from cgs import CgsError, ConsentMissing, NotFound, Refused
+from cgs.errors import is_outage
 from cgs.ranges import RANGES_UNSUPPORTED
 
 from .approval import CONSENT_MISSING, RefusalError
 from .job import JobInput
-from .lease import is_outage
 from .model import ObstacleError
 
 FAILURE_CODES = {
@@ -57,6 +57,13 @@ def opening(one: JobInput) -> Iterator[None]:
         if why.code == "DataNotFound" and one.is_project:
             # Another runner may have the file.
             problem = f"The encrypted file of the input {one.identifier} is missing. The operator must add it."
+            raise ObstacleError("DataMissing", problem, str(why)) from None
+        if why.code in ("DataExchanged", "DataDamaged") and one.allows_later_versions:
+            # The owners approved whichever version is granted, so the runner's copy is out of date or lacks a part.
+            problem = (
+                f"The runner's encrypted file of the input {one.identifier} is incomplete, or is not the version that "
+                "its owner granted last. The operator must add that version."
+            )
             raise ObstacleError("DataMissing", problem, str(why)) from None
         if why.code == RANGES_UNSUPPORTED:
             problem = f"Spark needs range requests, which the storage of the input {one.identifier} does not support."

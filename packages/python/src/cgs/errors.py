@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from http import HTTPStatus
+
 # The same lines are in `packages/typescript/src/errors.ts`.
 ADVICE = {
     "AgentTokenMissing": "Pass the agent's token to `Member`.",
@@ -93,6 +95,14 @@ class DataIncomplete(CgsError):
 
 
 WITHDRAWN = frozenset({"ContractDisabled", "TableKeyDeleted", "UserDocumentRuntimeOptionDisabled"})
+TRANSPORT_FAULTS = frozenset({"AnswerInvalid", "ServiceAnswerInvalid", "NonceUnknown"})
+
+
+def is_outage(why: CgsError) -> bool:
+    """Returns whether a request failed for a reason that says nothing about consent or the data, and that can pass."""
+    return (
+        isinstance(why, Unavailable) or why.status == HTTPStatus.INTERNAL_SERVER_ERROR or why.code in TRANSPORT_FAULTS
+    )
 
 
 def refusal(code: str, message: str, status: int | None, step: str | None = None) -> Refused:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from .budgets import Analysis, analysis_of
-from .errors import ConsentMissing, Refused, Unavailable
+from .errors import ConsentMissing, Refused, Unavailable, is_outage
 from .groups import GroupStatus, group_status_of
 from .transport import Endpoint, get, path
 
@@ -332,7 +332,7 @@ def open_questions(sidecar: Endpoint, languages: Sequence[str] = (), runner: str
 
 def is_passing(why: Unavailable | Refused) -> bool:
     """Returns whether questions may come later although they cannot be read now."""
-    return isinstance(why, (Unavailable, ConsentMissing)) or why.code == PARTY_MISSING
+    return is_outage(why) or isinstance(why, ConsentMissing) or why.code == PARTY_MISSING
 
 
 @dataclass(frozen=True)

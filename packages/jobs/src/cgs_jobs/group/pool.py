@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from cgs import CgsError, Refused
+from cgs.errors import is_outage
 
 from ..approval import CONSENT_MISSING, RefusalError
-from ..lease import ConsentWatch, Lease, is_outage
+from ..lease import ConsentWatch, Lease
 from ..model import ObstacleError, RunStoppedError
 from ..refusals import joining, opening
 from .members import INPUT_UNREADABLE, Leader, Member, Worker
