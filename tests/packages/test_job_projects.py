@@ -7,6 +7,7 @@ import json
 import os
 import shlex
 import zipfile
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -93,7 +94,10 @@ def test_try_and_run_give_the_same_files(ada: Author) -> None:
     assert {"xgboost", "pip", "setuptools", "pytest", "stray"} & set(real["modules.txt"].split()) == {"xgboost"}
 
     write(ada.directory / "study", {"unit": "G\u200bBP"})
-    assert "Runs will wait" in ada.cgs(f"{propose} --environment standard")
+    assert "standard, which the contract's runner announced" in ada.cgs(
+        f"{propose} --environment standard --name small"
+    )
+    assert "Runs will wait" in ada.cgs(f"{propose} --environment spark")
     shown = ada.cgs("job show trial report")
     for part in ("File steps/total.py:", "Changed unit", "+G\\u{200b}BP", "The file unit contains invisible"):
         assert part in shown
@@ -166,10 +170,19 @@ def test_own_lock_gives_exactly_its_packages(ada: Author, tmp_path: Path) -> Non
     lock = f"Tiny_Lib==1.0 --hash=sha256:{hashlib.sha256(wheel.read_bytes()).hexdigest()}\n"
     write(ada.directory, {"own.lock": lock, "own.py": "import tiny\nimport pip\n"})
     settings = {"XDG_DATA_HOME": str(tmp_path / "data"), "PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(tmp_path)}
-    assert "No module named 'pip'" in ada.cgs("job try own.py --environment own.lock", FAILED, **settings)
+    trying = "job try own.py --environment own.lock --to"
+    with ThreadPoolExecutor() as threads:
+        both = list(threads.map(lambda to: ada.cgs(f"{trying} {to}", FAILED, **settings), ("first", "second")))
+    assert all("No module named 'pip'" in said for said in both)
+    assert "".join(both).count("installing 1 Python package") == 1
+
+    [environment] = tmp_path.glob("data/cgs/python-*")
+    wheel.unlink()
+    write(ada.directory, {"same.lock": f"# Another lock, which needs no download.\n{lock}"})
+    assert "No module named 'pip'" in ada.cgs("job try own.py --environment same.lock", FAILED, **settings)
+    assert next(environment.glob("lib/*/site-packages/tiny.py")).stat().st_nlink == 2
 
     # The same environment on the PATH is used instead of a new one, until it has anything else.
-    [environment] = tmp_path.glob("data/cgs/python-*")
     settings |= {"XDG_DATA_HOME": str(tmp_path / "other"), "PATH": f"{environment}/bin:{os.environ['PATH']}"}
     propose = "job propose trial own.py --environment own.lock --input ada/costs"
     said = ada.cgs(propose, REFUSED, **settings)
@@ -186,7 +199,12 @@ def test_own_lock_gives_exactly_its_packages(ada: Author, tmp_path: Path) -> Non
 def test_shipped_module_lists_match_the_locks() -> None:
     package = tools.REPOSITORY / "packages/jobs"
     installed = {}
-    pythons = {"standard": tools.standard_python(), "ml": tools.ml_python(), "spark": tools.spark_python()}
+    pythons = {
+        "sql": tools.sql_python(),
+        "standard": tools.standard_python(),
+        "ml": tools.ml_python(),
+        "spark": tools.spark_python(),
+    }
     for name, python in pythons.items():
         lock = python.parents[1] / "requirements.txt"
         said = tools.run([python, "-m", "cgs_jobs", "modules", "--environment", lock], package / "src")

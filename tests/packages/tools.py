@@ -87,6 +87,7 @@ def installed() -> Installed:
     TARGET.mkdir(parents=True, exist_ok=True)
     with (TARGET / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
+        sql_python()
         ml_python()
         python = environment()
         known = [f"{file} {file.stat().st_mtime_ns}" for file in package_sources()]
@@ -144,6 +145,11 @@ def standard_python() -> Path:
     return job_environment("requirements.txt", STANDARD_IMPORTS, None)
 
 
+def sql_python() -> Path:
+    """Returns the Python that cgs uses for `--environment sql`."""
+    return job_environment("requirements-sql.txt", "import duckdb", standard_python(), "*duckdb*")
+
+
 def ml_python() -> Path:
     """Returns the Python that cgs uses for `--environment ml`."""
     return job_environment("requirements-ml.txt", ML_IMPORTS, standard_python())
@@ -154,7 +160,7 @@ def spark_python() -> Path:
     return job_environment("requirements-spark.txt", SPARK_IMPORTS, standard_python())
 
 
-def job_environment(name: str, imports: str, base: Path | None) -> Path:
+def job_environment(name: str, imports: str, base: Path | None, shared: str = "*") -> Path:
     """Installs a lock file where cgs would, but without needing cgs, which may still be compiling."""
     requirements = REPOSITORY / "packages/jobs" / name
     directory = DATA_HOME / f"cgs/python-{hashlib.sha256(requirements.read_bytes()).hexdigest()[:12]}"
@@ -166,7 +172,7 @@ def job_environment(name: str, imports: str, base: Path | None) -> Path:
         if not (stamp.exists() and python.exists()):
             # PySpark is published only as a source distribution.
             formats = ["--only-binary=:all:", "--no-binary=pyspark"]
-            make_environment(directory, [*formats, "--require-hashes", "-r", str(requirements)], base)
+            make_environment(directory, [*formats, "--require-hashes", "-r", str(requirements)], base, shared)
             # A job's sandbox has no bytecode cache, so compile the modules that the tests' scripts import in place.
             run([python, "-c", imports], directory, {"PYTHONPYCACHEPREFIX": "", "MPLCONFIGDIR": str(directory)})
             share_bytecode(directory)
@@ -180,11 +186,16 @@ def share_bytecode(directory: Path) -> None:
         shutil.copytree(compiled, f"{COMPILED['PYTHONPYCACHEPREFIX']}{compiled.parent}", dirs_exist_ok=True)
 
 
-def make_environment(directory: Path, packages: list[str], base: Path | None) -> None:
-    """Creates a virtual environment. The packages of the Python `base` are hard-linked instead of installed again."""
+def make_environment(directory: Path, packages: list[str], base: Path | None, shared: str = "*") -> None:
+    """Creates a virtual environment. The packages of the Python `base` that match `shared` are hard-linked into it."""
     run([sys.executable, "-m", "venv", "--clear", "--without-pip", directory], REPOSITORY)
     if base:
-        shutil.copytree(base.parents[1] / "lib", directory / "lib", copy_function=os.link, dirs_exist_ok=True)
+        for entry in base.parents[1].glob(f"lib/*/site-packages/{shared}"):
+            link = directory / entry.relative_to(base.parents[1])
+            if entry.is_dir():
+                shutil.copytree(entry, link, copy_function=os.link)
+            else:
+                link.hardlink_to(entry)
     # pip packs PySpark's jars, which are already compressed, into a wheel that it unpacks immediately.
     build_options = directory / "setuptools.cfg"
     build_options.write_text("[bdist_wheel]\ncompression = stored\n")

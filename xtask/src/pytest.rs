@@ -128,7 +128,11 @@ pub(crate) const RUNS: &[Run] = &[
         name: "packages::job_projects",
         needs: &["Node.js", "bubblewrap", "a working job sandbox"],
         directory: "tests/packages",
-        files: Files::Only(&["test_job_projects.py", "test_private_outputs.py"]),
+        files: Files::Only(&[
+            "test_job_environments.py",
+            "test_job_projects.py",
+            "test_private_outputs.py",
+        ]),
         markers: "not spark",
         ..DEFAULT
     },

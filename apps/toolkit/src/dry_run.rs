@@ -14,8 +14,12 @@ use std::{
 use serde_json::Value;
 
 use crate::{
-    python::{BackgroundInstallation, KillOnDrop, POLL_INTERVAL, PythonWorkload},
+    python::{
+        BackgroundInstallation, KillOnDrop, POLL_INTERVAL, PythonWorkload,
+        analyst::{self, OLDEST_FOR_QUERIES},
+    },
     query_engine::QUERY_ENGINE,
+    reporter::Reporter,
     sql_translator::SqlTranslator,
 };
 pub use error::AnalysisDryRunError;
@@ -52,6 +56,12 @@ impl AnalysisDryRun {
             for_accuracy: Mutex::new(Some(answers)),
             ..Self::default()
         }
+    }
+
+    /// Installs DuckDB for [`Self::answer`], unless this machine has it.
+    pub async fn install(reporter: &Reporter) -> crate::error::Result {
+        let python = analyst::find_or_install_duckdb(OLDEST_FOR_QUERIES, reporter).await;
+        python.map(drop)
     }
 
     /// Test-runs an analysis, blocking until it finishes. `request` has the fields `tables` (descriptions keyed by
@@ -133,9 +143,9 @@ fn with_any_python() -> Result<PythonWorkload, String> {
     write_to_data_folder(python)
 }
 
-/// Sets up the engine, provided that its libraries are installed on this machine.
+/// Sets up the engine, provided that DuckDB is installed on this machine. A test run adds no noise.
 fn find_installed() -> Result<PythonWorkload, String> {
-    let found = QUERY_ENGINE.libraries.find_python().map_err(|why| why.to_string())?;
+    let found = analyst::find_duckdb(OLDEST_FOR_QUERIES).map_err(|why| why.to_string())?;
     write_to_data_folder(found.ok_or_else(installation_advice)?)
 }
 
@@ -143,16 +153,13 @@ fn write_to_data_folder(python: PathBuf) -> Result<PythonWorkload, String> {
     QUERY_ENGINE.write_shared(python).map_err(|why| why.to_string())
 }
 
-/// Says how to install the engine's libraries, at the versions that [`find_installed`] accepts.
+/// Says how to install DuckDB, at the version that [`find_installed`] accepts.
 fn installation_advice() -> String {
-    let libraries = &QUERY_ENGINE.libraries;
-    let pins = libraries.names.iter().zip(libraries.pinned_versions());
-    let pins: Vec<String> = pins.map(|(library, version)| format!("{library}=={version}")).collect();
     format!(
-        "The preview needs two Python packages on the machine that runs this web UI. Run `python3 -m pip install {}` \
-         there and reload this page. If pip refuses to change the system's Python, install them in a virtual \
+        "The preview needs DuckDB on the machine that runs this web UI. Run `python3 -m pip install duckdb=={}` \
+         there and reload this page. If pip refuses to change the system's Python, install DuckDB in a virtual \
          environment, activate it, and restart the web UI.",
-        pins.join(" ")
+        analyst::duckdb(OLDEST_FOR_QUERIES).pinned_versions().concat()
     )
 }
 
@@ -254,6 +261,6 @@ mod tests {
                 .split_whitespace()
                 .any(|word| word == *pin)
         };
-        assert!(pins.len() == 2 && pins.iter().all(is_pinned), "{advice}");
+        assert!(pins.len() == 1 && pins.iter().all(is_pinned), "{advice}");
     }
 }

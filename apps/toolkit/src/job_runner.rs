@@ -1,6 +1,11 @@
 //! The job runner (`packages/jobs`).
 
-use std::{borrow::Cow, fs, path::Path, process::Command};
+use std::{
+    borrow::Cow,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use protocol::jobs::SPARK_PACKAGE;
 use serde_json::{Map, Value, json};
@@ -8,8 +13,12 @@ use workflows::jobs::{Lock, STANDARD_LOCK, Script};
 
 use crate::{
     error::{CliError, Result, bail},
+    new_file::make_directory,
     program,
-    python::{EmbeddedPackage, Libraries, PythonWorkload},
+    python::{
+        EmbeddedPackage, Libraries, PythonWorkload,
+        analyst::{self, OLDEST_FOR_JOBS, blocking},
+    },
     reporter::Reporter,
 };
 
@@ -19,8 +28,9 @@ pub static JOB_RUNNER: EmbeddedPackage = EmbeddedPackage {
     sources: include!(concat!(env!("OUT_DIR"), "/cgs_jobs.rs")),
     libraries: Libraries {
         requirements: Cow::Borrowed(STANDARD_LOCK),
+        beside: None,
         names: &[],
-        oldest_python: 11,
+        oldest_python: OLDEST_FOR_JOBS,
         download_mb: None,
         is_exact: true,
     },
@@ -36,18 +46,50 @@ pub async fn install(lock: &Lock, folder: &Path, reporter: &Reporter) -> Result<
              bubblewrap (on Debian and Ubuntu: apt install bubblewrap)"
         );
     }
-    set_up(lock, folder, reporter).await
+    let runner = write(install_libraries(lock, reporter).await?, lock, folder)?;
+    for name in Lock::DEFAULT_NAMES {
+        let file = default_lock_file(folder, name);
+        make_directory(file.parent().unwrap_or(folder))?;
+        let lock = Lock::select(Some(Path::new(name))).map_err(CliError::Usage)?;
+        fs::write(&file, lock.text()).map_err(CliError::file(&file))?;
+    }
+    Ok(runner)
 }
 
-/// Writes the runner into `folder`, and finds or creates a Python environment with exactly the packages of `lock`.
+/// Returns where [`install`] writes one of the [`Lock::DEFAULT_NAMES`]. The runner also serves each of these
+/// environments whose packages it has.
+pub fn default_lock_file(folder: &Path, name: &str) -> PathBuf {
+    folder.join(JOB_RUNNER.module).join(format!("locks/{name}.lock"))
+}
+
+/// Writes the runner into `folder`, to run with exactly the packages of `lock`. For the environment `sql`, it installs
+/// the analyst's environment, which queries then share.
 pub async fn set_up(lock: &Lock, folder: &Path, reporter: &Reporter) -> Result<PythonWorkload> {
-    let python = libraries(lock).find_or_install(reporter).await?;
+    let of_analyst = analyst::libraries(OLDEST_FOR_JOBS);
+    let python = match of_analyst.requirements == lock.text() && !is_installed(lock)? {
+        true => of_analyst.find_or_install(reporter).await?,
+        false => install_libraries(lock, reporter).await?,
+    };
+    write(python, lock, folder)
+}
+
+/// Finds or creates a Python environment with exactly the packages of `lock`, and returns its interpreter.
+pub async fn install_libraries(lock: &Lock, reporter: &Reporter) -> Result<PathBuf> {
+    let wanted = libraries(lock);
+    let python = match blocking(move || wanted.find_python()).await? {
+        Some(python) => python,
+        None => libraries(lock).install(reporter).await?,
+    };
     if lock.environment().packages.contains_key("lightgbm") && !has_openmp(&python) {
         reporter.note(
             "warning: scripts cannot import lightgbm, because libgomp.so.1 was not found (on Debian and Ubuntu: apt \
              install libgomp1)",
         );
     }
+    Ok(python)
+}
+
+fn write(python: PathBuf, lock: &Lock, folder: &Path) -> Result<PythonWorkload> {
     let runner = JOB_RUNNER.write(python, folder)?;
     let file = folder.join(JOB_RUNNER.module).join("environment.lock");
     fs::write(&file, lock.text()).map_err(CliError::file(&file))?;
@@ -73,7 +115,7 @@ pub async fn require_java(folder: &Path) -> Result {
     search.await.map_err(std::io::Error::other)?
 }
 
-/// Returns whether [`set_up`] needs no download.
+/// Returns whether an environment with exactly the packages of `lock` exists.
 pub fn is_installed(lock: &Lock) -> Result<bool> {
     Ok(libraries(lock).find_python()?.is_some())
 }

@@ -3,6 +3,7 @@
 pub(crate) mod analyst;
 mod background;
 mod libraries;
+mod reuse;
 
 use std::{
     fs,

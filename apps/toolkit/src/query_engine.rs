@@ -10,6 +10,7 @@ pub static QUERY_ENGINE: EmbeddedPackage = EmbeddedPackage {
     sources: include!(concat!(env!("OUT_DIR"), "/answers.rs")),
     libraries: Libraries {
         requirements: Cow::Borrowed(include_str!("../../../packages/answers/requirements.txt")),
+        beside: None,
         names: &["duckdb", "opendp"],
         oldest_python: 10,
         download_mb: Some(100),

@@ -1,19 +1,19 @@
 //! The SQL translator (`packages/sql`).
 //!
-//! The translator runs with the query engine's Python, but its sources and sqlglot are installed in folders of their
-//! own. A clean room on the same machine therefore gets neither, and DuckDB is downloaded only once.
+//! The translator imports the query engine, but a clean room gets neither its sources nor sqlglot.
 
 use std::{
     borrow::Cow,
-    ffi::OsString,
-    os::unix::ffi::OsStringExt as _,
-    path::PathBuf,
-    process::{Command, Stdio},
+    path::{Path, PathBuf},
+    process::Command,
 };
 
 use crate::{
-    error::{Result, bail},
-    python::{EmbeddedPackage, Libraries, PythonWorkload},
+    error::Result,
+    python::{
+        EmbeddedPackage, Libraries, PythonWorkload,
+        analyst::{self, OLDEST_FOR_QUERIES, blocking},
+    },
     query_engine::QUERY_ENGINE,
     reporter::Reporter,
 };
@@ -22,10 +22,15 @@ static PACKAGE: EmbeddedPackage = EmbeddedPackage {
     title: "the SQL translator",
     module: "cgs_sql",
     sources: include!(concat!(env!("OUT_DIR"), "/cgs_sql.rs")),
+    // What a `python3` on the `PATH` needs. Otherwise the translator runs in the analyst's environment.
     libraries: Libraries {
-        requirements: Cow::Borrowed(include_str!("../../../packages/sql/requirements.txt")),
-        names: &["sqlglot"],
-        oldest_python: 10,
+        requirements: Cow::Borrowed(concat!(
+            include_str!("../../../packages/jobs/requirements-sql.txt"),
+            include_str!("../../../packages/sql/requirements.txt")
+        )),
+        beside: None,
+        names: &["duckdb", "sqlglot"],
+        oldest_python: OLDEST_FOR_QUERIES,
         download_mb: None,
         is_exact: false,
     },
@@ -33,61 +38,54 @@ static PACKAGE: EmbeddedPackage = EmbeddedPackage {
     plaintext_directory: "",
 };
 
-const LOCATE_SQLGLOT: &str =
-    "import importlib.util, os; os.write(1, os.fsencode(importlib.util.find_spec('sqlglot').origin))";
+/// Takes the folders to import from as arguments, because `PYTHONPATH` cannot hold a path with a colon.
+const START: &str = "import runpy, sys; sys.path[:0] = sys.argv[1:]; del sys.argv[1:]; \
+                     runpy.run_module('cgs_sql', run_name='__main__')";
 
 /// The translator's Python, sources and library on this machine.
 #[derive(Debug, Clone)]
 pub struct SqlTranslator {
     pub(crate) engine: PythonWorkload,
     translator: PythonWorkload,
-    /// Path of `sqlglot/__init__.py`.
-    sqlglot: PathBuf,
+    /// The folder that contains sqlglot, unless the Python itself has it.
+    parser: Option<PathBuf>,
 }
 
 impl SqlTranslator {
     /// Downloads the libraries that are missing.
     pub async fn install(reporter: &Reporter) -> Result {
-        QUERY_ENGINE.libraries.find_or_install(reporter).await?;
-        PACKAGE.libraries.find_or_install(reporter).await.map(drop)
+        if blocking(Self::find).await?.is_none() {
+            analyst::libraries(OLDEST_FOR_QUERIES).install(reporter).await?;
+        }
+        Ok(())
     }
 
     /// Returns `None` if a library is missing.
     pub(crate) fn find() -> Result<Option<Self>> {
-        let Some(with_sqlglot) = PACKAGE.libraries.find_python()? else {
+        let environment = analyst::libraries(OLDEST_FOR_QUERIES);
+        let (python, parser) = if PACKAGE.libraries.are_installed_for(Path::new("python3")) {
+            ("python3".into(), None)
+        } else if let Some(python) = environment.find_python()? {
+            (python, Some(std::path::absolute(environment.beside_folder()?)?))
+        } else {
             return Ok(None);
         };
-        let Some(with_duckdb) = QUERY_ENGINE.libraries.find_python()? else {
-            return Ok(None);
-        };
-        let translator = PACKAGE.write_shared(with_sqlglot)?;
-        let located = Command::new(&translator.python)
-            .args(["-c", LOCATE_SQLGLOT])
-            .current_dir(&translator.sources)
-            .stdin(Stdio::null())
-            .output()?;
-        if !located.status.success() {
-            bail!(
-                "{} cannot find sqlglot. Reinstall that package",
-                translator.python.display()
-            );
-        }
         Ok(Some(Self {
-            engine: QUERY_ENGINE.write_shared(with_duckdb)?,
-            translator,
-            sqlglot: OsString::from_vec(located.stdout).into(),
+            engine: QUERY_ENGINE.write_shared(python.clone())?,
+            translator: PACKAGE.write_shared(python)?,
+            parser,
         }))
     }
 
     pub(crate) fn is_complete(&self) -> bool {
-        self.engine.is_complete() && self.translator.is_complete() && self.sqlglot.is_file()
+        self.engine.is_complete() && self.translator.is_complete() && self.parser.iter().all(|folder| folder.is_dir())
     }
 
     /// Returns the translator's command. The caller must make the engine importable.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.engine.python);
-        command.args(["-c", include_str!("python/start_translator.py")]);
-        command.args([&self.translator.sources, &self.sqlglot]);
+        command.args(["-c", START]);
+        command.arg(&self.translator.sources).args(&self.parser);
         command
     }
 }

@@ -12,7 +12,9 @@ from cgs.testing import FakeCleanRoom
 from fake_study import ROWS, Setup
 
 from cgs_jobs.execution import execute
+from cgs_jobs.libraries import Lock
 from cgs_jobs.model import Limits, RunRecord, Script
+from cgs_jobs.other_environments import OtherEnvironments
 from cgs_jobs.self_test import open_sandbox
 
 # `cargo xtask test` can install bubblewrap outside the PATH.
@@ -37,13 +39,23 @@ def sandbox():
     return open_sandbox()
 
 
+@pytest.fixture(scope="session")
+def sql_sandbox(sandbox):
+    """A sandbox that contains only the environment `sql`."""
+    standard, sql = (Lock.read(Path(__file__).parents[1] / f"requirements{end}.txt") for end in ("", "-sql"))
+    return OtherEnvironments(standard, [sql]).open(sql, sandbox).sandbox
+
+
 @pytest.fixture
-def run_script(sandbox):
+def run_script(sandbox, sql_sandbox):
     """Runs a script, and checks everything that must hold for any archive."""
+    usual = sandbox
 
     def run(text, *, kind="python", inputs=None, parameters=None, sandbox=sandbox, fields=None, **limit_values):
         limits = Limits(**{"seconds": 120} | limit_values)
         script = Script(kind, textwrap.dedent(text).removeprefix("\n"), parameters or {}, "train", **fields or {})
+        if kind == "sql" and sandbox is usual:
+            sandbox = sql_sandbox
         archive = io.BytesIO()
         record = execute(script, inputs or {}, limits, archive, sandbox=sandbox)
         data = archive.getvalue()

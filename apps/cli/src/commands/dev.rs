@@ -118,8 +118,8 @@ pub(crate) struct DevArgs {
     /// Run the built-in job runner instead of your own workload
     #[arg(long, conflicts_with = "answers")]
     jobs: bool,
-    /// Libraries of the job runner: `standard`, `ml`, `spark` or a hash-pinned lock file. Spark jobs use `spark`
-    /// unless this environment contains pyspark [default: standard]
+    /// Libraries of the job runner: `sql`, `standard`, `ml`, `spark` or a hash-pinned lock file. Spark jobs use
+    /// `spark` unless this environment contains pyspark [default: standard]
     #[arg(long, value_name = "NAME|FILE", requires = "jobs", conflicts_with = "answers")]
     environment: Option<PathBuf>,
     /// Allow jobs with an output that only one party can read. That party is the second owner in --data, who then

@@ -3,6 +3,7 @@
 mod checks;
 mod execution;
 mod keygen;
+mod on_demand;
 mod run;
 mod signals;
 mod workload;

@@ -20,6 +20,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::sync::mpsc;
 use workflows::jobs::Lock;
 
+use super::reuse;
 use crate::{
     error::{CliError, Result, bail, usage},
     new_file::{InterruptibleWork, directory, make_directory},
@@ -31,6 +32,8 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_ERROR_OUTPUT_BYTES: usize = 2000;
 /// The highest minor version of Python 3 that is looked for by name if `python3` is too old.
 const NEWEST_PYTHON: u8 = 14;
+const PYTHON: &str = "bin/python3";
+const BESIDE: &str = "beside";
 const LOG: &str = "install.log";
 /// A sandbox cannot cache bytecode. pip would also compile the packages' tests, which takes much of its time.
 const COMPILE_MODULES: &str =
@@ -45,6 +48,8 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Libraries {
     /// Hash-pinned pip requirements.
     pub requirements: Cow<'static, str>,
+    /// Further requirements, which are installed in [`Self::beside_folder`], where Python does not look by default.
+    pub beside: Option<&'static str>,
     /// The main libraries, which messages mention, and which an existing `python3` must have at the pinned versions.
     pub names: &'static [&'static str],
     /// The lowest supported minor version of Python 3.
@@ -67,8 +72,7 @@ impl Libraries {
 
     /// Returns a Python that has the libraries: `python3` on the `PATH`, or the virtual environment's.
     pub fn find_python(&self) -> Result<Option<PathBuf>> {
-        let own = self.environment_folder()?.join("bin/python3");
-        let mut candidates = [PathBuf::from("python3"), own];
+        let mut candidates = [PathBuf::from("python3"), self.own_python()?];
         if self.is_exact {
             // Only the virtual environment is known to match the hashes.
             candidates.reverse();
@@ -92,36 +96,14 @@ impl Libraries {
     /// Creates the virtual environment, and returns the path of its interpreter.
     pub(crate) async fn install(&self, reporter: &Reporter) -> Result<PathBuf> {
         let base = self.base_python()?;
-        let folder = self.environment_folder()?;
-        make_directory(directory(&folder))?;
-        let python = folder.join("bin/python3");
-        if folder.exists() {
-            // A concurrent process may have just created the environment.
-            if self.are_installed_for(&python) {
-                return Ok(python);
-            }
-            // The existing environment is unusable, because its Python or its packages were changed.
-            fs::remove_dir_all(&folder).map_err(CliError::file(&folder))?;
-        }
-        let packages = match self.is_exact {
-            true => format!("{} Python packages", self.pins().count()),
-            false => format!("the Python packages {}", self.names.join(", ")),
-        };
-        let size = self.download_mb.map(|size| format!(" of about {size} MB"));
-        reporter.note(format!(
-            "installing {packages} in {} (a one-time download{})",
-            folder.display(),
-            size.unwrap_or_default()
-        ));
         let libraries = self.clone();
-        let target = folder.clone();
         let (is_working, finished) = std::sync::mpsc::channel();
         // If this future is dropped, `steps` is closed first, which tells the thread to stop.
         let _cleanup = WaitOnDrop(finished);
         let (progress, mut steps) = mpsc::unbounded_channel();
         let making = InterruptibleWork::run(move |work| {
             let _is_working = is_working;
-            work.make_folder(&target, |new| libraries.fill_environment(&base, new, work, &progress))
+            libraries.make_environment(&base, &Installation { work, progress })
         });
         let reporting = async {
             while let Some(step) = steps.recv().await {
@@ -133,7 +115,44 @@ impl Libraries {
             made = making => made,
             never = reporting => never,
         };
-        // Ignore a failure if a concurrent process has already created the environment.
+        while let Ok(step) = steps.try_recv() {
+            reporter.note(step);
+        }
+        made.and_then(|()| self.own_python())
+    }
+
+    /// Returns the path of the virtual environment's interpreter, which need not exist.
+    pub(crate) fn own_python(&self) -> Result<PathBuf> {
+        Ok(self.environment_folder()?.join(PYTHON))
+    }
+
+    /// Returns the folder that contains the packages of [`Self::beside`].
+    pub(crate) fn beside_folder(&self) -> Result<PathBuf> {
+        Ok(self.environment_folder()?.join(BESIDE))
+    }
+
+    fn make_environment(&self, base: &Path, installation: &Installation<'_>) -> Result {
+        let folder = self.environment_folder()?;
+        make_directory(directory(&folder))?;
+        let mut notice = Some("waiting for another cgs command, which is installing Python packages");
+        let _turn = reuse::lock_installations(directory(&folder), || {
+            if let Some(notice) = notice.take() {
+                installation.note(notice);
+            }
+            installation.check()
+        })?;
+        let python = folder.join(PYTHON);
+        if folder.exists() {
+            // Another command may have just created the environment.
+            if self.are_installed_for(&python) {
+                return Ok(());
+            }
+            // The existing environment is unusable, because its Python or its packages were changed.
+            fs::remove_dir_all(&folder).map_err(CliError::file(&folder))?;
+        }
+        let fill = |new: &Path| self.fill_environment(base, new, installation);
+        let made = installation.work.make_folder(&folder, fill);
+        // Without a lock, a failure can mean that another command has created the environment.
         if !self.are_installed_for(&python) {
             made?;
             bail!(
@@ -141,8 +160,7 @@ impl Libraries {
                 folder.display()
             );
         }
-        reporter.note("installed");
-        Ok(python)
+        Ok(())
     }
 
     /// Returns the name and version of each requirement.
@@ -157,10 +175,15 @@ impl Libraries {
     }
 
     fn environment_folder(&self) -> Result<PathBuf> {
-        data_folder("python", &self.requirements)
+        let content = format!("{}{}", self.requirements, self.beside.unwrap_or_default());
+        data_folder(reuse::FOLDER_NAME, &content)
     }
 
-    fn are_installed_for(&self, python: &Path) -> bool {
+    pub(crate) fn are_installed_for(&self, python: &Path) -> bool {
+        let is_own = || self.own_python().is_ok_and(|own| own == python);
+        if self.beside.is_some() && !(is_own() && self.beside_folder().is_ok_and(|folder| folder.is_dir())) {
+            return false;
+        }
         if self.is_exact {
             return self
                 .list_packages(python)
@@ -222,21 +245,51 @@ impl Libraries {
         )
     }
 
-    fn fill_environment(
-        &self,
-        base: &Path,
-        folder: &Path,
-        work: &InterruptibleWork,
-        progress: &mpsc::UnboundedSender<String>,
-    ) -> Result {
-        let check = || match progress.is_closed() {
-            true => Err(CliError::Interrupted),
-            false => work.check(),
-        };
+    fn fill_environment(&self, base: &Path, folder: &Path, installation: &Installation<'_>) -> Result {
+        let check = || installation.check();
         let mut make = Command::new(base);
-        make.args(["-I", "-m", "venv"]).arg(folder);
+        make.args(["-I", "-m", "venv", "--without-pip"]).arg(folder);
         self.run(make, folder, &self.python_advice(), check)?;
-        let mut install = pip_install(folder, "requirements.txt", &self.requirements)?;
+        let lock = Lock::parse(self.requirements.as_bytes().to_vec()).map_err(CliError::Usage)?;
+        let linked = reuse::link_packages(&folder.join(PYTHON), directory(folder), &lock);
+        let file = folder.join(reuse::REQUIREMENTS);
+        fs::write(&file, lock.text()).map_err(CliError::file(&file))?;
+        let missing = lock.environment().packages.len().saturating_sub(linked.len());
+        let needs_pip = missing > 0 || self.beside.is_some();
+        if needs_pip {
+            let packages = match self.names {
+                [] if missing == 1 => "1 Python package".to_owned(),
+                [] => format!("{missing} Python packages"),
+                names => format!("the Python packages {}", names.join(", ")),
+            };
+            let size = self.download_mb.map(|size| format!(" of up to {size} MB"));
+            installation.note(format!(
+                "installing {packages} in {} (a one-time download{})",
+                self.environment_folder()?.display(),
+                size.unwrap_or_default()
+            ));
+            self.download(folder, &linked, installation)?;
+        }
+        let mut compile = Command::new(folder.join(PYTHON));
+        compile.args(["-I", "-c", COMPILE_MODULES]);
+        self.run(compile, folder, "check the free disk space", check)?;
+        // Under root, a job's script runs as another user, which must be able to read the libraries.
+        let mut publish = Command::new("chmod");
+        publish.args(["-R", "go+rX"]).arg(folder);
+        self.run(publish, folder, "check the directory's permissions", check)?;
+        if needs_pip {
+            installation.note("installed");
+        }
+        Ok(())
+    }
+
+    /// Installs the packages that are not `linked` with pip, and then removes pip.
+    fn download(&self, folder: &Path, linked: &BTreeSet<String>, installation: &Installation<'_>) -> Result {
+        let check = || installation.check();
+        let mut add_pip = Command::new(folder.join(PYTHON));
+        add_pip.args(["-I", "-m", "ensurepip"]);
+        self.run(add_pip, folder, &self.python_advice(), check)?;
+        let mut install = pip_install(folder, reuse::REQUIREMENTS, &self.requirements)?;
         // /tmp can be too small, and pip leaves its files behind when it is killed.
         let downloads = tempfile::tempdir_in(folder).map_err(CliError::file(folder))?;
         install.env("TMPDIR", downloads.path());
@@ -255,29 +308,28 @@ impl Libraries {
         let mut reported = 0;
         self.run(install, folder, advice, || {
             let log = fs::read_to_string(folder.join(LOG)).unwrap_or_default();
-            for step in self.steps(&log).into_iter().skip(reported) {
+            for step in self.steps(&log, linked).into_iter().skip(reported) {
                 reported += 1;
-                // The receiver is gone only after an interruption.
-                let _ = progress.send(step);
+                installation.note(step);
             }
             check()
         })?;
+        if let Some(requirements) = self.beside {
+            let mut install = pip_install(folder, "requirements-beside.txt", requirements)?;
+            install.arg("--target").arg(folder.join(BESIDE));
+            install.env("TMPDIR", downloads.path());
+            self.run(install, folder, advice, check)?;
+        }
         drop(downloads);
         let locked = self.locked_packages();
         let is_unlocked = |name: &&str| !locked.iter().any(|pin| pin.starts_with(&format!("{name}==")));
         let installers: Vec<&str> = ["setuptools", "pip"].into_iter().filter(is_unlocked).collect();
-        if self.is_exact && !installers.is_empty() {
-            let mut remove = Command::new(folder.join("bin/python3"));
-            remove.args(["-I", "-m", "pip", "uninstall", "--yes"]).args(installers);
-            self.run(remove, folder, "check the directory's permissions", check)?;
+        if installers.is_empty() {
+            return Ok(());
         }
-        let mut compile = Command::new(folder.join("bin/python3"));
-        compile.args(["-I", "-c", COMPILE_MODULES]);
-        self.run(compile, folder, "check the free disk space", check)?;
-        // Under root, a job's script runs as another user, which must be able to read the libraries.
-        let mut publish = Command::new("chmod");
-        publish.args(["-R", "go+rX"]).arg(folder);
-        self.run(publish, folder, "check the directory's permissions", check)
+        let mut remove = Command::new(folder.join(PYTHON));
+        remove.args(["-I", "-m", "pip", "uninstall", "--yes"]).args(installers);
+        self.run(remove, folder, "check the directory's permissions", check)
     }
 
     /// Runs a command until it exits or `poll` fails. On failure, the error includes the end of the command's output.
@@ -315,12 +367,12 @@ impl Libraries {
     }
 
     /// Returns the progress messages up to the last requirement in pip's log. pip takes the requirements in order.
-    fn steps(&self, log: &str) -> Vec<String> {
+    fn steps(&self, log: &str, linked: &BTreeSet<String>) -> Vec<String> {
         let total = self.pins().count();
         let is_reached = |(name, version): &(&str, &str)| log.contains(&format!("{name}=={version}"));
         let mut steps = Vec::new();
         for ((name, _), number) in self.pins().take_while(is_reached).zip(1..) {
-            if self.is_exact || self.names.contains(&name) {
+            if (self.is_exact || self.names.contains(&name)) && !linked.contains(name) {
                 let size = if name == SPARK_PACKAGE { ", about 450 MB" } else { "" };
                 steps.push(format!("  downloading {name} (package {number} of {total}{size})"));
             }
@@ -349,13 +401,33 @@ pub fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
 fn pip_install(folder: &Path, name: &str, requirements: &str) -> Result<Command> {
     let file = folder.join(name);
     fs::write(&file, requirements).map_err(CliError::file(&file))?;
-    let mut install = Command::new(folder.join("bin/python3"));
+    let mut install = Command::new(folder.join(PYTHON));
     install
         .args(["-I", "-m", "pip", "install", "--no-compile"])
         .args(["--disable-pip-version-check", "--no-input", "--no-cache-dir"])
         .args(["--only-binary", ":all:", "--require-hashes", "--requirement"])
         .arg(&file);
     Ok(install)
+}
+
+/// The thread that installs an environment, and its connection to the command that waits for it.
+struct Installation<'a> {
+    work: &'a InterruptibleWork,
+    progress: mpsc::UnboundedSender<String>,
+}
+
+impl Installation<'_> {
+    fn note(&self, step: impl Into<String>) {
+        // The receiver is gone only after an interruption.
+        let _ = self.progress.send(step.into());
+    }
+
+    fn check(&self) -> Result {
+        match self.progress.is_closed() {
+            true => Err(CliError::Interrupted),
+            false => self.work.check(),
+        }
+    }
 }
 
 /// Waits until a thread has dropped the channel's sender.
@@ -385,6 +457,7 @@ mod tests {
     fn progress_follows_the_pip_log() {
         let libraries = Libraries {
             requirements: "# a==0\nnumpy==2.0 \\\n    --hash=sha256:00\npandas==3.1 \\\n    --hash=sha256:11\n".into(),
+            beside: None,
             names: &["pandas"],
             oldest_python: 11,
             download_mb: None,
@@ -392,10 +465,14 @@ mod tests {
         };
         assert_eq!(libraries.pinned_versions(), ["3.1"]);
         let mut log = "Collecting numpy==2.0\n  Downloading numpy-2.0.whl\n".to_owned();
-        assert!(libraries.steps(&log).is_empty());
+        assert!(libraries.steps(&log, &BTreeSet::new()).is_empty());
         log += "Collecting pandas==3.1 (from -r requirements.txt (line 4))\n";
         assert_eq!(
-            libraries.steps(&log),
+            libraries.steps(&log, &["pandas".into()].into()),
+            ["  unpacking, which can take a minute"]
+        );
+        assert_eq!(
+            libraries.steps(&log, &BTreeSet::new()),
             [
                 "  downloading pandas (package 2 of 2)",
                 "  unpacking, which can take a minute"

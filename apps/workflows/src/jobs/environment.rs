@@ -34,7 +34,8 @@ pub struct Lock {
 /// The environment that an author wants a job to run in.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum EnvironmentChoice {
-    /// The environment that a runner for the job's engine announced last, or else `standard` or `spark`.
+    /// Under a contract for jobs, the default of `Engine::select_lock_for`. Otherwise, the environment that a runner for
+    /// the job's engine announced last, or else `standard` or `spark`.
     #[default]
     Announced,
     Lock(Lock),
@@ -45,6 +46,8 @@ pub enum EnvironmentChoice {
 impl Lock {
     /// The environments that [`Self::named`] returns.
     pub const SHIPPED_NAMES: [&str; 4] = ["sql", "standard", "ml", "spark"];
+    /// The environments that jobs without Spark get by default. A runner serves them if it has their packages.
+    pub const DEFAULT_NAMES: [&str; 2] = ["sql", "standard"];
 
     /// Returns the shipped environment with one of the [`Self::SHIPPED_NAMES`].
     #[must_use]
@@ -111,12 +114,13 @@ impl Lock {
         &self.environment
     }
 
-    /// Returns a lock with only this package, or `None` if the package is not listed.
+    /// Returns the names of the packages that both locks pin to the same version and hashes.
     #[must_use]
-    pub fn only(&self, package: &str) -> Option<Self> {
-        let mut entries = entries(&self.text).ok()?.into_iter();
-        let (_, words) = entries.find(|(_, words)| parse_entry(words).is_some_and(|(name, _)| name == package))?;
-        Self::parse(words.join(" ").into()).ok()
+    pub fn common_packages(&self, other: &Self) -> Vec<String> {
+        let [ours, theirs] = [self, other].map(|lock| entries(&lock.text).unwrap_or_default());
+        let is_common = |words: &&Vec<&str>| theirs.iter().any(|(_, other)| other == *words);
+        let common = ours.iter().map(|(_, words)| words).filter(is_common);
+        common.filter_map(|words| Some(parse_entry(words)?.0)).collect()
     }
 }
 
@@ -198,7 +202,12 @@ mod tests {
             parse("# a==1\r\nMy_.Pkg[x,y]==1.0+cpu \\\r\n  HASH \\\r\n  HASH\r\n  # via b\n\nb==2 HASH # c\n").unwrap();
         let packages = serde_json::json!(lock.environment().packages);
         assert_eq!(packages, serde_json::json!({"b": "2", "my-pkg": "1.0+cpu"}));
-        assert_eq!(lock.only("b"), parse("b==2 HASH").ok());
+        assert_eq!(
+            lock.common_packages(&parse("b==2 HASH\nmy-pkg==2 HASH").unwrap()),
+            ["b"]
+        );
+        let other_file = parse(&format!("b==2 --hash=sha256:{}", "1".repeat(64))).unwrap();
+        assert_eq!(lock.common_packages(&other_file), [""; 0]);
         for text in [
             "",
             "a==1",
@@ -214,6 +223,21 @@ mod tests {
         ] {
             assert!(parse(text).is_err(), "{text:?}");
         }
+    }
+
+    /// A runner compares the entries, including their hashes, to decide which other environments it serves.
+    #[test]
+    fn shipped_environments_extend_each_other_except_for_the_pandas_of_spark() {
+        let [sql, standard, ml, spark] = Lock::SHIPPED_NAMES.map(|name| Lock::named(name).unwrap());
+        let differences = |small: &Lock, large: &Lock| -> Vec<String> {
+            let common = small.common_packages(large);
+            let names = small.environment.packages.keys();
+            names.filter(|name| !common.contains(name)).cloned().collect()
+        };
+        assert_eq!(Vec::from_iter(sql.environment.packages.keys()), ["duckdb"]);
+        assert_eq!(differences(&sql, &standard), [""; 0]);
+        assert_eq!(differences(&standard, &ml), [""; 0]);
+        assert_eq!(differences(&standard, &spark), ["pandas"]);
     }
 
     #[test]

@@ -15,6 +15,9 @@ pub(super) struct Announcement {
     /// `None` if the runner serves only `job_1`.
     pub(super) environment: Option<JobEnvironment>,
     pub(super) modules: Option<Vec<String>>,
+    /// The digests of the further environments that the runner serves.
+    #[serde(default, rename = "otherEnvironments")]
+    other_environments: Vec<String>,
     /// Whether the runner understands an input's field `unpack`.
     #[serde(default)]
     pub(super) unpacks: bool,
@@ -23,6 +26,10 @@ pub(super) struct Announcement {
 impl Announcement {
     pub(super) fn serves(&self, language: &str) -> bool {
         self.languages.iter().any(|known| known == language)
+    }
+
+    pub(super) fn has(&self, environment: &JobEnvironment) -> bool {
+        self.environment.as_ref() == Some(environment) || self.other_environments.contains(&environment.digest)
     }
 }
 

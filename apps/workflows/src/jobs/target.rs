@@ -15,6 +15,7 @@ use super::{
     runner_events::{Announcement, announcements},
     script::Script,
 };
+use crate::purpose::Purpose;
 
 /// The note for a script that stays in `job_1` because it [opens archives](Script::opens_archives).
 pub const PACKED_NOTE: &str = "The script opens archives itself, so it gets tar files, and its libraries are not locked. \
@@ -39,6 +40,7 @@ pub(super) struct Target {
     support: Support,
     allows_spark: bool,
     is_strict: bool,
+    purpose: Option<Purpose>,
     /// Oldest first.
     runners: Vec<Announcement>,
 }
@@ -87,6 +89,7 @@ impl Target {
             support,
             allows_spark,
             is_strict: service.is_strict()?,
+            purpose: Purpose::read(service, contract).await?,
             runners: announcements(service, contract).await,
         })
     }
@@ -100,8 +103,11 @@ impl Target {
         if job.script.main.is_some() || job.has_private_outputs || *job.environment != EnvironmentChoice::Announced {
             return self.locked(job);
         }
-        let runner = self.runner_for(job.engine);
         let has_archives = job.archives().next().is_some();
+        if self.has_fixed_defaults() && !(has_archives && job.script.opens_archives()) {
+            return self.locked(job);
+        }
+        let runner = self.runner_for(job.engine);
         let can_unpack = self.support == Support::Spark && runner.is_none_or(|runner| runner.unpacks);
         let unpacks = has_archives && can_unpack && !job.reads_archive_files();
         let lacks_locks = match self.support {
@@ -144,9 +150,18 @@ impl Target {
         Ok(locked)
     }
 
+    /// Returns whether the default libraries are those of `cgs job try`, whichever runners have announced themselves.
+    fn has_fixed_defaults(&self) -> bool {
+        self.purpose == Some(Purpose::Jobs) && self.support != Support::Scripts
+    }
+
     /// Returns the latest announcement for an engine, which reflects an upgrade or a downgrade of its runners.
     fn runner_for(&self, engine: Engine) -> Option<&Announcement> {
-        self.runners.iter().rfind(|runner| match engine {
+        self.runners_for(engine).next_back()
+    }
+
+    fn runners_for(&self, engine: Engine) -> impl DoubleEndedIterator<Item = &Announcement> {
+        self.runners.iter().filter(move |runner| match engine {
             Engine::Spark { .. } => runner.serves(SPARK_LANGUAGE),
             Engine::DuckDb => runner.languages != [SPARK_LANGUAGE],
         })
@@ -173,12 +188,15 @@ impl Target {
         }
         let runner = self.runner_for(job.engine);
         let announced = runner.map(|runner| runner.environment.as_ref());
-        let environment = match (job.environment, announced.flatten()) {
+        let environment = match (
+            job.environment,
+            announced.flatten().filter(|_| !self.has_fixed_defaults()),
+        ) {
             (EnvironmentChoice::Lock(lock), _) => lock.environment().clone(),
             (EnvironmentChoice::Same(environment), _) | (_, Some(environment)) => environment.clone(),
             (_, None) => {
-                let lock = job.engine.select_lock(None).map_err(|why| invalid_job(&why))?;
-                lock.environment().clone()
+                let lock = job.engine.select_lock_for(None, job.script.kind, self.purpose);
+                lock.map_err(|why| invalid_job(&why))?.environment().clone()
             }
         };
         job.engine
@@ -189,7 +207,10 @@ impl Target {
         } else {
             "runner"
         };
-        let matching = runner.filter(|runner| runner.environment.as_ref() == Some(&environment));
+        let matching = match self.has_fixed_defaults() {
+            true => self.runners_for(job.engine).rfind(|runner| runner.has(&environment)),
+            false => runner.filter(|runner| runner.has(&environment)),
+        };
         let remark = match announced {
             None => format!(". No announcement from a {noun} was found, so ask the operator to start one with it"),
             Some(_) if matching.is_some() => format!(", which the contract's {noun} announced"),
@@ -203,8 +224,10 @@ impl Target {
             "The job uses the environment {}{remark}.",
             environment_label(&environment)
         );
+        // A runner lists only the modules of its main environment.
+        let listing = matching.filter(|runner| runner.environment.as_ref() == Some(&environment));
         Ok(Choice {
-            modules: shipped_modules(&environment).or_else(|| matching?.modules.clone()),
+            modules: shipped_modules(&environment).or_else(|| listing?.modules.clone()),
             environment: Some(environment),
             unpacks: false,
             notes: job.notes(note, true),
@@ -275,6 +298,7 @@ mod tests {
             support,
             allows_spark: !has("forbidden"),
             is_strict: has("strict"),
+            purpose: has("for-jobs").then_some(Purpose::Jobs),
             runners: runners.split_whitespace().map(announcement).collect(),
         };
         let format = ["tar", "parts"].into_iter().find(|format| has(format)).unwrap_or("csv");
@@ -284,7 +308,7 @@ mod tests {
         } else {
             ScriptKind::Python
         };
-        let lock = traits.split(' ').find_map(Lock::named);
+        let lock = traits.split(' ').filter(|word| *word != "sql").find_map(Lock::named);
         let choice = target.choose(&Requirements {
             script: &Script::new(kind, &format!("claims {traits}")).unwrap(),
             inputs: &from_value(json!({ "claims": input })).unwrap(),
@@ -323,6 +347,21 @@ mod tests {
             (Scripts, "ml", "private", codes::UPGRADE_INCOMPLETE),
             (Scripts, "ml", "ml", codes::UPGRADE_INCOMPLETE),
         ]);
+    }
+
+    #[test]
+    fn contract_for_jobs_has_the_defaults_of_try_whichever_runner_announced_last() {
+        for runners in ["", "old", "ml", "ml spark", "spark ml"] {
+            assert_choices(&[
+                (Spark, runners, "for-jobs", "standard"),
+                (Spark, runners, "for-jobs sql", "sql"),
+                (Spark, runners, "for-jobs sql tar", "sql"),
+                (Spark, runners, "for-jobs sql on-spark", "spark"),
+                (Spark, runners, "for-jobs sql ml", "ml"),
+                (Spark, runners, "for-jobs tar tarfile", "job_1"),
+                (Scripts, runners, "for-jobs sql", "job_1"),
+            ]);
+        }
     }
 
     #[test]

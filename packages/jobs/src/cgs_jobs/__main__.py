@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING
 
 from . import __version__, local_check, local_run, spark
 from .font_cache import with_font_cache
-from .libraries import Libraries, LockError
+from .libraries import INSTALLED_LOCK, Libraries, Lock, LockError
+from .other_environments import INSTALLED_LOCKS, OnDemand, OtherEnvironments, ask_parent
 from .ready_port import ReadyPort
 from .sandbox import SandboxError
 from .self_test import open_sandbox
@@ -71,6 +72,16 @@ def main(arguments: Sequence[str]) -> int:
         help="accept TCP connections on this port once the service has admitted the runner, for a readiness probe",
     )
     local_check.add_environment_option(parser)
+    parser.add_argument(
+        "--also",
+        type=Path,
+        action="append",
+        default=sorted(INSTALLED_LOCKS.glob("*.lock")),
+        metavar="LOCK",
+        help="also run the jobs that have this lock file, if all of its packages are installed; can be repeated",
+    )
+    # Only `cgs room run` can pass this option, because it answers `ask_parent`.
+    parser.add_argument("--on-demand", type=Path, help=argparse.SUPPRESS)
     _add_spark_options(parser)
     options = parser.parse_args(arguments)
     if options.spark_only and not options.group_address:
@@ -91,14 +102,20 @@ def main(arguments: Sequence[str]) -> int:
     logging.basicConfig(level=logging.INFO, handlers=[handler])
     try:
         libraries = Libraries.load(options.environment)
+        others = _other_environments(options) if libraries else None
         with ExitStack() as resources:
             pool = _open_pool(options, libraries, resources) if options.group_address else None
-            return serve(output_dir, libraries, options.memory_limit, on_ready, pool)
+            return serve(output_dir, libraries, options.memory_limit, on_ready, pool, others=others)
     except (LockError, spark.SparkError) as why:
         log.error("the job runner cannot start: %s", why)
         return 1
     except KeyboardInterrupt:
         return 130
+
+
+def _other_environments(options: argparse.Namespace) -> OtherEnvironments:
+    on_demand = OnDemand(Lock.read(options.on_demand), ask_parent) if options.on_demand else None
+    return OtherEnvironments(Lock.read(options.environment or INSTALLED_LOCK), map(Lock.read, options.also), on_demand)
 
 
 def _add_spark_options(parser: argparse.ArgumentParser) -> None:
@@ -158,6 +175,8 @@ def serve(
     memory_limit: int | None = None,
     on_ready: Callable[[], None] | None = None,
     pool: Pool | None = None,
+    *,
+    others: OtherEnvironments | None = None,
 ) -> int:
     """Runs jobs until the process is told to stop."""
     # A core dump would write rows to the host's disk.
@@ -173,7 +192,7 @@ def serve(
         except OSError as why:
             log.error("cannot store inputs in %s: %s. Mount a tmpfs there", Path.cwd(), why.strerror)
             return 1
-        return _serve_in(workspace, output_dir, libraries, on_ready, pool)
+        return _serve_in(workspace, output_dir, libraries, on_ready, pool, others=others)
 
 
 def _serve_in(
@@ -182,6 +201,8 @@ def _serve_in(
     libraries: Libraries | None,
     on_ready: Callable[[], None] | None,
     pool: Pool | None,
+    *,
+    others: OtherEnvironments | None,
 ) -> int:
     from cgs import CgsError, CleanRoom  # noqa: PLC0415
 
@@ -201,7 +222,8 @@ def _serve_in(
             workspace.private,
         )
     try:
-        JobRoom(CleanRoom(), sandbox, workspace, output_dir, libraries, pool=pool).serve(on_ready=on_ready)
+        room = JobRoom(CleanRoom(), sandbox, workspace, output_dir, libraries, pool=pool, others=others)
+        room.serve(on_ready=on_ready)
     except CgsError as why:
         log.error("cannot list the waiting runs: %s", why)
         return 1

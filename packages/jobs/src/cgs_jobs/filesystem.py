@@ -3,28 +3,35 @@
 import os
 import sys
 import sysconfig
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from .environment import interpreter, package_directories
 
 
-def runtime_mounts(extra: Iterable[Path] = ()) -> list[str]:
-    """Returns the bubblewrap options that show the interpreter and its libraries at their host paths, read-only."""
+def runtime_mounts(extra: Iterable[Path] = (), packages: Sequence[Path] | None = None) -> list[str]:
+    """Returns the bubblewrap options that show the interpreter and its libraries at their host paths, read-only.
+
+    `packages` lists top-level entries of any package directories, which then replace the installed packages.
+    """
+    directories = package_directories()
     wanted = [
         interpreter(),
         Path(sysconfig.get_path("stdlib")),
         *private_library_directories(),
         *_system_libraries(),
-        *package_directories(),
+        *directories,
         *extra,
     ]
     links: dict[Path, Path] = {}
     targets = {_resolve(path, links) for path in wanted if path.exists()}
     # Arrow looks for time zones only at this path.
-    for zones in (directory / "tzdata/zoneinfo" for directory in package_directories()):
-        if zones.is_dir():
-            links.setdefault(Path("/usr/share/zoneinfo"), zones)
+    if packages is None:
+        with_zones = [directory for directory in directories if (directory / "tzdata/zoneinfo").is_dir()]
+    else:
+        with_zones = [directories[0] for path in packages if path.name == "tzdata"]
+    if with_zones:
+        links.setdefault(Path("/usr/share/zoneinfo"), with_zones[0] / "tzdata/zoneinfo")
     options = []
     for target in sorted(targets):
         if targets.isdisjoint(target.parents):
@@ -32,7 +39,7 @@ def runtime_mounts(extra: Iterable[Path] = ()) -> list[str]:
     for link, target in links.items():
         if targets.isdisjoint(link.parents):
             options += mount("--symlink", target, link)
-    return options
+    return options if packages is None else [*options, *_replace_packages(directories, packages)]
 
 
 def mount(option: str, source: Path | str, destination: Path | str) -> list[str]:
@@ -47,6 +54,14 @@ def private_library_directories() -> list[Path]:
     """Returns the `lib` directory of an interpreter that brings its own shared libraries, as pyenv, uv and conda do."""
     prefix = Path(sys.base_prefix).resolve()
     return [] if prefix in (Path("/"), Path("/usr")) else [prefix / "lib"]
+
+
+def _replace_packages(directories: Sequence[Path], packages: Sequence[Path]) -> list[str]:
+    """Covers the package directories, which can lie inside the standard library, and fills the first one again."""
+    options = [word for directory in directories for word in ("--tmpfs", str(directory))]
+    for path in packages:
+        options += ["--ro-bind", str(path), str(directories[0] / path.name)]
+    return options + [word for directory in directories for word in ("--remount-ro", str(directory))]
 
 
 def _system_libraries() -> list[Path]:

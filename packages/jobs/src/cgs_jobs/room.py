@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 
 from cgs import CgsError, CleanRoom, Question, Refused
+from cgs.errors import is_outage
 from cgs.questions import GROUP_FORMING
 
 from . import __version__
@@ -28,8 +29,10 @@ from .archive import write_failure
 from .capacity import InputSize, file_bytes, memory_bytes
 from .execution import execute
 from .job import LANGUAGE, PROJECT_LANGUAGE, SPARK_LANGUAGE, Job, JobInput, OwnerStore
-from .lease import MAX_OUTAGE_SECONDS, Lease, is_outage
+from .lease import MAX_OUTAGE_SECONDS, Lease
+from .libraries import LockError
 from .model import MIB, ObstacleError, RunRecord, RunStoppedError
+from .other_environments import OtherEnvironments, Runtime
 from .private_outputs import PrivateOutput
 from .refusals import AttemptLimitError, failure_code, opening, starting
 from .source_check import misleading_files
@@ -63,6 +66,8 @@ ABANDONED = (
 )
 TAKEN = ("QuestionClaimed", "QuestionCancelled", "QuestionAnswered")
 """The codes with which a claim is refused if the run was taken or ended after it had been listed."""
+STARTING = "RunnersStarting"
+"""The code of a report that the parties are shown as progress, and not as an obstacle."""
 SPACE_MISSING = "SpaceMissing"
 TOO_SMALL = "The inputs and the output do not fit into the runner's directory. The operator must enlarge it."
 TOO_LITTLE_MEMORY = (
@@ -83,12 +88,14 @@ class JobRoom:
         libraries: Libraries | None = None,
         *,
         pool: Pool | None = None,
+        others: OtherEnvironments | None = None,
     ) -> None:
         self._room = room
         self._sandbox = sandbox
         self._workspace = workspace
         self._output_dir = output_dir
         self._libraries = libraries
+        self._others = others
         self._languages = [LANGUAGE, PROJECT_LANGUAGE] if libraries else [LANGUAGE]
         self._pool = pool
         if pool:
@@ -123,9 +130,9 @@ class JobRoom:
         """Works in another runner's group, after the same checks as for a run of its own. Only the leader reports."""
         try:
             job = approved_job(self._room, question)
-            self._require_environment(job)
+            sandbox = self._sandbox_for(question, job)
             self._require_space(job, [])
-            pool.assist(self._room, question, job, self._sandbox)
+            pool.assist(self._room, question, job, sandbox)
         except (CgsError, RefusalError, RunStoppedError) as why:
             log.warning("not working on run %s: %s", question.id, why)
         except Exception as why:
@@ -160,6 +167,13 @@ class JobRoom:
         about: dict[str, Any] = {"ready": "jobs", "version": __version__, "languages": self._languages, "unpacks": True}
         if self._libraries:
             about |= {"environment": self._libraries.to_json(), "modules": sorted(self._libraries.modules)}
+        if self._libraries and self._others:
+            default = self._others.default
+            if default.digest != self._libraries.digest:
+                about["environment"] = default.to_json()
+                del about["modules"]
+            digests = {self._libraries.digest, *(lock.digest for lock in self._others.locks)}
+            about["otherEnvironments"] = sorted(digests - {default.digest})
         pause = FIRST_PAUSE
         while True:
             try:
@@ -188,8 +202,7 @@ class JobRoom:
         """Answers a run, or reports why it cannot start."""
         try:
             job = approved_job(self._room, question)
-            self._require_environment(job)
-            self._run(question, job, lease)
+            self._run(question, job, lease, self._sandbox_for(question, job))
         except RefusalError as why:
             self._refuse(question, why)
 
@@ -202,16 +215,29 @@ class JobRoom:
         log.warning("run %s cannot start: %s", question.id, why)
         question.fail(why.code)
 
-    def _require_environment(self, job: Job) -> None:
-        if job.environment is None:
-            return
-        if self._libraries is None or self._libraries.to_json() != job.environment:
+    def _sandbox_for(self, question: Question, job: Job) -> Sandbox:
+        """Returns a sandbox that contains the job's libraries and no others."""
+        # Spark runs from the runner's own packages.
+        if self._others and not job.workers and (lock := self._others.find(job.environment)):
+            if self._others.must_install(lock):
+                self._report(question, STARTING, "The runner is installing the job's libraries, which it does once.")
+            try:
+                runtime = self._others.open(lock, self._sandbox)
+            except LockError as why:
+                problem = "The runner could not install the job's libraries. The operator must check its log."
+                raise ObstacleError("LibrariesMissing", problem, f"The job's libraries are missing: {why}.") from None
+        elif job.environment is None:
+            return self._sandbox
+        elif self._libraries and self._libraries.to_json() == job.environment:
+            runtime = Runtime(self._sandbox, self._libraries.modules)
+        else:
             problem = "The job needs other libraries than this runner has, and waits for a runner that has them."
             raise ObstacleError("EnvironmentMismatch", problem)
-        if misleading := next(misleading_files(job.script, self._libraries.modules), None):
+        if job.environment and (misleading := next(misleading_files(job.script, runtime.modules), None)):
             raise RefusalError(NOT_UNDERSTOOD, str(misleading))
+        return runtime.sandbox
 
-    def _run(self, question: Question, job: Job, lease: Lease) -> None:
+    def _run(self, question: Question, job: Job, lease: Lease, sandbox: Sandbox) -> None:
         if job.private_outputs and not lease.is_held:
             raise ObstacleError("SidecarOutdated", "The operator must upgrade the sidecar to encrypt private outputs.")
         if question.is_begun and not lease.is_held:
@@ -222,7 +248,7 @@ class JobRoom:
             store = self._store(question, job, lease, archive)
             with archive.open("xb") as file:
                 try:
-                    versions, record = self._attempt(question, job, lease, file)
+                    versions, record = self._attempt(question, job, lease, file, sandbox)
                 except AttemptLimitError:
                     log.warning("run %s is abandoned after %d attempts", question.id, MAX_ATTEMPTS)
                     versions = {one.identifier: one.version for one in job.inputs}
@@ -248,7 +274,7 @@ class JobRoom:
         return with_consent(lease, lambda: store_on_host(archive, question.id, directory))
 
     def _attempt(
-        self, question: Question, job: Job, lease: Lease, archive: BinaryIO
+        self, question: Question, job: Job, lease: Lease, archive: BinaryIO, sandbox: Sandbox
     ) -> tuple[dict[str, str], RunRecord]:
         """Starts the run and executes the script. Returns the versions of the inputs, and what became of the script."""
         if question.is_begun and self._workspace.attempts(question.id) >= MAX_ATTEMPTS:
@@ -259,7 +285,8 @@ class JobRoom:
             self._require_space(job, [])
             with self._pool.lead(self._room, question, job, lease) as (leader, versions):
                 self._begin(question, job, lease, versions)
-                return versions, self._execute(question, job, {}, archive, leader.checkpoint, leader=leader)
+                record = self._execute(question, job, {}, archive, leader.checkpoint, sandbox=sandbox, leader=leader)
+                return versions, record
         with self._workspace.run_directory() as directory:
             with ExitStack() as files:
                 opened = self._open_inputs(job, files)
@@ -269,7 +296,7 @@ class JobRoom:
                     inputs = {one.file_name: stage(one, data, directory, lease) for one, data in opened.items()}
                 except InvalidArchiveError as why:
                     return versions, write_failure(archive, job.limits, str(why))
-            return versions, self._execute(question, job, inputs, archive, lease.checkpoint)
+            return versions, self._execute(question, job, inputs, archive, lease.checkpoint, sandbox=sandbox)
 
     def _begin(self, question: Question, job: Job, lease: Lease, versions: dict[str, str]) -> None:
         begin(question, job)
@@ -287,6 +314,7 @@ class JobRoom:
         archive: BinaryIO,
         checkpoint: Callable[[], None],
         *,
+        sandbox: Sandbox,
         leader: Leader | None = None,
     ) -> RunRecord:
         private_outputs = [
@@ -299,7 +327,7 @@ class JobRoom:
                 inputs,
                 job.limits,
                 archive,
-                sandbox=self._sandbox,
+                sandbox=sandbox,
                 private_outputs=private_outputs,
                 checkpoint=checkpoint,
                 seat=leader.seat if leader else None,

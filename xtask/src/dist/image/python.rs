@@ -25,6 +25,11 @@ const PACKAGES: &str = "usr/lib/python3/dist-packages";
 
 /// The job runner's copy of its lock file, relative to [`PACKAGES`].
 const LOCK_FILE: &str = "cgs_jobs/environment.lock";
+/// The default locks of jobs, by their paths in the image. The runner also serves each one whose packages it has.
+const DEFAULT_LOCKS: [(&str, &str); 2] = [
+    ("cgs_jobs/locks/sql.lock", "packages/jobs/requirements-sql.txt"),
+    ("cgs_jobs/locks/standard.lock", "packages/jobs/requirements.txt"),
+];
 
 /// Source directory of the Python SDK, which every workload uses.
 const SDK_SOURCES: &str = "packages/python/src/";
@@ -206,6 +211,7 @@ impl PythonWorkload {
             // The runner would refuse to start with a lock file that differs from its packages.
             if pin_count(&fs::read_to_string(requirements)?) == wheels.len() {
                 sources.push((LOCK_FILE.to_owned(), requirements.to_path_buf()));
+                sources.extend(DEFAULT_LOCKS.map(|(name, file)| (name.to_owned(), repository().join(file))));
             } else {
                 println!(
                     "{} does not list exactly the downloaded packages, so the runner cannot offer it as an environment",

@@ -8,7 +8,6 @@ use toolkit::{
     error::{CliError, Exit, Result, argument, bail, usage},
     files,
     output::{Table, indent_continuation_lines},
-    query_engine::QUERY_ENGINE,
     sql_translator::SqlTranslator,
 };
 use workflows::{
@@ -113,8 +112,8 @@ impl CheckedAnalysis {
         let preview = match &facts.refusal {
             // Do not download libraries for a query that cannot run.
             Some(mistake) => Err(mistake.to_string()),
-            None => match QUERY_ENGINE.libraries.find_or_install(context.reporter()).await {
-                Ok(_) => runner.answer(&request).map_err(|why| why.to_string()),
+            None => match AnalysisDryRun::install(context.reporter()).await {
+                Ok(()) => runner.answer(&request).map_err(|why| why.to_string()),
                 Err(CliError::Interrupted) => return Err(CliError::Interrupted),
                 Err(why) => Err(why.to_string()),
             },

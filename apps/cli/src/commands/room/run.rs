@@ -91,9 +91,10 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
     };
     logging::start(format, logging::from_environment_or(LOG_FILTER));
     let credentials = args.evidence.credentials()?;
-    let workload = Workload::prepare(&args.workload, &args.contract, args.api.data_dir.as_deref(), context).await?;
     let mut room = None;
     let checked = context.online(async |session| {
+        let data_dir = args.api.data_dir.as_deref();
+        let workload = Workload::prepare(&args.workload, &args.contract, data_dir, session, context).await?;
         // Handle signals only from here on, so that Ctrl-C still ends the prompt for the member's passphrase.
         let mut signals = Signals::install()?;
         let room = room.insert(CleanRoom::new(link(session, context)?, credentials).of_contract(&args.contract)?);
@@ -116,7 +117,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             ready = ready => ready,
             _ = signals.next() => Err(CliError::Interrupted),
         }?;
-        Ok((api, signals, execution))
+        Ok((workload, api, signals, execution))
     });
     let checked = checked.await;
     let Some(room) = room else {
@@ -129,7 +130,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
         context,
     };
     let outcome = match checked {
-        Ok((api, signals, execution)) => {
+        Ok((workload, api, signals, execution)) => {
             let outcome = serve(api, &workload, signals, (&room, &mut pin), context).await;
             execution.record_end(&room, &outcome, context).await;
             outcome

@@ -15,6 +15,7 @@ use std::{
 
 use cli_support::files::is_in_memory;
 use crypto::shell_path;
+use protocol::jobs::ScriptKind;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use toolkit::{
     error::{CliError, Result, argument, usage},
@@ -24,16 +25,22 @@ use toolkit::{
     python::{PythonWorkload, data_folder},
     query_engine::QUERY_ENGINE,
 };
-use workflows::jobs::{Engine, Lock};
+use workflows::{
+    jobs::{Engine, Lock},
+    purpose::Purpose,
+};
 
-use super::signals::Signals;
-use crate::context::Context;
+use super::{on_demand::Installer, signals::Signals};
+use crate::context::{Context, Session};
 
 /// Time allowed for the workload to exit after a signal, which is also the default in Kubernetes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum number of job runners for one contract that can use the default work directories.
 const MAX_DEFAULT_RUNNERS: usize = 256;
+
+/// The environment that a job runner with default options installs when a job under a contract for jobs needs it.
+const ON_DEMAND: &str = "standard";
 
 /// The default port on which the runners of a Spark job connect to each other.
 const GROUP_PORT: u16 = 8302;
@@ -73,8 +80,8 @@ pub(super) struct WorkloadArgs {
     /// Run the built-in job runner instead of your own command
     #[arg(long)]
     jobs: bool,
-    /// Libraries of the job runner: `standard`, `ml`, `spark` or a hash-pinned lock file [default: `standard`, or
-    /// `spark` with --group-address]
+    /// Libraries of the job runner: `sql`, `standard`, `ml`, `spark` or a hash-pinned lock file [default: `standard`,
+    /// or `spark` with --group-address. Under a contract for jobs, `standard` is installed when a job first needs it]
     #[arg(long, value_name = "NAME|FILE", conflicts_with_all = ["answers", "program"])]
     environment: Option<PathBuf>,
     /// Also run Spark jobs, and listen for the other runners at this address. The default port is 8302, and port 0
@@ -100,13 +107,14 @@ pub(super) struct WorkloadArgs {
 }
 
 impl WorkloadArgs {
-    fn lock(&self) -> Result<Lock> {
+    /// Returns the libraries that the runner starts with, which need to suffice only for SQL.
+    fn lock(&self, purpose: Option<Purpose>) -> Result<Lock> {
         let engine = match self.group_address {
             Some(_) => Engine::Spark { workers: 1 },
             None => Engine::DuckDb,
         };
         engine
-            .select_lock(self.environment.as_deref())
+            .select_lock_for(self.environment.as_deref(), ScriptKind::Sql, purpose)
             .map_err(CliError::Argument)
     }
 }
@@ -125,6 +133,8 @@ enum WorkloadKind {
         workload: PythonWorkload,
         arguments: Vec<OsString>,
         directory: PathBuf,
+        /// The libraries that are installed when the job runner asks for them.
+        on_demand: Option<Lock>,
         /// A second instance in the same directory would delete this instance's rows.
         _lock: File,
     },
@@ -136,10 +146,11 @@ impl Workload {
         args: &WorkloadArgs,
         contract: &str,
         data_dir: Option<&Path>,
+        session: &Session,
         context: &Context,
     ) -> Result<Self> {
         let kind = if args.answers || args.jobs {
-            WorkloadKind::built_in(args, contract, context).await?
+            WorkloadKind::built_in(args, contract, session, context).await?
         } else {
             program::require_runnable(&args.program)?;
             WorkloadKind::Command(args.program.clone())
@@ -172,6 +183,18 @@ impl Workload {
         if !shares_terminal {
             command.process_group(0);
         }
+        let installer = match &self.kind {
+            WorkloadKind::BuiltIn {
+                on_demand: Some(lock), ..
+            } => Some(Installer::connect(lock, &mut command)?),
+            _ => None,
+        };
+        let install = async {
+            if let Some(installer) = installer {
+                installer.serve(context).await;
+            }
+            std::future::pending().await
+        };
         let mut program = Program::spawn(name, command)?;
         let id = Pid::from_child(&program.child);
         // An error means that the workload has already exited.
@@ -201,6 +224,7 @@ impl Workload {
         let status = tokio::select! {
             status = program.wait() => status?,
             never = stop => never,
+            never = install => never,
         };
         if let WorkloadKind::BuiltIn {
             workload, directory, ..
@@ -248,8 +272,13 @@ impl Workload {
 }
 
 impl WorkloadKind {
-    async fn built_in(args: &WorkloadArgs, contract: &str, context: &Context) -> Result<Self> {
-        let environment = args.lock()?;
+    async fn built_in(args: &WorkloadArgs, contract: &str, session: &Session, context: &Context) -> Result<Self> {
+        let purpose = match args.jobs && args.environment.is_none() {
+            // The checks explain why a contract cannot be read, and `standard` suits any contract.
+            true => Purpose::read(session, contract).await.unwrap_or_default(),
+            false => None,
+        };
+        let environment = args.lock(purpose)?;
         args.group_address.map(check_group_address).transpose()?;
         let (directory, lock) = lock_work_directory(args, contract, context)?;
         let sources = directory.join("jobs-runner");
@@ -263,6 +292,11 @@ impl WorkloadKind {
             make_directory(&output_dir)?;
             arguments.extend(["--output-dir".into(), output_dir.into()]);
         }
+        let on_demand = Lock::named(ON_DEMAND).filter(|_| purpose == Some(Purpose::Jobs));
+        if on_demand.is_some() {
+            let file = job_runner::default_lock_file(&sources, ON_DEMAND);
+            arguments.extend(["--on-demand".into(), file.into()]);
+        }
         let workload = match args.jobs {
             true => job_runner::install(&environment, &sources, context.reporter()).await?,
             false => {
@@ -275,6 +309,7 @@ impl WorkloadKind {
             workload,
             arguments,
             directory,
+            on_demand,
             _lock: lock,
         })
     }

@@ -216,7 +216,7 @@ impl Obstacles {
     fn missing_runner(&self, job: &Job) -> Option<Blocker> {
         let knows_language = |runner: &&Announcement| runner.serves(job.language());
         let capable: Vec<&Announcement> = self.runners.iter().filter(knows_language).collect();
-        let has_libraries = |runner: &&Announcement| job.environment.is_none() || runner.environment == job.environment;
+        let has_libraries = |runner: &&Announcement| job.environment.iter().all(|wanted| runner.has(wanted));
         if self.runners.is_empty() || capable.iter().any(has_libraries) {
             return None;
         }
@@ -323,6 +323,9 @@ mod tests {
             obstacles.runners.push(from_value(runner).unwrap());
             assert_eq!(code(&obstacles, "Asked", None, None), expected);
         }
+        let larger = json!({"languages": ["job_2"], "environment": environment("all"), "otherEnvironments": ["ml"]});
+        obstacles.runners = vec![from_value(larger).unwrap()];
+        assert_eq!(code(&obstacles, "Asked", None, None), "");
         for (is_busy, expected) in [(false, ENVIRONMENT_MISMATCH), (true, "")] {
             obstacles.is_busy = is_busy;
             assert_eq!(code(&obstacles, "Asked", None, Some(ENVIRONMENT_MISMATCH)), expected);

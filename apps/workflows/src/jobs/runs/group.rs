@@ -3,7 +3,8 @@
 use client::{Question, QuestionState};
 use protocol::jobs::release_code::{INPUT_UNREADABLE, WORKER_LOST, WORKER_UNREACHABLE, WORKERS_MISSING};
 
-/// The code with which `cgs dev` reports that it is installing or starting the runners for a run.
+/// The code with which `cgs dev` reports that it is installing or starting the runners for a run, and a runner that it
+/// is installing the job's libraries.
 pub const RUNNERS_STARTING: &str = "RunnersStarting";
 
 /// The code with which `cgs dev` reports that it cannot start them.
