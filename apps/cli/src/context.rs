@@ -179,7 +179,6 @@ impl Context {
             profiles: self.profiles()?,
             name,
             pin: self.pin,
-            agent: None,
             reporter: &self.reporter,
         })
     }
@@ -189,6 +188,7 @@ impl Context {
         Ok(Owner {
             service: session,
             profile: Some((self.profiles()?, &session.profile)),
+            agent: None,
             reporter: &self.reporter,
         })
     }

@@ -187,7 +187,7 @@ impl<'a> ImportDraft<'a> {
                 table.shares_columns = self.fields.shares_columns;
                 let report = table.plan.report().to_string();
                 let changes = table.plan.changes().to_vec();
-                let content = Content::Imported(table);
+                let content = Content::Imported(Box::new(table));
                 let stopped = self.current.stopped_jobs(&content, self.visit.service()).await?;
                 self.findings = Some(Findings {
                     seen: seen(&(&report, &changes, &stopped, self.host.digest())),

@@ -50,7 +50,7 @@ pub(crate) struct ProvideArgs {
     #[arg(long, conflicts_with_all = ["table", "sheet", "encoding"])]
     raw: bool,
 
-    /// Sheet of the workbook to import [default: the first large visible sheet]
+    /// Sheet of the workbook to import, if it has several
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
 
@@ -140,7 +140,9 @@ async fn read(
     let original = Original::from_path(&args.path, args.follow_links);
     let is_table = original.as_ref().is_ok_and(Original::is_table);
     let content = match current.handling(args.wish(), is_table)? {
-        Handling::Table(Purpose::Jobs) => Content::Imported(jobs::import(args, original?, current, context).await?),
+        Handling::Table(Purpose::Jobs) => {
+            Content::Imported(Box::new(jobs::import(args, original?, current, context).await?))
+        }
         Handling::Table(Purpose::Queries) => {
             let checked = Box::pin(queries::check(args, original?, current, session, context));
             Content::Table(Box::new(checked.await?))

@@ -25,7 +25,7 @@ pub enum Content {
     /// Bytes that are stored as they are.
     Raw(Source),
     /// A table for jobs, which is stored as typed Parquet.
-    Imported(ImportedTable),
+    Imported(Box<ImportedTable>),
     /// A table for queries, which is stored as its description says.
     Table(Box<CheckedTable>),
 }

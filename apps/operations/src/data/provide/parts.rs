@@ -51,7 +51,7 @@ pub struct PartCounts {
 /// The files that become a data set's parts.
 pub(super) enum PartSource {
     Raw(Folder),
-    Imported(ImportedTable),
+    Imported(Box<ImportedTable>),
 }
 
 struct ScannedFile {
