@@ -6,7 +6,8 @@ use application::QUESTIONS;
 use kv::State;
 use protocol::{
     JsonFields as _, Principal, PrincipalKind,
-    jobs::{Job, JobInput, OutputStore},
+    imported_tables::is_imported,
+    jobs::{ErrorOutput, Job, JobInput, OutputStore},
 };
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -56,6 +57,13 @@ pub(crate) fn describe_acceptance(id: &str, record: &Value, members: &Members) -
         OutputStore::Owner { location, .. } => quoted_up_to(location, MAX_LOCATION_BYTES),
     };
     description.fact("Approved runs", job.runs.to_string());
+    if let Some(output) = workflows::jobs::error_output(&job) {
+        let shown = match output {
+            ErrorOutput::Summary => "the error's class, file and line",
+            ErrorOutput::Details => "the error's whole message, which can quote rows",
+        };
+        description.fact("A failed run shows", shown);
+    }
     description.fact("Reviewers", names(&job.results.reviewers).join(", "));
     description.fact("Recipients", recipients.join(", "));
     description.fact("Store for the encrypted output", store);
@@ -154,7 +162,11 @@ fn signers(accepted: &Value, members: &Members) -> Vec<String> {
 
 fn describe_input(name: &str, input: &JobInput, members: &Members) -> String {
     let later = if input.later_versions { " or later" } else { "" };
-    let kind = if input.is_code { "code or model" } else { "data" };
+    let kind = match (input.is_code, is_imported(&input.format)) {
+        (true, _) => "code or model",
+        (false, true) => "imported table",
+        (false, false) => "data",
+    };
     format!(
         "{}: the {kind} {} from {}, version {}{later}",
         quoted(name),
@@ -203,6 +215,21 @@ mod tests {
         assert_eq!(fact("Recipients"), "the user “u1”");
         assert_eq!(description.details[0].text.trim_end(), "select 1\nfrom model");
         assert!(describe_acceptance("notes", &json!({"data": "text"}), &Members::default()).is_none());
+    }
+
+    #[test]
+    fn timeline_shows_what_the_owners_signed_about_errors() {
+        let mut record = accepted("ada0");
+        let shown = |record: &Value| {
+            let facts = describe_acceptance(ID, record, &Members::default()).unwrap().facts;
+            let fact = facts.into_iter().find(|fact| fact.name == "A failed run shows");
+            fact.map(|fact| fact.value).unwrap_or_default()
+        };
+        assert_eq!(shown(&record), "");
+        record["data"]["analysis"]["job"]["inputs"]["model"]["format"] = "table.parquet".into();
+        assert!(shown(&record).contains("class"));
+        record["data"]["analysis"]["job"]["errors"] = "details".into();
+        assert!(shown(&record).contains("can quote rows"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Checks a job's syntax and imports before anybody is asked to approve it. None of the job's code is executed.
+//! Checks a job's syntax, imports and columns before anybody is asked to approve it. The job itself is not run.
 
 use std::{
     fs::{self, File},
@@ -8,14 +8,15 @@ use std::{
 };
 
 use client::{ClientError, Service};
-use protocol::jobs::ScriptKind;
+use protocol::jobs::{JobEnvironment, ScriptKind};
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::{Value, json};
-use workflows::jobs::{EnvironmentChoice, JobOptions, Lock, PreparedJob, Script};
+use serde_json::{Map, Value, json};
+use workflows::jobs::{EnvironmentChoice, InputColumns, JobOptions, Lock, PreparedJob, Script};
 
 use crate::{
     error::{CliError, Result, bail, usage},
     job_runner::{self, JOB_RUNNER},
+    output::one_line,
     python::{
         KillOnDrop, POLL_INTERVAL, PythonWorkload,
         analyst::{self, blocking},
@@ -30,13 +31,25 @@ const MAX_PROBLEMS_SHOWN: usize = 20;
 #[derive(Deserialize)]
 struct CheckReport {
     problems: Vec<Problem>,
+    /// What could not be checked against the inputs' columns.
+    #[serde(default)]
+    notes: Vec<String>,
 }
 
 #[derive(Deserialize)]
 struct Problem {
     file: String,
     line: Option<usize>,
+    code: String,
     message: String,
+}
+
+/// What SQL is bound to.
+pub struct Bindings<'a> {
+    pub columns: &'a InputColumns,
+    /// A value for each parameter.
+    pub values: Map<String, Value>,
+    pub environment: Option<&'a JobEnvironment>,
 }
 
 /// Builds a job and checks its code, without writing to the service. If this machine cannot run the check, for example
@@ -56,15 +69,26 @@ pub async fn prepare(
 ) -> client::Result<PreparedJob> {
     let script = script.on(options.engine);
     let mut prepared = PreparedJob::without_code_check(service, contract, script.clone(), options).await?;
+    let checked = match prepared.columns {
+        Some(_) => "syntax and columns",
+        None => "syntax and imports",
+    };
     match find_problems(&script, &mut prepared, &options.environment, installer).await {
         Ok(problems) if problems.is_empty() => {}
         Ok(problems) => return Err(invalid_job(describe(&problems, &script))),
         Err(CliError::Interrupted) => return Err(invalid_job("The check of the job was interrupted.".into())),
         Err(why) => prepared
             .notes
-            .push(format!("The job's syntax and imports were not checked: {why}")),
+            .push(format!("The job's {checked} were not checked: {why}")),
     }
     Ok(prepared)
+}
+
+/// Returns a line for each fault that [`prepare`] would find when it binds this SQL.
+pub async fn binding_faults(script: &Script, bindings: &Bindings<'_>, reporter: &Reporter) -> Result<Vec<String>> {
+    let report = check(script, None, Some(bindings), reporter).await?;
+    let faults = report.problems.iter().filter(|problem| problem.code == "InvalidSql");
+    Ok(faults.map(|problem| problem.describe(script)).collect())
 }
 
 async fn find_problems(
@@ -89,21 +113,55 @@ async fn find_problems(
         }
     }
     if script.kind == ScriptKind::SparkSql {
-        let note = "Only Spark can check Spark SQL. Before the owners approve the job, test it with \
-                    `cgs job try --engine spark`.";
-        prepared.notes.push(note.into());
+        let extent = if prepared.columns.is_some() {
+            "fully check"
+        } else {
+            "check"
+        };
+        prepared.notes.push(format!(
+            "Only Spark can {extent} Spark SQL. Before the owners approve the job, test it with \
+             `cgs job try --engine spark`."
+        ));
     }
-    let python = match script.kind {
-        ScriptKind::Python | ScriptKind::PySpark | ScriptKind::SparkSql => {
-            blocking(|| JOB_RUNNER.libraries.base_python()).await?
-        }
-        ScriptKind::Sql => analyst::python_with_duckdb(installer.unwrap_or(&Reporter::silent())).await?,
+    let definition = &prepared.job.definition;
+    let examples = definition.parameters.iter();
+    let bindings = prepared.columns.as_ref().map(|columns| Bindings {
+        columns,
+        values: examples.map(|(name, range)| (name.clone(), range.example())).collect(),
+        environment: definition.job.environment.as_ref(),
+    });
+    let report = check(
+        script,
+        modules,
+        bindings.as_ref(),
+        installer.unwrap_or(&Reporter::silent()),
+    )
+    .await?;
+    prepared.notes.extend(report.notes);
+    Ok(report.problems)
+}
+
+async fn check(
+    script: &Script,
+    modules: Option<Vec<String>>,
+    bindings: Option<&Bindings<'_>>,
+    reporter: &Reporter,
+) -> Result<CheckReport> {
+    let python = match script.kind == ScriptKind::Sql || bindings.is_some() {
+        true => analyst::python_with_duckdb(reporter).await?,
+        false => blocking(|| JOB_RUNNER.libraries.base_python()).await?,
     };
     let mut project = job_runner::project_fields(script);
     project.insert("modules".into(), json!(modules));
+    if let Some(bindings) = bindings {
+        let duckdb = bindings.environment.and_then(|locked| locked.packages.get("duckdb"));
+        project.insert("tables".into(), json!(bindings.columns));
+        project.insert("parameters".into(), json!(bindings.values));
+        project.insert("duckdbVersion".into(), json!(duckdb));
+    }
+    let directory = tempfile::Builder::new().prefix("cgs-check-").tempdir()?;
     let runner = JOB_RUNNER.write(python, directory.path())?;
-    let report: CheckReport = ask(&runner, "check", &project.into()).await?;
-    Ok(report.problems)
+    ask(&runner, &[JOB_RUNNER.module, "check"], &project.into()).await
 }
 
 /// Lists the modules of an author's own lock. The lock is installed for this purpose, unless it contains Spark.
@@ -113,21 +171,21 @@ async fn list_modules(lock: &Lock, folder: &Path, reporter: &Reporter) -> Result
     }
     ask(
         &job_runner::set_up(lock, folder, reporter).await?,
-        "modules",
+        &[JOB_RUNNER.module, "modules"],
         &Value::Null,
     )
     .await
 }
 
-/// Runs a command of the runner that reads and prints JSON.
-async fn ask<T: DeserializeOwned>(runner: &PythonWorkload, command: &str, input: &Value) -> Result<T> {
+/// Runs one of the runner's modules that reads and prints JSON. `command` is the module with its arguments.
+pub(crate) async fn ask<T: DeserializeOwned>(runner: &PythonWorkload, command: &[&str], input: &Value) -> Result<T> {
     let [request, response] = ["request.json", "response.json"].map(|name| runner.sources.join(name));
     fs::write(&request, input.to_string())?;
-    let [python, words @ ..] = runner.command_line();
+    let [python, ..] = runner.command_line();
     let mut child = KillOnDrop(
         Command::new(python)
-            .args(words)
-            .arg(command)
+            .arg("-m")
+            .args(command)
             .envs(runner.variables())
             .stdin(File::open(&request)?)
             .stdout(File::create(&response)?)
@@ -151,19 +209,29 @@ async fn ask<T: DeserializeOwned>(runner: &PythonWorkload, command: &str, input:
 
 fn describe(problems: &[Problem], script: &Script) -> String {
     let mut lines = vec!["The job cannot run, so it was not proposed.".to_owned()];
-    for Problem { file, line, message } in problems.iter().take(MAX_PROBLEMS_SHOWN) {
-        let text = script.files.get(file).unwrap_or(&script.text);
-        let file = if script.main.is_some() { file } else { "The script" };
-        // The code is quoted, because a notebook's author cannot see the line numbers of the extracted script.
-        let place = line.and_then(|line| {
-            let code = text.lines().nth(line.checked_sub(1)?)?.trim();
-            Some(format!(", line {line} (`{code:.60}`)"))
-        });
-        lines.push(format!("{file}{}: {message}", place.unwrap_or_default()));
-    }
+    let shown = problems.iter().take(MAX_PROBLEMS_SHOWN);
+    lines.extend(shown.map(|problem| problem.describe(script)));
     let more = problems.len().saturating_sub(MAX_PROBLEMS_SHOWN);
     lines.extend((more > 0).then(|| format!("and {more} more")));
     lines.join("\n")
+}
+
+impl Problem {
+    fn describe(&self, script: &Script) -> String {
+        let text = script.files.get(&self.file).unwrap_or(&script.text);
+        let file = if script.main.is_some() {
+            &self.file
+        } else {
+            "The script"
+        };
+        // The code is quoted, because a notebook's author cannot see the line numbers of the extracted script.
+        let place = self.line.and_then(|line| {
+            let code = text.lines().nth(line.checked_sub(1)?)?.trim();
+            Some(format!(", line {line} (`{code:.60}`)"))
+        });
+        // The message can quote the names of another party's columns.
+        format!("{file}{}: {}", place.unwrap_or_default(), one_line(&self.message))
+    }
 }
 
 fn invalid_job(message: String) -> ClientError {

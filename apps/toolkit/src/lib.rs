@@ -10,6 +10,7 @@
 //! | [`child_process`], [`program`], [`address`], [`runtime`] | Local processes and their addresses |
 //! | [`python`], [`query_engine`], [`sql_translator`], [`job_runner`] | The Python workloads that the executable embeds |
 //! | [`job_check`], [`dry_run`] | The checks of a job's code and of an analysis before they are proposed |
+//! | [`synthetic_tables`] | The rows on which an author tries a job without samples |
 //! | [`audit_report`] | The script processes and reports of a ledger audit |
 
 pub mod address;
@@ -31,4 +32,5 @@ pub mod reporter;
 pub mod runtime;
 pub mod sql_translator;
 pub mod suggested_commands;
+pub mod synthetic_tables;
 pub mod time_format;

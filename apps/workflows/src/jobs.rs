@@ -7,6 +7,7 @@
 //! 4. [`JobVersion::run`] starts a [`Run`], whose output the owners review.
 
 mod catalogue;
+mod contract_inputs;
 mod definition;
 mod encoding;
 mod engine;
@@ -22,12 +23,14 @@ mod placement;
 mod private_outputs;
 mod project;
 mod proposal;
+mod references;
 mod refusal;
 mod runner_events;
 mod runs;
 mod script;
 mod sources;
 mod spark_sql;
+mod sql_tokens;
 pub mod statement;
 mod target;
 #[cfg(test)]
@@ -36,18 +39,19 @@ mod version;
 mod warnings;
 
 pub use catalogue::{Baseline, Catalogue, JobSummary};
-pub use definition::{JobDefinition, is_job};
+pub use contract_inputs::{ContractInput, ContractInputs, InferredInputs};
+pub use definition::{JobDefinition, error_output, is_job};
 pub use engine::Engine;
 pub use environment::{EnvironmentChoice, Lock, STANDARD_LOCK, environment_label, environment_name};
 pub(crate) use facts::join;
-pub use facts::{Fact, FactKind, changed_facts, list_members};
+pub use facts::{Fact, FactKind, changed_facts, format_label, list_members};
 pub use inbox::{blocked_runs, describe_runs};
 pub use inputs::{InputName, StoreChoice, format_of, identifiers};
 pub use outdated::{StopReason, StoppedJob, stopped_by, visible_grants};
 pub use parameters::{Parameter, guess_value, parse_parameters, split_assignment};
 pub use private_outputs::{PrivateOutputOption, unresolved_private_outputs};
 pub use project::FileSelection;
-pub use proposal::{JobOptions, NewJob, PreparedJob, ProposedJob};
+pub use proposal::{InputColumns, JobOptions, NewJob, PreparedJob, ProposedJob};
 pub(crate) use runner_events::runner_events;
 pub(crate) use runs::next_reviewers;
 pub use runs::{

@@ -7,6 +7,7 @@ pub(crate) mod list;
 mod options;
 mod propose;
 mod run;
+mod samples;
 mod statement;
 pub(crate) mod text;
 mod try_out;

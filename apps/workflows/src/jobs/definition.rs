@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use client::{Approver, ApproverKind};
-use protocol::jobs::{Job, is_job_language};
+use protocol::{
+    imported_tables::is_imported,
+    jobs::{ErrorOutput, Job, is_job_language},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -33,6 +36,17 @@ pub struct JobDefinition {
 pub fn is_job(data: &Value) -> bool {
     let language = data.pointer("/analysis/language").and_then(Value::as_str);
     language.is_some_and(is_job_language)
+}
+
+/// Returns what a failed run of a job shows. It is `None` for a job that has only raw inputs and makes no choice, because
+/// such a job shows whole messages without its owners being asked.
+#[must_use]
+pub fn error_output(job: &Job) -> Option<ErrorOutput> {
+    job.errors.or(reads_imported_table(job).then_some(ErrorOutput::Summary))
+}
+
+pub(super) fn reads_imported_table(job: &Job) -> bool {
+    job.inputs.values().any(|input| is_imported(&input.format))
 }
 
 impl JobDefinition {

@@ -3,11 +3,15 @@
 use client::{Names, Principal, ResultTerms};
 use protocol::{
     PrincipalKind,
-    jobs::{Job, JobInput, JobLimits, OutputStore, ScriptKind},
+    imported_tables::{FILE_FORMAT, PARTS_FORMAT},
+    jobs::{ErrorOutput, Job, JobInput, JobLimits, OutputStore, ScriptKind},
 };
 use serde::Serialize;
 
-use super::{definition::JobDefinition, environment::environment_name};
+use super::{
+    definition::{JobDefinition, error_output},
+    environment::environment_name,
+};
 
 /// Number of hex digits with which a version is shown: 128 bits, so that nobody can craft a file that looks the same.
 const SHOWN_VERSION_DIGITS: usize = 32;
@@ -30,6 +34,7 @@ pub enum FactKind {
     Parameter,
     Limits,
     Runs,
+    Errors,
     Askers,
     Expiry,
     Store,
@@ -54,6 +59,7 @@ impl Fact {
             FactKind::Parameter => "Parameter",
             FactKind::Limits => "Limits",
             FactKind::Runs => "Runs",
+            FactKind::Errors => "Errors",
             FactKind::Askers => "Started by",
             FactKind::Expiry => "Expires",
             FactKind::Store => "Output store",
@@ -107,6 +113,13 @@ pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
         FactKind::Runs,
         format!("At most {} {runs}. A run counts even if the script fails.", job.runs),
     );
+    if let Some(output) = error_output(job) {
+        let text = match output {
+            ErrorOutput::Summary => "A failed run shows the error's class, file and line, but not its message.",
+            ErrorOutput::Details => "A failed run shows the error's whole message.",
+        };
+        add(FactKind::Errors, text.to_owned());
+    }
     add(
         FactKind::Askers,
         match &definition.askers {
@@ -195,7 +208,7 @@ fn input_fact(identifier: &str, input: &JobInput, names: &Names) -> Fact {
     let format = match input.format.as_str() {
         "" => String::new(),
         format if input.unpack => format!(" ({format}, unpacked)"),
-        format => format!(" ({format})"),
+        format => format!(" ({})", format_label(format)),
     };
     let source = format!("{identifier} is {name}{format}");
     let owner = names.of(&input.owner);
@@ -207,6 +220,16 @@ fn input_fact(identifier: &str, input: &JobInput, names: &Names) -> Fact {
         Fact::new(FactKind::Input, text)
     } else {
         Fact::new(FactKind::Input, format!("{source}, pinned to version {version}."))
+    }
+}
+
+/// Describes the format of a granted data set, such as `csv` or `imported table`.
+#[must_use]
+pub fn format_label(format: &str) -> &str {
+    match format {
+        FILE_FORMAT => "imported table",
+        PARTS_FORMAT => "imported table, in parts",
+        raw => raw,
     }
 }
 

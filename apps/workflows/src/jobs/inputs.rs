@@ -92,7 +92,7 @@ pub fn identifiers(inputs: &[InputName]) -> Result<Vec<String>, String> {
     Ok(chosen)
 }
 
-fn to_identifier(name: &str) -> String {
+pub(super) fn to_identifier(name: &str) -> String {
     let identifier = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
     let prefix = if name.starts_with(|c: char| c.is_ascii_digit()) {
         "_"
@@ -122,9 +122,9 @@ pub(super) struct Grants<'a> {
     pub(super) granted: &'a [GrantedInput],
 }
 
-impl Grants<'_> {
+impl<'a> Grants<'a> {
     /// Finds the grant that `name` refers to. A member's ID takes precedence over any member's name.
-    pub(super) fn find(&self, name: &InputName) -> client::Result<&GrantedInput> {
+    pub(super) fn find(&self, name: &InputName) -> client::Result<&'a GrantedInput> {
         let is_id = self.members.iter().any(|member| member.id == name.owner);
         let owner = match self.ids_named(&name.owner).as_slice() {
             [id] if !is_id => *id,
@@ -165,16 +165,20 @@ impl Grants<'_> {
     }
 
     fn unknown(&self, why: &str) -> client::ClientError {
+        refusal(404, "UnknownInput", &format!("{why}. {}", self.summary()))
+    }
+
+    /// Lists the grants in a sentence without its full stop.
+    pub(super) fn summary(&self) -> String {
         let mut known: Vec<String> = self
             .granted
             .iter()
             .map(|grant| self.name_of(grant).to_string())
             .collect();
         known.sort();
-        let message = match known.as_slice() {
-            [] => format!("{why}. No data is granted to the contract yet. An owner grants data with `cgs data grant`"),
-            _ => format!("{why}. The granted inputs are: {}", known.join(", ")),
-        };
-        refusal(404, "UnknownInput", &message)
+        match known.as_slice() {
+            [] => "No data is granted to the contract yet. An owner grants data with `cgs data provide`".to_owned(),
+            _ => format!("The granted inputs are: {}", known.join(", ")),
+        }
     }
 }

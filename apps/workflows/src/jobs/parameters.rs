@@ -99,6 +99,16 @@ impl Parameter {
         }
     }
 
+    /// Returns the first value that the range admits.
+    #[must_use]
+    pub fn example(&self) -> Value {
+        match self {
+            Self::Integer { least, .. } => (*least).into(),
+            Self::Date { least, .. } => least.as_str().into(),
+            Self::Text { choices } => choices.first().map_or("", String::as_str).into(),
+        }
+    }
+
     /// Returns the value of a range that admits only one.
     #[must_use]
     pub fn only_value(&self) -> Option<Value> {

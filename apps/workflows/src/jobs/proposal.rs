@@ -3,11 +3,16 @@
 use std::collections::BTreeMap;
 
 use client::{ResultTerms, Service, UserDraft};
-use protocol::jobs::{GrantedInput, Job, JobInput, JobLimits, OutputStore, PrivateOutput, document_id, is_job_name};
+use protocol::{
+    codes,
+    imported_tables::SharedColumn,
+    jobs::{ErrorOutput, GrantedInput, Job, JobInput, JobLimits, OutputStore, PrivateOutput, document_id, is_job_name},
+};
 
 use super::{
     catalogue::Catalogue,
-    definition::JobDefinition,
+    contract_inputs::ContractInputs,
+    definition::{JobDefinition, reads_imported_table},
     engine::Engine,
     environment::EnvironmentChoice,
     inputs::{Grants, InputName, StoreChoice, identifiers},
@@ -18,7 +23,10 @@ use super::{
     target::{Choice, Requirements, Target},
     version::{JobVersion, VersionState},
 };
-use crate::{tables::write_and_propose, terms::in_force};
+use crate::{purpose::Purpose, tables::write_and_propose, terms::in_force};
+
+/// The shared columns of each input, by identifier. They are `None` if they are not known.
+pub type InputColumns = BTreeMap<String, Option<Vec<SharedColumn>>>;
 
 /// What an author chooses besides the script.
 #[derive(Debug, Clone, Default)]
@@ -26,6 +34,7 @@ pub struct JobOptions {
     /// The job's name. The default comes from the script's file name.
     pub name: Option<String>,
     pub title: Option<String>,
+    /// If there are none, the inputs are [inferred](ContractInputs::infer) from the script.
     pub inputs: Vec<InputName>,
     /// Inputs that are code or a model. They need not be repeated in `inputs`.
     pub code_inputs: Vec<InputName>,
@@ -40,6 +49,8 @@ pub struct JobOptions {
     pub store: StoreChoice,
     pub environment: EnvironmentChoice,
     pub private_outputs: Vec<PrivateOutputOption>,
+    /// Whether a failed run on imported tables shows the error's message, which can quote rows.
+    pub error_details: bool,
 }
 
 /// A checked job that has not been written to the service.
@@ -58,6 +69,8 @@ pub struct PreparedJob {
     pub notes: Vec<String>,
     /// The top-level modules of the job's environment, if it is shipped or announced.
     pub modules: Option<Vec<String>>,
+    /// What the script must bind to, if it is SQL that reads an imported table or is under a contract for jobs.
+    pub columns: Option<InputColumns>,
 }
 
 /// The outcome of proposing a job.
@@ -88,11 +101,10 @@ impl PreparedJob {
                  which the owner of every input reviews the results"
             ))
         })?;
-        let grants = Grants {
-            contract,
-            members: &service.members().await?,
-            granted: &service.granted_inputs(contract).await?,
-        };
+        let granted = ContractInputs::read(service, contract).await?;
+        let grants = granted.grants();
+        let (options, mut notes) = options.with_inferred_inputs(&script, &granted)?;
+        let options = &options;
         let private =
             private_outputs::resolve(service, contract, &terms, grants.members, &options.private_outputs).await?;
         let target = Target::read(service, contract, terms.spark).await?;
@@ -103,8 +115,19 @@ impl PreparedJob {
             environment: &options.environment,
             has_private_outputs: !options.private_outputs.is_empty(),
         })?;
-        let mut notes = Vec::from_iter(script.left_out_note());
-        let job = NewJob::build(script, options, &grants, results, &choice, private)?;
+        notes.extend(script.left_out_note());
+        let mut job = NewJob::build(script, options, &grants, results, &choice, private)?;
+        let signed = &mut job.definition.job;
+        if reads_imported_table(signed) {
+            signed.errors = options.error_output(service.supports_job_errors().await?)?;
+        }
+        let must_bind =
+            signed.kind.is_sql() && (granted.purpose == Some(Purpose::Jobs) || reads_imported_table(signed));
+        let columns_of = |(identifier, input): (&String, &JobInput)| {
+            let columns = granted.columns(&input.owner, &input.data);
+            (identifier.clone(), columns.map(<[_]>::to_vec))
+        };
+        let columns = must_bind.then(|| signed.inputs.iter().map(columns_of).collect());
         notes.extend(choice.notes);
         if terms.spark {
             notes.extend(Box::pin(job.engine_change_note(service)).await?);
@@ -113,7 +136,41 @@ impl PreparedJob {
             job,
             notes,
             modules: choice.modules,
+            columns,
         })
+    }
+}
+
+impl JobOptions {
+    /// Adds the inputs that the script refers to, unless the author has listed some. Also returns the notes about this.
+    pub(super) fn with_inferred_inputs(
+        &self,
+        script: &Script,
+        granted: &ContractInputs,
+    ) -> client::Result<(Self, Vec<String>)> {
+        let mut options = self.clone();
+        if !self.inputs.is_empty() {
+            return Ok((options, Vec::new()));
+        }
+        let given = [self.code_inputs.as_slice(), &self.later_versions].concat();
+        let inferred = granted.infer(script, &given)?;
+        if given.is_empty() && inferred.inputs.is_empty() && granted.purpose == Some(Purpose::Jobs) {
+            return Err(granted.no_input_found());
+        }
+        options.inputs = inferred.inputs;
+        Ok((options, inferred.notes))
+    }
+
+    /// Returns the field `errors` of a job on imported tables. Without the field, such a job also shows only a summary.
+    pub(super) fn error_output(&self, is_supported: bool) -> client::Result<Option<ErrorOutput>> {
+        match (self.error_details, is_supported) {
+            (false, _) => Ok(is_supported.then_some(ErrorOutput::Summary)),
+            (true, true) => Ok(Some(ErrorOutput::Details)),
+            (true, false) => {
+                let why = "the service does not support error details until all of its nodes are upgraded";
+                Err(refusal(400, codes::UPGRADE_INCOMPLETE, why))
+            }
+        }
     }
 }
 

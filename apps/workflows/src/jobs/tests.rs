@@ -2,13 +2,14 @@ use std::collections::BTreeMap;
 
 use client::{Member, Names, ResultTerms, UserDocument};
 use protocol::{
+    imported_tables::DescribedInput,
     jobs::{GrantedInput, MAX_SCRIPT_BYTES, OutputStore, PrivateOutput, ScriptKind},
     terms::Terms,
 };
 use serde_json::{Value, json};
 
 use super::{inputs::Grants, placement::Admission, target::Choice, warnings::Surroundings, *};
-use crate::{policy_lint::HOST_DATA, tables::PublishedTable};
+use crate::{policy_lint::HOST_DATA, purpose::Purpose, tables::PublishedTable};
 
 fn members() -> Vec<Member> {
     let member = |(id, name)| {
@@ -227,6 +228,61 @@ fn unusable_input_or_store_is_refused_with_the_fix() {
         let error = build(&options).unwrap_err();
         assert_eq!(error.code(), Some(code));
         assert!(error.to_string().contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn inputs_are_inferred_only_if_they_are_unambiguous() {
+    let infer = |purpose, text: &str, options: JobOptions| {
+        let mut granted = granted();
+        granted[4].format = "table.parquet".into();
+        let described = granted.into_iter().map(|input| DescribedInput::new(input, None));
+        let granted = ContractInputs::new("study", purpose, members(), described.collect());
+        match options.with_inferred_inputs(&Script::new(ScriptKind::Sql, text).unwrap(), &granted) {
+            Ok((options, _)) => Vec::from_iter(options.inputs.iter().map(ToString::to_string)).join(" "),
+            Err(why) => why.to_string(),
+        }
+    };
+    let jobs = Some(Purpose::Jobs);
+    let none = JobOptions::default;
+    let later = JobOptions {
+        later_versions: input_names(&["ada/patients"]),
+        ..none()
+    };
+    assert_eq!(infer(jobs, "FROM visits, patients", later), "c3/visits");
+    assert_eq!(infer(jobs, "FROM visits", reading(&["ada/old"])), "ada/old");
+    assert_eq!(
+        infer(jobs, "FROM ada_patients, birch_patients", none()),
+        "ada/patients birch/Patients"
+    );
+    assert!(infer(jobs, "FROM patients", none()).contains("ada/patients and birch/Patients"));
+    assert!(infer(jobs, "FROM visit", none()).contains("c3/visits"));
+    assert_eq!(infer(None, "FROM visits", none()), "c3/visits");
+    assert_eq!(infer(None, "FROM visits, patients", none()), "");
+}
+
+#[test]
+fn owners_are_told_what_a_failed_run_on_an_imported_table_shows() {
+    let raw = definition();
+    assert!(!json!(approval(&raw, Vec::new())).to_string().contains("failed run"));
+    let mut imported = raw.clone();
+    imported.job.inputs.get_mut("patients").unwrap().format = "table.parquet".into();
+    for (error_details, is_supported, field, shown) in [
+        (false, false, Value::Null, "not its message"),
+        (false, true, json!("summary"), "not its message"),
+        (true, true, json!("details"), "whole message"),
+    ] {
+        let options = JobOptions {
+            error_details,
+            ..JobOptions::default()
+        };
+        assert_eq!(options.error_output(false).is_err(), error_details);
+        imported.job.errors = options.error_output(is_supported).unwrap();
+        assert_eq!(imported.to_document()["analysis"]["job"]["errors"], field);
+        let (_, added) = changed_facts(&raw, &imported, &Names::new(&members()));
+        assert!(added[0].text.contains("(imported table)") && added[1].text.contains(shown));
+        let warnings = specific_warnings(&approval(&imported, Vec::new()));
+        assert_eq!(warnings.contains(&WarningKind::ErrorDetails), error_details);
     }
 }
 

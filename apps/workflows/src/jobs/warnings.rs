@@ -1,11 +1,11 @@
 //! Collects everything that an owner must be shown before approving a job, including the risks.
 
 use client::{Names, Service};
-use protocol::jobs::{GrantedInput, Job, JobInput, ScriptKind};
+use protocol::jobs::{ErrorOutput, GrantedInput, Job, JobInput, ScriptKind};
 use serde::Serialize;
 
 use super::{
-    definition::JobDefinition,
+    definition::{JobDefinition, error_output},
     encoding::declared_encoding,
     environment::environment_name,
     facts::{Fact, FactKind, facts_of, input_name},
@@ -88,6 +88,8 @@ pub enum WarningKind {
     UnreadCode,
     /// An input is not pinned.
     LaterVersions,
+    /// A failed run shows the error's message.
+    ErrorDetails,
     /// An input's pinned version is no longer granted.
     InputReplaced,
     /// An input is also a table with a privacy budget.
@@ -223,6 +225,11 @@ impl ApprovalFacts {
         }
         for (identifier, input) in &definition.job.inputs {
             approval.warn_about_input(identifier, input, surroundings, names);
+        }
+        if error_output(&definition.job) == Some(ErrorOutput::Details) {
+            let text = "The job shows error messages, which can quote any owner's rows. The first reviewer reads them \
+                        even if you reject the output.";
+            approval.warn(WarningKind::ErrorDetails, text.to_owned());
         }
         if !surroundings.has_same_result_terms {
             let text = "The contract's reviewers or recipients differ from those in this job. Unless only a party's \

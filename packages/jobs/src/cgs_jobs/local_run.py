@@ -23,6 +23,7 @@ from .model import (
     MIB,
     PYTHON_KINDS,
     SPARK_KINDS,
+    TABLE_FORMATS,
     Limits,
     Outcome,
     RunRecord,
@@ -55,6 +56,7 @@ def main(argv: Sequence[str]) -> int:
             limits = Limits.from_json(_read_object("--limits", arguments.limits))
             problems = find_problems(script, installed_modules(arguments.environment)) if is_project else []
             inputs = _read_inputs(arguments.input, Path(unpacked), is_project)
+            script = replace(script, tables=_imported_tables(arguments.input), shows_errors=True)
             engine = find_engine(resources) if workers else None
             _clear_directory(arguments.to)
         except (OSError, ValueError, SparkError) as error:
@@ -206,6 +208,11 @@ def _read_inputs(options: Sequence[str], unpacked: Path, is_project: bool) -> di
                 path = stage_directory(archive, unpacked / identifier)
         inputs[identifier if is_project and path.is_dir() else name] = path
     return inputs
+
+
+def _imported_tables(options: Sequence[str]) -> frozenset[str]:
+    names = (option.partition("=")[0].partition(".") for option in options)
+    return frozenset(identifier for identifier, _, file_format in names if file_format in TABLE_FORMATS)
 
 
 def _sandbox_if_available() -> Sandbox | None:

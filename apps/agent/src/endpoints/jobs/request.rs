@@ -46,6 +46,8 @@ pub(super) struct JobRequest {
     #[serde(default)]
     limits: Map<String, Value>,
     store: Option<String>,
+    #[serde(default)]
+    error_details: bool,
 }
 
 impl JobRequest {
@@ -82,6 +84,7 @@ impl JobRequest {
             store: self.store.as_deref().map(str::parse).transpose()?.unwrap_or_default(),
             environment,
             private_outputs: private_outputs.collect::<Result<_, String>>()?,
+            error_details: self.error_details,
         };
         Ok((script, options))
     }
@@ -104,7 +107,8 @@ impl JobRequest {
         let lock = match (&self.environment, &self.lock) {
             (None, None) => return Ok(EnvironmentChoice::Announced),
             (Some(name), None) => {
-                Lock::named(name).ok_or("environment must be standard, ml or spark. Pass any other as lock")?
+                let names = Lock::SHIPPED_NAMES.join(", ");
+                Lock::named(name).ok_or(format!("environment must be one of {names}. Pass any other as lock"))?
             }
             (None, Some(lock)) => Lock::parse(decode("lock", lock)?)?,
             (Some(_), Some(_)) => return Err("specify either environment or lock, but not both".into()),

@@ -4,11 +4,12 @@ use crypto::shell_word;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
+    files,
     members::MemberDirectory,
     output::{Table, one_line},
 };
 use workflows::{
-    jobs::{Catalogue, JobVersion, Run, VersionState},
+    jobs::{Catalogue, JobVersion, Run, visible_grants},
     tables::{PublishedTable, read_terms},
 };
 
@@ -25,14 +26,9 @@ pub(super) async fn run(contract: &str, context: &Context) -> Result {
             let mut versions = Vec::new();
             for job in catalogue.jobs().await? {
                 // An older version can still await approval, or have runs left.
-                let is_current = |version: &JobVersion| match version.state {
-                    VersionState::Proposed => true,
-                    VersionState::Approved => version.runs_left() > 0,
-                    VersionState::Draft => false,
-                };
                 if job.newest.number > 1 {
                     let older = catalogue.versions(&job.newest.name).await?.into_iter();
-                    versions.extend(older.filter(|older| older.number < job.newest.number && is_current(older)));
+                    versions.extend(older.filter(|older| older.number < job.newest.number && older.has_runs_ahead()));
                 }
                 versions.push(job.newest);
             }
@@ -41,8 +37,19 @@ pub(super) async fn run(contract: &str, context: &Context) -> Result {
             }
             let runs = Run::list(session, contract, None).await?;
             let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+            let granted = match versions.iter().any(JobVersion::has_runs_ahead) {
+                true => visible_grants(session, contract).await?,
+                false => None,
+            };
+            let outdated_note = |version: &JobVersion| version.outdated_note(granted.as_deref()?, people.names());
+            let outdated: Vec<Option<String>> = versions.iter().map(outdated_note).collect();
+            let to_json = |(version, outdated): (&JobVersion, &Option<String>)| {
+                let mut value = version.to_json();
+                files::extend(&mut value, "", json!({ "isOutdated": outdated.is_some() }));
+                value
+            };
             let value = json!({
-                "jobs": versions.iter().map(JobVersion::to_json).collect::<Vec<Value>>(),
+                "jobs": versions.iter().zip(&outdated).map(to_json).collect::<Vec<Value>>(),
                 "runs": runs.iter().map(|run| run.to_json(people.names())).collect::<Vec<Value>>(),
             });
             context.show(&value, || {
@@ -53,9 +60,9 @@ pub(super) async fn run(contract: &str, context: &Context) -> Result {
                 }
                 format!(
                     "{}\n{}{}\nto read a job: {}\nto see a run's review: {}",
-                    version_table(&versions, &people),
+                    version_table(&versions, &outdated, &people),
                     run_table(&runs, &people),
-                    explanations(&versions, &runs, &people),
+                    explanations(&versions, &outdated, &runs, &people),
                     context.command(&format!("job show {contract} JOB")),
                     context.command(&format!("result show {contract} RUN"))
                 )
@@ -64,13 +71,13 @@ pub(super) async fn run(contract: &str, context: &Context) -> Result {
         .await
 }
 
-fn version_table(versions: &[JobVersion], people: &MemberDirectory) -> Table {
+fn version_table(versions: &[JobVersion], outdated: &[Option<String>], people: &MemberDirectory) -> Table {
     let mut table = Table::new(["JOB", "VERSION", "STATE", "RUNS USED", "TITLE"]);
-    for version in versions {
+    for (version, outdated) in versions.iter().zip(outdated) {
         table.row([
             version.name.clone(),
             version.number.to_string(),
-            text::state(version, people),
+            text::state(version, people) + if outdated.is_some() { ", but outdated" } else { "" },
             format!("{} of {}", version.runs_used, version.definition.job.runs),
             one_line(version.definition.title.as_deref().unwrap_or_default()).into_owned(),
         ]);
@@ -113,7 +120,12 @@ fn run_state(run: &Run, people: &MemberDirectory) -> String {
 }
 
 /// Gives the reasons that are too long for the tables.
-fn explanations(versions: &[JobVersion], runs: &[Run], people: &MemberDirectory) -> String {
+fn explanations(
+    versions: &[JobVersion],
+    outdated: &[Option<String>],
+    runs: &[Run],
+    people: &MemberDirectory,
+) -> String {
     let rejected = versions.iter().filter_map(|version| {
         let reason = version.rejection.as_ref()?.reason.as_ref()?;
         Some(format!(
@@ -122,11 +134,15 @@ fn explanations(versions: &[JobVersion], runs: &[Run], people: &MemberDirectory)
             version.state_label(people.names())
         ))
     });
+    let outdated = versions.iter().zip(outdated);
+    let outdated = outdated
+        .filter_map(|(version, note)| Some(format!("{} is outdated. {}", text::label(version), note.as_ref()?)));
     let waiting = runs
         .iter()
         .filter(|run| run.blocked.is_some() || run.progress.is_some());
     let waiting = waiting.map(|run| format!("{}: {}", run.question.id, run.describe(people.names())));
     let lines: String = rejected
+        .chain(outdated)
         .chain(waiting)
         .map(|line| format!("{}\n", one_line(&line)))
         .collect();

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use protocol::jobs::JobLimits;
 use toolkit::error::CliError;
-use workflows::jobs::{Engine, FileSelection, PrivateOutputOption, Script};
+use workflows::jobs::{Engine, FileSelection, Lock, PrivateOutputOption, Script};
 
 /// Selects a version of a job.
 #[derive(Debug, clap::Args)]
@@ -101,6 +101,15 @@ impl LimitArgs {
             output_kib: self.output_kib.unwrap_or(defaults.output_kib),
         }
     }
+}
+
+/// Returns the help for the option `--environment`.
+pub(super) fn environment_help(default: &str) -> String {
+    let names = Lock::SHIPPED_NAMES.map(|name| format!("`{name}`"));
+    format!(
+        "Libraries: {} or a hash-pinned lock file [default: {default}]",
+        names.join(", ")
+    )
 }
 
 fn with_defaults(help: &str, limit: fn(JobLimits) -> u64) -> String {

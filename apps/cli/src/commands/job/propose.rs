@@ -7,6 +7,7 @@ use toolkit::{
     error::{CliError, Result},
     files, job_check,
     members::MemberDirectory,
+    output::one_line,
 };
 use workflows::jobs::{
     ApprovalFacts, EnvironmentChoice, InputName, JobOptions, Lock, Parameter, PreparedJob, StoreChoice,
@@ -15,7 +16,7 @@ use workflows::jobs::{
 
 use super::{
     approval,
-    options::{EngineArgs, LimitArgs, ProjectArgs},
+    options::{EngineArgs, LimitArgs, ProjectArgs, environment_help},
     text,
 };
 use crate::context::Context;
@@ -24,19 +25,21 @@ use crate::context::Context;
 ///
 /// Each input's owner must approve the exact script, inputs, parameter ranges, limits and number of
 /// runs. Proposing a job does not approve it, even if you own an input. Proposing a changed job under
-/// the same name creates its next version. A syntax error or a missing library is refused.
+/// the same name creates its next version. A syntax error or a missing library is refused. So is SQL
+/// that does not fit the shared columns of imported tables, or that joins keys of different types.
 ///
 /// The code and the parameters are recorded in the ledger, where everyone with a copy can read them
 /// for ever. Do not put secrets or data in them. The code consists of a notebook's code cells, and of
 /// a directory's Python files and whatever you add with --include.
 ///
+///   cgs job propose study wards.sql
 ///   cgs job propose study train.py --input ada/patients --input birch/claims
 ///   cgs job propose study overlap.sql --input ada/patients --parameter youngest=18..90 --runs 5
 ///   cgs job propose study score.py --input ada/cases --code-input birch/model
 ///   cgs job propose study project --main train.py --environment ml --input ada/patients
 ///
 /// For data that is too large for one machine, use Spark, which the contract must allow. Proposing needs
-/// neither Java nor Spark, so only `cgs job try` finds errors in Spark SQL.
+/// neither Java nor Spark, so only `cgs job try` finds every error in Spark SQL.
 ///
 ///   cgs job propose study join.sql --engine spark --workers 8 --input ada/visits --input birch/claims
 #[derive(Debug, clap::Args)]
@@ -50,11 +53,14 @@ pub(crate) struct ProposeArgs {
     project: ProjectArgs,
     #[command(flatten)]
     engine: EngineArgs,
-    /// Libraries: `standard`, `ml`, `spark` or a hash-pinned lock file [default: the environment that the contract's
-    /// runner announced, or else `standard`, or `spark` with Spark]
+    #[arg(help = environment_help(
+        "`spark` with Spark. Otherwise, under a contract for jobs, `sql` for SQL and `standard` for Python, and under \
+         other contracts, what the runner announced or else `standard`",
+    ))]
     #[arg(long, value_name = "NAME|FILE")]
     environment: Option<PathBuf>,
-    /// Granted data set that the script reads, in the version that is granted now; can be repeated
+    /// Granted data set that the script reads, in the version that is granted now; can be repeated [default: the
+    /// data sets that the script refers to by name, under a contract for jobs]
     #[arg(long, value_name = "OWNER/NAME")]
     input: Vec<InputName>,
     /// Input that is code or a model, which the other owners cannot read; can be repeated
@@ -70,6 +76,9 @@ pub(crate) struct ProposeArgs {
     /// Number of runs that the approval allows [default: 1]
     #[arg(long, value_name = "N")]
     runs: Option<u64>,
+    /// Ask the owners to let a failed run on imported tables show the error's message, which can quote rows
+    #[arg(long)]
+    error_details: bool,
     /// Job name [default: the script's file name without its extension]
     #[arg(long)]
     name: Option<String>,
@@ -102,6 +111,7 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
             None => EnvironmentChoice::Announced,
         },
         private_outputs: args.project.private_outputs.clone(),
+        error_details: args.error_details,
     };
     for (name, parameter) in &options.parameters {
         if lists_numbers(parameter) {
@@ -117,7 +127,7 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
             let PreparedJob { job, notes, .. } =
                 job_check::prepare(session, &args.contract, script, &options, Some(context.reporter())).await?;
             for note in &notes {
-                context.note(format!("note: {note}"));
+                context.note(format!("note: {}", one_line(note)));
             }
             let facts = ApprovalFacts::of_definition(session, &args.contract, &job.definition, people.names()).await?;
             let proposed = job.propose(session).await?;

@@ -76,7 +76,13 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             let values = version.definition.values_from_text(&args.values);
             let values = values.map_err(CliError::Argument)?;
             let requested = version.run(session, None, &values).await;
-            let mut run = requested.map_err(|why| explain_pause(why.into(), &version, people.names()))?;
+            let mut run = match requested.map_err(CliError::from) {
+                Ok(run) => run,
+                Err(why) if why.is_refused_with(codes::INPUT_REPLACED) => {
+                    return Err(explain_replacement(why, &version, people.names(), session).await);
+                }
+                Err(why) => return Err(explain_pause(why, &version, people.names())),
+            };
             context.note(format!(
                 "requested the run {} of {}",
                 run.question.id,
@@ -100,6 +106,18 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             report(&run, args.wait, &people, session, context)
         })
         .await
+}
+
+/// Says which inputs have been replaced, and how a job can outlive a refresh.
+async fn explain_replacement(error: CliError, version: &JobVersion, names: &Names, session: &Session) -> CliError {
+    let granted = session.granted_inputs(&version.contract).await.ok();
+    match granted.and_then(|granted| version.outdated_note(&granted, names)) {
+        Some(note) => CliError::Named {
+            text: format!("{}: {}", codes::INPUT_REPLACED, one_line(&note)),
+            source: Box::new(error),
+        },
+        None => error,
+    }
 }
 
 /// Says who has paused the job, if that is why a request was refused.

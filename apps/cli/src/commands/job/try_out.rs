@@ -8,34 +8,43 @@ use std::{
     process::Stdio,
 };
 
-use operations::data::column_check;
 use process::signals::stop_requested;
 use protocol::jobs::PrivateOutput;
 use serde_json::{Map, Value, json};
 use toolkit::{
-    error::{CliError, Result, argument, bail},
+    error::{CliError, Result, argument},
+    job_check::{self, Bindings},
     job_runner::{self, JOB_RUNNER},
+    output::one_line,
     program::Program,
 };
 use workflows::jobs::{
-    InputName, PACKED_NOTE, Script, format_of, guess_value, identifiers, parse_parameters, split_assignment,
+    InputColumns, Lock, PACKED_NOTE, Script, format_of, guess_value, parse_parameters, split_assignment,
     unpacking_note, unresolved_private_outputs,
 };
 
-use super::options::{EngineArgs, LimitArgs, ProjectArgs};
+use super::{
+    options::{EngineArgs, LimitArgs, ProjectArgs, environment_help},
+    samples::{InputFile, Sample, SampleArgs, Samples},
+};
 use crate::context::Context;
 
-/// Run a script on sample files on this machine
+/// Run a script on synthetic rows or sample files on this machine
 ///
-/// Runs a script, a notebook or a project with the same libraries, sandbox and limits as a job, and
-/// needs no service. Give each input the name that you will use for `cgs job propose`, and a sample file
-/// or directory in the same format. The command prints the script's log and peak memory, and writes its
+/// Runs a script, a notebook or a project with the same libraries, sandbox and limits as a job. The
+/// command prints the script's log, with whole error messages, and its peak memory, and writes its
 /// output files. It exits with code 1 if the script does not succeed.
+///
+/// With --contract, each input gets synthetic rows with the columns that its owner shares. To use your
+/// own rows instead, give the input a sample file or directory. Without --contract, the command needs
+/// no service, and every input needs a sample.
 ///
 /// This requires Python 3.11 or later. The libraries are installed automatically if they are missing.
 /// If the sandbox is unavailable, for example without bubblewrap, cgs warns and runs the script
 /// without it.
 ///
+///   cgs job try wards.sql --contract study
+///   cgs job try wards.sql --table --input ada/patients=sample.csv
 ///   cgs job try train.py --input ada/patients=sample.csv
 ///   cgs job try overlap.sql --input ada/patients=a.csv --input birch/claims=b.csv --set youngest=60
 ///   cgs job try project --main score.py --environment ml --input birch/model=model
@@ -53,12 +62,13 @@ pub(crate) struct TryArgs {
     project: ProjectArgs,
     #[command(flatten)]
     engine: EngineArgs,
-    /// Libraries: `standard`, `ml`, `spark` or a hash-pinned lock file [default: `standard`, or `spark` with Spark]
+    #[arg(help = environment_help(
+        "`spark` with Spark, `sql` for other SQL under a contract for jobs or with --table, and otherwise `standard`",
+    ))]
     #[arg(long, value_name = "NAME|FILE")]
     environment: Option<PathBuf>,
-    /// Input, and the file or directory that stands in for it; can be repeated
-    #[arg(long = "input", value_name = "OWNER/NAME=FILE", value_parser = parse_input)]
-    inputs: Vec<(InputName, PathBuf)>,
+    #[command(flatten)]
+    samples: SampleArgs,
     /// Range that you will propose for a parameter, so that its value has the same type as in a run; can be repeated
     #[arg(long, value_name = "NAME=RANGE")]
     parameter: Vec<String>,
@@ -75,26 +85,32 @@ pub(crate) struct TryArgs {
 pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     let engine = args.engine.select()?;
     let script = args.project.read(&args.script).map_err(CliError::usage)?.on(engine);
-    let lock = engine
-        .select_lock(args.environment.as_deref())
-        .map_err(CliError::Argument)?;
-    let keeps_archives = args.keeps_archives(&script);
-    let options = args.runner_options(keeps_archives)?;
+    let mut options = args.runner_options()?;
+    let values = args.typed_values()?;
     script
-        .check_spark_parameters(args.typed_values()?.keys())
+        .check_spark_parameters(values.keys())
         .map_err(CliError::Argument)?;
-    args.require_separate_samples(&script)?;
-    for note in args.notes(&script)? {
-        context.note(format!("note: {note}"));
+    let samples = args.samples.resolve(&script, context).await?;
+    let lock = engine
+        .select_lock_for(args.environment.as_deref(), script.kind, samples.purpose)
+        .map_err(CliError::Argument)?;
+    let keeps_archives = args.keeps_archives(&script, &samples);
+    args.require_separate_samples(&script, &samples)?;
+    for note in notes(&script, &samples, keeps_archives) {
+        context.note(format!("note: {}", one_line(&note)));
     }
-    for (_, sample) in &args.inputs {
-        column_check::warn(sample, context.reporter());
+    let directory = tempfile::Builder::new().prefix("cgs-job-").tempdir()?;
+    let tables = directory.path().join("tables");
+    fs::create_dir(&tables).map_err(CliError::file(&tables))?;
+    samples.generate(&tables, context.reporter()).await?;
+    for sample in &samples.all {
+        let file = sample.file(&tables, context.reporter())?;
+        options.push(args.input_option(sample, &file, keeps_archives)?);
     }
     // The runner gets the text that a proposal would contain, whatever the files' encoding and line endings.
     let mut project = job_runner::project_fields(&script);
     project.insert("privateOutputs".into(), json!(args.private_outputs()?));
     project.extend(engine.workers().map(|workers| ("workers".into(), workers.into())));
-    let directory = tempfile::Builder::new().prefix("cgs-job-").tempdir()?;
     // The runner names a single script after this file.
     let name = Some(script.default_name.as_str()).filter(|name| !name.is_empty());
     let (extension, content) = match keeps_archives {
@@ -122,6 +138,7 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
         program.stop().await;
         return Err(CliError::Interrupted);
     };
+    warn_of_binding_faults(&script, &samples, values, &lock, context).await?;
     // The runner has already said why.
     let (text, code) = match status.code() {
         Some(1) => ("the script did not succeed".to_owned(), 1),
@@ -131,9 +148,60 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     Err(CliError::Program { text, code })
 }
 
+/// A join of text with numbers succeeds on synthetic rows, although a proposal refuses it.
+async fn warn_of_binding_faults(
+    script: &Script,
+    samples: &Samples,
+    values: Map<String, Value>,
+    lock: &Lock,
+    context: &Context,
+) -> Result {
+    let columns = samples.all.iter();
+    let columns = columns.map(|sample| (sample.identifier.clone(), sample.columns.clone()));
+    let columns: InputColumns = columns.collect();
+    if !script.kind.is_sql() || columns.values().all(Option::is_none) {
+        return Ok(());
+    }
+    let bindings = Bindings {
+        columns: &columns,
+        values,
+        environment: Some(lock.environment()),
+    };
+    match job_check::binding_faults(script, &bindings, context.reporter()).await {
+        Ok(faults) => {
+            for fault in faults {
+                context.note(format!("warning: this job cannot be proposed: {fault}"));
+            }
+        }
+        Err(CliError::Interrupted) => return Err(CliError::Interrupted),
+        Err(why) => context.note(format!(
+            "note: The SQL was not checked against the shared columns: {why}"
+        )),
+    }
+    Ok(())
+}
+
+fn notes(script: &Script, samples: &Samples, keeps_archives: bool) -> Vec<String> {
+    let mut notes = samples.notes.clone();
+    if let Some(main) = &script.main {
+        let others: Vec<&str> = script.files.keys().map(String::as_str).collect();
+        notes.push(format!("A proposal would publish {main}, {}.", others.join(", ")));
+    }
+    notes.extend(script.left_out_note());
+    if keeps_archives {
+        notes.push(PACKED_NOTE.into());
+        return notes;
+    }
+    for sample in &samples.all {
+        let format = sample.raw_path().map(|file| format_of(&file.to_string_lossy()));
+        notes.extend(format.and_then(|format| unpacking_note(&sample.identifier, &format)));
+    }
+    notes
+}
+
 impl TryArgs {
-    /// Checks the arguments, and returns them as options of `python3 -m cgs_jobs try`.
-    fn runner_options(&self, keeps_archives: bool) -> Result<Vec<OsString>> {
+    /// Checks the arguments other than the inputs, and returns them as options of `python3 -m cgs_jobs try`.
+    fn runner_options(&self) -> Result<Vec<OsString>> {
         let engine = self.engine.select()?;
         let mut limits = self.limits.limits(engine);
         if engine.is_spark() {
@@ -147,67 +215,45 @@ impl TryArgs {
             .sum::<u64>();
         limits.check().map_err(CliError::Argument)?;
         let values = self.typed_values()?;
-        let mut options = vec![
+        Ok(vec![
             format!("--limits={}", json!(limits)).into(),
             format!("--parameters={}", Value::Object(values)).into(),
             with_path("--to=", &self.to),
-        ];
-        for (identifier, (name, file)) in self.identifiers()?.iter().zip(&self.inputs) {
-            let format = if file.is_dir() {
-                String::from(if keeps_archives { "tar" } else { "" })
-            } else if file.is_file() {
-                format_of(&file.to_string_lossy())
-            } else {
-                bail!("--input {name}: {} is not a file or a directory", file.display());
-            };
-            if engine.is_spark() && format == "tar" {
-                return Err(argument!(
-                    "--input {name}: Spark cannot read a tar archive. Pass the unpacked directory"
-                ));
-            }
-            let dot = if format.is_empty() { "" } else { "." };
-            options.push(with_path(&format!("--input={identifier}{dot}{format}="), file));
+        ])
+    }
+
+    fn input_option(&self, sample: &Sample, file: &InputFile, keeps_archives: bool) -> Result<OsString> {
+        let is_packed = keeps_archives && sample.raw_path().is_some_and(Path::is_dir);
+        let format = if is_packed { "tar" } else { &file.format };
+        if self.engine.select()?.is_spark() && format == "tar" {
+            return Err(argument!(
+                "--input {}: Spark cannot read a tar archive. Pass the unpacked directory",
+                sample.name
+            ));
         }
-        Ok(options)
+        let dot = if format.is_empty() { "" } else { "." };
+        Ok(with_path(
+            &format!("--input={}{dot}{format}=", sample.identifier),
+            &file.path,
+        ))
     }
 
     /// Returns whether the script would be proposed in `job_1`, and so gets each directory as a tar file.
-    fn keeps_archives(&self, script: &Script) -> bool {
+    fn keeps_archives(&self, script: &Script, samples: &Samples) -> bool {
         let is_archive = |file: &Path| file.is_dir() || format_of(&file.to_string_lossy()) == "tar";
         let has_new_option = self.environment.is_some() || !self.project.private_outputs.is_empty();
-        script.opens_archives() && !has_new_option && self.inputs.iter().any(|(_, file)| is_archive(file))
-    }
-
-    fn identifiers(&self) -> Result<Vec<String>> {
-        let names: Vec<InputName> = self.inputs.iter().map(|(name, _)| name.clone()).collect();
-        identifiers(&names).map_err(CliError::Argument)
+        script.opens_archives() && !has_new_option && samples.all.iter().filter_map(Sample::raw_path).any(is_archive)
     }
 
     fn private_outputs(&self) -> Result<BTreeMap<String, PrivateOutput>> {
         unresolved_private_outputs(&self.project.private_outputs).map_err(CliError::Argument)
     }
 
-    fn notes(&self, script: &Script) -> Result<Vec<String>> {
-        let mut notes = Vec::new();
-        if let Some(main) = &script.main {
-            let others: Vec<&str> = script.files.keys().map(String::as_str).collect();
-            notes.push(format!("A proposal would publish {main}, {}.", others.join(", ")));
-        }
-        notes.extend(script.left_out_note());
-        if self.keeps_archives(script) {
-            notes.push(PACKED_NOTE.into());
-            return Ok(notes);
-        }
-        for (identifier, (_, file)) in self.identifiers()?.iter().zip(&self.inputs) {
-            notes.extend(unpacking_note(identifier, &format_of(&file.to_string_lossy())));
-        }
-        Ok(notes)
-    }
-
     /// Fails if a proposal of this project would publish a sample, such as a code input that lies among its modules.
-    fn require_separate_samples(&self, script: &Script) -> Result {
+    fn require_separate_samples(&self, script: &Script, samples: &Samples) -> Result {
         let project = self.script.canonicalize().map_err(CliError::file(&self.script))?;
-        for (name, sample) in &self.inputs {
+        for Sample { name, path, .. } in &samples.all {
+            let Some(sample) = path else { continue };
             let sample = sample.canonicalize().map_err(CliError::file(sample))?;
             if let Some(file) = script.files.keys().find(|file| project.join(file).starts_with(&sample)) {
                 return Err(argument!(
@@ -241,12 +287,6 @@ impl TryArgs {
     }
 }
 
-fn parse_input(text: &str) -> Result<(InputName, PathBuf), String> {
-    let parts = text.split_once('=').filter(|(_, file)| !file.is_empty());
-    let (name, file) = parts.ok_or("expected OWNER/NAME=FILE, such as ada/patients=sample.csv")?;
-    Ok((name.parse()?, file.into()))
-}
-
 fn with_path(prefix: &str, path: &Path) -> OsString {
     let mut option = OsString::from(prefix);
     option.push(path);
@@ -256,6 +296,8 @@ fn with_path(prefix: &str, path: &Path) -> OsString {
 #[cfg(test)]
 mod tests {
     use clap::Parser as _;
+    use protocol::jobs::ScriptKind;
+    use toolkit::reporter::Reporter;
 
     use super::*;
 
@@ -266,7 +308,14 @@ mod tests {
     }
 
     fn options(line: &str) -> Result<Vec<OsString>> {
-        Line::parse_from(line.split(' ')).args.runner_options(false)
+        let args = Line::parse_from(line.split(' ')).args;
+        let mut options = args.runner_options()?;
+        let script = Script::new(ScriptKind::Python, "pass").unwrap();
+        for sample in &args.samples.resolve_in(None, &script)?.all {
+            let file = sample.file(Path::new("unused"), &Reporter::silent())?;
+            options.push(args.input_option(sample, &file, false)?);
+        }
+        Ok(options)
     }
 
     #[test]
@@ -304,6 +353,7 @@ mod tests {
             ("try a.py --engine spark --workers 129", "128"),
             ("try a.py --workers 2", "workers"),
             ("try a.py --input ada/patients=absent", "absent is not a file"),
+            ("try a.py --input ada/patients", "add --contract"),
         ] {
             let why = options(line).unwrap_err().to_string();
             assert!(why.contains(expected), "{why}");

@@ -4,13 +4,16 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use askama::{Template, filters::Safe};
 use client::Member;
-use protocol::jobs::{
-    JobEnvironment, JobLimits, MAX_FILES, MAX_PROJECT_BYTES, MAX_RUNS, MAX_SCRIPT_BYTES, MAX_SERVICE_OUTPUT_KIB,
-    MAX_WORKERS, OutputStore, PrivateOutput,
+use protocol::{
+    imported_tables::is_imported,
+    jobs::{
+        ErrorOutput, JobEnvironment, JobLimits, MAX_FILES, MAX_PROJECT_BYTES, MAX_RUNS, MAX_SCRIPT_BYTES,
+        MAX_SERVICE_OUTPUT_KIB, MAX_WORKERS, OutputStore, PrivateOutput,
+    },
 };
 use workflows::jobs::{
     Engine, EnvironmentChoice, FileSelection, InputName, JobDefinition, JobOptions, Lock, Script, StoreChoice,
-    environment_label, environment_name, parse_parameters,
+    environment_label, environment_name, format_label, parse_parameters,
 };
 
 use crate::{context::PartContext, error_page::Result, form::MultipartForm, jobs::urls, page::render};
@@ -22,13 +25,8 @@ const INPUT_PREFIX: &str = "input.";
 const SOURCE_PREFIX: &str = "source.";
 const REMOVE_PREFIX: &str = "remove.";
 
-/// The choices of libraries, with their labels. Any other value of the field is a custom environment as JSON.
-const ENVIRONMENTS: [(&str, &str); 4] = [
-    ("", "The same as the contract's runner"),
-    ("standard", "standard: statistics and charts"),
-    ("ml", "ml: adds gradient boosting and ONNX"),
-    ("spark", "spark: adds PySpark"),
-];
+/// The field that asks for whole error messages.
+const ERROR_DETAILS: &str = "error_details";
 
 /// The values of an input's field, with their labels.
 const INPUT_USES: [(&str, &str); 4] = [
@@ -82,6 +80,9 @@ impl JobFields {
         });
         fields.set("private", &private.collect::<Vec<_>>().join("\n"));
         fields.set("runs", &job.runs.to_string());
+        if job.errors == Some(ErrorOutput::Details) {
+            fields.set(ERROR_DETAILS, "on");
+        }
         let engine = Engine::of(job);
         fields.set("engine", engine.name());
         if let Some(workers) = engine.workers() {
@@ -193,6 +194,7 @@ impl JobFields {
             store: text("store").map_or(Ok(StoreChoice::Service), |store| store.parse())?,
             environment: self.environment()?,
             private_outputs: lines("private").map(str::parse).collect::<Result<_, String>>()?,
+            error_details: text(ERROR_DETAILS).is_some(),
             ..JobOptions::default()
         };
         for (field, usage) in &self.0 {
@@ -282,6 +284,24 @@ impl JobFields {
     }
 }
 
+/// Returns the choices of libraries, with their labels. Any other value of the field is a custom environment as JSON.
+fn environments() -> Vec<(&'static str, String)> {
+    let shipped = Lock::SHIPPED_NAMES.map(|name| {
+        let content = match name {
+            "sql" => ": only DuckDB",
+            "standard" => ": statistics and charts",
+            "ml" => ": adds gradient boosting and ONNX",
+            "spark" => ": adds PySpark",
+            _ => "",
+        };
+        (name, format!("{name}{content}"))
+    });
+    [("", "The contract's default".to_owned())]
+        .into_iter()
+        .chain(shipped)
+        .collect()
+}
+
 /// Returns the limits in the order of [`LIMITS`].
 fn limit_values(limits: JobLimits) -> [u64; 5] {
     [
@@ -312,6 +332,8 @@ pub(super) struct JobForm<'a> {
     fields: &'a JobFields,
     inputs: Vec<InputRow>,
     allows_spark: bool,
+    /// Whether any data set is an imported table, on which a job shows no error messages by default.
+    has_tables: bool,
 }
 
 /// A granted data set that the form offers.
@@ -331,11 +353,12 @@ impl JobForm<'_> {
     /// Renders the form with a row for each data set that is granted to the contract.
     pub(super) async fn html(context: &PartContext, contract: &str, fields: &JobFields) -> Result<Safe<String>> {
         let granted = context.service().granted_inputs(contract).await?;
+        let has_tables = granted.iter().any(|input| is_imported(&input.format));
         let rows = granted.into_iter().map(|input| InputRow {
             key: format!("{}/{}", input.owner, input.data),
             owner: context.names.of(&input.owner).to_owned(),
+            format: format_label(&input.format).to_owned(),
             data: input.data,
-            format: input.format,
             is_versioned: input.version.is_some(),
             store: input.store,
         });
@@ -344,6 +367,7 @@ impl JobForm<'_> {
         let terms = workflows::terms::in_force(&context.service().contract_terms(contract).await?);
         Ok(Safe(render(&JobForm {
             allows_spark: terms.spark,
+            has_tables,
             address: urls::new_job(contract),
             form_token: context.site.form_token(),
             fields,
@@ -400,7 +424,7 @@ mod tests {
         };
         let limits = json!({"seconds": 5, "memoryMiB": 64, "processes": 9, "scratchMiB": 2, "outputKiB": 47});
         let job = json!({
-            "kind": "sql", "limits": limits, "runs": 7,
+            "kind": "sql", "limits": limits, "runs": 7, "errors": "details",
             "inputs": {"claims": input("Claims", "laterVersions"), "model": input("model", "isCode")},
             "results": {"reviewers": ["ada"], "needs": 1, "recipients": []},
             "main": "overlap.sql", "files": {"codes/a.csv": "1\n", "empty.txt": ""},
@@ -440,6 +464,7 @@ mod tests {
             EnvironmentChoice::Same(definition.job.environment.unwrap())
         );
         assert_eq!(options.private_outputs[0].key, Some(key));
+        assert!(options.error_details);
         assert_eq!(options.parameters, definition.parameters);
         let names = |inputs: &[InputName]| inputs.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         let chosen = [&options.inputs, &options.later_versions, &options.code_inputs].map(|inputs| names(inputs));

@@ -506,7 +506,7 @@ fn statement_of_a_spark_job_needs_the_whole_group() {
     let mut consortium = Consortium::new();
     assert!(consortium.verify_run(whole).is_err());
     let environment = json!({"digest": "ee".repeat(32), "packages": {"pyspark": "4"}});
-    let job = json!({"kind": "pyspark", "workers": 2, "environment": environment});
+    let job = json!({"kind": "pyspark", "workers": 2, "environment": environment, "errors": "summary"});
     consortium.project = job.as_object().unwrap().clone();
     let verified = consortium.verify_run(whole).unwrap();
     assert_eq!(json!(verified.runner)["group"], json!({"members": 3, "roster": "ab"}));

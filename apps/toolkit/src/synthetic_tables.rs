@@ -1,0 +1,27 @@
+//! Generates rows for the columns that the owners share, on which an author can try a job.
+
+use std::{collections::BTreeMap, path::Path};
+
+use protocol::imported_tables::SharedColumn;
+use serde_json::json;
+
+use crate::{
+    error::{Result, bail},
+    job_check::ask,
+    job_runner::JOB_RUNNER,
+    output::one_line,
+    python::analyst,
+    reporter::Reporter,
+};
+
+/// Writes `IDENTIFIER.table.parquet` into `directory` for each table. The same columns always give the same rows.
+pub async fn write(tables: &BTreeMap<&str, &[SharedColumn]>, directory: &Path, reporter: &Reporter) -> Result {
+    let sources = tempfile::Builder::new().prefix("cgs-check-").tempdir()?;
+    let runner = JOB_RUNNER.write(analyst::python_with_duckdb(reporter).await?, sources.path())?;
+    let request = json!({ "tables": tables, "directory": directory.to_string_lossy() });
+    let failure: Option<String> = ask(&runner, &["cgs_jobs.authoring.synthetic"], &request).await?;
+    match failure {
+        Some(why) => bail!("cannot generate rows for the shared columns: {}", one_line(&why)),
+        None => Ok(()),
+    }
+}
