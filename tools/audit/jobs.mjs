@@ -50,7 +50,7 @@ export class Jobs {
       // Before format level 2, a document could have this form without being a job.
       if (jobOf(document) !== undefined && hasJobs(state)) {
         this.#historyOf(textOf(key)).accepted ??= `${entry.view}.${entry.seqno}`;
-        const fault = faultOfApproval(document) ?? faultOfLanguage(document, state);
+        const fault = faultOfApproval(document) ?? faultOfLanguage(document, state) ?? faultOfErrors(jobOf(document), state);
         if (fault !== undefined) {
           report.difference(entry, undefined, `job ${textOf(key)}`, "a job that its owners can approve, and have signed", fault);
         }
@@ -158,6 +158,12 @@ function faultOfLanguage(document, state) {
   return job.environment && hasProjects(state) ? undefined : `${PROJECT_LANGUAGE} needs an environment and format level 5`;
 }
 
+// `errors` says whether a failed run shows the error's message.
+function faultOfErrors(job, state) {
+  const isValid = ["summary", "details"].includes(job.errors) && jsonOf(state.get(FORMAT, ONLY)) >= 7;
+  return (job.errors ?? undefined) === undefined || isValid ? undefined : "errors must be summary or details, and needs format level 7";
+}
+
 // The contract allows private outputs, and each goes to an owner that can read it only after the other reviewers approve.
 function faultOfPrivateOutputs(job, { terms, formerParties }) {
   const outputs = Object.values(job.privateOutputs ?? {});
@@ -234,6 +240,7 @@ function describeJob(id, document, { accepted, requested, started }, state) {
     inputs: job.inputs,
     ...(job.environment && describeProject(job)),
     ...(job.workers && { workers: job.workers }),
+    ...(job.errors && { errors: job.errors }),
     signedBy: document.signedBy ?? [],
     runsApproved: job.runs,
     runsStarted: started.size,

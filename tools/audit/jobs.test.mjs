@@ -170,3 +170,10 @@ test("a Spark job needs format level 6, and the contract's permission until the 
   assert.deepEqual([fault, listed[0].workers], ["", 2]);
   assert.match(faultOf(...started, agree(TERMS), run(ANSWERED)), /does not allow Spark/);
 });
+
+test("a job's error output needs format level 7", () => {
+  assert.match(faultOf([[FORMAT, ONLY, 6]], accept({ errors: "details" })), /format level 7/);
+  assert.match(faultOf([[FORMAT, ONLY, 7]], accept({ errors: "rows" })), /summary or details/);
+  const { fault, listed } = audit([[FORMAT, ONLY, 7]], accept({ errors: "details" }));
+  assert.deepEqual([fault, listed[0].errors], ["", "details"]);
+});

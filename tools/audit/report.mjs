@@ -233,7 +233,7 @@ function describeDocumentBallots({ signed, unsigned }) {
 }
 
 function describeJob({ contract, id, accepted, inputs, signedBy, runsApproved, runsStarted, runs, ...project }) {
-  const { files = [], environment, privateOutputs = {}, workers } = project;
+  const { files = [], environment, privateOutputs = {}, workers, errors } = project;
   const members = (ids) => ids.map((member) => quoted(String(member).slice(0, 12))).join(", ") || "nobody";
   const describeInput = ({ owner, data }) => `    reads ${quoted(String(data))} of member ${members([owner])}`;
   const describeOutput = ([name, output]) => `    writes ${quoted(name)} for member ${members([output?.recipient])} only`;
@@ -248,6 +248,7 @@ function describeJob({ contract, id, accepted, inputs, signedBy, runsApproved, r
     ...Object.values(inputs).map(describeInput),
     ...(environment ? [`    uses the environment ${quoted(String(environment.digest))}`] : []),
     ...(workers ? [`    runs on Spark, workers: ${Number(workers)}`] : []),
+    ...(errors ? [`    a failed run shows: ${quoted(String(errors))}`] : []),
     ...files.map((path) => `    has the file ${quoted(String(path))}`),
     ...Object.entries(privateOutputs).map(describeOutput),
     ...runs.map(describeRun),

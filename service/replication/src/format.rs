@@ -116,12 +116,12 @@ mod tests {
 
     #[test]
     fn format_level_rises_once_all_trusted_nodes_support_it() {
-        let next = r#"{"status":"Trusted","format_level":7}"#;
+        let next = r#"{"status":"Trusted","format_level":8}"#;
         let old = r#"{"status":"Trusted"}"#;
         let retired = r#"{"status":"Retired"}"#;
         let mut tx = Tx::new(state(&[("a", next)]));
         assert!(raise_format(&mut tx));
-        assert_eq!(tx.get(FORMAT, &UNIT_KEY).unwrap(), "6", "this release supports no more");
+        assert_eq!(tx.get(FORMAT, &UNIT_KEY).unwrap(), "7", "this release supports no more");
         failpoints::enable(Failpoint::NextRelease);
         for (other, rises) in [(old, false), ("{", false), (retired, true), (next, true)] {
             let mut tx = Tx::new(state(&[("a", next), ("b", other)]));

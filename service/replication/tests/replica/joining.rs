@@ -476,7 +476,7 @@ async fn record(service: &Service, number: u64, json: &str) {
         .map(|(id, _)| id)
         .next()
         .unwrap();
-    tx.put(tables::NODES_INFO, genesis, r#"{"status":"Trusted","format_level":7}"#);
+    tx.put(tables::NODES_INFO, genesis, r#"{"status":"Trusted","format_level":8}"#);
     tx.put(tables::NODES_INFO, name(number), json.to_owned());
     service
         .first
@@ -499,7 +499,7 @@ async fn new_format_waits_until_last_old_node_is_retired() {
     record(&service, 2, r#"{"status":"Retired"}"#).await;
     assert!(raise(&service).await);
     failpoints::enable(None);
-    assert_eq!(format_level(&service.first.committed().state), 7);
+    assert_eq!(format_level(&service.first.committed().state), 8);
     // An old node that is still following stops, and nodes running the old version can no longer join or start.
     let why = timeout(Duration::from_secs(20), old.stopped())
         .await
@@ -511,7 +511,7 @@ async fn new_format_waits_until_last_old_node_is_retired() {
     service.fetch(&disk, &[1]).await.unwrap();
     let why = service.open(&disk).map(|_| ()).unwrap_err();
     assert!(
-        matches!(why, ReplicationError::NewerFormat { level: 7, supported: 6 }),
+        matches!(why, ReplicationError::NewerFormat { level: 8, supported: 7 }),
         "{why}"
     );
 }

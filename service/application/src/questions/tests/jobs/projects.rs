@@ -140,6 +140,17 @@ fn unpacked_input_needs_format_level_6() {
 }
 
 #[test]
+fn error_output_needs_format_level_7() {
+    let mut world = World::for_jobs();
+    let mut draft = world.job_draft();
+    draft["data"]["analysis"]["job"]["errors"] = "summary".into();
+    for (level, refusal) in [(6, Some("UpgradeIncomplete")), (7, None)] {
+        world.switch_to_level(level);
+        assert_eq!(world.draft_refusal(&draft), refusal);
+    }
+}
+
+#[test]
 fn term_for_private_outputs_needs_current_nodes_and_rules() {
     check_term_needs_nodes_and_rules("privateOutputs", 5);
 }
