@@ -163,6 +163,50 @@ def test_an_end_is_one_day_for_all(browser: Browser, consortium: Consortium) -> 
     assert "2099-07-01T00:00:00Z" in terms
 
 
+def test_purpose_survives_editing_and_its_change_is_marked(
+    browser: Browser, consortium: Consortium, tmp_path: Path
+) -> None:
+    """The purpose is stored with the text, but is shown with the terms. The parties then see each other's data sets."""
+    ada = arrive(browser, consortium, "ada-hospital")
+    ada.goto("/ui/drafts/new")
+    ada.get_by_role("textbox", name=re.compile("^Name")).fill("for-jobs")
+    ada.get_by_role("textbox", name="The text").fill(TEXT)
+    ada.get_by_label("Ada Hospital is a party").check()
+    ada.get_by_label("This contract is for jobs").check()
+    expect(ada.get_by_label("Privacy budget")).to_be_hidden()
+    ada.get_by_role("button", name="Save the draft").click()
+    terms = ada.get_by_role("region", name="Terms")
+    expect(terms).to_contain_text("Jobs, so cgs imports")
+    ada.goto("/ui/contracts/for-jobs/edit")
+    text = ada.get_by_role("textbox", name="The text")
+    expect(text).to_have_value(TEXT)
+    text.fill(TEXT + "\n4. Birch counts.\n")
+    ada.get_by_role("button", name="Save as the next version").click()
+    expect(ada.get_by_role("main")).to_contain_text("Birch counts.")
+    expect(terms).to_contain_text("Jobs, so cgs imports")
+    expect(ada.get_by_role("main")).not_to_contain_text("cgs-purpose")
+
+    birch = arrive(browser, consortium, "birch")
+    birch.goto("/ui/contracts/for-jobs")
+    ada.get_by_role("link", name="Edit the terms").click()
+    ada.get_by_label("This contract is for queries on tables").check()
+    ada.get_by_role("button", name="Save as the next version").click()
+    expect(terms).to_contain_text("privacy of people")
+    birch.reload()
+    expect(birch.get_by_role("region", name="Terms").locator("del")).to_contain_text("Jobs")
+    birch.goto("/ui/contracts/for-jobs/versions")
+    expect(birch.get_by_text("Purpose:")).to_have_text("Purpose: jobs queries")
+
+    propose(ada, "for-jobs")
+    shown = consortium.cgs("ada-hospital", "contract", "show", "for-jobs", "--output", "json")
+    assert '"purpose": "queries"' in shown
+    key = str(tmp_path / "data.key")
+    consortium.cgs("ada-hospital", "data", "keygen", key)
+    consortium.cgs("ada-hospital", "data", "grant", "for-jobs", "notes", "--key", key)
+    ada.goto("/ui/contracts/for-jobs")
+    expect(ada.get_by_role("region", name="Provided data")).to_contain_text("Ada Hospital/notes: file")
+
+
 def test_an_open_inbox_gets_a_new_request(browser: Browser, consortium: Consortium) -> None:
     """The request at the top stays there alone, the new one appears below it, and the title counts both."""
     ada = arrive(browser, consortium, "ada-hospital")
