@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from .clean_room import FilePath
 
-ENVIRONMENTS = ("standard", "ml", "spark")
+ENVIRONMENTS = ("sql", "standard", "ml", "spark")
 MAX_UPLOAD_BYTES = 32 << 20
 """Far more than a job can have, because a notebook's file includes the outputs that the agent drops."""
 

@@ -468,7 +468,7 @@ class Member:
         has runs left, that version is returned instead.
 
         A directory contributes its `main` script, its `.py` files and the paths in `include`. `environment` is
-        `"standard"`, `"ml"`, `"spark"` or the path of a lock file. Each private output has the form
+        `"sql"`, `"standard"`, `"ml"`, `"spark"` or the path of a lock file. Each private output has the form
         `model.json=birch:200KiB`, followed by `:` and the recipient's `job_key` unless you are the recipient. With
         `engine="spark"`, the script runs on a driver and `workers` other runners (default: 2), and the limits apply to
         each runner. Read the returned job's `notes`.
