@@ -23,6 +23,7 @@ mod error;
 mod input;
 #[cfg(feature = "formats")]
 mod output;
+mod passes;
 mod plan;
 mod report;
 #[cfg(feature = "formats")]
@@ -31,6 +32,7 @@ mod schema;
 #[cfg(feature = "formats")]
 mod stored;
 mod survey;
+mod value_type;
 
 use std::collections::BTreeMap;
 
@@ -38,9 +40,11 @@ pub use self::{
     choice::{ColumnChoice, InvalidChoice},
     error::{ImportError, Question, QuestionKind},
     input::{Input, is_table},
-    plan::{Part, Plan, inspect},
+    passes::inspect,
+    plan::{Part, Plan},
     report::{ColumnReport, Normalisation, NormalisationKind, Report},
-    schema::{Schema, UnknownType, ValueType},
+    schema::Schema,
+    value_type::{UnknownType, ValueType},
 };
 
 /// The data owner's choices for an import. They take precedence over those in the `agreed` schema.

@@ -13,7 +13,6 @@ use serde::Deserialize;
 use super::{
     error::{FileError, FolderProblem},
     record::decode,
-    source::Source,
     storage::{Entry, MAX_ENTRIES, OpenPart, Storage},
 };
 
@@ -118,8 +117,8 @@ impl PartFolder {
         has_table
     }
 
-    pub(crate) fn open_part<'a>(&self, part: &Part) -> Result<Source<'a>, FileError> {
-        Ok(self.storage.open(&part.name, part.length)?.into_source())
+    pub(super) fn open_part(&self, part: &Part) -> Result<OpenPart, FileError> {
+        self.storage.open(&part.name, part.length)
     }
 
     /// Like [`Self::open`], for files that are not on disk. `files` holds the size of each file by its path within the

@@ -80,7 +80,7 @@ impl<'a> Parts<'a> {
     }
 
     fn start(&self, part: &Part) -> Result<FileStart<'a>, FileError> {
-        let source = self.folder.open_part(part)?;
+        let source = Source::part(&self.folder, part)?;
         let mut source = source.with_encoding(self.encoding.clone());
         if let Some(progress) = self.progress.clone() {
             source = source.on_progress(move |bytes| (*progress.borrow_mut())(bytes));

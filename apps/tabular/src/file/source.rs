@@ -16,8 +16,9 @@ use flate2::Crc;
 
 use super::{
     error::{FileError, FileFormat},
-    folder::PartFolder,
+    folder::{Part, PartFolder},
     gzip::GzipReader,
+    storage::OpenPart,
 };
 use crate::{Table, encoding::find_encoding};
 
@@ -89,6 +90,14 @@ impl<'a> Source<'a> {
     #[must_use]
     pub fn folder(folder: PartFolder) -> Self {
         Self::new(Input::Folder(Arc::new(folder)))
+    }
+
+    /// Opens one part of a folder.
+    pub(crate) fn part(folder: &PartFolder, part: &Part) -> Result<Self, FileError> {
+        Ok(match folder.open_part(part)? {
+            OpenPart::File(file) => Self::file(file),
+            OpenPart::Stream(stream) => stream.into(),
+        })
     }
 
     /// Returns the size of a regular file or of a folder's parts, in bytes.

@@ -9,10 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    error::{FileError, FolderProblem},
-    source::Source,
-};
+use super::error::{FileError, FolderProblem};
 
 /// Maximum number of files and directories in a folder.
 pub(super) const MAX_ENTRIES: usize = 200_000;
@@ -41,15 +38,6 @@ pub(super) enum Entry {
 pub(super) enum OpenPart {
     File(File),
     Stream(Box<dyn Read>),
-}
-
-impl OpenPart {
-    pub(super) fn into_source<'a>(self) -> Source<'a> {
-        match self {
-            Self::File(file) => Source::file(file),
-            Self::Stream(stream) => stream.into(),
-        }
-    }
 }
 
 impl fmt::Debug for Storage {

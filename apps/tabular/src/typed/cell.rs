@@ -2,7 +2,7 @@
 
 use super::{
     choice::{ColumnChoice, Flag},
-    schema::ValueType,
+    value_type::ValueType,
 };
 use crate::{
     DateForm, NumberForm, Reason,

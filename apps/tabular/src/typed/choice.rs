@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-use super::schema::ValueType;
+use super::value_type::ValueType;
 use crate::{DateForm, NumberForm};
 
 const NUMBER_FORMS: [(NumberForm, &str); 2] = [

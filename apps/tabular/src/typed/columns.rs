@@ -7,8 +7,8 @@ use super::{
     choice::{ColumnChoice, Flag},
     error::ImportError,
     report::{NormalisationKind as Code, Normalisations},
-    schema::ValueType,
     survey::{Doubt, Survey},
+    value_type::ValueType,
 };
 use crate::file::positions;
 

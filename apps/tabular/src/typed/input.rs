@@ -177,7 +177,7 @@ impl Listing {
             .as_ref()
             .and_then(|folder| Some((folder, folder.parts.get(part)?)))
         {
-            Some((folder, part)) => folder.open_part(part),
+            Some((folder, part)) => Source::part(folder, part),
             None => self.input.open().map_err(FileError::Read),
         }
     }

@@ -22,7 +22,7 @@ use parquet::{
 use super::{
     cell::Value,
     error::ImportError,
-    schema::{SHORT_PRECISION, ValueType},
+    value_type::{SHORT_PRECISION, ValueType},
 };
 
 /// The largest precision that fits into 32 bits.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::schema::ValueType;
+use super::value_type::ValueType;
 use crate::wording::pluralise;
 
 /// The width beyond which a column name no longer widens the printed table.

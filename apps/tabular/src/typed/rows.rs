@@ -19,8 +19,9 @@ use super::{
     input::{Listing, Meter},
     output::{self, ColumnBuffer, FileWriter},
     plan::{Findings, PartFacts, Plan},
-    schema::{Schema, ValueType},
+    schema::Schema,
     survey::{Goal, Place},
+    value_type::ValueType,
 };
 use crate::{
     CellChange, FileError, FileFormat, FolderProblem,

@@ -19,8 +19,8 @@ use super::{
     output::{self, ColumnBuffer},
     plan::{Findings, PartFacts, Plan},
     report::NormalisationKind as Code,
-    schema::{MAX_PRECISION, SHORT_PRECISION, ValueType},
     survey::{Doubt, Goal, Place},
+    value_type::{MAX_PRECISION, SHORT_PRECISION, ValueType},
 };
 use crate::{
     FileError, FileNote, FolderProblem,

@@ -11,7 +11,8 @@ use super::{
     choice::{ChosenType, ColumnChoice, Flag},
     error::QuestionKind,
     report::{NormalisationKind as Code, Normalisations},
-    schema::{SchemaColumn, Unit, ValueType},
+    schema::{SchemaColumn, Unit},
+    value_type::ValueType,
 };
 use crate::guess::topics::suggests_times;
 

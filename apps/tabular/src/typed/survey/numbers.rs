@@ -10,7 +10,8 @@ use crate::{
         choice::{ChosenType, ColumnChoice, Flag},
         error::QuestionKind,
         report::{NormalisationKind as Code, Normalisations},
-        schema::{Unit, ValueType},
+        schema::Unit,
+        value_type::ValueType,
     },
     values::ExactNumber,
 };

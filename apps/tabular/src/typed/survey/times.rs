@@ -8,7 +8,7 @@ use crate::{
         choice::{ColumnChoice, Flag},
         error::QuestionKind,
         report::NormalisationKind as Code,
-        schema::ValueType,
+        value_type::ValueType,
     },
     values::{TimeOfDay, WrittenDay},
 };
