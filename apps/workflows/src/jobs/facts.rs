@@ -115,6 +115,11 @@ pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
     );
     if let Some(output) = error_output(job) {
         let text = match output {
+            // Only the field makes an older runner refuse the job.
+            ErrorOutput::Summary if job.errors.is_none() => {
+                "A failed run shows the error's class, file and line, but not its message, unless the runner is from \
+                 cgs 0.2.0 or earlier."
+            }
             ErrorOutput::Summary => "A failed run shows the error's class, file and line, but not its message.",
             ErrorOutput::Details => "A failed run shows the error's whole message.",
         };

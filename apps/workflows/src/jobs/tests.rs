@@ -268,7 +268,7 @@ fn owners_are_told_what_a_failed_run_on_an_imported_table_shows() {
     let mut imported = raw.clone();
     imported.job.inputs.get_mut("patients").unwrap().format = "table.parquet".into();
     for (error_details, is_supported, field, shown) in [
-        (false, false, Value::Null, "not its message"),
+        (false, false, Value::Null, "unless the runner"),
         (false, true, json!("summary"), "not its message"),
         (true, true, json!("details"), "whole message"),
     ] {

@@ -126,7 +126,7 @@ impl SampleArgs {
             }
             (None, Some(format)) if columns.is_none() => {
                 let why = match is_imported(format) {
-                    true => "its owner does not share its columns (`cgs data provide --share-columns`)",
+                    true => "its owner does not share its columns (--share-columns)",
                     false => "it is not an imported table",
                 };
                 let name = one_line(&name.to_string()).into_owned();
@@ -169,7 +169,7 @@ impl Sample {
         let own = folder.join(&self.identifier);
         fs::create_dir(&own).map_err(CliError::file(&own))?;
         let mut path = match &self.path {
-            Some(path) => import::sample(path, self.columns.as_deref(), &own, reporter)?,
+            Some(path) => import::sample(path, self.columns.as_deref(), &own, reporter).map_err(without_options)?,
             None => folder.join(format!("{}.{FILE_FORMAT}", self.identifier)),
         };
         if self.table_format == Some(PARTS_FORMAT) && path.is_file() {
@@ -193,6 +193,16 @@ impl Samples {
             return Ok(());
         }
         synthetic_tables::write(&tables, folder, reporter).await
+    }
+}
+
+/// The importer's advice refers to options that only `cgs data provide` has.
+fn without_options(error: CliError) -> CliError {
+    match error {
+        CliError::Usage(why) => CliError::Usage(format!(
+            "{why}\nA try imports a sample without any options, so correct the sample itself."
+        )),
+        other => other,
     }
 }
 

@@ -139,7 +139,7 @@ def _reference(operand: Operand, tables: Tables) -> tuple[str | None, str | None
         for column in columns
         if column.name.lower() == operand.column.lower() and (column.sql_type or "").partition("(")[0] == sql_type
     ]
-    return found[0] if len(found) == 1 else (_shown(operand.column), operand.family)
+    return found[0] if len(found) == 1 else (_shown(operand.column), found[0][1] if found else operand.family)
 
 
 def _suggestion(name: str, known: Mapping[str, str]) -> str:
