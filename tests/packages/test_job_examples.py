@@ -37,6 +37,24 @@ received = xgboost.Booster({"nthread": 1}, model_file="result/outputs/model.json
 columns = test["readmitted"], plain.predict_proba(test[features])[:, 1], received.inplace_predict(test[features])
 print(json.dumps([column.tolist() for column in columns]))
 """
+# Continues the tutorial with a faulty query, a failing run and a refresh.
+AFTER_TUTORIAL = r"""
+birch() { cgs --profile birch "$@"; }
+echo 'SELECT sum(refils) FROM claims' > sum.sql
+! birch job propose trial sum.sql || exit 1
+echo 'SELECT count(*) FROM claims JOIN patients ON claims.person = patients.ward' > sum.sql
+! birch job propose trial sum.sql || exit 1
+echo 'SELECT sum(CAST(plan AS INTEGER)) FROM claims' > sum.sql
+! birch job try sum.sql --contract trial --input birch/claims=sample-claims.csv 2> tried.txt || exit 1
+birch job propose trial sum.sql --runs 2
+birch job approve trial sum
+birch result review trial "$(birch job run trial sum --wait)" > failed.txt
+birch job propose trial sum.sql --error-details
+tail -n 1 sample-claims.csv >> claims.csv
+birch data provide trial claims.csv
+birch job list trial
+! birch job run trial sum || exit 1
+"""
 
 
 def blocks(fence: str) -> list[str]:
@@ -69,11 +87,23 @@ def test_tutorial_works_as_written(tmp_path: Path) -> None:
     shutil.copy(EXAMPLES / "tables.py", tmp_path)
     # The second block opens the shell in which the remaining blocks are typed.
     generate, start, *steps = blocks("sh reader")
-    (tmp_path / "tutorial.sh").write_text("".join(steps))
+    (tmp_path / "tutorial.sh").write_text("".join(steps) + AFTER_TUTORIAL)
     tools.run([*shlex.split(generate)], tmp_path)
     output = tools.run([*shlex.split(start), "-eu", "tutorial.sh"], tmp_path)
     for line in "".join(blocks("text")).splitlines():
         assert line.removesuffix("…") in output, output
+    for expected in (
+        "Did you mean claims.refills?",
+        "person (integer) with patients.ward (text)",
+        "warning: The job shows error messages",
+        "sum (version 1, 1 run left) was proposed without --later-versions",
+        "approved, but outdated",
+        "InputReplaced: The input birch/claims is no longer granted",
+    ):
+        assert expected in output, output
+    tried, failed = ((tmp_path / name).read_text() for name in ("tried.txt", "failed.txt"))
+    assert re.search("basic|premium", tried), tried
+    assert "ConversionException" in failed and not re.search("basic|premium", failed), failed
 
 
 @pytest.mark.usefixtures("installed")
@@ -86,8 +116,11 @@ def test_guide_script_shows_no_amounts_when_one_cell_is_text(tmp_path: Path) -> 
     line = "job try wards.py --input ada/patients=a.csv --input birch/claims=b.csv --set youngest=60"
     output = tools.run([tools.CGS, *line.split()], tmp_path, code=1)
     assert 'column "amount" holds numbers' in output
-    assert "'pending'" in output
+    assert "--table" in output
     assert "1037.25" not in output
+    output = tools.run([tools.CGS, *line.split(), "--table"], tmp_path, code=1)
+    assert "amount" in output and "line 41" in output
+    assert "1037.25" not in output and not (tmp_path / "job-output/outputs").exists()
 
 
 def test_regression_equals_statsmodels_on_the_plain_files(installed: tools.Installed, tmp_path: Path) -> None:

@@ -1,8 +1,12 @@
 set -e
 
-# Birch tries the script on samples, and proposes it.
-cgs job try train.py --input ada/patients=sample-patients.csv --input birch/claims=sample-claims.csv --set min_age=50
-cgs --profile birch job propose trial train.py --input ada/patients --input birch/claims --parameter min_age=40..70
+# Each owner imports its file as a table, and shares the names and types of its columns.
+cgs --profile ada data provide trial patients.csv --table --share-columns --replace --to "$CGS_DATA_DIR"
+cgs --profile birch data provide trial claims.csv --table --share-columns --replace --to "$CGS_DATA_DIR"
+
+# Birch tries the script on synthetic rows with those columns, and proposes it.
+cgs --profile birch job try train.py --contract trial --set min_age=50
+cgs --profile birch job propose trial train.py --parameter min_age=40..70
 
 # Each owner reads the code and signs it.
 cgs --profile ada job show trial train

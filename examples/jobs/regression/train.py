@@ -4,14 +4,12 @@ import cgs_job
 import pandas as pd
 import statsmodels.formula.api as smf
 
-TYPES = {"person": str, "age": float, "stays": float, "readmitted": int, "refills": float, "visits": float}
-
-patients = pd.read_csv(cgs_job.inputs["patients"], dtype=TYPES)
-claims = pd.read_csv(cgs_job.inputs["claims"], dtype=TYPES)
-people = patients.merge(claims, on="person")
+people = cgs_job.table("patients").merge(cgs_job.table("claims"), on="person").dropna()
 people = people[people["age"] >= cgs_job.parameters["min_age"]]
+people["readmitted"] = people["readmitted"] == 1
+numbers = people[["readmitted", "age", "stays", "refills", "visits"]].astype(float)
 
-fit = smf.logit("readmitted ~ age + stays + refills + visits", people).fit(disp=False)
+fit = smf.logit("readmitted ~ age + stays + refills + visits", numbers).fit(disp=False)
 coefficients = pd.DataFrame({"coefficient": fit.params, "standard_error": fit.bse})
 coefficients.to_csv(cgs_job.outputs / "coefficients.csv", index_label="term")
 print(f"fitted on {len(people)} people")
