@@ -9,6 +9,7 @@ import shlex
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -17,7 +18,6 @@ import tools
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
 
 FAILED = 1
 ARGUMENTS = 2
@@ -177,10 +177,25 @@ def test_own_lock_gives_exactly_its_packages(ada: Author, tmp_path: Path) -> Non
     assert "".join(both).count("installing 1 Python package") == 1
 
     [environment] = tmp_path.glob("data/cgs/python-*")
-    wheel.unlink()
-    write(ada.directory, {"same.lock": f"# Another lock, which needs no download.\n{lock}"})
+    # Another party's lock is never a source of files, because its packages can have overwritten them.
+    write(ada.directory, {"same.lock": f"# Another lock.\n{lock}"})
     assert "No module named 'pip'" in ada.cgs("job try own.py --environment same.lock", FAILED, **settings)
-    assert next(environment.glob("lib/*/site-packages/tiny.py")).stat().st_nlink == 2
+    assert next(environment.glob("lib/*/site-packages/tiny.py")).stat().st_nlink == 1
+    wheel.unlink()
+
+    # A shipped environment is. This one stands in for `sql`, and pip has no index from which to install DuckDB.
+    shipped = (Path(__file__).parents[2] / "packages/jobs/requirements-sql.txt").read_text()
+    [version] = [line.split()[0].removeprefix("duckdb==") for line in shipped.splitlines() if line.startswith("duckdb")]
+    source = environment.with_name(f"python-{hashlib.sha256(shipped.encode()).hexdigest()[:12]}")
+    packages = source / next(environment.glob("lib/*/site-packages")).relative_to(environment)
+    metadata = f"duckdb-{version}.dist-info"
+    (packages / metadata).mkdir(parents=True)
+    (packages / "duckdb.py").touch()
+    (packages / metadata / "METADATA").write_text(f"Metadata-Version: 2.1\nName: duckdb\nVersion: {version}\n")
+    (packages / metadata / "RECORD").write_text(f"duckdb.py,,\n{metadata}/METADATA,,\n{metadata}/RECORD,,\n")
+    write(ada.directory, {"linked.lock": f"# Another lock.\n{shipped}", "linked.py": "import duckdb\n"})
+    ada.cgs("job try linked.py --environment linked.lock --to linked", 0, **settings)
+    assert (packages / "duckdb.py").stat().st_nlink == 2
 
     # The same environment on the PATH is used instead of a new one, until it has anything else.
     settings |= {"XDG_DATA_HOME": str(tmp_path / "other"), "PATH": f"{environment}/bin:{os.environ['PATH']}"}

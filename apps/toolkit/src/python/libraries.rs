@@ -251,7 +251,8 @@ impl Libraries {
         make.args(["-I", "-m", "venv", "--without-pip"]).arg(folder);
         self.run(make, folder, &self.python_advice(), check)?;
         let lock = Lock::parse(self.requirements.as_bytes().to_vec()).map_err(CliError::Usage)?;
-        let linked = reuse::link_packages(&folder.join(PYTHON), directory(folder), &lock);
+        let folder_of = |content: &str| data_folder(reuse::FOLDER_NAME, content).ok();
+        let linked = reuse::link_packages(&folder.join(PYTHON), &lock, folder_of);
         let file = folder.join(reuse::REQUIREMENTS);
         fs::write(&file, lock.text()).map_err(CliError::file(&file))?;
         let missing = lock.environment().packages.len().saturating_sub(linked.len());

@@ -2,8 +2,8 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File, TryLockError},
-    path::Path,
+    fs::{File, TryLockError},
+    path::{Path, PathBuf},
     process::{Command, Stdio},
     thread,
     time::Duration,
@@ -17,6 +17,14 @@ use crate::error::Result;
 pub(super) const FOLDER_NAME: &str = "python";
 /// The copy of its lock file that an environment keeps.
 pub(super) const REQUIREMENTS: &str = "requirements.txt";
+/// The query engine's and the analyst's environments, each as its requirements and those that are installed beside them.
+const QUERY_ENVIRONMENTS: [(&str, &str); 2] = [
+    (include_str!("../../../../packages/answers/requirements.txt"), ""),
+    (
+        include_str!("../../../../packages/jobs/requirements-sql.txt"),
+        include_str!("../../../../packages/sql/requirements.txt"),
+    ),
+];
 const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits until no other command installs an environment in `parent`, and calls `wait` meanwhile. Returns `None` if the
@@ -35,14 +43,23 @@ pub(super) fn lock_installations(parent: &Path, mut wait: impl FnMut() -> Result
     }
 }
 
-/// Hard-links into the environment of `python` each package that an environment in `parent` has installed from the same
-/// entry as in `lock`. Returns the names of these packages.
-pub(super) fn link_packages(python: &Path, parent: &Path, lock: &Lock) -> BTreeSet<String> {
+/// Hard-links into the environment of `python` each package that a shipped environment has installed from the same entry
+/// as in `lock`. Returns the names of these packages. `folder_of` locates an environment by all its requirements.
+///
+/// No other environment is a source, because a package in a party's lock can overwrite any file of its environment,
+/// including the copy of the lock.
+pub(super) fn link_packages(
+    python: &Path,
+    lock: &Lock,
+    folder_of: impl Fn(&str) -> Option<PathBuf>,
+) -> BTreeSet<String> {
+    let of_jobs = Lock::SHIPPED_NAMES.into_iter().filter_map(Lock::named);
+    let of_queries = QUERY_ENVIRONMENTS
+        .into_iter()
+        .filter_map(|(text, beside)| Some((Lock::parse(text.as_bytes().to_vec()).ok()?, beside)));
     let mut linked = BTreeSet::new();
-    for folder in fs::read_dir(parent).into_iter().flatten().flatten() {
-        let is_environment = folder.file_name().to_string_lossy().starts_with(FOLDER_NAME);
-        let text = fs::read(folder.path().join(REQUIREMENTS)).ok();
-        let Some(other) = text.filter(|_| is_environment).and_then(|text| Lock::parse(text).ok()) else {
+    for (other, beside) in of_jobs.map(|other| (other, "")).chain(of_queries) {
+        let Some(folder) = folder_of(&format!("{}{beside}", other.text())).filter(|folder| folder.is_dir()) else {
             continue;
         };
         let mut names = lock.common_packages(&other);
@@ -53,7 +70,7 @@ pub(super) fn link_packages(python: &Path, parent: &Path, lock: &Lock) -> BTreeS
         let mut link = Command::new(python);
         link.args(["-I", "-c", include_str!("link_packages.py")]);
         // pip installs whatever cannot be linked.
-        if let Ok(output) = link.arg(folder.path()).args(names).stdin(Stdio::null()).output() {
+        if let Ok(output) = link.arg(folder).args(names).stdin(Stdio::null()).output() {
             linked.extend(String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned));
         }
     }
