@@ -42,11 +42,11 @@ class Setup:
     def replace_patients(self, rows):
         self.contract.data[f"{ADA}_patients"] = ("patients.age", rows)
 
-    def serve(self, *, has_output_dir=True, libraries=None, directory=None, memory_limit=None, others=None):
+    def serve(self, *, has_output_dir=True, libraries=None, directory=None, memory_limit=None, others=None, wait=0):
         """Starts a new runner, which handles each open run once."""
         outputs = self.outputs if has_output_dir else None
         workspace = Workspace(directory or self.directory, memory_limit)
-        runner.JobRoom(CleanRoom(), self._sandbox, workspace, outputs, libraries, others=others).serve(wait=0)
+        runner.JobRoom(CleanRoom(), self._sandbox, workspace, outputs, libraries, others=others).serve(wait=wait)
 
     def events(self, field):
         return [event[field] for event in self.fake.events if field in event]

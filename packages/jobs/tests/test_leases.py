@@ -103,9 +103,28 @@ def test_run_on_later_versions_waits_uncounted_for_the_refreshed_file(setup, mon
         patch.setattr(CleanRoom, "open", refuse)
         setup.serve()
     assert (setup.fake.obstacles, setup.fake.failures, setup.contract.charges) == ({run: "DataMissing"}, {}, [])
-    assert "is not the version that its owner granted last" in setup.events("message")[0]
+    assert "a few minutes" in setup.events("message")[0]
     setup.serve()
     assert setup.manifest(run)["outcome"] == "succeeded"
+
+
+@pytest.mark.parametrize(("code", "failure"), [("DataExchanged", "DataMissing"), ("DataDamaged", "KeyDoesNotOpen")])
+def test_wait_for_a_refreshed_file_ends_before_it_costs_more_key_releases(setup, monkeypatch, code, failure):
+    attempts = []
+
+    def refuse(*_arguments, **_options):
+        attempts.append(time.monotonic())
+        raise Refused(code, "patients.age is not the file that was granted", 400)
+
+    setup.approve()["job"]["inputs"]["patients"]["laterVersions"] = True
+    run = setup.fake.ask(NAME)
+    monkeypatch.setattr(CleanRoom, "open", refuse)
+    # The service counts a repeated release after ten minutes.
+    assert runner.FILE_WAIT_SECONDS < 600
+    monkeypatch.setattr(runner, "FILE_WAIT_SECONDS", 0.2)
+    monkeypatch.setattr("cgs.questions.FIRST_PAUSE", 0.2)
+    setup.serve(wait=1)
+    assert (len(attempts), setup.fake.failures, setup.contract.charges) == (2, {run: failure}, [])
 
 
 def test_server_error_does_not_cost_a_finished_output(setup, monkeypatch):

@@ -37,6 +37,15 @@ class AttemptLimitError(Exception):
     """A run has used up its attempts, and must be answered without another execution."""
 
 
+class FileNotReadyError(RefusalError):
+    """The runner does not yet have the whole of the version that was granted last. The parties get `problem`."""
+
+    def __init__(self, code: str, problem: str, details: str) -> None:
+        super().__init__(code, f"{problem} {details}")
+        self.problem = problem
+        self.details = details
+
+
 @contextmanager
 def opening(one: JobInput) -> Iterator[None]:
     """Surrounds the request that opens an input."""
@@ -58,13 +67,19 @@ def opening(one: JobInput) -> Iterator[None]:
             # Another runner may have the file.
             problem = f"The encrypted file of the input {one.identifier} is missing. The operator must add it."
             raise ObstacleError("DataMissing", problem, str(why)) from None
-        if why.code in ("DataExchanged", "DataDamaged") and one.allows_later_versions:
-            # The owners approved whichever version is granted, so the runner's copy is out of date or lacks a part.
+        if why.code == "DataExchanged" and one.allows_later_versions:
+            # The owners approved whichever version is granted, so the runner's copy is out of date.
             problem = (
-                f"The runner's encrypted file of the input {one.identifier} is incomplete, or is not the version that "
-                "its owner granted last. The operator must add that version."
+                f"The runner's encrypted file of the input {one.identifier} is not the version that its owner granted "
+                "last. The run fails unless that version arrives within a few minutes."
             )
-            raise ObstacleError("DataMissing", problem, str(why)) from None
+            raise FileNotReadyError("DataMissing", problem, str(why)) from None
+        if why.code == "DataDamaged" and one.allows_later_versions:
+            problem = (
+                f"The encrypted file of the input {one.identifier} is incomplete or damaged. It may still be arriving, "
+                "so the runner tries again for a few minutes."
+            )
+            raise FileNotReadyError("KeyDoesNotOpen", problem, str(why)) from None
         if why.code == RANGES_UNSUPPORTED:
             problem = f"Spark needs range requests, which the storage of the input {one.identifier} does not support."
             raise ObstacleError("InputUnreadable", problem) from None

@@ -34,7 +34,7 @@ from .libraries import LockError
 from .model import MIB, ObstacleError, RunRecord, RunStoppedError
 from .other_environments import OtherEnvironments, Runtime
 from .private_outputs import PrivateOutput
-from .refusals import AttemptLimitError, failure_code, opening, starting
+from .refusals import AttemptLimitError, FileNotReadyError, failure_code, opening, starting
 from .source_check import misleading_files
 from .staging import InvalidArchiveError, stage_directory, stage_file
 from .stores import store_in_answer, store_on_host, store_with_owner
@@ -58,6 +58,8 @@ FIRST_PAUSE = 5
 LONGEST_PAUSE = 300
 MAX_ATTEMPTS = 5
 """How often a started run is attempted before its result is a runner error."""
+FILE_WAIT_SECONDS = 300
+"""How long a run waits for a refreshed file. Each attempt needs the key, whose release counts once in ten minutes."""
 REMEMBERED_INPUTS = 2000
 REMEMBERED_REPORTS = 100
 ABANDONED = (
@@ -102,6 +104,7 @@ class JobRoom:
             self._languages = [SPARK_LANGUAGE] if pool.is_exclusive else [*self._languages, SPARK_LANGUAGE]
         self._input_sizes: dict[JobInput, InputSize] = {}
         self._reported: deque[tuple[str, str]] = deque(maxlen=REMEMBERED_REPORTS)
+        self._file_deadlines: dict[str, float] = {}
 
     def serve(self, *, wait: float | None = None, on_ready: Callable[[], None] | None = None) -> None:
         """Runs jobs until the process is told to stop, or until no run has arrived for `wait` seconds."""
@@ -204,7 +207,16 @@ class JobRoom:
             job = approved_job(self._room, question)
             self._run(question, job, lease, self._sandbox_for(question, job))
         except RefusalError as why:
+            # The service counts a key release for every attempt at a Spark run.
+            if isinstance(why, FileNotReadyError) and not job.workers and self._can_wait_for_file(question):
+                raise ObstacleError("DataMissing", why.problem, why.details) from None
             self._refuse(question, why)
+
+    def _can_wait_for_file(self, question: Question) -> bool:
+        deadlines, now = self._file_deadlines, time.monotonic()
+        if len(deadlines) > REMEMBERED_INPUTS:
+            del deadlines[next(iter(deadlines))]
+        return now < deadlines.setdefault(question.id, now + FILE_WAIT_SECONDS)
 
     def _refuse(self, question: Question, why: RefusalError) -> None:
         if question.is_begun:
