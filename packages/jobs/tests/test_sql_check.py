@@ -40,6 +40,8 @@ def check(text, kind="sql", version=None, **tables):
         "SELECT p.person::BIGINT AS k FROM patients p, claims c WHERE k = c.person",
         f"CREATE MACRO k(x) AS x::BIGINT; CREATE VIEW v AS SELECT ward {JOIN} k(p.person) = c.person; FROM v",
         "SELECT $n FROM patients WHERE age > $n AND born > $day AND ward = $ward AND person = 7 AND age = '7' LIMIT $n",
+        f"{JOIN} age = amount WHERE p.person = age AND ward = born AND c.person = '0x10'",
+        "WITH w AS (FROM patients WHERE person = age) FROM w JOIN claims ON age = amount",
         "FROM patients WHERE person = age AND ($ward = 'it''s' OR age = $ward)",
         "SET threads = 1; BEGIN; CREATE TEMP TABLE t(a) AS SELECT error('no rows')::INT FROM range(1e12::BIGINT);"
         "ALTER TABLE t ADD b TEXT; INSERT INTO t SELECT age, ward FROM patients; COMMIT;"
@@ -81,6 +83,10 @@ def test_valid_sql_passes_without_a_note(text):
         (f"{JOIN} (p.person, age) = (c.person, amount)", KEYS),
         (f"{JOIN} trim(p.person) = c.person", "an expression (text)"),
         (f"{JOIN} born = seen", "patients.born (date) with claims.seen (timestamp)"),
+        ("FROM claims JOIN (SELECT born AS b FROM patients) ON seen = b", "claims.seen (timestamp)"),
+        ("FROM patients a, patients b WHERE a.ward = b.born", "patients.ward (text) with patients.born (date)"),
+        ("FROM claims JOIN (VALUES ('007')) v(code) ON person = code", "007 matches 7"),
+        ("WITH p AS (FROM patients), c AS (FROM claims) FROM p, c WHERE p.person = c.person", KEYS),
         (f"CREATE VIEW v AS SELECT ward {JOIN} p.person = c.person", KEYS),
         ("FROM patients p WHERE EXISTS (FROM claims c WHERE p.person = c.person)", KEYS),
         ("FROM patients WHERE person IN (SELECT person FROM claims)", "patients.person is text and claims"),
@@ -110,6 +116,21 @@ def test_faulty_sql_is_refused_with_its_line_and_the_fix(text, expected):
 def test_sql_that_depends_on_something_unknown_gets_a_note(text, reason):
     problems, [note] = check(text, raw=None, homes=columns("address:nested"), odd=[Column("", "text")])
     assert not problems and reason in note
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "FROM generate_series(DATE '2024-01-01', DATE '2024-02-01', INTERVAL 1 DAY) g(d) "
+        "LEFT JOIN patients ON born = d",
+        "FROM patients JOIN (SELECT date_trunc('month', seen) AS seen FROM claims) ON born = seen",
+        "CREATE TABLE m AS SELECT date_trunc('month', seen) AS seen FROM claims; FROM patients, m WHERE born = seen",
+        "FROM patients JOIN (VALUES ('2024-01-01')) h(d) ON born = h.d",
+    ],
+)
+def test_date_that_is_joined_with_the_scripts_own_values_gets_a_note(text):
+    problems, [note] = check(text)
+    assert not problems and "The join at line 1" in note
 
 
 def test_unknown_parts_hide_no_fault_elsewhere():

@@ -23,6 +23,20 @@ _FAMILIES = {
     "TIMESTAMP WITH TIME ZONE": "timestamptz",
 }
 _TIME_FAMILIES = {"date", "timestamp", "timestamptz"}
+#: The operators whose columns are those of their children.
+_KEEP_COLUMNS = {
+    f"LOGICAL_{name}"
+    for name in ("FILTER", "LIMIT", "ORDER_BY", "DISTINCT", "CROSS_PRODUCT", "COMPARISON_JOIN", "ANY_JOIN")
+}
+
+
+@dataclass(frozen=True)
+class Origin:
+    """Where the values of a column or an expression come from."""
+
+    #: The identities of the operators that read the tables, or `None` if they cannot be traced.
+    tables: frozenset[int] | None = None
+    is_input_column: bool = False
 
 
 @dataclass(frozen=True)
@@ -32,6 +46,7 @@ class Operand:
     node: Node
     #: The cast that DuckDB has added, if any.
     conversion: Node | None
+    origin: Origin = Origin()
 
     @property
     def sql_type(self) -> str:
@@ -80,6 +95,17 @@ class Comparison:
         return len(families) == 2 and (not families <= _TIME_FAMILIES or bool(self.left.column and self.right.column))
 
     @property
+    def is_within_one_table(self) -> bool:
+        tables = self.left.origin.tables
+        return tables is not None and len(tables) == 1 and tables == self.right.origin.tables
+
+    @property
+    def may_be_intended(self) -> bool:
+        """Whether a date or time is compared with something that the script made, such as a calendar or a list."""
+        is_time = {self.left.family, self.right.family} <= {*_TIME_FAMILIES, "text"}
+        return is_time and not (self.left.origin.is_input_column and self.right.origin.is_input_column)
+
+    @property
     def converted_text(self) -> tuple[str, Operand] | None:
         """A string that DuckDB must convert to the other operand's type, and that operand."""
         for constant, other in ((self.left, self.right), (self.right, self.left)):
@@ -90,22 +116,74 @@ class Comparison:
         return None
 
 
-def has_join(plan: Node) -> bool:
-    return any(operator["type"].endswith(("_JOIN", "_CROSS_PRODUCT")) for operator in _descendants(plan))
-
-
 def comparisons(plan: Node, text: SqlText) -> Iterator[Comparison]:
     for operator in _descendants(plan):
+        children = operator.get("children", [])
         for condition in operator.get("conditions", ()):
             if "right" in condition:
-                yield from _compare(condition["left"], condition["right"], condition["comparison"], text)
+                for found in _compare(condition["left"], condition["right"], condition["comparison"], text):
+                    yield _traced(found, children[:1], children[1:])
             else:
-                yield from _in_condition(condition["left"], text)
-        if operator["type"] == "LOGICAL_FILTER":
-            for expression in operator.get("expressions", ()):
-                yield from _in_condition(expression, text)
-        elif operator["type"].endswith("_JOIN") and "condition" in operator:
-            yield from _in_condition(operator["condition"], text)
+                yield from (_traced(found, children, children) for found in _in_condition(condition["left"], text))
+        expressions = operator.get("expressions", []) if operator["type"] == "LOGICAL_FILTER" else []
+        if operator["type"].endswith("_JOIN") and "condition" in operator:
+            expressions = [operator["condition"]]
+        for expression in expressions:
+            yield from (_traced(found, children, children) for found in _in_condition(expression, text))
+
+
+def _traced(comparison: Comparison, left: list[Node], right: list[Node]) -> Comparison:
+    """Adds the origins of the operands, each of which refers to the columns of some operators."""
+    first, second = (
+        replace(operand, origin=_origin(operand.node, sources, _columns(sources)[0]))
+        for operand, sources in ((comparison.left, left), (comparison.right, right))
+    )
+    return replace(comparison, left=first, right=second)
+
+
+def _origin(expression: Node, sources: list[Node], columns: list[Origin]) -> Origin:
+    indexes = [int(node.get("index", 0)) for node in _descendants(expression) if node["type"] == "BOUND_REF"]
+    if all(index < len(columns) for index in indexes):
+        if expression["type"] == "BOUND_REF":
+            return columns[indexes[0]]
+        tables = [known for index in indexes if (known := columns[index].tables) is not None]
+        return Origin(frozenset().union(*tables) if len(tables) == len(indexes) else None)
+    operators = [operator for source in sources for operator in _descendants(source)]
+    leaves = [operator for operator in operators if not operator.get("children")]
+    return Origin(frozenset([id(leaves[0])]) if len(leaves) == 1 else None)
+
+
+def _columns(operators: list[Node]) -> tuple[list[Origin], bool]:
+    """Returns the origins of the operators' first columns, and whether those are all."""
+    origins: list[Origin] = []
+    for operator in operators:
+        found, is_complete = _output(operator)
+        origins += found
+        if not is_complete:
+            return origins, False
+    return origins, True
+
+
+def _output(operator: Node) -> tuple[list[Origin], bool]:
+    kind, children = operator["type"], operator.get("children", [])
+    if kind == "LOGICAL_PROJECTION":
+        expressions = operator.get("expressions", [])
+        if children[0]["type"] == "LOGICAL_DUMMY_SCAN":
+            # An input's view casts NULL to the type of each column.
+            tables = frozenset([id(children[0])])
+            nulls = (one.get("children", [{}])[0].get("value", {}).get("is_null", False) for one in expressions)
+            return [Origin(tables, is_null) for is_null in nulls], True
+        columns, _ = _columns(children)
+        return [_origin(one, children, columns) for one in expressions], True
+    if kind not in _KEEP_COLUMNS or operator.get("join_type", "INNER") not in (
+        "INNER",
+        "LEFT",
+        "RIGHT",
+        "OUTER",
+        "FULL",
+    ):
+        return [], False
+    return _columns(children)
 
 
 def _in_condition(node: Node, text: SqlText) -> Iterator[Comparison]:

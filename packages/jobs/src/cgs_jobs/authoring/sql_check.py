@@ -14,7 +14,7 @@ import duckdb
 from ..model import Script
 from ..source_check import Problem
 from .columns import Column, connect, identifier
-from .comparisons import comparisons, has_join
+from .comparisons import comparisons
 from .sql_errors import BindError, describe_constant, describe_keys
 from .sql_text import SqlText, Statement, Token, from_spark
 
@@ -71,6 +71,7 @@ class _Binder:
         self.unknown = {name: f"the columns of {name} are not known" for name in tables if name not in self.tables}
         #: The lines of the unchecked statements, by reason.
         self.skipped: dict[str, set[int]] = {}
+        self.key_notes: list[str] = []
 
     def check(self) -> Findings:
         findings = Findings()
@@ -89,6 +90,7 @@ class _Binder:
             listed = ", ".join(map(str, sorted(lines)[:_MAX_LINES_SHOWN])) + ", …" * (len(lines) > _MAX_LINES_SHOWN)
             noun = "line" if len(lines) == 1 else "lines"
             findings.notes.append(f"The SQL at {noun} {listed} was not fully checked, because {reason}.")
+        findings.notes += dict.fromkeys(self.key_notes)
         return findings
 
     def _declare(self, name: str, columns: list[Column]) -> bool:
@@ -195,13 +197,21 @@ class _Binder:
         return [self._problem(faults[message], message) for message in sorted(faults, key=faults.__getitem__)]
 
     def _faulty_comparisons(self, plan: dict[str, Any], query: list[Token]) -> Iterator[tuple[str, int]]:
-        is_joining = has_join(plan)
         for comparison in comparisons(plan, self.text):
-            if is_joining and comparison.mixes_key_types:
-                yield describe_keys(comparison, self.tables, is_spark=self.is_spark), comparison.offset_in(query)
+            if comparison.mixes_key_types and not comparison.is_within_one_table:
+                offset = comparison.offset_in(query)
+                if comparison.may_be_intended:
+                    self.key_notes.append(
+                        f"The join at line {self.text.line(offset)} compares the types {comparison.left.family} "
+                        f"and {comparison.right.family}. They match only if they are the same point in time."
+                    )
+                else:
+                    yield describe_keys(comparison, self.tables, is_spark=self.is_spark), offset
             elif self.is_native and (found := comparison.converted_text):
                 value, other = found
-                cast = f"SELECT TRY_CAST(? AS {'DOUBLE' if other.family == 'number' else other.sql_type}) IS NULL"
+                # DuckDB reads '0x10' only as an integer. The plan omits a decimal's digits, so DOUBLE stands in for it.
+                kinds = [other.sql_type, *(["DOUBLE"] if other.family == "number" else [])]
+                cast = "SELECT " + " AND ".join(f"TRY_CAST($1 AS {kind}) IS NULL" for kind in kinds)
                 if self.connection.execute(cast, [value]).fetchall() == [(True,)]:
                     yield describe_constant(value, other, self.tables), comparison.offset_in(query)
 
