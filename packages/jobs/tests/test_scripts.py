@@ -182,7 +182,7 @@ def test_sql_sums_decimals_that_first_appear_late(query, file_format):
         ("1", "N/A", "VARCHAR,N/A", "as text"),
         ("0.5", "9007199254740993", "VARCHAR,9007199254740993", "as text"),
         ("0.5", "12E345", "VARCHAR,12E345", "as text"),
-        ("01/02/2024", "01/13/2024", "DATE,2024-01-13", None),
+        ("01/02/2024", "01/13/2024", "VARCHAR,01/13/2024", "as text"),
         ("13/02/2024", "01/13/2024", "VARCHAR,01/13/2024", "as text"),
         ("401.9", "250.10", "DOUBLE,250.1", "trailing zeros"),
         ("250", "250.0", "DOUBLE,250.0", "trailing zeros"),
@@ -199,6 +199,22 @@ def test_sql_keeps_or_reports_a_late_csv_value(query, early, late, expected, not
     assert rows == [expected]
     assert (note in log and "column 2 (code)" in log) if note else log == ""
     assert late not in log
+
+
+@pytest.mark.parametrize(("least", "expected"), [(1, ["3"]), (4, None)])
+def test_sql_evaluates_every_row_of_an_earlier_statement(run_script, least, expected):
+    text = f"""
+        CREATE TABLE a (n INT); BEGIN; INSERT INTO a FROM range(3) RETURNING n; COMMIT; SELECT n, n, now() FROM a;
+        CALL range(3); EXPLAIN FROM a; PRAGMA version; PIVOT a ON n; DESCRIBE a; SET threads = 1;
+        SELECT CASE WHEN range = 299999 AND (SELECT count(*) FROM a) < {least} THEN error('few') END FROM range($rows);
+        SELECT count(*) FROM a
+    """
+    run = run_script(text, kind="sql", parameters={"rows": 300000})
+    if expected:
+        assert (list(run.files), run.stderr) == (["result.csv"], "")
+        assert run.files["result.csv"].decode().split()[1:] == expected
+    else:
+        assert not run.files and "statement 12 at line 3" in run.stderr and "few" in run.stderr
 
 
 def test_sql_keeps_only_the_column_of_codes_as_text(query):

@@ -155,6 +155,8 @@ def test_tables_and_raw_files_give_the_same_results_as_in_duckdb(run, tmp_path):
     assert run("spark-sql", text, "claims", *write_raw_inputs(tmp_path)) == "succeeded", output("stderr.txt")
     assert [part.read_text() for part in Path("job-output/outputs/table").iterdir()] == [TABLE_RESULT]
     check_raw_run(output("outputs/result.csv"), output("stderr.txt"))
+    assert "1 (zulu), 2 (shifted), 3 (paid), 4 (dose) is converted from text" in output("stderr.txt")
+    assert "(billed) is read as text, because none of its dates shows" in output("stderr.txt")
 
 
 def as_text(query):

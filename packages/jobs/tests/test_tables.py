@@ -1,5 +1,8 @@
 """Imported tables and raw files in DuckDB and pandas. `test_spark_scripts.py` reads the same files in Spark."""
 
+import runpy
+from pathlib import Path
+
 import pytest
 from table_cases import RAW_QUERY, TABLE_QUERY, TABLE_RESULT, check_raw_run, write_raw_inputs, write_table
 
@@ -86,14 +89,40 @@ def test_raw_files_are_read_correctly_or_with_a_warning(run_script, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("condition", "count", "warning"),
+    "condition",
     [
-        ("c.person IN (SELECT member FROM numbers) AND n.rank = 7", 1, "therefore read as text"),
-        ("c.person::BIGINT = n.member", 3, "has leading zeros"),
-        ("c.person = n.member AND n.member > 0", 3, "Different codes can match one number"),
+        "c.person IN (n.person)",
+        "c.person::BIGINT = n.person",
+        "c.person = n.person AND n.person > 0",
     ],
 )
-def test_key_stays_a_number_if_the_script_needs_one(run_script, tmp_path, condition, count, warning):
+def test_key_stays_a_number_with_a_warning(run_script, tmp_path, condition):
     inputs = {name: path for name, path in write_raw_inputs(tmp_path).items() if name in ("codes.csv", "numbers")}
     run = run_script(f"SELECT count(*) AS n FROM codes c, numbers n WHERE {condition}", kind="sql", inputs=inputs)
-    assert run.files == {"result.csv": f"n\n{count}\n".encode()} and warning in run.stderr, run.stderr
+    assert run.files == {"result.csv": b"n\n3\n"} and "different codes can match" in run.stderr, run.stderr
+
+
+def test_spark_converts_more_than_plain_values_only_if_no_use_could_need_the_text():
+    module = Path(__file__).parents[1] / "src/cgs_jobs/inside/cgs_script_text.py"
+    needs_values = runpy.run_path(str(module))["needs_values"]
+    for text in (
+        "SELECT count_if(v.d >= '2026-01-01') AS d, upper(ward) FROM v -- substr(d, 1)",
+        "SELECT max(`D`) AS latest, count(d) FROM v WHERE d IS NOT NULL",
+        "SELECT n, d FROM v GROUP BY n, d ORDER BY n, d DESC",
+        "SELECT 1 FROM v WHERE d BETWEEN :since AND :until OR d = '2026-01-01' OR 5 < d OR d>=:since",
+    ):
+        assert needs_values(text, "d"), text
+    assert not needs_values("SELECT d, count(*) FROM v GROUP BY d", "d")
+    for text in (
+        "SELECT to_date(coalesce(e, d, f), 'M/d/yyyy') FROM v",
+        "SELECT substr(x, 1, 2) FROM (SELECT d AS x FROM v)",
+        "SELECT substr(x, 1, 2) FROM (SELECT max(d) x FROM v)",
+        "SELECT substr(max(d), 1, 2) FROM v",
+        "SELECT 1 FROM v WHERE CAST(d AS STRING) LIKE '%2024'",
+        "SELECT 1 FROM v WHERE d LIKE '12%'",
+        "SELECT 1 FROM v WHERE d > '12/25/2025'",
+        "SELECT 1 FROM v JOIN w ON v.d = w.e",
+        "SELECT 1 FROM v JOIN w USING (n, d)",
+        "SELECT 1 FROM w WHERE e IN (SELECT d FROM v)",
+    ):
+        assert not needs_values(f"{text}; SELECT min(d) FROM v", "d"), text

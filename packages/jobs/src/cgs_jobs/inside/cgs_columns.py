@@ -5,21 +5,25 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from cgs_conversions import BOOLEAN, INTEGER, MONTH, SHORT_MONTH, Conversion, matches
+from cgs_conversions import BOOLEAN, INTEGER, Conversion, matches
 from cgs_dialects import Dialect
 
 #: Builds an SQL expression from the expression for one value's text.
 Expression = Callable[[str], str]
 
 #: A code that a cast would turn into a shorter number.
-LEADING_ZERO = r"[-+]?0\d+"
+LEADING_ZERO = r"[-+]?0\d+(\.\d*)?"
 
+_MONTH = (
+    "(?i:jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?|aug(ust)?|sep(t|tember)?|oct(ober)?|"
+    "(nov|dec)(ember)?)"
+)
 _LIKE_NUMBER_OR_DATE = "|".join(
     [
         r"[-+(]?[$€£]?[\d.,]*\d ?[%€)]?",
         r"\d+[-/.]\d+[-/.]\d+([ T]\d+:.*)?",
         r"\d\d?:\d\d.*",
-        rf"(\d+[a-z]{{0,2}}[-/. ]*)?({MONTH}|{SHORT_MONTH})[-/., ]*\d.*",
+        rf"(\d+[a-z]{{0,2}}[-/. ]*)?{_MONTH}[-/., ]*\d.*",
     ]
 )
 _AS_TEXT = "is read as text, because {}. Text is compared and sorted alphabetically, so cast it to calculate with it."
@@ -34,8 +38,6 @@ class Column:
     conversions: list[Conversion]
     #: Further conversions, which are tried after those if they suit the column's least and greatest text.
     fallbacks: Sequence[Conversion] = ()
-    #: Whether padding that all values have can be removed from text.
-    can_trim: bool = False
     #: Whether the file declares the type. A JSON number is not a code, so its spelling does not matter.
     declared: bool = False
     #: For a nested field, turns a condition on one value into the condition that any value in the row meets it.
@@ -45,14 +47,11 @@ class Column:
     #: The number of rows with a value, once the column has been checked.
     rows: int = 0
     was_rejected: bool = False
-    is_trimmed: bool = False
 
     def value(self, sql: Dialect) -> str:
         """Returns the converted value of a column that is not nested."""
         text = sql.identifier(self.name)
-        if self.conversions:
-            return str(self.conversions[0].apply(sql, text))
-        return f"nullif(trim({text}), '')" if self.is_trimmed else str(text)
+        return str(self.conversions[0].apply(sql, text) if self.conversions else text)
 
 
 def check(sql: Dialect, source: str, columns: Sequence[Column]) -> int:
@@ -92,6 +91,9 @@ def _settle(column: Column, found: dict[str, Any], merges_numbers: bool) -> bool
     if merges_numbers:
         column.conversions.clear()
         column.notes.append(_AS_TEXT.format("some of its values differ as text but are equal as numbers"))
+    elif found.get("unambiguous") == 0 and column.conversions[0].is_optional:
+        column.conversions.clear()
+        column.notes.append(_AS_TEXT.format("none of its dates shows whether the day or the month comes first"))
     elif column.conversions:
         column.notes.extend(_conversion_notes(column.conversions[0], found))
     elif column.rows:
@@ -99,8 +101,6 @@ def _settle(column: Column, found: dict[str, Any], merges_numbers: bool) -> bool
         column.fallbacks = ()
         if column.conversions:
             return False
-        is_layout = found.get("padded") and (found["padded"] == column.rows or found["has_one_width"])
-        column.is_trimmed = column.can_trim and bool(is_layout)
         column.notes.extend(_text_notes(column, found))
     return True
 
@@ -112,10 +112,8 @@ def _aggregates(sql: Dialect, column: Column) -> dict[str, str]:
         name: f"count_if({column.nesting(condition) if column.nesting else condition(text)})"
         for name, condition in _conditions(sql, column).items()
     }
-    if not column.conversions and not column.declared:
-        aggregates["has_one_width"] = f"min(length({text})) = max(length({text}))"
-        if column.fallbacks:
-            aggregates |= {"least": f"min({text})", "greatest": f"max({text})"}
+    if column.fallbacks:
+        aggregates |= {"least": f"min({text})", "greatest": f"max({text})"}
     return aggregates
 
 
@@ -177,13 +175,13 @@ def _text_notes(column: Column, found: dict[str, Any]) -> Iterator[str]:
         yield _AS_TEXT.format("not all of its values are plain numbers or dates of one format")
     if found.get("leading_zero"):
         yield "has leading zeros. A comparison with a number ignores them, so different codes can match that number."
-    if column.is_trimmed:
-        yield "is read without the spaces that pad its values."
-    elif found.get("padded"):
+    if found.get("padded"):
         yield "has values that start or end with a space. They differ from the same text without it."
 
 
 def _conversion_notes(conversion: Conversion, found: dict[str, Any]) -> Iterator[str]:
+    if conversion.is_optional:
+        yield "is converted from text, because the script needs its values. That can change how they are written."
     if found.get("respelled") or (found.get("zero_fraction") and found["whole"]):
         yield "is read as numbers, which drops trailing zeros or other details that matter if it holds codes."
     if found.get("abbreviated"):

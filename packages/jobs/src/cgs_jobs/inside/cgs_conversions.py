@@ -6,14 +6,12 @@ a date. Each conversion therefore has its own condition for the values that it c
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cgs_dialects import Dialect
 
 INTEGER = r"-?(0|[1-9]\d*)"
 BOOLEAN = "(?i:true|false)"
-SHORT_MONTH = "(?i:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)"
-MONTH = "(?i:january|february|march|april|may|june|july|august|september|october|november|december)"
 
 _NUMBER = r"(?i:-?((0|[1-9]\d*)(\.\d*)?|\.\d+)(e[-+]?\d+)?|[-+]?(nan|inf|infinity))"
 _DAY = r"\d{4}[-/. ]\d\d?[-/. ]\d\d?"
@@ -35,8 +33,6 @@ _FIELDS = {
     **dict.fromkeys("MS", r"\d\d"),
     "d": r"(0?[1-9]|[12]\d|3[01])",
     "m": "(0?[1-9]|1[0-2])",
-    "b": SHORT_MONTH,
-    "B": MONTH,
     "Y": r"\d{4}",
     "p": "(?i:[ap]m)",
 }
@@ -55,6 +51,8 @@ class Conversion:
     format: str | None = None
     #: A regular expression for the text that the conversion reads without a loss.
     pattern: str | None = None
+    #: Whether approved scripts can rely on getting such values as text.
+    is_optional: bool = False
 
     def apply(self, sql: Dialect, text: str) -> str:
         """Returns the converted value, or NULL if the text cannot be converted."""
@@ -101,17 +99,27 @@ def _formatted(kind: str, date_format: str) -> Conversion:
     return Conversion(kind, date_format, re.sub("%(.)", lambda code: _FIELDS[code[1]], date_format.replace(".", "[.]")))
 
 
-_DAY_FORMATS = [
-    *(f"{first}{mark}{second}{mark}%Y" for first, second in (("%d", "%m"), ("%m", "%d")) for mark in "/-."),
-    *("%d %b %Y", "%d-%b-%Y", "%d %B %Y", "%b %d, %Y", "%B %d, %Y"),
+_DAY_FORMATS = [f"{first}{mark}{second}{mark}%Y" for first, second in (("%d", "%m"), ("%m", "%d")) for mark in "/-."]
+
+#: The conversions that Spark always makes, best first. The patterns exclude padding.
+PLAIN = [
+    Conversion(kind, pattern=rf"(?<!\s)(?:{pattern})(?!\s)")
+    for kind, pattern in {
+        "BIGINT": r"0|-?[1-9]\d*",
+        "DOUBLE": r"-?(0|[1-9]\d{0,14})(\.\d+([eE][-+]?\d{1,2})?|[eE]-\d{1,2})?",
+        "DATE": r"\d{4}-\d\d-\d\d",
+        "TIMESTAMP": r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d(:\d\d(\.\d{1,6})?)?",
+        "BOOLEAN": BOOLEAN,
+    }.items()
 ]
 
-#: The conversions to dates and times, best first.
-DATES = [
-    *conversions_for("DATE"),
-    *(_formatted("DATE", day) for day in _DAY_FORMATS),
-    *(_formatted("TIMESTAMP", f"{day} {time}") for day in _DAY_FORMATS for time in ("%H:%M:%S", "%I:%M:%S %p")),
+#: DuckDB's further conversions, which Spark makes only if text would give a script wrong results.
+OPTIONAL = [
+    replace(conversion, is_optional=True)
+    for conversion in (
+        *conversions_for("BIGINT"),
+        *conversions_for("DATE"),
+        *(_formatted("DATE", day) for day in _DAY_FORMATS),
+        *(_formatted("TIMESTAMP", f"{day} {time}") for day in _DAY_FORMATS for time in ("%H:%M:%S", "%I:%M:%S %p")),
+    )
 ]
-
-#: All conversions that both engines have, best first.
-ALL = [*conversions_for("BIGINT"), Conversion("BOOLEAN", pattern=BOOLEAN), *DATES]

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any, Protocol
 
 _SPARK_TYPES = {"TIMESTAMP": "TIMESTAMP_NTZ", "TIMESTAMP WITH TIME ZONE": "TIMESTAMP"}
-_SPARK_FIELDS = dict(zip("dmbBYHIMSp", ("d", "M", "MMM", "MMMM", "yyyy", "H", "h", "mm", "ss", "a"), strict=True))
+_SPARK_FIELDS = dict(zip("dmYHIMSp", ("d", "M", "yyyy", "H", "h", "mm", "ss", "a"), strict=True))
 
 
 def literal(text: str) -> str:

@@ -8,13 +8,14 @@ import cgs_log
 from cgs_columns import LEADING_ZERO, Column, check
 from cgs_conversions import matches
 from cgs_dialects import Dialect
-from cgs_script_text import calculates_with, compared_columns, mentions, tables_for
+from cgs_script_text import mentions, refers_to
 
 _IMPORT = (
     "Its owner can import it with `cgs data provide --table`, which gives every engine the same columns and types."
 )
 _MAX_DECIMAL_DIGITS = 38
 _INTEGER_DIGITS = {"TINYINT": 3, "SMALLINT": 5, "INT": 10, "INTEGER": 10, "BIGINT": 19}
+_FLOATS = {"FLOAT", "DOUBLE"}
 _DECIMAL = re.compile(r"DECIMAL\((\d+), ?(\d+)\)")
 
 
@@ -62,22 +63,21 @@ def log_table_with_history(name: str) -> None:
 
 def check_text_file(
     sql: Dialect, source: str, columns: Sequence[Column], header: Sequence[str] | None, script: str
-) -> tuple[str, Warnings]:
-    """Settles the types of a CSV file's columns. Returns the condition for its rows, and the notes on its layout."""
+) -> Warnings:
+    """Settles the types of a CSV file's columns. Returns the notes on its layout."""
     total = check(sql, source, columns)
-    condition, warnings = "true", Warnings()
+    warnings = Warnings()
     if len(columns) > 1 and all(column.rows < total for column in columns):
         values = f"coalesce({', '.join(sql.identifier(column.name) for column in columns)})"
         if sql.rows(f"SELECT 1 FROM {source} WHERE {values} IS NULL LIMIT 1"):
-            condition = f"{values} IS NOT NULL"
-            warnings.general.append("lines that consist only of separators are skipped.")
+            warnings.general.append("lines that consist only of separators are counted as rows.")
     if header is None:
         warnings.general.append("the first line is read as a row, because it does not look like a header.")
     elif not any(mentions(script, name) for name in header if not _is_number(name)) and (
         not any(column.conversions for column in columns) or any(map(_is_number, header))
     ):
         warnings.general.append("the first line is read as the header, but it could be a row.")
-    return condition, warnings
+    return warnings
 
 
 def _is_number(name: str) -> bool:
@@ -94,7 +94,7 @@ def check_widening(schemas: Iterable[Mapping[str, str]]) -> Warnings:
 
 
 def _widening_notes(kinds: set[str]) -> list[str]:
-    if len(kinds) == 1 or kinds == {"FLOAT", "DOUBLE"}:
+    if len(kinds) == 1 or kinds == _FLOATS:
         return []
     sizes = [size for kind in kinds if (size := _digits(kind))]
     if len(sizes) == len(kinds) and sum(map(max, zip(*sizes, strict=True))) <= _MAX_DECIMAL_DIGITS:
@@ -111,45 +111,29 @@ def _digits(kind: str) -> tuple[int, int] | None:
     return (_INTEGER_DIGITS[kind], 0) if kind in _INTEGER_DIGITS else None
 
 
-def keys_to_read_as_text(sql: Dialect, views: list[str], tables: Collection[str], script: str) -> dict[str, set[str]]:
-    """Returns the raw views' integer columns that the script compares with codes such as `007`.
+def warn_about_codes(sql: Dialect, views: list[str], tables: Collection[str], script: str) -> None:
+    """Warns about codes such as `007` that the script may compare with another input's numbers.
 
-    Both engines would cast the codes to numbers, so that `007` and `0007` would both match 7.
+    Both engines would cast the codes to numbers, so that `007` and `0007` would both match 7. This covers the text that
+    `check_text_file` does not see, such as Parquet columns and the names of partitions.
     """
-    if set(views) <= set(tables):
-        return {}
+    views = [view for view in views if refers_to(script, view)]
+    if len(views) < 2 or set(views) <= set(tables):
+        return
     types = {view: {row[0]: row[1].upper() for row in sql.rows(f"DESCRIBE {sql.identifier(view)}")} for view in views}
-    pairs = set()
-    for references in compared_columns(script, {name.lower() for columns in types.values() for name in columns}):
-        left, right = (
-            [
-                (view, name)
-                for view in tables_for(script, reference.qualifier, views)
-                for name in types[view]
-                if name.lower() == reference.name
-            ]
-            for reference in references
-        )
-        pairs |= {pair for one in left for other in right for pair in ((one, other), (other, one))}
-    keys: dict[str, set[str]] = {}
-    for (code_view, code), (view, name) in sorted(pairs):
-        kind = types[view][name]
-        is_number = _digits(kind) or kind in ("DOUBLE", "FLOAT")
-        if not is_number or types[code_view][code] not in ("VARCHAR", "STRING") or {view, code_view} <= set(tables):
+    is_natural = refers_to(script, "natural")
+    used = {
+        view: {name: kind for name, kind in columns.items() if is_natural or refers_to(script, name)}
+        for view, columns in types.items()
+    }
+    numeric = [view for view in views if any(_digits(kind) or kind in _FLOATS for kind in used[view].values())]
+    for view in views:
+        texts = [name for name, kind in used[view].items() if kind in ("VARCHAR", "STRING")]
+        others = [other for other in numeric if other != view and not {view, other} <= set(tables)]
+        if not texts or not others:
             continue
-        has_zeros = matches(sql, sql.identifier(code), LEADING_ZERO)
-        if not sql.rows(f"SELECT 1 FROM {sql.identifier(code_view)} WHERE {has_zeros} LIMIT 1"):
-            continue
-        note = f"is compared with codes that have leading zeros in the input {code_view}"
-        if (
-            kind in _INTEGER_DIGITS
-            and view not in tables
-            and not any(calculates_with(script, one) for one in (name, code))
-        ):
-            keys.setdefault(view, set()).add(name)
-            note += ", and is therefore read as text. A number does not match a code with leading zeros."
-        else:
-            note += ". Different codes can match one number, unless you cast the number to text."
-        warnings = Warnings(columns=[(other, [note] if other == name else []) for other in types[view]])
-        warnings.log(view, script, raw=code_view if view in tables else view)
-    return keys
+        tests = ", ".join(f"bool_or({matches(sql, sql.identifier(name), LEADING_ZERO)})" for name in texts)
+        found = dict(zip(texts, sql.rows(f"SELECT {tests} FROM {sql.identifier(view)}")[0], strict=True))
+        note = "has codes with leading zeros. To join it with another input's numbers, cast one of the two columns."
+        warnings = Warnings(columns=[(name, [note] if found.get(name) else []) for name in types[view]])
+        warnings.log(view, script, raw=others[0] if view in tables else view)

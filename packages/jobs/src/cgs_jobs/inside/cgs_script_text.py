@@ -1,29 +1,27 @@
 """Finds how an SQL script uses a column, from its text alone. Names are compared without regard to case."""
 
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass
+from enum import Enum, auto
 from functools import cache
 
-_NAME = r"""(?:"[^"]+"|`[^`]+`|\w+)"""
-_PIECE = re.compile(r"""("[^"]*"|`[^`]*`)|('[^']*')|--[^\n]*|/\*.*?\*/""", re.DOTALL)
-_TEXT_FUNCTION = (
-    r"\w*strptime|\w*to_date|\w*(?:to|unix)_timestamp\w*|substr\w*|\w*split\w*|regexp\w*|left|right|\w*trim|[lr]pad|"
-    r"replace|translate|concat|contains|starts_?with|ends_?with|len|\w*length|upper|lower|instr|strpos|md5|sha\w*"
-)
-_EQUALITY = re.compile(
-    rf"""([-+*/%|:$.]\s*)?(?<![\w"`])(?:({_NAME})\.)?({_NAME})"""
-    r"(?:\s*(?:==?|<=>|<>|!=)\s*|\s+(?:not\s+)?in\s*\(\s*select\s+(?:distinct\s+)?|\s+is\s+not\s+distinct\s+from\s+)"
-    rf"""(?:({_NAME})\.)?({_NAME})(?![\w"`]|\s*[-+*/%|:.(\[])"""
-)
+_TOKEN = re.compile(r"""--[^\n]*|/\*.*?\*/|("[^"]*"|`[^`]*`|'[^']*'|\w+|[<>=!|:]+|\S)""", re.DOTALL)
+#: Empty tokens around a script, so that every token has neighbours.
+_MARGIN = ("",) * 4
+_ORDERINGS = {"<", "<=", ">", ">=", "between"}
+_EQUALITIES = {"=", "==", "<>", "!="}
+#: A number, a parameter, or a date or time that starts with its year.
+_CONSTANT = re.compile(r"""\d+|[-.:]|date|timestamp|['"](\d{4}-\d\d.*|-?\d*\.?\d+)['"]""")
+_VALUE_FUNCTIONS = {"sum", "avg", "year", "quarter", "month", "day"}
+_ITEM_ENDS = {"", ",", ")", ";", "from", "asc", "desc", "nulls", "having", "order", "limit"}
 
 
-@dataclass(frozen=True)
-class Reference:
-    """A column's name in lower case, and the table or alias before it."""
-
-    qualifier: str | None
-    name: str
+class _Use(Enum):
+    #: The result depends on the values or their order, and not on their spelling.
+    VALUE = auto()
+    #: Text and values both give the right result.
+    NEUTRAL = auto()
+    #: The result may depend on the spelling.
+    OTHER = auto()
 
 
 def mentions(script: str, name: str) -> bool:
@@ -33,61 +31,66 @@ def mentions(script: str, name: str) -> bool:
 
 def refers_to(script: str, name: str) -> bool:
     """Returns whether the name occurs as an identifier, and not only in a string, a number or a comment."""
-    return re.search(_column(name), _code(script, has_strings=False)) is not None
+    return bool(_places(_tokens(script), name))
 
 
-def handles_as_text(script: str, name: str) -> bool:
-    """Returns whether the script relies on a column's exact text, for example to parse its dates itself."""
-    # Such a string is padded, or is a date that does not start with its year.
-    spelled = r"'(?:\s[^']*|[^']*\s|[^']+\d{4}[^']*)'"
-    after = rf"\s*(?:\[|\|\||(?:not\s+)?[ir]?like\b|(?:=|<>|!=|(?:not\s+)?in\s*\()\s*{spelled})"
-    return _is_used(_code(script, has_strings=True), name, _TEXT_FUNCTION, after)
+def needs_values(script: str, name: str) -> bool:
+    """Returns whether a Spark script compares, sorts or adds a column, and has no use for it that could need its text.
+
+    Any use that is not recognised counts as a use of the text, including an alias that the script refers to.
+    """
+    tokens = _tokens(script)
+    uses = {_use(tokens, place - 2 * (tokens[place - 1] == "."), place) for place in _places(tokens, name)}
+    return _Use.VALUE in uses and _Use.OTHER not in uses
 
 
-def calculates_with(script: str, name: str) -> bool:
-    """Returns whether the script casts a column, or relies on its being a number."""
-    after = r"\s*(?:::|[-+*/%]|<(?!>|=>)|>|between\b)"
-    return _is_used(_code(script, has_strings=False), name, r"\w*cast|sum|avg|min|max|mod|abs", after)
+def _use(tokens: tuple[str, ...], first: int, last: int) -> _Use:
+    """Classifies the use of the expression from `first` to `last`."""
+    before, after = tokens[first - 1], tokens[last + 1]
+    if before in ("as", "::") or after in ("(", "is") or after.startswith("'"):
+        # Apart from a test for null, this is another thing with the column's name, such as the type DATE.
+        return _Use.NEUTRAL
+    if (before, after) == ("(", ")"):
+        function = tokens[first - 2]
+        is_extreme = function in ("min", "max") and _use(tokens, first - 2, last + 1) is not _Use.OTHER
+        if is_extreme or function in _VALUE_FUNCTIONS:
+            return _Use.VALUE
+        return _Use.NEUTRAL if function == "count" else _Use.OTHER
+    for operator, other in ((after, tokens[last + 2]), (before, tokens[first - 2])):
+        if operator in _ORDERINGS | _EQUALITIES and "||" not in (before, after):
+            is_ordered = operator in _ORDERINGS and not other.startswith(("'", '"'))
+            return _Use.VALUE if is_ordered or _CONSTANT.fullmatch(other) else _Use.OTHER
+    return _use_in_list(tokens, first, last) if before in ("select", "distinct", "by", ",") else _Use.OTHER
 
 
-def compared_columns(script: str, names: set[str]) -> Iterator[tuple[Reference, Reference]]:
-    """Yields the pairs of columns that the script tests for equality. A natural join compares all of `names`."""
-    code = _code(script, has_strings=False)
-    for operator, *parts in _EQUALITY.findall(code):
-        left_table, left, right_table, right = (part.strip('"`') for part in parts)
-        if not operator:
-            yield Reference(left_table or None, left), Reference(right_table or None, right)
-    listed = {
-        name.strip('"`') for keys in re.findall(r"\busing\s*\((.*?)\)", code, re.S) for name in re.findall(_NAME, keys)
-    }
-    for name in sorted(names if re.search(r"\bnatural\b", code) else listed):
-        yield Reference(None, name), Reference(None, name)
+def _use_in_list(tokens: tuple[str, ...], first: int, last: int) -> _Use:
+    if tokens[last + 1] not in _ITEM_ENDS:
+        alias = last + 1 + (tokens[last + 1] == "as")
+        if tokens[alias + 1] not in _ITEM_ENDS or _places(tokens, tokens[alias].strip("`")) != [alias]:
+            return _Use.OTHER
+    depth = 0
+    for place in reversed(range(first)):
+        depth += (tokens[place] == ")") - (tokens[place] == "(")
+        if depth < 0:
+            break
+        if depth == 0 and tokens[place] == "by":
+            return _Use.VALUE if tokens[place - 1] == "order" else _Use.NEUTRAL
+        if depth == 0 and tokens[place] == "select":
+            # The rows of a subquery in an expression have no name by which their use could be followed.
+            is_named = tokens[place - 1] != "(" or tokens[place - 2] in ("from", "join", "as")
+            return _Use.NEUTRAL if is_named else _Use.OTHER
+    return _Use.OTHER
 
 
-def tables_for(script: str, qualifier: str | None, tables: list[str]) -> list[str]:
-    """Returns the tables for which a qualifier can stand. An unknown one can be a subquery on any of them."""
-    code = _code(script, has_strings=False)
-    used = [table for table in tables if refers_to(script, table)]
-    if qualifier is None:
-        return used
-    alias = rf"\s+(?:as\s+)?{_column(qualifier)}"
-    return [table for table in used if table == qualifier or re.search(_column(table) + alias, code)] or used
-
-
-def _is_used(code: str, name: str, functions: str, after: str) -> bool:
-    column = _column(name)
-    return re.search(rf"\b(?:{functions})\s*\(\s*(?:{_NAME}\.)?{column}|{column}{after}", code) is not None
-
-
-def _column(name: str) -> str:
-    escaped = re.escape(name.lower())
-    bare = rf"|(?<!\w){escaped}(?!\w)" if name.isidentifier() else ""
-    return f"""(?:"{escaped}"|`{escaped}`{bare})"""
+def _places(tokens: tuple[str, ...], name: str) -> list[int]:
+    name = name.lower()
+    forms = {f'"{name}"', f"`{name}`", *([name] if name.isidentifier() else [])}
+    return [place for place, token in enumerate(tokens) if token in forms]
 
 
 @cache
-def _code(script: str, *, has_strings: bool) -> str:
-    """Returns the script in lower case and without comments."""
-    return _PIECE.sub(
-        lambda piece: piece[1] or (piece[2] and (piece[2] if has_strings else "''")) or " ", script.lower()
-    )
+def _tokens(script: str) -> tuple[str, ...]:
+    """Returns the script's tokens in lower case, without comments."""
+    # A parameter can follow an operator without a space.
+    code = re.sub(r"(?<=[<>=]):", " :", script.lower())
+    return (*_MARGIN, *filter(None, _TOKEN.findall(code)), *_MARGIN)

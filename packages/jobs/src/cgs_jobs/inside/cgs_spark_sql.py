@@ -8,7 +8,9 @@ from collections.abc import Collection
 from pathlib import Path
 
 import cgs_job
+import cgs_raw
 import cgs_spark_views
+from cgs_dialects import Spark
 from cgs_log import StatementError
 from cgs_spark_statements import statements
 from py4j.protocol import Py4JJavaError
@@ -31,7 +33,7 @@ def run(file_name: str, text: str, tables: Collection[str]) -> None:
             if name in tables or cgs_spark_views.create(spark, name, path, text):
                 views.append(name)
         place = file_name
-        cgs_spark_views.align_keys(spark, views, tables, text)
+        cgs_raw.warn_about_codes(Spark(spark), views, tables, text)
         rows = None
         for number, (line, statement) in enumerate(statements(text), 1):
             if rows is not None and rows.columns:

@@ -1,19 +1,19 @@
 """Creates the views through which a Spark SQL script reads its inputs, without dropping a file or altering a value."""
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import reduce
 from pathlib import Path
 from urllib.parse import unquote
 
 import cgs_raw
 from cgs_columns import Column
-from cgs_conversions import ALL, Conversion
+from cgs_conversions import OPTIONAL, PLAIN, Conversion
 from cgs_dialects import Spark
 from cgs_file_names import format_of, is_data, is_table_log, partition_types
 from cgs_log import UsageError
 from cgs_raw import NoViewError, Warnings
-from cgs_script_text import handles_as_text, refers_to
+from cgs_script_text import needs_values, refers_to
 from cgs_spark_inputs import file_sizes, root_of
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
@@ -23,8 +23,6 @@ from pyspark.sql.types import DataType, StructField, StructType
 _DELIMITERS = ",;\t|"
 #: The first rows show whether a file has a header, and which conversions are worth checking against all rows.
 _SAMPLE_ROWS = 1000
-#: Values that Spark turns back into much the same text, if a script passes them to a text function.
-_PLAIN = re.compile(r"-?\d+(\.\d+)?(e[-+]?\d+)?|\d{4}-\d\d-\d\d([ T][\d:.]+)?|true|false", re.IGNORECASE)
 #: The name of a text file's unconverted rows during the checks. No input's identifier has a space.
 _UNTYPED = "`raw text`"
 
@@ -69,14 +67,6 @@ def create(spark: SparkSession, name: str, location: str, script: str) -> bool:
             )
     cgs_raw.log_no_view(name, reason)
     return False
-
-
-def align_keys(spark: SparkSession, views: list[str], tables: Collection[str], script: str) -> None:
-    """Replaces the views that have integer columns which must be compared as text."""
-    sql = Spark(spark)
-    for name, keys in cgs_raw.keys_to_read_as_text(sql, views, tables, script).items():
-        texts = {key: functions.col(sql.identifier(key)).cast("string") for key in keys}
-        spark.table(f"`{name}`").withColumns(texts).createOrReplaceTempView(f"`{name}`")
 
 
 def _read(spark: SparkSession, location: str, files: list[Path], script: str) -> tuple[DataFrame, Warnings]:
@@ -158,8 +148,8 @@ def _values(sample: Sequence[Sequence[str | None]], position: int) -> set[str]:
     return {value for row in sample if (value := row[position]) is not None}
 
 
-def _conversions(values: set[str]) -> list[Conversion]:
-    return [conversion for conversion in ALL if values and conversion.could_read(values)]
+def _conversions(values: set[str], candidates: Sequence[Conversion] = (*PLAIN, *OPTIONAL)) -> list[Conversion]:
+    return [conversion for conversion in candidates if values and conversion.could_read(values)]
 
 
 def _is_header(first: Sequence[str | None], sample: Sequence[Sequence[str | None]], script: str) -> bool:
@@ -181,30 +171,17 @@ def _with_types(
     columns = []
     for position, name in enumerate(names[:count]):
         values = _values(sample, position)
-        is_text = handles_as_text(script, name)
-        column = Column(f"c{position}", _conversions(values), fallbacks=() if values else ALL, can_trim=not is_text)
-        if is_text and not all(map(_PLAIN.fullmatch, values)):
-            column.conversions.clear()
-        columns.append(column)
-    # As in DuckDB, a column whose dates can only start with the month decides for the other columns.
-    if any(column.conversions and _starts_with_month(column.conversions[0]) for column in columns):
-        for column in columns:
-            column.conversions.sort(key=lambda conversion: not _starts_with_month(conversion))
+        candidates = [*PLAIN, *OPTIONAL] if needs_values(script, name) else PLAIN
+        columns.append(Column(f"c{position}", _conversions(values, candidates), fallbacks=() if values else candidates))
 
     spark = rows.sparkSession
     sql = Spark(spark)
     numbered = rows.toDF(*(f"c{position}" for position in range(len(names))))
     numbered.createOrReplaceTempView(_UNTYPED)
     try:
-        condition, warnings = cgs_raw.check_text_file(
-            sql, _UNTYPED, columns, names[:count] if has_header else None, script
-        )
+        warnings = cgs_raw.check_text_file(sql, _UNTYPED, columns, names[:count] if has_header else None, script)
     finally:
         spark.sql(f"DROP VIEW {_UNTYPED}")
     warnings.columns = [(name, column.notes) for name, column in zip(names, columns, strict=False)]
     selected = [*(column.value(sql) for column in columns), *numbered.columns[count:]]
-    return numbered.where(condition).selectExpr(*selected).toDF(*names), warnings
-
-
-def _starts_with_month(conversion: Conversion) -> bool:
-    return (conversion.format or "").startswith("%m")
+    return numbered.selectExpr(*selected).toDF(*names), warnings

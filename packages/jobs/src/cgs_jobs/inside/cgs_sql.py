@@ -50,10 +50,12 @@ def run(file_name: str, text: str, tables: Collection[str]) -> None:
             place = f"{file_name}, statement {number} at line {line}"
             values = _values(statement.named_parameters)
             query = cgs_reads.without_sampling(connection, statement.query)
-            if number < len(statements) or statement.type in _WITHOUT_ROWS:
+            if statement.type in _WITHOUT_ROWS:
                 connection.execute(statement if query == statement.query else query, values)
             elif (rows := connection.sql(_without_terminator(query), params=values)) is not None:
-                rows.write_csv(str(cgs_job.outputs / "result.csv"), header=True)
+                # DuckDB computes only the rows that are read, and would skip a check such as `SELECT error(...)`.
+                target = cgs_job.outputs / "result.csv" if number == len(statements) else os.devnull
+                rows.write_csv(str(target), header=True, use_tmp_file=None if number == len(statements) else False)
     except (duckdb.Error, UsageError) as error:
         raise StatementError(place, str(error)) from error
 

@@ -13,13 +13,12 @@ from typing import cast
 import cgs_raw
 import duckdb
 from cgs_columns import Column, Expression, check
-from cgs_conversions import DATES, conversions_for
+from cgs_conversions import conversions_for
 from cgs_dialects import DuckDb, identifier, literal
 from cgs_file_names import table_parts
 from cgs_files import InputFiles, file_list
 from cgs_log import StatementError
 from cgs_raw import NoViewError, Warnings
-from cgs_script_text import handles_as_text
 from duckdb.sqltypes import DuckDBPyType
 
 _READ_ERRORS = (
@@ -53,20 +52,17 @@ def create(
     connection: duckdb.DuckDBPyConnection, inputs: Mapping[str, Path], tables: Collection[str], script: str
 ) -> None:
     """Creates a view for each imported table, and for each raw input that can be read as a table."""
-    queries = {}
+    views = []
     for name, path in inputs.items():
         with _reading(name):
             if name in tables:
-                options = "hive_partitioning = false, union_by_name = true"
-                queries[name] = f"FROM read_parquet({file_list(table_parts(path))}, {options})"
-                connection.execute(f"CREATE VIEW {identifier(name)} AS {queries[name]}")
-            elif query := _create_raw(connection, name, path, script):
-                queries[name] = query
-    for name, keys in cgs_raw.keys_to_read_as_text(DuckDb(connection), list(queries), tables, script).items():
-        texts = ", ".join(f"CAST({key} AS VARCHAR) AS {key}" for key in map(identifier, keys))
-        connection.execute(
-            f"CREATE OR REPLACE VIEW {identifier(name)} AS SELECT * REPLACE ({texts}) FROM ({queries[name]})"
-        )
+                source = (
+                    f"read_parquet({file_list(table_parts(path))}, hive_partitioning = false, union_by_name = true)"
+                )
+                connection.execute(f"CREATE VIEW {identifier(name)} AS FROM {source}")
+            if name in tables or _create_raw(connection, name, path, script):
+                views.append(name)
+    cgs_raw.warn_about_codes(DuckDb(connection), views, tables, script)
 
 
 @contextmanager
@@ -77,12 +73,12 @@ def _reading(name: str) -> Iterator[None]:
         raise StatementError(f"input {name}", str(error)) from error
 
 
-def _create_raw(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script: str) -> str | None:
-    """Returns the query of the view that it has created, if any."""
+def _create_raw(connection: duckdb.DuckDBPyConnection, name: str, path: Path, script: str) -> bool:
+    """Returns whether the input has a view."""
     files = InputFiles(path)
     if files.has_log:
         cgs_raw.log_table_with_history(name)
-        return None
+        return False
     try:
         match files.format:
             case "csv":
@@ -96,7 +92,7 @@ def _create_raw(connection: duckdb.DuckDBPyConnection, name: str, path: Path, sc
             case None:
                 raise NoViewError("its files differ in their format")
             case _:
-                return None
+                return False
         connection.execute(f"CREATE VIEW {identifier(name)} AS {view.query}")
     except NoViewError as error:
         cgs_raw.log_no_view(name, error)
@@ -105,8 +101,8 @@ def _create_raw(connection: duckdb.DuckDBPyConnection, name: str, path: Path, sc
         cgs_raw.log_no_view(name, "it is damaged or is not UTF-8 text, or its rows or files differ in their fields")
     else:
         view.warnings.log(name, script)
-        return view.query
-    return None
+        return True
+    return False
 
 
 class _LayoutError(Exception):
@@ -214,10 +210,6 @@ def _csv_view(connection: duckdb.DuckDBPyConnection, files: InputFiles, delimite
         Column(column["name"], conversions_for(column["type"], layout.formats(column["type"])))
         for column in layout.columns
     ]
-    for column in columns:
-        # DuckDB detects only one date format in a file, and no names of months.
-        if not handles_as_text(script, column.name):
-            column.fallbacks, column.can_trim = DATES, True
     options = (
         f"auto_detect = false, delim = {literal(layout.delimiter)}, quote = {literal(layout.quote)}, "
         f"escape = {literal(layout.escape)}, comment = {literal(layout.comment)}, skip = {layout.skip}, "
@@ -231,7 +223,7 @@ def _csv_view(connection: duckdb.DuckDBPyConnection, files: InputFiles, delimite
     source = f"read_csv({files.partitioned}, {options}, header = {layout.header})"
     sql = DuckDb(connection)
     header = [column.name for column in columns] if layout.header else None
-    condition, warnings = cgs_raw.check_text_file(sql, source, columns, header, script)
+    warnings = cgs_raw.check_text_file(sql, source, columns, header, script)
     warnings.columns = [(column.name, column.notes) for column in columns]
     if layout.skip:
         warnings.general.append(
@@ -242,7 +234,7 @@ def _csv_view(connection: duckdb.DuckDBPyConnection, files: InputFiles, delimite
     if layout.quote == "'":
         warnings.general.append("an apostrophe at the start of a value is read as a quotation mark.")
     values = ", ".join(f"{column.value(sql)} AS {identifier(column.name)}" for column in columns)
-    return _View(_select(values, files, f"(FROM {source} WHERE {condition})"), warnings)
+    return _View(_select(values, files, source), warnings)
 
 
 @dataclass
